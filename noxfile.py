@@ -52,6 +52,7 @@ VERSIONS = [
     f"tests/test_{name}.py"
     for name in ("families", "lora", "fine_tune", "export", "hub", "simulation", "parallel", "media", "media_as_seen")
 ]
+VERSIONS += ["tests/test_ddpm.py"]
 VERSIONS += [f"tests/benchmark/test_{name}.py" for name in ("dino", "lpips", "metrics", "musiq", "prompt_match")]
 
 
@@ -100,9 +101,11 @@ def run_tests(session: nox.Session, which: str) -> None:
     """The tests with these marks, on every core, each with one thread."""
     install(session)
     session.install("--no-deps", "-c", "constraints.txt", "vbench", "decord", "easydict")  # for tests/benchmark
-    # Of the published weights, these are small enough to test with. Without a network, that test is skipped.
+    # Of the published weights, these are small enough to test with. Without a network, their tests are skipped.
     files = "model.safetensors", "config.json", "preprocessor_config.json"
     session.run("hf", "download", "facebook/dinov2-small", *files, success_codes=[0, 1])
+    files = "diffusion_pytorch_model.safetensors", "config.json", "model_index.json", "scheduler_config.json"
+    session.run("hf", "download", "google/ddpm-cifar10-32", *files, success_codes=[0, 1])
     cores = ["--numprocesses", "auto", "--maxprocesses", "4", "--dist", "worksteal"]  # a process takes up to 4.5 GB
     session.run("pytest", "-m", which, *cores, *session.posargs, env=ENV | {"OMP_NUM_THREADS": "1"})
 

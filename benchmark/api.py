@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from pdmd.media import Frames
 
     from .compare.comparison import Comparison
+    from .sets.result import SetComparison
 
     Folder = str | Path  # or file
     Clip = str | Path | np.ndarray
@@ -36,16 +37,23 @@ T = TypeVar("T")
 
 def compare(
     base: Folder, student: Folder, gates: Folder | None = None, same_noise: bool = True, **settings: Any
-) -> Comparison:
+) -> Comparison | SetComparison:
     """Compare two folders of videos or images, or saved results. `print` shows the answer in words; `verdict` is
-    "passed", "undecided" or "failed". Without `same_noise`, the seeds may differ.
+    "passed", "undecided" or "failed". Without `same_noise`, the seeds may differ. Folders of images whose names have
+    nothing in common are compared as sets, and the verdict is "undecided".
 
     `settings` are fields of `pdmd.benchmark.run.Request`, such as device="cuda", fetch=True or out="results/".
     """
+    from .compare.comparable import NoPairsError
     from .compare.page import shown
-    from .measured_folders import compared
+    from .measured_folders import compared, compared_as_sets
 
-    return shown(compared(Path(base), Path(student), Path(gates) if gates else None, same_noise, **settings))
+    try:
+        return shown(compared(Path(base), Path(student), Path(gates) if gates else None, same_noise, **settings))
+    except NoPairsError as refusal:
+        if gates:
+            raise
+        return compared_as_sets([Path(base), Path(student)], refusal, **settings)
 
 
 def results(folder: Folder, **settings: Any) -> DataFrame:

@@ -18,11 +18,14 @@ from .suites import ALL, FIRST_FRAMES, MOTION, SUITES, Suite, get_suite, load_pr
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
+    from pdmd.teachers.names import Source
 
     from .request import Request
 
-#: The options that students of the teacher mixture have a use for, and those that ask for what they do not have.
-OF_MIXTURES, NOT_OF_MIXTURES = ("model", "steps", "out", "quiet", "json"), ("action", "suite", "media", "prompts")
+#: The options that students of the teacher mixture use, and the options that only make sense with prompts.
+OF_MIXTURES, FOR_PROMPTS = ("model", "steps", "out", "quiet", "json"), ("action", "suite", "media", "prompts")
+#: The options that unconditional models use.
+OF_UNCONDITIONAL = (*OF_MIXTURES, "limit", "batch_size", "weights", "fetch", "device", "dtype")
 
 
 @dataclass(frozen=True)
@@ -71,7 +74,10 @@ class Options:
         Path | None,
         typer.Option(help="For motion-i2v: a folder from prepare-i2v, or with files ID.png.  [rendered for sprites]"),
     ] = None
-    limit: Annotated[int | None, typer.Option(metavar="N", help="Use only the first N prompts.")] = None
+    limit: Annotated[
+        int | None,
+        typer.Option(metavar="N", help="Use only the first N prompts; without prompts, N images.  [all; 256]"),
+    ] = None
     dynamic_degree: Annotated[
         str, typer.Option(help="pdmd, or vbench: VBench's own code, slower, installed separately.")
     ] = "pdmd"
@@ -103,7 +109,10 @@ def bench(**options: Any) -> None:
 
     For a model it generates the suite's samples first.
 
-    Students of the teacher mixture have no suite. A picture shows how many samples each of them puts into each group.
+    Unconditional models, such as google/ddpm-cifar10-32, have no suite. They are compared with their teacher, and with
+    the teacher in fewer steps.
+
+    Students of the teacher mixture have no suite either. A picture shows how many samples each puts into each group.
 
     Under torchrun (torchrun --nproc-per-node N -m pdmd bench ...) each process generates its share of the samples.
     """
@@ -132,8 +141,11 @@ def _bench(options: Options) -> dict[str, Any]:
         name = _newest_model()
         options, command = replace(options, model=[name]), provenance.command("--model", name)
     names = options.model or []
-    if mixtures := [name for name in names if find_model(name).is_mixture]:
+    sources = [find_model(name) for name in names]
+    if mixtures := [source.name for source in sources if source.is_mixture]:
         return _bench_mixtures(options, mixtures)
+    if unconditional := [source for source in sources if source.is_unconditional]:
+        return _bench_unconditional(options, unconditional)
     requests = _requests(options, suites, command)  # refuses bad input before a model is loaded, which can take minutes
     if names and not options.quiet:
         print(f"loading {visible(', '.join(names))}")  # it takes a while
@@ -253,20 +265,56 @@ def _prepare_i2v(model: Model, request: Request, out: Path) -> None:
     print(f"{len(frames)} first frames: {visible(out / 'manifest.jsonl')}")
 
 
+def _check_without_prompts(options: Options, names: Sequence[str], kind: str, used: Sequence[str]) -> None:
+    """For models of a `kind` that takes no prompts. Raises UserError for other models and for options that need
+    prompts. Prints a note about other options that are not `used`."""
+    if len(names) < len(options.model or []):
+        raise UserError(f"{names[0]} is {kind}: leave out all other models")
+    given = [field.name for field in fields(Options) if getattr(options, field.name) != field.default]
+    words = {name: options.action if name == "action" else f"--{name.replace('_', '-')}" for name in given}
+    if refused := [str(words[name]) for name in given if name in FOR_PROMPTS]:
+        raise UserError(f"{names[0]} is {kind}: leave out {', '.join(refused)}")
+    if unused := [str(words[name]) for name in given if name not in used]:
+        print(f"note: models {kind} have no use for {', '.join(unused)}", file=sys.stderr)
+
+
+def _bench_unconditional(options: Options, sources: Sequence[Source]) -> dict[str, Any]:
+    """Compare unconditional models with their teacher, print the answer and write the reports. Returns the numbers."""
+    from pdmd.files import check_place
+    from pdmd.teachers import compute_in, faster_dtype
+
+    from . import features
+    from .media.generate import own_shard
+    from .set_metrics import FEWEST, MOST
+
+    _check_without_prompts(options, [source.name for source in sources], "without prompts", OF_UNCONDITIONAL)
+    check_number("--limit", options.limit, FEWEST, MOST)
+    out, weights = options.out or Path("bench/unconditional"), named_files("--weights", options.weights or [])
+    check_place("--out", out, folder=True)
+    features.weights.check_paths(weights)
+    if (out / "result.json").exists():
+        raise UserError(f"{out} holds the result of a suite; give another --out")
+    if own_shard().rank > 0:
+        return {}
+    from .sets import ladder, report
+
+    encoder = features.load("dinov2", weights, options.device, fetch=True)  # nothing can be measured without it
+    compute = compute_in(options.device, options.dtype or faster_dtype(options.device))
+    images = options.limit or ladder.IMAGES
+    comparison = ladder.bench(sources, encoder, compute, images, options.steps, options.batch_size, options.quiet)
+    report.write(comparison, out)
+    report.show(comparison)
+    print(f"report: {visible(out / 'report.md')} and report.html")
+    return report.record(comparison)
+
+
 def _bench_mixtures(options: Options, names: Sequence[str]) -> dict[str, Any]:
     """Print how many samples of each student of the teacher mixture are in the wrong group, and draw the groups.
     Returns the numbers by the names of the models."""
     from pdmd import modes
     from pdmd.sample import load_model
 
-    if len(names) < len(options.model or []):
-        raise UserError(f"{names[0]} is of the teacher mixture: leave out all other models")
-    given = [field.name for field in fields(Options) if getattr(options, field.name) != field.default]
-    words = {name: options.action if name == "action" else f"--{name.replace('_', '-')}" for name in given}
-    if refused := [str(words[name]) for name in given if name in NOT_OF_MIXTURES]:
-        raise UserError(f"{names[0]} is of the teacher mixture: leave out {', '.join(refused)}")
-    if unused := [str(words[name]) for name in given if name not in OF_MIXTURES]:
-        print(f"note: models of the teacher mixture have no use for {', '.join(unused)}", file=sys.stderr)
+    _check_without_prompts(options, names, "of the teacher mixture", OF_MIXTURES)
     models = [load_model(name, options.steps) for name in names]
     measured = [(model.name, modes.measure(model)) for model in models]
     width = max(len(name) for name, _ in measured)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -17,6 +17,7 @@ from .suites import SUITES, Prompt, load_prompts
 
 if TYPE_CHECKING:
     from .compare.comparison import Comparison
+    from .sets.result import SetComparison
 
 ENDINGS = {".txt": "text", ".csv": "csv", ".jsonl": "jsonl"}  # of files with a suite's prompts
 
@@ -110,17 +111,19 @@ def compare(
     """Did a student lose motion or diversity, compared with its base?
 
     The two are compared prompt by prompt. Folders of videos or images are measured first. The exit code is 1 if a gate
-    fails, and 2 if the two cannot be compared.
+    fails, and 2 if the two cannot be compared. Folders of images whose names have nothing in common are compared as
+    sets, without a verdict.
     """
     from pdmd.files import check_place, json_output, named_files, write_text
 
     from .compare import formats, page
     from .compare.accept import accept as accept_new
     from .compare.blind import QUESTION, write_blind_page
+    from .compare.comparable import NoPairsError
     from .compare.gates import UNDECIDED, UNNEEDED
     from .compare.judge import with_votes
     from .compare.votes import read_ballots
-    from .measured_folders import compared
+    from .measured_folders import compared, compared_as_sets
     from .results.saved import locate
 
     if without_fidelity:
@@ -160,7 +163,16 @@ def compare(
             return
         settings: dict[str, Any] = {"suite": suite, "clips": clips, "prompts": prompts, "out": out, "device": device}
         settings |= {"weights": named_files("--weights", weights or []), "fetch": fetch}
-        comparison = compared(baseline, new, gates, not other_noise, **settings)
+        try:
+            comparison = compared(baseline, new, gates, not other_noise, **settings)
+        except NoPairsError as refusal:
+            if gates or blind or ballots:  # these need pairs
+                raise
+            sets = compared_as_sets([baseline, new], refusal, **settings)
+            _tell_sets(
+                sets, markdown, junit, html or (out or Path("bench/diversity")) / "compare-sets.html", write_json
+            )
+            raise typer.Exit(int(fail_if_undecided)) from None
         if ballots:
             comparison = with_votes(comparison, ballots)
         tell(comparison)
@@ -177,6 +189,22 @@ def compare(
             print(f"page to vote on: {visible(blind)} ({visible(about)})")
         if comparison.failed or (fail_if_undecided and comparison.verdict == UNDECIDED):
             raise typer.Exit(1)
+
+
+def _tell_sets(
+    sets: SetComparison, markdown: Path | None, junit: Path | None, html: Path, write_json: Callable[[str], None]
+) -> None:
+    """Print a comparison of sets, and write the files that were asked for."""
+    from pdmd.files import as_json, write_text
+
+    from .sets import report
+
+    report.show(sets)
+    for path, text in (markdown, report.markdown), (junit, report.junit), (html, report.page):
+        if path:
+            write_text(path, text(sets))
+    write_json(as_json(report.record(sets)))
+    print(f"page: {visible(html)}")
 
 
 def prompts(

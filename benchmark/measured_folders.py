@@ -4,22 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError
 
+from .compare.comparable import NoPairsError
 from .compare.comparison import Comparison
 from .compare.gates import Gates, check_suite, needed, read_gates
 from .compare.judge import compare_results
+from .features import load
 from .features.dis import VERSIONS, version_for
 from .features.weights import find
-from .media.folder_files import has_numbered_folders, has_videos
+from .media.folder_files import has_numbered_folders, has_videos, media_files
 from .media.sample_folder import read_record
 from .paired_folders import pair_first
 from .report.terminal import say
 from .results import result
 from .results.saved import SavedResult, locate, read_saved
+from .set_metrics import FEWEST
 from .suites import get_suite
+
+if TYPE_CHECKING:
+    from .sets.result import SetComparison
 
 
 def compared(
@@ -30,6 +36,22 @@ def compared(
     asked = read_gates(gates) if gates else None
     base, student = measured([base, student], same_noise=same_noise, gates=asked, **settings)
     return compare_results(base, student, asked, same_noise)
+
+
+def compared_as_sets(folders: Sequence[Path], refusal: NoPairsError, **settings: Any) -> SetComparison:
+    """Compare two folders of images that have no pairs as sets. `settings` are those of `measured`. Raises the
+    `refusal` for results, clips and small folders, and UserError if the weights of DINOv2 are missing."""
+    if any(locate(folder).is_file() or has_videos(folder) for folder in folders):
+        raise refusal
+    if min(len(media_files(folder, images=True).files) for folder in folders) < FEWEST:
+        raise refusal
+    encoder = load("dinov2", settings.get("weights", {}), settings.get("device", "cpu"), settings.get("fetch", False))
+    if encoder is None:
+        raise UserError(f"{refusal}, or add --fetch to compare the folders as sets, with DINOv2 (88 MB)")
+    from .request import distinct_names
+    from .sets.folders import compare_folders
+
+    return compare_folders(folders, distinct_names(folders), encoder, settings.get("quiet", False))
 
 
 def measured(

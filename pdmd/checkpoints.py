@@ -18,12 +18,11 @@ from typing import Any
 
 import torch
 from torch import Tensor
-from torch.distributed.tensor import DTensor, distribute_tensor
 
 from pdmd.checksums import SUMS, changed_file, sha256, sums
 from pdmd.errors import UserError, first_line
 from pdmd.pool import Pool
-from pdmd.scale import processes
+from pdmd.scale import networks, processes
 from pdmd.state import State
 
 #: The version of a folder; it rises when the content changes its meaning.
@@ -115,6 +114,7 @@ def save(state: State, folder: Path, keep: int) -> Path:
     path = folder / f"step-{state.step:06d}"
     part = folder / f".{path.name}.part0"
     tensors = _tensors(state, optimizers=bool(state.expert.optimizer.state))
+    tensors = {name: x.contiguous() for name, x in tensors.items()}  # a U-Net may have its channels last
     ends = accumulate(x.nbytes for x in tensors.values())
     files = {name: 1 + end // FILE_BYTES for name, end in zip(tensors, ends, strict=True)}
     try:
@@ -198,8 +198,7 @@ def _load_file(state: State, path: Path) -> None:
         if wanted.keys() != saved.keys() or any(x.shape != saved[name].shape for name, x in wanted.items()):
             raise ValueError("its weights have other names or shapes")
         for name, x in wanted.items():
-            whole = saved[name].to(x.device)
-            x.copy_(distribute_tensor(whole, x.device_mesh, x.placements) if isinstance(x, DTensor) else whole)
+            networks.copy_into(x, saved[name])
         _load_pools(state, content.get("pools", {}))
     except (KeyError, IndexError, ValueError, RuntimeError, TypeError) as error:
         raise UserError(f"the checkpoint does not fit this teacher: {first_line(error)}") from None

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 #: The manual: in the package, or beside it in a checkout.
 DOCS = next(iter(Path(__file__).parent.glob("docs")), Path(__file__).parents[1] / "docs")
+#: The samples on an unconditional model's sheet, and in each of its rows.
+SHEET, ROW = 64, 8
 
 app = typer.Typer(
     no_args_is_help=True,
@@ -38,7 +40,7 @@ app.command()(train)
 @app.command()
 def sample(
     model: Annotated[str, typer.Argument(help="A run's folder, a student's folder or a teacher.")],
-    prompt: Annotated[str | None, typer.Option(help="What to show; needed by all but the teacher mixture.")] = None,
+    prompt: Annotated[str | None, typer.Option(help="What to show; unconditional models take none.")] = None,
     image: Annotated[Path | None, typer.Option(help="The first frame, for an image-to-video model.")] = None,
     seed: Annotated[
         list[int] | None,
@@ -58,14 +60,18 @@ def sample(
 ) -> None:
     """Make clips or images from a prompt.
 
-    The teacher mixture and its students take no prompt: a picture shows 3,000 of their samples.
+    Unconditional models, such as google/ddpm-cifar10-32, take no prompt and make a sheet of 64 samples. For the teacher
+    mixture and its students, a picture shows 3,000 samples.
     """
     from pdmd.teachers import compute_in
     from pdmd.teachers.names import find_model, outline
 
-    seeds = seed or [0]
     source = find_model(model)
-    if prompt is None and not source.is_mixture:
+    unconditional = source.is_unconditional
+    seeds = seed or list(range(SHEET if unconditional else 1))
+    if prompt and unconditional:
+        raise UserError(f"{model} makes images without a prompt: leave out --prompt")
+    if prompt is None and not (source.is_mixture or unconditional):
         raise UserError("--prompt is missing; say what the sample shows")
     prompt = prompt or ""
     for number in seeds:
@@ -93,6 +99,10 @@ def sample(
         draw_samples(loaded, path)
         print(visible(path))
         return
+    if unconditional and len(seeds) > 1:
+        _write_sheet(loaded, seeds, frames, path)
+        print(visible(path))
+        return
     with progress_bars() as bars:
         if isinstance(loaded, Sampler):
             loaded.progress = add_bar(bars, f"sampling {loaded.name}, step")
@@ -105,6 +115,22 @@ def sample(
     else:
         write_video(path, pixels[0], loaded.fps)
     print(visible(path))
+
+
+def _write_sheet(model: Model, seeds: list[int], frames: int | None, path: Path) -> None:
+    """Write an unconditional model's images for these seeds into one picture, a row at a time."""
+    from pdmd.media import image_grid, write_png
+    from pdmd.progress import add_bar, progress_bars
+
+    images = []
+    with progress_bars() as bars:
+        progress = add_bar(bars, f"sampling {model.name}, image")
+        for start in range(0, len(seeds), ROW):
+            progress(start, len(seeds))
+            row = seeds[start : start + ROW]
+            images += list(model.generate([""] * len(row), row, frames)[:, 0])
+        progress(len(seeds), len(seeds))
+    write_png(path, image_grid(images, min(ROW, len(seeds)), scale=max(1, 96 // len(images[0]))))
 
 
 def _output(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from inspect import signature
 from pathlib import Path
@@ -14,9 +14,11 @@ from pdmd.files import cache_folder, parse_toml
 from pdmd.plan import METHODS, FakeSamples, Interval, Plan, Target, Weight, with_options
 from pdmd.recipes import find_recipe
 from pdmd.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
-from pdmd.teachers import Compute, Weights
+from pdmd.teachers import Compute, Weights, faster_dtype
+from pdmd.teachers.names import lora_paths
 
 Training = Literal["full", "lora"]
+Precision = Literal["float32", "bfloat16", "auto"]
 # More than this is a slip, and would fill the memory before it is noticed.
 Steps = Annotated[int, Range(1, 1000)]
 Samples = Annotated[int, Range(0, 10**6)]
@@ -30,15 +32,16 @@ class Config:
     a heading on a line of its own, and one sentence beside each field."""
 
     # Start here
-    method: str = "phased"  # `phased`, `dmd`, `few-step`, `stepwise`, `sgts`, `tdm` or `trajectory`.
+    method: str = "phased"  # `phased`, `dmd`, `few-step`, `stepwise`, `sgts`, `tdm`, `trajectory` or `path`.
     teacher: str = "sprites"  # `sprites`, `sprites-i2v`, `mixture`, a diffusers folder or a hub id.
     teacher_lora: str = ""  # A LoRA file of yours to merge into the teacher; for Wan2.2-A14B two, with a comma.
     teacher_lora_strength: float = 1.0  # The strength of that file.
+    start_from: str = ""  # A student to start from, in place of the teacher: [how](train.md#go-on).
     seed: Annotated[int, Range(0, 2**62)] = 0  # Seed of all random numbers in the run.
     # The method
     steps: Steps = 4  # Sampling steps of the student; `dmd` always has one.
     phases: Steps | None = None  # Number of phases, each with its own expert (`phased` only; two by default).
-    points: Count | None = None  # How often each step asks the teacher (`trajectory` only; 2 by default).
+    points: Count | None = None  # How often each step asks the teacher (`trajectory`: 2, `path`: 3).
     boundary: Count | None = None  # Steps in the first phase (`phased` only; split evenly by default).
     shift: Positive = 5.0  # Time shift of the sampling steps; above 1 they move towards noise.
     sgts: bool | None = None  # Stop at a random step inside a phase (`phased` only; on by default).
@@ -64,7 +67,7 @@ class Config:
     accumulate: Count = 1  # Compute a batch in this many parts, to save memory.
     context: Count = 1  # This many processes share the tokens of one sample.
     # Speed and memory
-    dtype: Literal["float32", "bfloat16"] = "float32"  # Precision of matrix products and frozen weights.
+    dtype: Precision = "float32"  # Precision of matrix products and frozen weights; `auto` takes the faster one.
     checkpointing: bool = False  # Recompute activations in the backward pass: less memory, more time.
     offload: bool = False  # Keep activations in the CPU's memory until the backward pass.
     compile: bool = False  # Compile the transformer's blocks with torch.compile.
@@ -74,6 +77,7 @@ class Config:
     lr: Positive = 1e-4  # Learning rate of the student.
     fake_lr: Positive = 1e-4  # Learning rate of F. An adapter's default is 10 times that of a whole F.
     lr_width: CountOr0 = 0  # Adapters' rates hold for transformers this wide; narrower ones learn faster. 0: for all.
+    lr_decay: bool = False  # The student's rate warms up, then falls linearly to zero at the end of each phase.
     beta1: Share = 0.0  # Decay of the mean of the gradients.
     beta2: Share = 0.999  # Decay of the mean of their squares.
     # The teacher's guidance
@@ -129,7 +133,8 @@ class Config:
 
     @property
     def compute(self) -> Compute:
-        return Compute(self.dtype, self.checkpointing, self.offload, self.compile, self.device, self.attention)
+        dtype = faster_dtype(self.device) if self.dtype == "auto" else self.dtype
+        return Compute(dtype, self.checkpointing, self.offload, self.compile, self.device, self.attention)
 
     def rows_at_once(self, processes: int) -> int:
         """How many samples a process computes at once in a training step, at most. `processes` share the batch."""
@@ -138,7 +143,7 @@ class Config:
     @property
     def lora_files(self) -> list[str]:
         """The LoRA files to merge into the teacher."""
-        return self.teacher_lora.split(",") if self.teacher_lora else []
+        return lora_paths(self.teacher_lora)
 
     @property
     def embeddings_folder(self) -> Path:
@@ -161,7 +166,7 @@ def make_config(
     changed = check(Config, dict(map(_parse_override, overrides)), "--set")
     found = find_recipe(recipe, changed.get("teacher") or teacher)
     given = {key: value for key, value in (("method", method), ("teacher", teacher)) if value is not None} | changed
-    method = given.get("method") or found.stated.get("method") or Config.method
+    method = given.get("method") or found.stated.get("method") or found.base.get("method") or Config.method
     own = for_method(found.stated, method, str(recipe)) | given
     base = for_method(found.base, method, found.name)
     kind = base.get("fake", Config.fake)
@@ -170,6 +175,7 @@ def make_config(
     if {"lr", "fake_lr"} & own.keys():  # rates that a user states are not changed
         base["lr_width"] = 0
     config = Config(**base | own)
+    config = replace(config, dtype=config.compute.dtype)  # a resumed run keeps what `auto` chose
     if config.prompts and not Path(config.prompts).exists():
         raise UserError(f"cannot read prompts {config.prompts}: there is no such file")
     for file in config.lora_files:

@@ -71,12 +71,17 @@ def export(
         raise UserError(f"{spec} is a teacher; export takes a finished run or a student's folder")
     if source.is_mixture:
         raise UserError(f"{spec} is a student of mixture, which is not a pipeline: its run is all there is")
+    if source.is_unconditional and (form == "lora" or compute.dtype != "float32"):
+        raise UserError(f"{spec} is a U-Net, which is exported whole and in float32: leave out --format and --dtype")
     if form == "lora" and not source.student.lora:
         raise UserError(f"{spec} has whole networks, no LoRA: use --format diffusers, or train with --student lora")
     check_student(source.whole())
     from pdmd.teachers import stored
 
-    task = stored.as_lora(source) if form == "lora" else stored.as_pipeline(source, compute)
+    if source.is_unconditional:
+        task = stored.as_copy(source)
+    else:
+        task = stored.as_lora(source) if form == "lora" else stored.as_pipeline(source, compute)
     _check_needs(task, to)
     try:
         with whole_folder(to) as folder:

@@ -128,10 +128,10 @@ def read_cached(path: Path) -> bytes:
     return content
 
 
-def write_cached(path: Path, text: str) -> None:
+def write_cached(path: Path, content: str | bytes) -> None:
     """Write a file into a cache folder, and delete those beside it that were not used for UNUSED seconds. Raises
     UserError or OSError if the folder cannot be written."""
-    write_text(path, text)
+    write_bytes(path, content) if isinstance(content, bytes) else write_text(path, content)
     for other in path.parent.iterdir():
         with contextlib.suppress(OSError):  # another process was quicker
             if other.stat().st_mtime < time.time() - UNUSED:

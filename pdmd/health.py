@@ -26,7 +26,7 @@ from pdmd.scale.processes import RowSplit
 from pdmd.sprites import grammar, reader
 from pdmd.state import State
 from pdmd.step import Batch, Networks, errors_of_parts, nothing
-from pdmd.teachers import Cond, Prompts, Teacher, expert_at
+from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher, expert_at
 
 PROMPTS, SEEDS = 4, 4
 #: Frames of each clip in a preview.
@@ -130,12 +130,14 @@ class Probe:
     ) -> None:
         """`bars` shows how far the teacher's own samples are: for a large model they take hours."""
         self.teacher, self.split = teacher, split
+        #: The samples of each prompt. Without prompts, all samples form one group.
+        self.seeds = PROMPTS * SEEDS if teacher.domain == UNCONDITIONAL else SEEDS
         # Prompts of medium length state some factors and leave others open.
         texts = prompts.texts
         middle = sorted(len(text.split()) for text in texts)[len(texts) // 2]
         by_length = sorted(dict.fromkeys(texts), key=lambda text: (abs(len(text.split()) - middle), text))
-        self.prompts = prompts[[texts.index(text) for text in by_length[:PROMPTS] for _ in range(SEEDS)]]
-        self.z = noise(teacher, [i % SEEDS for i in range(len(self.prompts))], teacher.frames)
+        self.prompts = prompts[[texts.index(text) for text in by_length[:PROMPTS] for _ in range(self.seeds)]]
+        self.z = noise(teacher, [i % self.seeds for i in range(len(self.prompts))], teacher.frames)
         self.cond = teacher.encode(self.prompts.texts, self.prompts.images).to(teacher.device)
         self.reference = reference or self._teacher_figures(bars)
 
@@ -194,8 +196,9 @@ class Probe:
                 shares.append(reader.fidelity(grammar.parse(text), reader.read(clip)))
             shown.append(clip[np.linspace(0, len(clip) - 1, min(SHOWN, len(clip))).round().astype(int)])
         if show:
-            show(np.stack(shown))
-        groups = x.flatten(1).view(-1, SEEDS, x[0].numel())
+            rows = PROMPTS if self.teacher.domain == UNCONDITIONAL else len(shown)
+            show(np.stack(shown).reshape(rows, -1, *shown[0].shape[1:]))
+        groups = x.flatten(1).view(-1, self.seeds, x[0].numel())
         pairs = torch.stack([torch.pdist(g) for g in groups]) / x[0].numel() ** 0.5
         motion = float(x.diff(dim=2).pow(2).mean().sqrt()) if x.ndim == 5 and x.shape[2] > 1 else 0.0
         colour, contrast = map(float, np.mean(looks, axis=0))

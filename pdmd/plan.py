@@ -13,10 +13,12 @@ training step computes its batch in parts, to save memory.
 | tdm      | N     | N      | the phase's step                 | disjoint: (s, start)    | x0         |
 | phased   | N     | K      | the last step; SGTS in a phase   | nested: (s, 1)          | exact      |
 | trajectory | N   | K      | each step by itself              | on the student's path   | no F       |
+| path     | N     | K      | each step by itself              | on the teacher's path   | no F       |
 
 Sources: DMD, arXiv 2311.18828; SGTS, Self-Forcing, arXiv 2506.08009; TDM, arXiv 2503.06674; Phased DMD,
 arXiv 2510.27684. `stepwise` is pdmd's own. It cuts the gradient between steps as DRTune does, arXiv 2405.00760.
-`trajectory` learns on the student's own path, as pi-Flow does, arXiv 2510.14974.
+`trajectory` learns on the student's own path, as pi-Flow does, arXiv 2510.14974. `path` learns where the
+teacher's own small steps lead, as SFD does, arXiv 2409.19681, but from the student's sample.
 """
 
 from __future__ import annotations
@@ -30,6 +32,7 @@ Interval = Literal["nested", "disjoint"]
 Target = Literal["exact", "naive", "x0"]
 Weight = Literal["paper", "normalised"]
 FakeSamples = Literal["stopped", "finished"]
+Along = Literal["line", "path"]
 
 
 @dataclass(frozen=True)
@@ -74,8 +77,9 @@ class Plan:
     which are then exported; 0 turns it off. `t_shift` is the time shift of the noise levels t; 1 draws them uniformly.
     `fake_samples` are what F learns from: rollouts with the phase's random stop, or finished ones, as users get them.
 
-    With `points` there is no F. Each of the student's steps learns the guided teacher's mean velocity on its way, from
-    this many points.
+    With `points` there is no F. Each of the student's steps learns the guided teacher's mean velocity, from this many
+    points `along` the student's straight line or the teacher's own path. With `unit_gradients` the gradient of each
+    step is scaled to length 1, so that all steps count equally.
     """
 
     phases: tuple[Phase, ...]
@@ -87,6 +91,8 @@ class Plan:
     t_shift: float = 1.0
     fake_samples: FakeSamples = "stopped"
     points: int = 0
+    along: Along = "line"
+    unit_gradients: bool = False
 
     @property
     def has_fake(self) -> bool:
@@ -212,6 +218,11 @@ def trajectory(*, steps: int = 4, phases: int = 1, shift: float = 5.0, points: i
     return Plan(split(steps, phases, shift, each_step=True), fits=0, points=points)
 
 
+def path(*, steps: int = 4, phases: int = 1, shift: float = 5.0, points: int = 3) -> Plan:
+    """N steps, each of which learns where the teacher's own small steps lead from the same sample. There is no F."""
+    return Plan(split(steps, phases, shift, each_step=True), fits=0, points=points, along="path", unit_gradients=True)
+
+
 def tdm(*, steps: int = 4, shift: float = 5.0, interval: Interval = "disjoint") -> Plan:
     """N phases of one step each. They share one network and are trained together on disjoint intervals."""
     return Plan(split(steps, steps, shift, interval=interval, shared=True), target="x0", interleaved=True)
@@ -227,6 +238,7 @@ METHODS: dict[str, Callable[..., Plan]] = {
     "phased": phased,
     "tdm": tdm,
     "trajectory": trajectory,
+    "path": path,
 }
 
 

@@ -1,4 +1,5 @@
-"""Rollouts: the student's own steps from noise to the samples x_s at the end of a phase."""
+"""Rollouts: the student's own steps from noise to the samples x_s at the end of a phase, and the teacher's mean
+velocity over one of these steps."""
 
 from __future__ import annotations
 
@@ -12,10 +13,12 @@ from torch import Tensor, nn
 
 from pdmd.flow import euler, x0_from_velocity
 from pdmd.plan import Phase
-from pdmd.teachers import Cond
+from pdmd.teachers import Cond, Teacher
 
 #: (network, x_t (n, ...), t (n,), condition) -> velocity (n, ...), float32.
 Velocity = Callable[[nn.Module, Tensor, Tensor, Any], Tensor]
+#: Fine details appear at the lowest noise levels, so on the way to t = 0 the teacher's steps shrink with this power.
+SHRINK = 1.5
 
 
 @dataclass(frozen=True)
@@ -68,3 +71,36 @@ def simulate(
     for phase in phases:
         x = rollout(velocity, experts[phase.expert], phase, x, cond, phase.steps).x_s
     return x
+
+
+def along_line(teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int) -> Tensor:
+    """The guided teacher's mean velocity (n, ...) on the straight line that the student's velocity v draws from x at
+    noise level t down to s. The teacher is asked in the middles of `points` equal parts."""
+    total = torch.zeros_like(x)
+    for k in range(points):
+        u = t + (k + 0.5) / points * (s - t)
+        total += teacher.guided(euler(x, v, t, u), x.new_full((len(x),), u), cond)
+    return total / points
+
+
+def along_path(teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int) -> Tensor:
+    """The guided teacher's mean velocity (n, ...) on its own path from x at noise level t down to s, in `points` small
+    steps. The student's velocity v plays no part.
+
+    The steps are of second order at one call each: the Adams-Bashforth rule predicts a step, and the velocity at its
+    end first corrects that step by the trapezoidal rule and then predicts the next one.
+    """
+    power = SHRINK if s == 0 else 1.0
+    levels = [s + (t - s) * (1 - k / points) ** power for k in range(points + 1)]
+    x_u, v_u = x, teacher.guided(x, x.new_full((len(x),), t), cond)
+    predicted = euler(x_u, v_u, t, levels[1])
+    for before, u, after in zip(levels, levels[1:], levels[2:], strict=False):
+        v_before, v_u = v_u, teacher.guided(predicted, x.new_full((len(x),), u), cond)
+        x_u = euler(x_u, (v_before + v_u) / 2, before, u)
+        slope = (v_u - v_before) / (u - before)
+        predicted = euler(x_u, v_u + slope * (after - u) / 2, u, after)
+    return (x - predicted) / (t - s)
+
+
+#: The target of a step without F, by the plan's `along`.
+MEAN_VELOCITY = {"line": along_line, "path": along_path}

@@ -192,6 +192,7 @@ class Student(Sampler):
         return self._identity | sampler
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
+        x = self.teacher.from_noise(x, self.grid[0])
         return expert_flow(self.teacher, self.experts, self.expert_of_step, x, cond, self.grid, self.progress)
 
 

@@ -7,6 +7,7 @@ and F can have one for each of the teacher's.
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 import torch
@@ -20,6 +21,10 @@ from pdmd.teachers import Lora, Teacher, expert_at
 
 #: Devices on which torch runs AdamW as one operation.
 FUSED = ("cpu", "cuda", "mps", "xpu")
+#: With `lr_decay`, the student's rate rises over this many updates.
+WARM_UP = 3
+#: A network's parameters by name.
+Weights = dict[str, Tensor]
 
 
 @dataclass
@@ -81,10 +86,22 @@ def share_of_start(config: Config) -> float:
     return max(shares)
 
 
-def begin(teacher: Teacher, config: Config, stage: int = 0, step: int = 0) -> State:
-    """The state at the start of a stage. All experts are copies of the teacher."""
+def begin(teacher: Teacher, config: Config, stage: int = 0, step: int = 0, start: Sequence[Weights] = ()) -> State:
+    """The state at the start of a stage. The experts are copies of the teacher, or have the weights in `start`."""
     experts = [networks.shard(net, teacher.device, config.context) for net in first_experts(teacher, config)]
+    for net, weights in zip(experts, start, strict=False):
+        for name, parameter in net.named_parameters():
+            networks.copy_into(parameter.data, weights[name])
     return begin_stage(teacher, config, experts, stage, step)
+
+
+def start_weights(teacher: Teacher, config: Config) -> list[Weights]:
+    """The weights that `start_from` gives each expert. Raises UserError if that student does not fit."""
+    from pdmd.teachers.warm_start import start_from  # loads diffusers
+
+    experts = first_experts(teacher, config)
+    start_from(config.start_from, teacher, experts, [config.plan().level(k) for k in range(len(experts))])
+    return [{name: p.detach().cpu() for name, p in net.named_parameters()} for net in experts]
 
 
 def first_experts(teacher: Teacher, config: Config) -> list[nn.Module]:
@@ -148,6 +165,18 @@ def rate_of(net: nn.Module, lr: float, config: Config) -> float:
     adapted = [one for one in (net.values() if isinstance(net, nn.ModuleDict) else [net]) if isinstance(one, Adapted)]
     widths = [a.weight.shape[1] for one in adapted for a, _ in one.parts().values()]
     return lr * math.sqrt(config.lr_width / min(widths)) if widths else lr
+
+
+def set_rate(state: State, config: Config) -> None:
+    """With `lr_decay`, give the student's optimiser its learning rate for the next update."""
+    if not config.lr_decay:
+        return
+    stage, end = stage_of(config, state.step)
+    start = first_step(config, stage)
+    done = state.step - start
+    share = min(1.0, (done + 1) / WARM_UP) * (1 - done / (end - start))
+    for group in state.expert.optimizer.param_groups:
+        group["lr"] = share * rate_of(state.expert.net, config.lr, config)
 
 
 def _adamw(net: nn.Module, lr: float, config: Config) -> torch.optim.Optimizer:

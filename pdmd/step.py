@@ -20,7 +20,7 @@ from torch import Tensor, nn
 from pdmd.flow import euler, renoise, shift_time, x0_from_velocity
 from pdmd.loss import STRAIGHTEN, fake_gap, fake_loss, normaliser, path_loss, student_gradient, surrogate
 from pdmd.plan import Phase, Plan
-from pdmd.rollout import Rollout, draw_stop, jumps, rollout
+from pdmd.rollout import MEAN_VELOCITY, Rollout, along_line, draw_stop, jumps, rollout
 from pdmd.teachers import Cond, Teacher
 
 #: t stays this share of the interval away from both its ends, before the time shift.
@@ -115,8 +115,9 @@ class Trainee:
     optimizer: torch.optim.Optimizer
     loss_scale: int = 1
 
-    def descend(self, losses: Iterable[Tensor], name: str) -> Tensor:
-        """One optimiser step down the sum of the losses. Each loss is back-propagated before the next is computed.
+    def descend(self, losses: Iterable[Tensor], name: str, unit: bool = False) -> Tensor:
+        """One optimiser step down the sum of the losses. Each loss is back-propagated before the next is computed. With
+        `unit` a gradient that is too short to be clipped is scaled up to that length.
 
         Returns the gradient's norm before clipping. Raises NotFinite if the gradient (checked before the step) or the
         weights (checked after it) are not finite. In the second case the state must not be saved.
@@ -126,6 +127,8 @@ class Trainee:
             (self.loss_scale * loss).backward()
         weights = [p for group in self.optimizer.param_groups for p in group["params"]]
         norm = finite(f"{name}_gradient", _whole(torch.nn.utils.clip_grad_norm_(weights, CLIP)))
+        if unit and not norm.is_meta and 0 < norm < CLIP:
+            torch._foreach_mul_([p.grad for p in weights if p.grad is not None], CLIP / float(norm))
         self.optimizer.step()
         finite(f"{name}_weights", _whole(torch.nn.utils.get_total_norm(weights)))
         return norm
@@ -281,14 +284,7 @@ def update_student(
     return Update(torch.cat(gradients).pow(2).mean(), norm, torch.cat(normalisers))
 
 
-def mean_velocity(teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int) -> Tensor:
-    """The guided teacher's mean velocity (n, ...) on the straight line that v makes from x at noise level t down to s:
-    the mean over the middles of as many equal parts as there are `points`."""
-    total = torch.zeros_like(x)
-    for k in range(points):
-        u = t + (k + 0.5) / points * (s - t)
-        total += teacher.guided(euler(x, v, t, u), x.new_full((len(x),), u), cond)
-    return total / points
+mean_velocity = along_line  # its name in version 0.3.0
 
 
 def follow_teacher(
@@ -300,7 +296,7 @@ def follow_teacher(
     `parts` and `before_part` are those of `fit_fake`.
     """
     velocity, expert, errors, norms = nets.teacher.velocity, nets.expert.net, [], []
-    groups = nets.groups(batch, parts, phase.times)
+    groups, target_of = nets.groups(batch, parts, phase.times), MEAN_VELOCITY[plan.along]
     samples = [[part.start for part, _ in group] for group in groups]
 
     def losses(t: float, s: float) -> Iterator[Tensor]:
@@ -312,7 +308,7 @@ def follow_teacher(
                 vs = [velocity(expert, x, u, part.cond) for x, u, (part, _) in zip(xs, at, group, strict=True)]
             with torch.no_grad():
                 targets = [
-                    finite("teacher", mean_velocity(nets.teacher, x, v, part.cond, t, s, plan.points))
+                    finite("teacher", target_of(nets.teacher, x, v, part.cond, t, s, plan.points))
                     for x, v, (part, _) in zip(xs, vs, group, strict=True)
                 ]
             for i, (part, share) in enumerate(group):
@@ -323,5 +319,5 @@ def follow_teacher(
                 yield loss
 
     for t, s in pairwise(phase.times):
-        norms.append(nets.expert.descend(losses(t, s), "student"))
+        norms.append(nets.expert.descend(losses(t, s), "student", plan.unit_gradients))
     return Update(torch.stack(errors).sum(), torch.stack(norms).max(), None)

@@ -9,7 +9,7 @@ import signal
 import time
 from collections.abc import Callable, Iterable
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from types import FrameType
@@ -78,28 +78,31 @@ class Diverged(UserError):  # noqa: N818 - says what happened
 
 @dataclass(frozen=True)
 class Task:
-    """What a configuration asks for, loaded and ready to train."""
+    """What a configuration asks for, loaded and ready to train. `start` has the weights of `start_from` until the
+    experts have taken them."""
 
     config: Config
     teacher: Teacher
     batches: Batches
+    start: list[states.Weights] = field(default_factory=list)
 
 
-def prepare(config: Config, say: Say | None = None, begun: str = "") -> Task:
-    """Load the teacher and the prompts. Writes nothing. `say` and `begun` are those of `Batches`. Raises UserError for
-    bad input."""
+def prepare(config: Config, say: Say | None = None, begun: str = "", checkpointed: bool = False) -> Task:
+    """Load the teacher and the prompts. Writes nothing. `say` and `begun` are those of `Batches`. A run that is
+    `checkpointed` does not need its `start_from` any more. Raises UserError for bad input."""
     processes.check_shares(config.batch, config.context, processes.size())
     with processes.in_turn():
         with during("loading the teacher"):
             teacher = teacher_of(config, config.compute)
         teacher.shape(teacher.frames)  # raises UserError if the family makes no clips of this length
         teacher.check_student(config.plan().grid, lora="lora" in (config.student, config.fake))
+        start = states.start_weights(teacher, config) if config.start_from and not checkpointed else []
         batches = Batches(teacher, config, say, begun)
     if config.context > 1:
         check_tokens(teacher, config, batches.banks)
     for net in teacher.experts:
         networks.shard(net, teacher.device, config.context)
-    return Task(config, teacher, batches)
+    return Task(config, teacher, batches, start)
 
 
 def teacher_of(config: Config, compute: Compute) -> Teacher:
@@ -158,7 +161,8 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bar
             probe = Probe(teacher, batches.banks[teacher.frames].prompts, batches.split, reference, bars)
         if not (saved or reference):  # at once: for a large teacher it took hours
             run.log(0, **probe.reference.flat("teacher"))
-    state = _load_state(run, task) if saved else states.begin(teacher, config)
+    state = _load_state(run, task) if saved else states.begin(teacher, config, start=task.start)
+    task.start.clear()
     watch, saved_at, headway = FakeWatch(), time.monotonic(), None
     with signals:
         while state.step < config.generator_steps:
@@ -227,6 +231,7 @@ def train_step(task: Task, state: State, stage: int) -> dict[str, float]:
         batch = batches.draw(state, phase, frames, rng, level)
         losses.append(processes.mean(fit_fake(nets, plan, phase, batch, config.accumulate, before_part)))
     batch = batches.draw(state, phase, frames, rng, level)
+    states.set_rate(state, config)
     update = update_student(nets, plan, phase, batch, config.accumulate, before_part)
     for name, average in (state.average or {}).items():
         average.lerp_(state.expert.net.get_parameter(name).data, 1 - plan.ema)

@@ -8,12 +8,13 @@ import sys
 from contextlib import AbstractContextManager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from pdmd.errors import INTERRUPTED, Stopped, UserError, visible
 from pdmd.plan import METHODS
+from pdmd.teachers import UNCONDITIONAL
 
 if TYPE_CHECKING:
     from pdmd.config import Config
@@ -26,12 +27,12 @@ MOST_OF_START = 0.1
 
 
 def train(
-    method: Annotated[str | None, typer.Option(help=f"{', '.join(METHODS)}.  [phased]")] = None,
+    method: Annotated[str | None, typer.Option(help=f"{', '.join(METHODS)}.  [the recipe's]")] = None,
     teacher: Annotated[
         str | None,
         typer.Option(
-            help="sprites, sprites-i2v, mixture, or a diffusers folder or hub id of Wan, Qwen-Image, Z-Image or "
-            "FLUX.2-klein.  [sprites]"
+            help="sprites, sprites-i2v, mixture, or a diffusers folder or hub id of Wan, Qwen-Image, Z-Image, "
+            "FLUX.2-klein or an unconditional U-Net.  [sprites]"
         ),
     ] = None,
     recipe: Annotated[
@@ -53,7 +54,7 @@ def train(
     out: Annotated[Path | None, typer.Option(help="The run's folder.  [runs/TEACHER-METHOD]")] = None,
     resume: Annotated[bool, typer.Option("--resume", help="Go on with the run in --out.")] = False,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Only say what the run would need of a GPU: memory, hours, dollars.")
+        bool, typer.Option("--dry-run", help="Only say what the run would need: memory, time, dollars.")
     ] = False,
     gpus: Annotated[int, typer.Option(min=1, metavar="N", help="With --dry-run: on this many GPUs.")] = 1,
     json: Annotated[
@@ -94,16 +95,30 @@ def train(
                 print(f"--gpus only counts with --dry-run. {many_gpus(gpus)}")
             _begin(config, out, recipe)
             return
-        from pdmd.memory import advice, sizes
-        from pdmd.scale import processes
-        from pdmd.teachers.published import HUB_IDS
-
-        processes.check_shares(config.batch, config.context, gpus)
         with json_output(json) as write:
-            known = {hub_id: name for name, hub_id in HUB_IDS.items()}  # of these nothing is downloaded
-            size = sizes.find_size(known.get(config.teacher, config.teacher))
-            print(advice.dry_run(size, config, gpus))
-            write(as_json(advice.figures(size, config, gpus)))
+            write(as_json(_dry_run(config, gpus)))
+
+
+def _dry_run(config: Config, gpus: int) -> dict[str, Any]:
+    """Print what a run would need, and return the numbers."""
+    from pdmd.memory import advice, sizes
+    from pdmd.scale import processes
+    from pdmd.teachers.names import is_unconditional
+    from pdmd.teachers.published import HUB_IDS
+
+    processes.check_shares(config.batch, config.context, gpus)
+    if is_unconditional(config.teacher):
+        from pdmd.memory import unet
+
+        if gpus > 1:
+            raise UserError(f"the dry run times {config.teacher} on one device of this machine: leave out --gpus")
+        needs = unet.figures(config)
+        print(unet.dry_run(config, needs))
+        return needs
+    known = {hub_id: name for name, hub_id in HUB_IDS.items()}  # of these nothing is downloaded
+    size = sizes.find_size(known.get(config.teacher, config.teacher))
+    print(advice.dry_run(size, config, gpus))
+    return advice.figures(size, config, gpus)
 
 
 def _processes() -> AbstractContextManager[None]:
@@ -131,6 +146,7 @@ def _begin(config: Config, out: Path | None, recipe: Path | None) -> None:
 def _go_on(folder: Path) -> None:
     """Train an interrupted run to its end."""
     print(visible(f"loading {folder}"))
+    from pdmd.checkpoints import list_checkpoints
     from pdmd.run import Run
     from pdmd.teachers.model_files import has_student
 
@@ -138,11 +154,13 @@ def _go_on(folder: Path) -> None:
     if has_student(run.student):
         print(visible(f"{folder} is finished: its student is {run.student}"))
         return
-    task = _load(run.config, str(run.begun_with.get("prompts", "")))
+    task = _load(
+        run.config, str(run.begun_with.get("prompts", "")), checkpointed=bool(list_checkpoints(run.checkpoints))
+    )
     _train(run, task, True, "its own settings")
 
 
-def _load(config: Config, begun: str = "", folder: Path | None = None) -> Task:
+def _load(config: Config, begun: str = "", folder: Path | None = None, checkpointed: bool = False) -> Task:
     """The teacher and the prompts, after a look at whether the run fits this machine. `begun` is that of `Batches`, and
     a new run has a `folder`."""
     import torch
@@ -181,7 +199,7 @@ def _load(config: Config, begun: str = "", folder: Path | None = None) -> Task:
             warn(warning)
         if config.prompts and size.domain == "open" and (warning := short_warning(read_prompts(config.prompts))):
             warn(warning)
-    task = prepare(config, warn, begun)
+    task = prepare(config, warn, begun, checkpointed)
     if size:
         task.teacher.roomy = advice.holds_all(size, config)
     return task
@@ -239,6 +257,9 @@ def _say_what_next(run: Run, teacher: Teacher, recipe: Path | None) -> None:
 
         print(f"samples: {modes.draw_run(run.folder)}")
         commands = modes.next_commands(run.folder, run.config.method, recipe)
+    elif teacher.domain == UNCONDITIONAL:
+        models = f"--model {run.folder} --model {run.config.teacher}"
+        commands = [f"pdmd sample {run.folder} --out sheet.png", f"pdmd bench {models}"]
     elif teacher.first_frames:
         frames = "" if teacher.domain == "sprites" else " --first-frames DIR"
         commands = [f"{sample} --image FILE", f"pdmd bench --suite motion-i2v --model {run.folder}{frames}"]

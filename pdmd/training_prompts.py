@@ -19,7 +19,7 @@ from pdmd.files import typed_path
 from pdmd.progress import Update, add_bar, progress_bars
 from pdmd.prompt_file import READINGS, Row, Say, read_rows
 from pdmd.sprites.grammar import check_words
-from pdmd.teachers import Cond, Prompts, Teacher
+from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher
 
 #: How many captions that are too long are named.
 SHOWN = 5
@@ -69,6 +69,8 @@ def prompts_of(
         if begun and teacher.domain == "open" and checksum(own.values()) != begun:
             return dict.fromkeys(lengths, Prompts(captions.earlier(count, seed)))
         return own
+    if teacher.domain == UNCONDITIONAL:
+        raise UserError(f"teacher {teacher.name} takes no prompts: leave out --set prompts")
     path = Path(config.prompts)
 
     def read(rows: Sequence[Row]) -> dict[int, Prompts]:

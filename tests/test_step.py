@@ -11,7 +11,7 @@ from torch import Tensor, nn
 from pdmd import step
 from pdmd.flow import score_from_velocity, shift_time
 from pdmd.plan import METHODS, Phase, Plan, phased, sgts, stepwise, trajectory, with_options
-from pdmd.rollout import jumps, rollout, simulate
+from pdmd.rollout import along_path, jumps, rollout, simulate
 from pdmd.step import Batch, Networks, Trainee, draw, draw_noise, draw_t, fake_error, fit_fake, update_student
 from pdmd.teachers.mixture import MLP, Mixture, Modes
 
@@ -259,3 +259,23 @@ def test_without_f_each_step_learns_the_mean_velocity_along_it(monkeypatch):
     update = update_student(nets, plan, phase, drawn, 4)  # an update after each step: from 1 to .9, and to .81
     assert update.gradient == pytest.approx((1 + 0.9**2) / 2)
     assert float(net.off.detach()) == pytest.approx(0.81)
+
+
+@pytest.mark.parametrize(("t", "s"), [(0.8, 0.5), (0.4, 0.0)])
+def test_the_teachers_path_is_followed_to_second_order(t, s):
+    """For a Gaussian the path is known: x keeps its size in standard deviations. A rule of first order would have a
+    quarter of the error with four times the points."""
+    gaussian, x = Mixture(means=((0.0, 0.0),), weights=(1.0,), std=0.5), draw_noise(torch.empty(BATCH, 2), rng(2))
+    deviation_t, deviation_s = (((1 - u) ** 2 * 0.25 + u**2) ** 0.5 for u in (t, s))
+    exact = x * (1 - deviation_s / deviation_t) / (t - s)
+    errors = [(along_path(gaussian, x, x, COND, t, s, points) - exact).norm() / x.norm() for points in (8, 32)]
+    assert errors[0] < 0.01
+    assert errors[1] < errors[0] / 8
+
+
+def test_unit_gradients_make_small_and_large_errors_count_equally():
+    for size in 1e-3, 1e3:
+        net = nn.Linear(1, 1, bias=False)
+        before = net.weight.detach().clone()
+        Trainee(net, torch.optim.SGD(net.parameters(), 1.0)).descend([size * net.weight.sum()], "student", unit=True)
+        assert float(before - net.weight.detach()) == pytest.approx(1.0, rel=1e-4)

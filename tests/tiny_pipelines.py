@@ -12,6 +12,8 @@ from diffusers import (
     AutoencoderKLLTXVideo,
     AutoencoderKLQwenImage,
     AutoencoderKLWan,
+    DDPMPipeline,
+    DDPMScheduler,
     FlowMatchEulerDiscreteScheduler,
     Flux2KleinPipeline,
     Flux2Transformer2DModel,
@@ -19,6 +21,7 @@ from diffusers import (
     LTXVideoTransformer3DModel,
     QwenImagePipeline,
     QwenImageTransformer2DModel,
+    UNet2DModel,
     WanImageToVideoPipeline,
     WanPipeline,
     WanTransformer3DModel,
@@ -254,3 +257,29 @@ def stock_latents(teacher: PipelineTeacher, x: torch.Tensor) -> torch.Tensor:
 def images(texts: Sequence[str]) -> list[np.ndarray]:
     """A first frame for each prompt, which only image-to-video teachers look at."""
     return [np.random.default_rng(len(text)).integers(0, 256, (32, 32, 3), np.uint8) for text in texts]
+
+
+def unconditional(
+    folder: Path,
+    prediction: str = "epsilon",
+    schedule: str = "linear",
+    channels: int = 3,
+    size: int | tuple[int, int] = 8,
+    zero_snr: bool = False,
+) -> Path:
+    """An unconditional U-Net, saved as diffusers' training example saves one."""
+    with torch.random.fork_rng():
+        torch.manual_seed(0)
+        unet = UNet2DModel(
+            sample_size=size,
+            in_channels=channels,
+            out_channels=channels,
+            block_out_channels=(32,),
+            layers_per_block=1,
+            down_block_types=("DownBlock2D",),
+            up_block_types=("UpBlock2D",),
+            norm_num_groups=8,
+        )
+    scheduler = DDPMScheduler(prediction_type=prediction, beta_schedule=schedule, rescale_betas_zero_snr=zero_snr)
+    DDPMPipeline(unet, scheduler).save_pretrained(folder)
+    return folder

@@ -42,6 +42,10 @@ LIBRARIES = ("opencv", "timm", "rapidocr", "package")
 Formats = Callable[[str], FrameFormat | None]
 
 
+class NoPairsError(UserError):
+    """No prompt or file name is on both sides."""
+
+
 def formats_of(saved: SavedResult) -> Formats:
     return dict(zip((row["file"] for row in saved.items), map(format_of, saved.items), strict=True)).get
 
@@ -61,7 +65,7 @@ def check_pairs(pairs: JointTable, paths: Sequence[Path], formats: Sequence[Form
     if not pairs.pairs:
         why = f"; {UNCOUNTABLE}" if UNCOUNTABLE in pairs.readings else ""
         first = [" and ".join(unit.id for unit in units[:2]) or "nothing" for units in pairs.alone]
-        raise UserError(
+        raise NoPairsError(
             f"not comparable: no prompt or file name is in both; {paths[0]} starts with {visible(first[0])}, "
             f"{paths[1]} with {visible(first[1])}{why}. Name the files alike (docs/measure.md)"
         )

@@ -7,6 +7,7 @@ from operator import attrgetter
 
 from ..stats import Interval, PValue
 from .aligned_results import AlignedResults
+from .coverage import Coverage
 from .faults import FaultCount
 from .gates import FAILED, PASSED, UNDECIDED, Outcome
 from .votes import Preference
@@ -105,6 +106,7 @@ class Comparison:
     same_files: bool = False
     faults: tuple[FaultCount, ...] = ()
     people: tuple[Preference, ...] = ()  # what they prefer, by question
+    coverage: Coverage | None = None  # no gate judges it
 
     def __str__(self) -> str:
         return "\n".join(self.summary)

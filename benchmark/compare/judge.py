@@ -25,6 +25,7 @@ from . import words
 from .aligned_results import AlignedResults
 from .comparable import check_comparable, other_libraries
 from .comparison import SCHEMA_VERSION, Change, Comparison, Judged, PromptChange, Source
+from .coverage import coverage_of
 from .equal_noise import FLOW, under_equal_noise
 from .faults import count_faults
 from .gates import FAILED, NOT_WORSE, Gates, check_suite, decide, default_gates
@@ -108,6 +109,7 @@ def _compared(base: SavedResult, student: SavedResult, gates: Gates, same_noise:
         same_files=results.same_files,
         faults=faults,
         results=results,
+        coverage=coverage_of(results),
     )
 
 

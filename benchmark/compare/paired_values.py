@@ -127,13 +127,17 @@ def pair_alike(results: AlignedResults, metric: str) -> PairedValues:
     )
 
 
+def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]:
+    """DINOv2's embeddings of the base and of the student, for the samples that both have."""
+    base = _of_samples(_embeddings(results.base, CONTENT[0]), results.base, results.readable[0])
+    student = _of_samples(_embeddings(results.student, CONTENT[0]), results.student, results.readable[1])
+    return base, student
+
+
 def pair_content(results: AlignedResults) -> list[PairedValues]:
     """The metrics of CONTENT, as far as there are enough prompts or seeds. What is missing is left to the other
     metrics."""
-    base, student = (
-        _of_samples(_embeddings(saved, CONTENT[0]), saved, readable)
-        for saved, readable in zip((results.base, results.student), results.readable, strict=True)
-    )
+    base, student = content_embeddings(results)
     shared = [key for key in base if key in student]
     several = [key for key in shared if min(len(base[key]), len(student[key])) > 1]
 

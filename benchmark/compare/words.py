@@ -210,7 +210,8 @@ def notes(comparison: Comparison) -> list[str]:
         for c in comparison.changes
         if c.judged.n < c.n
     ]
-    return [*few, *still, *comparison.notes, *unguarded, *_not_judged(comparison, judged)]
+    coverage = [str(comparison.coverage)] if comparison.coverage else []
+    return [*coverage, *few, *still, *comparison.notes, *unguarded, *_not_judged(comparison, judged)]
 
 
 def _not_judged(comparison: Comparison, judged: Set[str]) -> Iterator[str]:

@@ -10,6 +10,7 @@ from pdmd.media.writing import (
     as_fraction,
     codec_record,
     contact_sheet,
+    image_grid,
     write_png,
     write_video,
 )

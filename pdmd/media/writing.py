@@ -59,7 +59,7 @@ def as_fraction(fps: float | Fraction) -> Fraction:
     return exact
 
 
-def write_video(path: Path, frames: Iterable[np.ndarray], fps: float | Fraction, codec: Codec = CODEC) -> None:
+def write_video(path: Path | str, frames: Iterable[np.ndarray], fps: float | Fraction, codec: Codec = CODEC) -> None:
     """Write frames, uint8 (H, W, 3), RGB, at exactly `fps`: H.264 in MP4, or FFV1 in Matroska. They are an array
     (F, H, W, 3), or come one by one.
 
@@ -86,16 +86,16 @@ def write_video(path: Path, frames: Iterable[np.ndarray], fps: float | Fraction,
                 container.mux(stream.encode(av.VideoFrame.from_ndarray(np.ascontiguousarray(frame), format="rgb24")))
             container.mux(stream.encode())
 
-    write_whole(path, write)
+    write_whole(Path(path), write)
 
 
-def write_png(path: Path, image: np.ndarray) -> None:
+def write_png(path: Path | str, image: np.ndarray) -> None:
     """Write an image, uint8 (H, W, 3), RGB, as PNG. Raises UserError if the file cannot be written."""
     _check_pixels(image, 3)
     done, content = cv2.imencode(".png", cv2.cvtColor(image, cv2.COLOR_RGB2BGR))
     if not done:
         raise UserError(f"cannot encode {path} as PNG")
-    write_bytes(path, content.tobytes())
+    write_bytes(Path(path), content.tobytes())
 
 
 def contact_sheet(clips: Sequence[np.ndarray], columns: int, gap: int = 2, scale: int = 1) -> np.ndarray:
@@ -109,6 +109,13 @@ def contact_sheet(clips: Sequence[np.ndarray], columns: int, gap: int = 2, scale
         padded = np.pad(picked, ((0, 0), (0, gap), (0, gap), (0, 0)), constant_values=255)
         rows.append(np.concatenate(list(padded), axis=1)[:, : -gap or None])
     return np.concatenate(rows)[: -gap or None]
+
+
+def image_grid(images: Sequence[np.ndarray], columns: int, scale: int = 1) -> np.ndarray:
+    """One picture of images of one size, uint8 (H, W, 3), in rows of `columns`. The last row is filled with white."""
+    filled = [*images, *[np.full_like(images[0], 255)] * (-len(images) % columns)]
+    rows = [np.stack(filled[start : start + columns]) for start in range(0, len(filled), columns)]
+    return contact_sheet(rows, columns, scale=scale)
 
 
 def codec_record(codec: Codec = CODEC) -> dict[str, object]:

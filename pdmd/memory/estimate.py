@@ -9,8 +9,8 @@ from pathlib import Path
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.memory.machine import GB as GB
+from pdmd.memory.passes import passes
 from pdmd.memory.sizes import Size
-from pdmd.pool import has_pool
 from pdmd.prompt_file import read_rows
 from pdmd.teachers import expert_at
 from pdmd.teachers.embeddings import IN_MEMORY
@@ -226,26 +226,12 @@ def step_flops(size: Size, config: Config) -> float:
     A forward pass takes 2 for each weight and token, and attention 4 for each pair of tokens and channel. The gradient
     of the input takes as many again, and so does that of the weights; of attention it takes twice as many.
     """
-    plan = config.plan()
+    each = passes(config)
     linear, attention = 2.0 * size.per_token * size.tokens, 4.0 * size.tokens**2 * size.width * size.blocks
     forward = linear + attention
 
     def backward(whole: bool) -> float:
         return linear * (1 + whole) + 2 * attention + config.checkpointing * forward
 
-    total = 0.0
-    for phase in plan.phases:
-        before = sum(earlier.steps for earlier in plan.before(phase))
-        if has_pool(config, phase):
-            total += before * forward * (config.pool_refresh is None)  # then each step adds a batch to the pool
-            before = 0
-        if not plan.has_fake:
-            asked = 2 * plan.points  # T with guidance
-            total += (before + phase.steps * (1 + asked)) * forward + phase.steps * backward(config.student == "full")
-            continue
-        fit = (before + plan.rollout_steps(phase, of_fake=True) + 1) * forward + backward(config.fake == "full")
-        graph = phase.steps if phase.full_graph or phase.each_step else 1
-        others = 3  # T with guidance, and F
-        update = (before + plan.rollout_steps(phase) + others) * forward + graph * backward(config.student == "full")
-        total += plan.fits * fit + update
-    return config.batch * total / len(plan.phases)
+    student, fake = backward(config.student == "full"), backward(config.fake == "full")
+    return config.batch * (each.forward * forward + each.student_backward * student + each.fake_backward * fake)

@@ -18,7 +18,7 @@ from pdmd.errors import UserError, first_line
 from pdmd.scale.networks import blocks_of
 from pdmd.teachers.embeddings import model_class
 from pdmd.teachers.model_files import read_settings
-from pdmd.teachers.names import SHIPPED, find_model
+from pdmd.teachers.names import SHIPPED, find_model, is_unconditional
 from pdmd.teachers.pipeline_folder import read_blueprint, settings_folder
 from pdmd.teachers.published import PUBLISHED, Blueprint
 
@@ -147,6 +147,8 @@ def find_size(spec: str) -> Size:
     student, or of the base that its adapters sit on. Raises UserError if they do not say enough."""
     if spec == "mixture":
         raise UserError("teacher mixture needs no GPU, and hardly any memory")
+    if is_unconditional(spec):
+        raise UserError(f"{spec} is an unconditional U-Net; pdmd train --dry-run measures what it needs")
     spec = str(SHIPPED.get(spec, spec))
     try:
         student = None if spec in PUBLISHED else find_model(spec).student

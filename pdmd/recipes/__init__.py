@@ -9,12 +9,13 @@ from typing import Any
 from pdmd.errors import UserError, first_line
 from pdmd.files import parse_toml, read_content, with_home
 from pdmd.teachers import EMBEDDED
+from pdmd.teachers.names import earlier_settings, is_unconditional
 
 #: Earlier versions needed whole recipes: a user's file stood alone. One that still does states all of these, as far as
 #: its teacher's recipe has them.
 WHOLE = ("student", "fake", "steps", "shift", "weight", "fits", "generator_steps", "batch", "lr", "pool")
 #: Settings that name files and folders.
-PATHS = ("teacher", "teacher_lora", "prompts", "embeddings")
+PATHS = ("teacher", "teacher_lora", "start_from", "prompts", "embeddings")
 #: What a whole recipe leaves to the defaults of its time. F has several experts since recipes state `t_shift`.
 EARLIER_DEFAULTS, BEFORE_T_SHIFT = {"pool_refresh": 0}, {"fake_experts": False}
 #: The rates and strengths of adapters until version 0.2.0.
@@ -42,13 +43,20 @@ class Recipe:
     stated: dict[str, Any]
 
 
+def recipe_of(teacher: str) -> str:
+    """The name of a teacher's own recipe."""
+    if teacher in EMBEDDED:
+        return teacher
+    return "unconditional" if is_unconditional(teacher) else "default"
+
+
 def find_recipe(recipe: Path | None, teacher: str | None) -> Recipe:
     """The recipe that `--recipe` names, a file or one of this folder; if it is None, the teacher's. Raises UserError if
     the file cannot be read."""
     shipped = {file.stem: file for file in Path(__file__).parent.glob("*.toml")}
     stated = {} if recipe is None or str(recipe) in shipped else _read(recipe, str(recipe))
     teacher = teacher or stated.get("teacher") or "sprites"
-    name = str(recipe) if str(recipe) in shipped else teacher if teacher in EMBEDDED else "default"
+    name = str(recipe) if str(recipe) in shipped else recipe_of(teacher)
     base = _read(shipped[name], name)
     if not stated:
         return Recipe(f"the recipe {name}", base, {})
@@ -61,9 +69,7 @@ def find_recipe(recipe: Path | None, teacher: str | None) -> Recipe:
 def earlier_ways(teacher: str, guidance: float | None = None, negative_prompt: str | None = None) -> dict[str, str]:
     """The options that train from a teacher as earlier versions did without any, by version. Versions that trained as
     this one are left out. `guidance` and `negative_prompt` are the user's own."""
-    from pdmd.teachers.names import earlier_settings
-
-    recipe = teacher if teacher in EMBEDDED else "default"
+    recipe = recipe_of(teacher)
     own, ways = {"guidance": guidance, "negative_prompt": negative_prompt}, {}
     for version, options in EARLIER_WAYS.items():
         earlier = earlier_settings(teacher, version.split()[1]).items()

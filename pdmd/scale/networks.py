@@ -139,3 +139,13 @@ def weights_of(net: nn.Module) -> dict[str, Any]:
     from torch.distributed.checkpoint.state_dict import StateDictOptions, get_model_state_dict
 
     return get_model_state_dict(net, options=StateDictOptions(full_state_dict=True, cpu_offload=True))
+
+
+def copy_into(tensor: Tensor, whole: Tensor) -> None:
+    """Copy values into a tensor. If the tensor is sharded, each process takes its own part of them."""
+    from torch.distributed.tensor import DTensor, distribute_tensor
+
+    whole = whole.to(tensor.device)
+    if isinstance(tensor, DTensor):
+        whole = distribute_tensor(whole, tensor.device_mesh, tensor.placements)
+    tensor.copy_(whole)

@@ -2,7 +2,8 @@
 
 interface        what the trainer needs of a teacher
 load             loads a teacher or a student by its name, and saves a student
-mixture          the teacher `mixture`; all others are pipelines of diffusers:
+mixture          the teacher `mixture`
+ddpm             unconditional U-Nets, with ddpm_schedule.py and ddpm_students.py; all other teachers take prompts:
 pipeline         what these have in common; running.py has its networks, images.py what teachers of images share
 wan, z_image ... a family each; families.py lists them and loads their pipelines
 embeddings       encoded prompts, on the disk
@@ -18,6 +19,7 @@ students         writes and reads a student's folder; card.py has its model card
 
 from pdmd.teachers.interface import (
     EMBEDDED,
+    UNCONDITIONAL,
     Compute,
     Cond,
     Lora,
@@ -28,5 +30,6 @@ from pdmd.teachers.interface import (
     check_device,
     compute_in,
     expert_at,
+    faster_dtype,
 )
 from pdmd.teachers.load import load_teacher

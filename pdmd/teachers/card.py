@@ -1,13 +1,15 @@
-"""The model card of a student's folder."""
+"""What a student's folder tells the public: its model card, and its teacher's name without private paths."""
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from pdmd.errors import visible
+from pdmd.files import parse_json
 from pdmd.flow import shift_of
 from pdmd.teachers.model_files import StudentFile
 from pdmd.teachers.names import HUB_ID, SHIPPED, STUDENT
@@ -15,6 +17,8 @@ from pdmd.teachers.pipeline import PipelineTeacher
 
 #: The first diffusers whose pipelines know `dtype`. Before 0.39 it also samples Z-Image at other noise levels.
 DIFFUSERS = "0.40"
+#: What diffusers and transformers call the folder that a part was loaded from.
+PATHS = {"_name_or_path", "name_or_path"}
 
 HEAD = """---
 license: {licence}
@@ -74,6 +78,32 @@ One copy of the base serves all experts:
 A folder `expert_K_peft` is for PEFT. DiffSynth-Studio reads `expert_K_comfyui.safetensors`, or if it is there,
 `expert_K_diffsynth.safetensors`. The files' metadata has the steps of each expert.
 """
+UNCONDITIONAL = """---
+{base}library_name: diffusers
+pipeline_tag: unconditional-image-generation
+tags: [few-step, pdmd]
+---
+
+# A {steps}-step student of {name}
+
+Distilled with pdmd. It makes images of {height} x {width} pixels without a prompt, and has its teacher's licence. Its
+noise levels are {grid}.
+
+## Load it
+
+{usage}"""
+ONE_UNET = """FOLDER is this folder. The student works with exactly {steps} steps, and with no other number.
+
+    from diffusers import DDIMPipeline
+    pipe = DDIMPipeline.from_pretrained(FOLDER)
+    pipe(num_inference_steps={steps}).images[0].save("image.png")
+"""
+SEVERAL_UNETS = """The student has several U-Nets. diffusers loads only the first and makes wrong samples with it.
+pdmd routes each step to its U-Net. FOLDER is this folder.
+
+    from pdmd.sample import load_model
+    pixels = load_model(FOLDER).generate([""], seeds=[0])  # uint8 (n, 1, H, W, 3)
+"""
 #: What LoRA files need, if their base is on the hub, ships with pdmd, or neither.
 ON_HUB = "These LoRA files fit `{}` on the hub, and no other model."
 SHIPPED_BASE = (
@@ -101,6 +131,14 @@ def public_name(spec: str) -> str:
 def stated_name(teacher: Mapping[str, Any]) -> str:
     """The public name of the `teacher` in a student.json. Earlier versions wrote its path alone."""
     return visible(teacher.get("name") or public_name(f"/{teacher.get('path')}"))
+
+
+def forget_path(config: Path) -> None:
+    """Remove from a part's configuration where it was loaded from, which is nobody's business."""
+    content = parse_json(config.read_bytes())
+    if PATHS & content.keys():
+        kept = {key: value for key, value in content.items() if key not in PATHS}
+        config.write_text(json.dumps(kept, indent=2) + "\n")
 
 
 def saved(teacher: PipelineTeacher, call: str) -> list[str]:
@@ -155,3 +193,17 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
     if own := teacher.fine_tune:
         values["fine_tune"] = f"| the teacher's own LoRA | {', '.join(own['files'])}, strength {own['strength']:g} |\n"
     return (HEAD + {"pipeline": PIPELINE, "beside": BESIDE, "lora": LORA}[kind]).format(**values)
+
+
+def unconditional_card(student: StudentFile, shape: Sequence[int]) -> str:
+    """The model card for the student of an unconditional U-Net. `shape` is (channels, height, width)."""
+    name, steps = stated_name(student.teacher), len(student.experts)
+    return UNCONDITIONAL.format(
+        base=f'base_model: "{name}"\n' if HUB_ID.fullmatch(name) else "",
+        name=name,
+        steps=steps,
+        height=shape[1],
+        width=shape[2],
+        grid=", ".join(f"{t:.4g}" for t in student.grid),
+        usage=ONE_UNET.format(steps=steps) if student.expert_count == 1 else SEVERAL_UNETS,
+    )

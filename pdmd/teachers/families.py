@@ -22,7 +22,7 @@ from pdmd.teachers.model_files import (
     read_settings,
     refuse_newer,
 )
-from pdmd.teachers.names import SHIPPED, Source, find_model
+from pdmd.teachers.names import SHIPPED, UNET_PIPELINES, Source, find_model
 from pdmd.teachers.pipeline import PipelineTeacher
 from pdmd.teachers.pipeline_folder import class_name, fetch, find_index, part_names, variant
 from pdmd.teachers.qwen_image import QwenImage
@@ -45,7 +45,7 @@ def family_of(kind: str, spec: str) -> type[PipelineTeacher]:
     """The family of the model `spec`, by its pipeline's class. Raises UserError if there is none."""
     if kind not in FAMILIES:
         raise UserError(
-            f"{spec} is a {kind}, which is not supported: known are {', '.join(FAMILIES)}; "
+            f"{spec} is a {kind}, which is not supported: known are {', '.join([*FAMILIES, *UNET_PIPELINES])}; "
             "docs/new-family.md says how to add one"
         )
     return FAMILIES[kind]

@@ -74,10 +74,11 @@ def merge(teacher: PipelineTeacher, files: list[str], strength: float) -> None:
     teacher.fine_tune = {"strength": strength, "files": {Path(file).name: sha256(Path(file)) for file in files}}
 
 
-def merge_file(net: nn.Module, file: Path, strength: float, with_factors: bool = True) -> FineTune:
-    """Add a LoRA file to a transformer's weights, or only what is in it besides LoRA's factors. Returns what changed.
-    Raises ValueError if the file does not fit as a whole."""
-    made, own = FineTune({}, {}), dict(net.named_parameters())
+def merge_file(net: nn.Module, file: Path, strength: float, with_factors: bool = True, dry: bool = False) -> FineTune:
+    """Add a LoRA file to a transformer's weights, or only what is in it besides LoRA's factors. Returns what changed;
+    with `dry` the weights stay as they are. Raises ValueError if the file does not fit as a whole."""
+    made = FineTune({}, {})
+    own = {name.replace(".base_layer.", "."): p for name, p in net.named_parameters()}  # PEFT wraps adapted layers
     names = {name.replace(".", "_"): name for name in own}
     for layer, part, change in read_lora(file, with_factors):
         places = _places(type(net).__name__, names, layer, part, len(change.x))
@@ -89,7 +90,8 @@ def merge_file(net: nn.Module, file: Path, strength: float, with_factors: bool =
         difference = strength * change.difference(before)
         for name, rows in places.items():
             p, added = own[name], difference[rows].reshape(own[name].shape)
-            p.data = (p.float() + added.to(p.device)).to(p.dtype)
+            if not dry:
+                p.data = (p.float() + added.to(p.device)).to(p.dtype)
             if change.factors and p.ndim == 2:
                 a, b = change.factors
                 made.factors[name.removesuffix(".weight")] = a, strength * b[rows]

@@ -19,6 +19,8 @@ if TYPE_CHECKING:  # commands refuse bad input before they load torch
 
 #: The teachers that need no download.
 EMBEDDED = ("sprites", "sprites-i2v", "mixture")
+#: The `domain` of teachers that make images without a prompt.
+UNCONDITIONAL = "unconditional"
 #: The weight w of guidance: one number, or one for each of the teacher's networks.
 Weights = float | Sequence[float]
 Dtype = Literal["float32", "bfloat16"]
@@ -117,6 +119,16 @@ def compute_in(device: str, dtype: str | None = None) -> Compute:
     return Compute(dtype, device=device)  # type: ignore[arg-type]
 
 
+def faster_dtype(device: str) -> Dtype:
+    """bfloat16 on CUDA and on CPUs that have instructions for it. Other CPUs emulate it slowly, so they get float32."""
+    import torch
+
+    if device == "cpu":
+        features = torch.cpu.get_capabilities()
+        return "bfloat16" if features.get("avx512_bf16") or features.get("amx_bf16") else "float32"
+    return "bfloat16" if device.startswith("cuda") else "float32"
+
+
 def expert_at(t: Any, bounds: Sequence[float]) -> Any:
     """The number of the expert that answers at noise level t, or at each of a tensor's. `bounds` has the noise levels
     between experts, from the highest down."""
@@ -175,6 +187,10 @@ class Teacher(Protocol):
     @abstractmethod
     def grid(self, steps: int) -> tuple[float, ...]:
         """The family's own noise levels for this many steps: 1 = t_0 > ... > t_N = 0."""
+
+    def from_noise(self, z: Tensor, t: float) -> Tensor:
+        """The latents at noise level t, where a student's first step starts, from standard normal noise z."""
+        return z
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
         """Raises UserError if no student with these noise levels can be saved, or with `lora` none with adapters."""

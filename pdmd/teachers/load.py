@@ -10,7 +10,7 @@ from pdmd.checksums import check_student
 from pdmd.errors import UserError
 from pdmd.teachers.interface import Compute, Teacher, Weights
 from pdmd.teachers.model_files import StudentFile
-from pdmd.teachers.names import Source
+from pdmd.teachers.names import Source, find_model
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
     from torch import nn
@@ -21,6 +21,13 @@ def _check_plain(compute: Compute) -> None:
         raise UserError(
             "teacher mixture runs as it is: leave out dtype, checkpointing, offload, compile, device, attention"
         )
+
+
+def _check_no_conditions(spec: str, guidance: Weights | None, lora: Sequence[str]) -> None:
+    if lora:
+        raise UserError(f"teacher {spec} takes no LoRA files")
+    if guidance is not None:
+        raise UserError(f"teacher {spec} has no conditions and takes no guidance")
 
 
 def load_teacher(
@@ -41,14 +48,16 @@ def load_teacher(
     """
     compute = compute or Compute()
     if spec == "mixture":
-        if lora:
-            raise UserError("teacher mixture takes no LoRA files")
-        if guidance is not None:
-            raise UserError("teacher mixture has no conditions and takes no guidance")
+        _check_no_conditions(spec, guidance, lora)
         _check_plain(compute)
         from pdmd.teachers.mixture import Mixture
 
         teacher: Teacher = Mixture()
+    elif (source := find_model(spec)).is_unconditional:
+        _check_no_conditions(spec, guidance, lora)
+        from pdmd.teachers import ddpm
+
+        teacher = ddpm.load(source, compute)
     else:
         from pdmd.teachers import families  # diffusers takes seconds to import
         from pdmd.teachers.fine_tune import merge
@@ -68,17 +77,24 @@ def load_student(source: Source, compute: Compute) -> tuple[Teacher, list[nn.Mod
     available.
     """
     check_student(source.whole())
-    if not source.is_mixture:
+    if source.is_mixture:
+        _check_plain(compute)
+        from pdmd.teachers import mixture
+
+        return mixture.load_experts(source)
+    from pdmd.teachers.pipeline_folder import folder_sha256
+
+    teacher: Teacher
+    if source.is_unconditional:
+        from pdmd.teachers import ddpm_students
+
+        teacher, experts = ddpm_students.load_experts(source, compute)
+    else:
         from pdmd.teachers import families
-        from pdmd.teachers.pipeline_folder import folder_sha256
 
         teacher, experts = families.load_experts(source, compute)
-        own = {"kind": "student", "path": str(source.whole()), "sha256": folder_sha256(source.whole())}
-        return teacher, experts, teacher.identity() | own
-    _check_plain(compute)
-    from pdmd.teachers import mixture
-
-    return mixture.load_experts(source)
+    identity = {"kind": "student", "path": str(source.whole()), "sha256": folder_sha256(source.whole())}
+    return teacher, experts, teacher.identity() | identity
 
 
 def save_student(
@@ -97,10 +113,13 @@ def save_student(
         mixture.save_experts(experts, to)
         StudentFile(list(grid), list(steps), teacher.identity()).write(to)
         return
-    from pdmd.teachers import students
+    from pdmd.teachers import ddpm, ddpm_students, students
     from pdmd.teachers.card import public_name
     from pdmd.teachers.pipeline import PipelineTeacher
 
+    if isinstance(teacher, ddpm.Ddpm):
+        ddpm_students.save(teacher, experts, grid, steps, to)
+        return
     assert isinstance(teacher, PipelineTeacher)
     identity = distilled_from or teacher.identity() | {"name": public_name(teacher.spec)}
     students.save(teacher, experts, StudentFile(list(grid), list(steps), identity), to)

@@ -67,11 +67,13 @@ class Adapted(nn.Module):
 
     def factors(self) -> Factors:
         """What the adapter changes; B includes its scale."""
-        layers = layers_of(self.base)
-        return {
-            path: (a.weight.detach(), b.weight.detach() * layers[path].scaling[self.name])
-            for path, (a, b) in self.parts().items()
-        }
+        parts = self.parts()
+        return {path: (a.weight.detach(), b.weight.detach() * self.scale(path)) for path, (a, b) in parts.items()}
+
+    def scale(self, path: str) -> float:
+        """alpha / rank of an adapted layer."""
+        layer: Any = self.base.get_submodule(path)
+        return float(layer.scaling[self.name])
 
 
 def adapt(base: nn.Module, lora: Lora, targets: str) -> Adapted:

@@ -10,7 +10,7 @@ from typing import Any
 
 from pdmd.errors import UserError
 from pdmd.files import parse_json
-from pdmd.teachers.interface import EMBEDDED
+from pdmd.teachers.interface import EMBEDDED, UNCONDITIONAL
 from pdmd.teachers.model_files import Settings, StudentFile, has_student, read_settings, read_student
 from pdmd.teachers.published import HUB_IDS, PUBLISHED
 
@@ -22,6 +22,8 @@ SHIPPED = {
     for name, folder in {"sprites": "teacher", "sprites-i2v": "teacher_i2v"}.items()
 }
 HUB_ID = re.compile(r"[A-Za-z0-9][\w.-]*/[A-Za-z0-9][\w.-]*", re.ASCII)
+#: The classes of pipelines that make images without a prompt, with a U-Net.
+UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
 #: Names of models and LoRA files that were made for a few steps. FLUX.2-klein-4B was, FLUX.2-klein-base-4B was not.
 FEW_STEP = re.compile(r"turbo|lightning|lightx2v|fastwan|schnell|distill|klein-\d", re.IGNORECASE)
 #: What earlier versions had for published models where today's settings are others. Runs that they began keep it.
@@ -76,6 +78,28 @@ def needs_few_steps(name: str) -> bool:
     return bool(FEW_STEP.search(Path(name).name))
 
 
+def is_unconditional(name: str) -> bool:
+    """Whether a teacher's folder or hub id holds an unconditional U-Net. Fetches model_index.json from the hub, unless
+    the model is a known one. False if the file cannot be read: loading the model will say why."""
+    if name in EMBEDDED or name in PUBLISHED or name in HUB_IDS.values():
+        return False
+    index = Path(name) / "model_index.json"
+    try:
+        if not Path(name).exists():
+            check_name(name)
+            from pdmd.teachers.pipeline_folder import find_index  # it takes a second to import
+
+            index = find_index(name)
+        return parse_json(index.read_bytes())["_class_name"] in UNET_PIPELINES
+    except (UserError, OSError, ValueError, KeyError, TypeError):
+        return False
+
+
+def lora_paths(text: str) -> list[str]:
+    """The files in a list with commas. Spaces around a comma are not part of a name."""
+    return [name.strip() for name in text.split(",")] if text else []
+
+
 def _folders(parent: Path) -> list[str]:
     return [str(path) for path in parent.glob("[!.]*") if path.is_dir()]
 
@@ -93,6 +117,11 @@ class Source:
     def is_mixture(self) -> bool:
         """Whether it is the teacher `mixture` or a student of it."""
         return (self.student.teacher.get("kind") if self.student else self.name) == "mixture"
+
+    @property
+    def is_unconditional(self) -> bool:
+        """Whether it is an unconditional U-Net or a student of one."""
+        return self.student.teacher.get("family") == "ddpm" if self.student else is_unconditional(self.name)
 
     @property
     def spec(self) -> str:
@@ -120,7 +149,7 @@ def find_model(name: str) -> Source:
 
         folder = find_student(name)
         return Source(name, folder, read_student(folder)) if folder else Source(name, path)
-    is_run = (path / "config.json").is_file()
+    is_run = (path / "config.json").is_file() and not (path / "model_index.json").exists()  # early pipelines have both
     folder = path / STUDENT if is_run else path
     if has_student(folder):
         return Source(name, folder, read_student(folder))
@@ -144,6 +173,8 @@ def outline(source: Source) -> Outline | None:
     name = Path(source.name).name
     if source.is_mixture:
         return Outline(name, domain="mixture", frames=1, first_frames=False)
+    if source.is_unconditional:
+        return Outline(name, domain=UNCONDITIONAL, frames=1, first_frames=False)
     try:
         if source.student and source.student.lora:
             return outline(replace(find_model(source.student.lora.base), name=source.name))

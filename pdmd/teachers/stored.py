@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,7 +23,7 @@ from pdmd.files import parse_json
 from pdmd.teachers.families import check_whole, family_of, hide_bars
 from pdmd.teachers.interface import Compute
 from pdmd.teachers.lora import FineTune, in_dtype
-from pdmd.teachers.model_files import STUDENT_FILE, read_settings
+from pdmd.teachers.model_files import CARD, STUDENT_FILE, read_settings
 from pdmd.teachers.names import Source, find_model
 from pdmd.teachers.pipeline import PipelineTeacher
 from pdmd.teachers.pipeline_folder import class_name, fetch, find_index
@@ -79,6 +80,20 @@ def as_pipeline(source: Source, compute: Compute) -> Task:
         save_pipeline(teacher, parts, student, to, lambda k, place: experts[k].save(compute, place))
 
     return Task(write, max(memory), sum(written) + others)
+
+
+def as_copy(source: Source) -> Task:
+    """Write the student of an unconditional U-Net, whose folder is a stock pipeline already."""
+    folder = source.whole()
+    files = [folder / "model_index.json", folder / STUDENT_FILE, *folder.glob(CARD), *folder.glob("[!.]*/[!.]*")]
+
+    def write(to: Path) -> None:
+        for file in files:
+            copy = to / file.relative_to(folder)
+            copy.parent.mkdir(exist_ok=True)
+            shutil.copyfile(file, copy)
+
+    return Task(write, 0, sum(file.stat().st_size for file in files))
 
 
 def _under(source: Source, whole: bool = True) -> PipelineTeacher:

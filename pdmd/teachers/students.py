@@ -21,7 +21,7 @@ from torch import Tensor, nn
 from pdmd.errors import UserError, first_line
 from pdmd.files import parse_json, without_path
 from pdmd.flow import shift_of
-from pdmd.teachers.card import card, stated_name
+from pdmd.teachers.card import card, forget_path, stated_name
 from pdmd.teachers.fine_tune import joined, merge_file
 from pdmd.teachers.interface import Lora
 from pdmd.teachers.lora import Adapted, FineTune, adapt
@@ -38,8 +38,6 @@ DIFFSYNTH = "diffusion_model."
 DIFFERENCES = {"weight": "diff", "bias": "diff_b"}
 #: The files of a pipeline's parts: settings, weights, and what tokenizers know.
 COPIED = (".json", ".safetensors", ".txt", ".model", ".jinja")
-#: What diffusers and transformers call the folder that a part was loaded from.
-PATHS = {"_name_or_path", "name_or_path"}
 
 
 def expert_names(count: int) -> list[str]:
@@ -91,7 +89,7 @@ def save_pipeline(
     for k, name in enumerate(expert_names(len(experts))):
         save_expert(k, to / name)
     for file in to.glob("*/*config.json"):
-        _forget_path(file)
+        forget_path(file)
     settings = asdict(student_settings(teacher.settings, student.grid))
     (to / SETTINGS_FILE).write_text(json.dumps(settings, indent=1) + "\n")
     student.write(to)
@@ -112,14 +110,6 @@ def _copy_parts(source: Path, to: Path, own: Collection[str]) -> None:
                     shutil.copyfile(file, to / part / file.name)
             index[part] = theirs[part]
     (to / "model_index.json").write_text(json.dumps(index, indent=2) + "\n")
-
-
-def _forget_path(config: Path) -> None:
-    """Remove from a part's configuration where it was loaded from, which is nobody's business."""
-    content = parse_json(config.read_bytes())
-    if PATHS & content.keys():
-        kept = {key: value for key, value in content.items() if key not in PATHS}
-        config.write_text(json.dumps(kept, indent=2) + "\n")
 
 
 def save_lora(

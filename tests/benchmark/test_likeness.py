@@ -30,6 +30,7 @@ from pdmd.benchmark.scores.images import Images
 from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.csv_file import csv_text
 from pdmd.errors import UserError
+from pdmd.media import write_png
 
 SUITE = get_suite("diversity")
 PROMPTS = load_prompts(SUITE, "sprites", limit=10)
@@ -157,6 +158,26 @@ def test_the_network_sees_each_picture_once(tmp_path, monkeypatch) -> None:
         comparison = pdmd.compare(tmp_path / "base", tmp_path / "student", out=tmp_path / "out", quiet=True)
         assert "content" in comparison.failed
         assert encoder.seen == 24
+        assert comparison.coverage.value == 1  # the student has every picture of the base, under other names
+
+
+def test_coverage_falls_if_the_seeds_of_a_prompt_collapse(tmp_path, monkeypatch) -> None:
+    rng = np.random.default_rng(0)
+    monkeypatch.setattr(run, "load", lambda name, *_: Colours() if name == "dinov2" else None)
+    centres = rng.integers(40, 216, (12, 3))
+    for folder, seeds_differ in ("base", True), ("sound", True), ("collapsed", False):
+        for name, centre in zip("abcdefghijkl", centres, strict=True):
+            offsets = rng.normal(0, 8, (8 if seeds_differ else 1, 3))
+            for seed in range(8):
+                picture = np.clip(centre + offsets[seed % len(offsets)] + rng.normal(0, 5, (32, 32, 3)), 0, 255)
+                write_png(tmp_path / folder / f"{name}_seed{seed}.png", picture.astype(np.uint8))
+    sound, collapsed = (
+        pdmd.compare(tmp_path / "base", tmp_path / name, out=tmp_path / "out", quiet=True).coverage
+        for name in ("sound", "collapsed")
+    )
+    assert sound.interval.low < sound.expected < sound.interval.high
+    assert collapsed.interval.high < 0.9 < collapsed.expected
+    assert str(sound).endswith("the base with other seeds would reach about 97 %")
 
 
 def test_the_share_of_each_prompt_has_the_mean_and_the_spread_of_all_pairs() -> None:

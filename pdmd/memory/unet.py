@@ -1,0 +1,101 @@
+"""What a run with an unconditional U-Net needs. Such a network is small, so a few passes are timed on this machine."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+from torch.autograd.graph import saved_tensors_hooks
+
+from pdmd.config import Config
+from pdmd.health import PROMPTS, SEEDS
+from pdmd.memory.estimate import TRAINED, bytes_per_weight
+from pdmd.memory.machine import GB, duration
+from pdmd.memory.passes import first_pools, network_calls, passes
+from pdmd.teachers import ddpm
+
+#: What Python, torch and diffusers take before any model is loaded, in bytes.
+LIBRARIES = 0.9 * GB
+#: A timed batch has at most this many pixels: eight images of 32 x 32.
+TIMED_PIXELS = 8 * 32 * 32
+
+
+def figures(config: Config) -> dict[str, Any]:
+    """Time, memory and disk of a run on its device. Downloads no weights. Raises UserError if the teacher's
+    configuration cannot be read, or if it cannot have this student."""
+    teacher = ddpm.blank(config.teacher, replace(config.compute, compile=False))
+    plan, each = config.plan(), passes(config, guided=False)
+    teacher.check_student(plan.grid, lora="lora" in (config.student, config.fake))
+    _, height, width = shape = teacher.shape(1)
+    rows = max(1, min(config.rows_at_once(1), TIMED_PIXELS // (height * width)))
+    x, t = torch.zeros(rows, *shape, device=teacher.device), torch.full((rows,), 0.5, device=teacher.device)
+    net = teacher.network()
+
+    def train() -> Tensor:
+        teacher.velocity(net, x, t, None).mean().backward()
+        gradient = next(net.parameters()).grad
+        assert gradient is not None
+        return gradient
+
+    forward = _seconds(lambda: teacher.guided(x, t, None)) / rows
+    backward = _seconds(train) / rows - forward
+    step = config.batch * (each.forward * forward + (each.student_backward + each.fake_backward) * backward)
+    checks = config.generator_steps // config.probe_every + 1 if config.probe_every else 0
+    health = PROMPTS * SEEDS * (teacher.steps + checks * config.steps) if checks else 0
+
+    parameters, experts = sum(p.numel() for p in net.parameters()), max(plan.experts) + 1
+    trained = 1 + plan.has_fake
+    weights = parameters * (4 + bytes_per_weight(config) + TRAINED * trained + 4 * (experts - 1 + bool(plan.ema)))
+    graphs = max(phase.steps if phase.full_graph else 1 for phase in plan.phases)
+    activations = graphs * config.rows_at_once(1) / rows * _activations(net, lambda: teacher.velocity(net, x, t, None))
+    checkpoint = 4 * parameters * (experts + 2 + 3 * plan.has_fake + bool(plan.ema))
+    return {
+        "teacher": config.teacher,
+        "device": config.device,
+        "dtype": config.dtype,
+        "network_calls": network_calls(config),
+        "step_seconds": step,
+        "seconds": config.generator_steps * step + (health + first_pools(config)) * forward,
+        "memory_bytes": LIBRARIES + weights + activations + checkpoint,  # a checkpoint is assembled in memory
+        "disk_bytes": (config.keep + 1) * checkpoint + 2 * 4 * parameters * experts,
+    }
+
+
+def _seconds(run: Callable[[], Tensor]) -> float:
+    """The seconds of one call, after a first one that sets things up."""
+    float(run().sum())  # reading a value waits for a GPU
+    start = time.perf_counter()
+    float(run().sum())
+    return time.perf_counter() - start
+
+
+def _activations(net: nn.Module, run: Callable[[], Tensor]) -> int:
+    """The bytes that a forward pass keeps for its backward pass, apart from the network's parameters."""
+    sizes = {}
+
+    def note(tensor: Tensor) -> Tensor:
+        sizes[tensor.untyped_storage().data_ptr()] = tensor.untyped_storage().nbytes()
+        return tensor
+
+    with saved_tensors_hooks(note, lambda tensor: tensor):
+        run()
+    for parameter in net.parameters():
+        sizes.pop(parameter.untyped_storage().data_ptr(), None)
+    return sum(sizes.values())
+
+
+def dry_run(config: Config, needs: dict[str, Any]) -> str:
+    """What `pdmd train --dry-run` prints. `needs` are the run's `figures`."""
+    where = f"{torch.get_num_threads()} CPU threads" if config.device == "cpu" else config.device
+    return "\n".join(
+        [
+            f"trains: a {config.method} student, in {config.generator_steps:,} updates of {config.batch} samples",
+            f"costs:  {needs['network_calls']:,} network calls",
+            f"takes:  about {duration(needs['seconds'])} on {where} in {config.dtype}, timed just now",
+            f"needs:  about {needs['memory_bytes'] / GB:.1f} GB of memory, {needs['disk_bytes'] / GB:.1f} GB of disk",
+        ]
+    )

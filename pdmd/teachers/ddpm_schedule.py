@@ -1,0 +1,115 @@
+"""A variance-preserving model (DDPM) as a rectified flow, and a student's steps as a scheduler of diffusers.
+
+DDPM's sample is alpha x0 + sigma eps with alpha^2 + sigma^2 = 1. The flow's sample x_t = (1 - t) x0 + t eps is the same
+one in other units: t = sigma / (alpha + sigma), and DDPM's sample is x_t / radius(t). An Euler step of the flow is
+then a step of DDIM (arXiv 2010.02502).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+import torch
+from diffusers import DDIMScheduler, DDPMScheduler
+from torch import Tensor
+
+from pdmd.errors import check_known
+
+#: What a network can predict, in diffusers' names.
+NOISE, SAMPLE, VELOCITY = PREDICTIONS = ("epsilon", "sample", "v_prediction")
+#: Turning predicted noise into x0 multiplies its error by sigma / alpha: by 157 at the last of DDPM's 1000 timesteps.
+#: So such a network is only asked up to this ratio, which is timestep 800, where DDIM's authors start on CIFAR-10.
+HIGHEST_RATIO = 24.0
+#: That ratio holds for images of this side. Larger ones show through more noise, in proportion to their side.
+SIDE = 32
+#: A timestep this close to a whole number is that number: noise levels are float32.
+ROUNDING = 0.01
+#: The timesteps of a student's scheduler are spread over about this many.
+TIMESTEPS = 1000
+
+
+def radius(t: Any) -> Any:
+    """The standard deviation of x_t if x0 has unit variance."""
+    return ((1 - t) ** 2 + t**2) ** 0.5
+
+
+@dataclass(frozen=True)
+class Schedule:
+    """`levels` has the flow's noise level t for each of DDPM's timesteps, rising. `prediction` is what the network
+    predicts. Above the noise level `top` a sample counts as pure noise, and the network is asked about `top`."""
+
+    levels: np.ndarray
+    prediction: str
+    top: float
+
+    @staticmethod
+    def read(config: Mapping[str, Any], side: int | None) -> Schedule:
+        """The schedule in a scheduler's configuration. `side` is the longer side of the images; it is None for a
+        student, which has learned the highest noise level of its scheduler.
+
+        Raises UserError for an unknown kind of prediction."""
+        scheduler = DDPMScheduler.from_config(dict(config))
+        prediction = scheduler.config.prediction_type
+        check_known(f"the scheduler's prediction_type {prediction!r} is not supported", prediction, PREDICTIONS)
+        signal = scheduler.alphas_cumprod.double().numpy()
+        alpha, sigma = np.sqrt(signal), np.sqrt(1 - signal)
+        levels = sigma / (alpha + sigma)
+        levels = levels[: levels.argmax() + 1]
+        if prediction != NOISE:
+            return Schedule(levels, prediction, 1.0)
+        if side is None:
+            return Schedule(levels, prediction, float(levels[-1]))
+        ratio = HIGHEST_RATIO * max(1.0, side / SIDE)
+        return Schedule(levels, prediction, min(float(levels[-1]), ratio / (1 + ratio)))
+
+    def timesteps(self, t: Tensor) -> Tensor:
+        """The timesteps (n,) to give the network at the noise levels t (n,). They need not be whole numbers."""
+        levels = t.detach().double().clamp(max=self.top).cpu().numpy()
+        exact = np.interp(levels, self.levels, np.arange(len(self.levels)))
+        whole = exact.round()
+        timesteps = np.where(abs(exact - whole) < ROUNDING, whole, exact)
+        return torch.from_numpy(timesteps).float().to(t.device)
+
+    def velocity(self, output: Tensor, x: Tensor, t: Tensor) -> Tensor:
+        """The flow's velocity (n, ...) from the network's output for x / radius(t). t is (n, 1, ..., 1)."""
+        level = t.clamp(max=self.top)
+        alpha, sigma = (1 - level) / radius(level), level / radius(level)
+        sample = x / radius(t)
+        x0 = {
+            NOISE: lambda: (sample - sigma * output) / alpha,
+            SAMPLE: lambda: output,
+            VELOCITY: lambda: alpha * sample - sigma * output,
+        }[self.prediction]()
+        return (x - x0) / t
+
+    def first_level(self, s: float) -> float:
+        """The noise level from which a step of DDIM to s equals the flow's Euler step from 1 to s.
+
+        For a network that predicts noise this lies a little above `top`. The two steps then weigh the network's output
+        equally, and the initial noise within 0.002.
+        """
+        if self.prediction != NOISE:
+            return 1.0
+        ratio = self.top / (1 - self.top) + s / (1 - s)
+        return ratio / (1 + ratio)
+
+    def scheduler_for(self, grid: Sequence[float]) -> DDIMScheduler:
+        """A DDIM scheduler whose N steps follow a student's noise levels 1 = t_0 > ... > t_N = 0.
+
+        DDIM spaces its timesteps evenly, so the betas are chosen to put the student's noise levels on them."""
+        steps = len(grid) - 1
+        spacing = TIMESTEPS // steps
+        rising = [*reversed(grid[1:-1]), self.first_level(grid[1])]
+        levels = np.interp(np.arange(steps * spacing), spacing * np.arange(steps), rising)
+        signal = ((1 - levels) / radius(levels)) ** 2
+        before = np.concatenate([[1.0], signal[:-1]])
+        betas = 1 - np.divide(signal, before, out=np.ones_like(signal), where=before > 0)
+        return DDIMScheduler(
+            num_train_timesteps=len(betas),
+            trained_betas=betas.tolist(),
+            prediction_type=self.prediction,
+            clip_sample=False,
+        )

@@ -1,0 +1,154 @@
+"""Sets of images without pairs: the metrics, the ladder of an unconditional teacher, and two unrelated folders."""
+
+from __future__ import annotations
+
+import json
+import xml.etree.ElementTree as ET
+
+import cv2
+import numpy as np
+import pytest
+from scipy.linalg import sqrtm
+from tiny_pipelines import unconditional
+
+import pdmd
+from pdmd.benchmark import features, measured_folders, set_metrics
+from pdmd.benchmark.set_metrics import replicates, with_interval
+from pdmd.benchmark.sets import ladder
+from pdmd.benchmark.sets.images import ImageSet
+from pdmd.benchmark.sets.result import measure
+from pdmd.media import write_png
+from pdmd.sample import Sampler
+
+CENTRES = np.random.default_rng(0).normal(size=(10, 16))
+
+
+def unit(x: np.ndarray) -> np.ndarray:
+    return x / np.linalg.norm(x, axis=-1, keepdims=True)
+
+
+def draw(n: int, seed: int, groups: int = 10, offset: float = 0.0) -> np.ndarray:
+    """Embeddings around the first `groups` of ten centres."""
+    rng = np.random.default_rng(seed)
+    return unit(CENTRES[rng.integers(groups, size=n)] + 0.5 * rng.normal(size=(n, 16)) + offset)
+
+
+class Thumbnails:
+    """An encoder that needs no weights."""
+
+    digest = "thumbnails"
+
+    def embed(self, images: np.ndarray) -> np.ndarray:
+        small = [cv2.resize(image, (2, 2), interpolation=cv2.INTER_AREA).ravel() - 127.5 for image in images]
+        return unit(np.array(small, np.float32))
+
+    def provenance(self) -> dict[str, str]:
+        return {"name": "thumbnails"}
+
+
+@pytest.fixture
+def encoder(monkeypatch):
+    for module in features, measured_folders:
+        monkeypatch.setattr(module, "load", lambda *_, **__: Thumbnails())
+
+
+def test_distances_equal_their_textbook_formulas(monkeypatch):
+    monkeypatch.setattr(set_metrics, "ROWS", 7)  # several blocks
+    a, b = draw(40, 1), draw(30, 2, groups=5)
+    within = [(1 + x @ x.T)[~np.eye(len(x), dtype=bool)] ** 3 for x in (a, b)]
+    kernel = within[0].mean() + within[1].mean() - 2 * ((1 + a @ b.T) ** 3).mean()
+    assert set_metrics.kernel_distance(a, b) == pytest.approx(1000 * kernel)
+    cov_a, cov_b = np.cov(a.T), np.cov(b.T)
+    frechet = ((a.mean(0) - b.mean(0)) ** 2).sum() + np.trace(cov_a + cov_b - 2 * sqrtm(cov_a @ cov_b).real)
+    assert set_metrics.frechet_distance(a, b) == pytest.approx(frechet)
+
+
+def test_lost_groups_lower_coverage_and_strange_samples_lower_precision():
+    reference, half = draw(400, 1), draw(400, 2, groups=5)
+    assert set_metrics.coverage(reference, draw(400, 2)) == pytest.approx(
+        set_metrics.expected_coverage(400, 400, 5), abs=0.03
+    )
+    assert set_metrics.coverage(reference, half) == pytest.approx(0.5, abs=0.07)
+    assert set_metrics.precision(reference, half) > 0.85
+    assert set_metrics.precision(reference, np.concatenate([half, -half])) < 0.55
+
+
+@pytest.mark.parametrize("groups", [10, 6])
+@pytest.mark.parametrize("metric", [set_metrics.kernel_distance, set_metrics.coverage, set_metrics.precision])
+def test_intervals_hold_the_mean_of_many_draws(metric, groups):
+    estimates = []
+    for seed in range(60):
+        reference, samples = draw(100, 2 * seed), draw(100, 2 * seed + 1, groups)
+        estimates.append(with_interval(metric(reference, samples), replicates(metric, reference, samples)))
+    mean = np.mean([estimate.value for estimate in estimates])
+    assert np.mean([estimate.low <= mean <= estimate.high for estimate in estimates]) >= 0.88
+
+
+def test_a_model_between_two_rungs_is_placed_between_them():
+    """The sets' error falls as 1 / steps, as that of Euler's method."""
+
+    def row(steps: float):
+        return measure(draw(300, 0), ImageSet("", draw(300, 1, offset=4 / steps), ()))
+
+    rungs = {steps: row(steps) for steps in (4, 8, 12, 20, 50)}
+    place = ladder.standing(row(10), rungs)
+    assert (place.steps, place.beats, place.trails) == (pytest.approx(10, abs=0.5), 8, 12)
+    assert ladder.in_words("a", place, 4).endswith("10 steps (clearly better than 8, clearly worse than 12)")
+    assert ladder.in_words("a", ladder.standing(row(2), rungs), 4) == "a: worse than the teacher's 4 steps"
+    assert ladder.equal_steps(-1.0, {4: 9.0, 50: 0.0}) == 50
+
+
+def test_bench_measures_a_student_beside_the_ladder_and_caches_its_samples(cli, tmp_path, encoder, monkeypatch, capfd):
+    teacher = unconditional(tmp_path / "teacher", "v_prediction")
+    short = "--set=generator_steps=1", "--set=batch=2", "--set=probe_every=0"
+    assert cli("train", "--teacher", teacher, "--out", "<b>run", *short) == 0
+    command = "bench", "--model", "<b>run", "--model", teacher, "--limit", 20, "--steps", 9, "--dtype", "float32"
+    assert cli(*command, "--json", "first.json") == 0
+    first = json.loads((tmp_path / "first.json").read_text())
+    assert list(first["sets"]) == ["<b>run", "teacher, 4 steps", "teacher, 8 steps", "teacher, second draw"]
+    assert first["sets"]["teacher, second draw"]["frechet_distance"]["value"] > 0  # other seeds than the reference
+    assert first["summary"][1] in capfd.readouterr().out
+    assert "<b>run" not in (tmp_path / "bench/unconditional/report.html").read_text()
+    monkeypatch.setattr(Sampler, "generate", None)
+    assert cli(*command) == 0
+    assert json.loads((tmp_path / "bench/unconditional/sets.json").read_text())["sets"] == first["sets"]
+
+
+def test_bench_refuses_what_needs_prompts(refused, tmp_path):
+    teacher = unconditional(tmp_path / "teacher")
+    assert "leave out --suite" in refused("bench", "--model", teacher, "--suite", "motion")
+    assert "leave out all other models" in refused("bench", "--model", teacher, "--model", "sprites")
+    assert "--limit 5" in refused("bench", "--model", teacher, "--limit", 5)
+
+
+def folder_of(path, word: str, count: int, seed: int, colours: int = 6):
+    """Images of a few colours, whose names share nothing with those of another `word`."""
+    rng, palette = np.random.default_rng(seed), np.random.default_rng(0).integers(30, 225, (6, 3))
+    for _ in range(count):
+        pixels = palette[rng.integers(colours)] + rng.integers(-30, 30, (2, 2, 3))
+        name = word + "".join(rng.choice(list("ghklmnprstw"), 8))
+        write_png(path / f"{name}.png", pixels.astype(np.uint8).repeat(16, 0).repeat(16, 1))
+
+
+def test_unrelated_folders_are_compared_as_sets(cli, tmp_path, encoder, capfd):
+    folder_of(tmp_path / "base", "apple", 90, 1)
+    folder_of(tmp_path / "same", "quince", 70, 2)
+    folder_of(tmp_path / "narrow", "cherry", 70, 3, colours=2)
+    assert cli("compare", "base", "narrow", "--json", "a.json", "--junit", "a.xml", "--markdown", "a.md") == 0
+    said = capfd.readouterr().out
+    assert "not paired" in said
+    assert "the sets differ by more than chance" in said
+    answer = json.loads((tmp_path / "a.json").read_text())
+    assert (answer["verdict"], answer["passed"]) == ("undecided", False)
+    assert answer["sets"]["narrow"]["coverage"]["high"] < 0.7 < answer["sets"]["by chance"]["coverage"]["low"]
+    assert ET.parse(tmp_path / "a.xml").find(".//skipped") is not None
+    assert cli("compare", "base", "same", "--fail-if-undecided") == 1
+    assert "no clear difference" in str(pdmd.compare(tmp_path / "base", tmp_path / "same"))
+
+
+def test_sets_do_not_get_past_gates_and_need_weights(refused, tmp_path):
+    folder_of(tmp_path / "base", "apple", 20, 1)
+    folder_of(tmp_path / "other", "quince", 20, 2)
+    (tmp_path / "gates.toml").write_text('suite = "diversity"\n[gate.pictures_alike]\nmargin = 0.1\n')
+    assert refused("compare", "base", "other", "--gates", "gates.toml").endswith("alike (docs/measure.md)")
+    assert "add --fetch to compare the folders as sets" in refused("compare", "base", "other")
