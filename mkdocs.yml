@@ -7,7 +7,7 @@ theme:
   highlightjs: false  # a reader's browser would get it from a third party, and it guesses what language a line is in
 nav:
   - index.md
-  - Train: [train.md, symptoms.md, teachers.md, settings.md, gpus.md, export.md]
+  - Train: [cifar.md, train.md, symptoms.md, teachers.md, settings.md, gpus.md, export.md]
   - Measure: [compare.md, ci.md, measure.md, metrics.md]
   - How it works: [method.md, findings.md, reproduce.md, new-family.md]
   - api.md

@@ -97,15 +97,19 @@ def train(
     session.run("pdmd", "train", *what, "--out", str(run), env=ENV)
 
 
-def run_tests(session: nox.Session, which: str) -> None:
-    """The tests with these marks, on every core, each with one thread."""
-    install(session)
-    session.install("--no-deps", "-c", "constraints.txt", "vbench", "decord", "easydict")  # for tests/benchmark
-    # Of the published weights, these are small enough to test with. Without a network, their tests are skipped.
+def fetch_weights(session: nox.Session) -> None:
+    """The published weights that are small enough to test with. Without a network, their tests are skipped."""
     files = "model.safetensors", "config.json", "preprocessor_config.json"
     session.run("hf", "download", "facebook/dinov2-small", *files, success_codes=[0, 1])
     files = "diffusion_pytorch_model.safetensors", "config.json", "model_index.json", "scheduler_config.json"
     session.run("hf", "download", "google/ddpm-cifar10-32", *files, success_codes=[0, 1])
+
+
+def run_tests(session: nox.Session, which: str) -> None:
+    """The tests with these marks, on every core, each with one thread."""
+    install(session)
+    session.install("--no-deps", "-c", "constraints.txt", "vbench", "decord", "easydict")  # for tests/benchmark
+    fetch_weights(session)
     cores = ["--numprocesses", "auto", "--maxprocesses", "4", "--dist", "worksteal"]  # a process takes up to 4.5 GB
     session.run("pytest", "-m", which, *cores, *session.posargs, env=ENV | {"OMP_NUM_THREADS": "1"})
 
@@ -126,6 +130,7 @@ def faults(session: nox.Session) -> None:
 def slow(session: nox.Session) -> None:
     """The tests marked slow: minutes each."""
     install(session)
+    fetch_weights(session)
     session.run("pytest", "-m", "slow", *session.posargs, env=ENV)
 
 

@@ -47,6 +47,11 @@ def step_of(checkpoint: Path) -> int:
     return int(checkpoint.stem.removeprefix("step-"))
 
 
+def last_step(folder: Path) -> int:
+    """The step of the newest checkpoint; 0 if there is none."""
+    return max(map(step_of, list_checkpoints(folder)), default=0)
+
+
 def newest(folder: Path) -> Path:
     """The newest checkpoint. Raises UserError if there is none, if it is of a newer version, or if it is damaged; then
     the message names the newest one that is whole."""

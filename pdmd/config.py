@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
 from inspect import signature
@@ -22,8 +23,16 @@ Precision = Literal["float32", "bfloat16", "auto"]
 # More than this is a slip, and would fill the memory before it is noticed.
 Steps = Annotated[int, Range(1, 1000)]
 Samples = Annotated[int, Range(0, 10**6)]
-#: An adapter needs so many times the learning rate to learn as fast as a whole F: docs/gpus.md.
+#: An adapter needs this many times the learning rate of a whole network to learn as fast: docs/gpus.md.
 ADAPTER_RATE = 10
+#: The settings that a resumed run may change: where its files lie, how it is computed and watched, and its length.
+ON_RESUME = (
+    *("teacher", "teacher_lora", "start_from", "prompts", "embeddings"),
+    *("device", "dtype", "accumulate", "context", "checkpointing", "offload", "compile", "attention", "tune"),
+    *("checkpoint_every", "keep", "probe_every", "stop_if_stuck", "generator_steps"),
+)
+#: Values as Python writes them, where TOML differs.
+PYTHON_WORDS = {"True": True, "False": False, "None": None}
 
 
 @dataclass(frozen=True)
@@ -72,11 +81,13 @@ class Config:
     offload: bool = False  # Keep activations in the CPU's memory until the backward pass.
     compile: bool = False  # Compile the transformer's blocks with torch.compile.
     attention: Literal["torch", "cudnn", "flash3"] = "torch"  # What computes attention: [gpus.md](gpus.md#speed).
+    tune: bool = True  # A run of over an hour times `attention` and `compile`, unless you set one of them.
     device: str = "cpu"  # Where the networks run, in torch's names: `cpu`, `cuda`, `cuda:1`.
     # Optimisers (AdamW)
-    lr: Positive = 1e-4  # Learning rate of the student.
+    lr: Positive = 1e-4  # Learning rate of the student. With `student=full` in place of adapters, a tenth of it.
     fake_lr: Positive = 1e-4  # Learning rate of F. An adapter's default is 10 times that of a whole F.
     lr_width: CountOr0 = 0  # Adapters' rates hold for transformers this wide; narrower ones learn faster. 0: for all.
+    fake_lr_width: CountOr0 | None = None  # The same for F alone; by default `lr_width`.
     lr_decay: bool = False  # The student's rate warms up, then falls linearly to zero at the end of each phase.
     beta1: Share = 0.0  # Decay of the mean of the gradients.
     beta2: Share = 0.999  # Decay of the mean of their squares.
@@ -96,6 +107,7 @@ class Config:
     checkpoint_every: Count = 50  # Updates between two checkpoints.
     keep: Count = 2  # Number of checkpoints to keep.
     probe_every: CountOr0 = 30  # Updates between two health checks; 0: never.
+    stop_if_stuck: bool = True  # A long run stops early if its student [will hardly learn](train.md#watch-a-run).
 
     @cache  # noqa: B019 - settings are few and small; the memory estimate asks for the plan again and again
     def plan(self) -> Plan:
@@ -169,13 +181,48 @@ def make_config(
     method = given.get("method") or found.stated.get("method") or found.base.get("method") or Config.method
     own = for_method(found.stated, method, str(recipe)) | given
     base = for_method(found.base, method, found.name)
-    kind = base.get("fake", Config.fake)
-    if "fake_lr" in base and own.get("fake", kind) != kind:
-        base["fake_lr"] *= 1 / ADAPTER_RATE if kind == "lora" else ADAPTER_RATE
-    if {"lr", "fake_lr"} & own.keys():  # rates that a user states are not changed
-        base["lr_width"] = 0
-    config = Config(**base | own)
-    config = replace(config, dtype=config.compute.dtype)  # a resumed run keeps what `auto` chose
+    untuned = {"tune": False} if own.keys() & {"attention", "compile"} else {}
+    config = resolved(Config(**_with_rates_for(base, own) | untuned | own))
+    check_files(config)
+    config.plan()
+    return config
+
+
+def _with_rates_for(recipe: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
+    """The recipe, with learning rates that fit the user's `own` settings. A rate that the user states is used as it is,
+    and leaves the other rate alone."""
+    recipe = dict(recipe)
+    fake = recipe.get("fake", Config.fake)
+    if "fake_lr" in recipe and own.get("fake", fake) != fake:
+        recipe["fake_lr"] *= 1 / ADAPTER_RATE if fake == "lora" else ADAPTER_RATE
+    if "lr" in recipe and (recipe.get("student"), own.get("student")) == ("lora", "full"):
+        recipe["lr"] /= ADAPTER_RATE
+    if recipe.get("lr_width") and "lr_width" not in own:
+        if ("lr" in own) != ("fake_lr" in own):
+            recipe["fake_lr_width"] = 0 if "fake_lr" in own else recipe["lr_width"]
+        if "lr" in own:
+            recipe["lr_width"] = 0
+    return recipe
+
+
+def resolved(config: Config) -> Config:
+    """The configuration with the dtype that `auto` chooses on this machine, so that a resumed run keeps it."""
+    return replace(config, dtype=config.compute.dtype)
+
+
+def resume_changes(overrides: Sequence[str]) -> dict[str, Any]:
+    """The `key=value` overrides of a resumed run. Raises UserError for a setting that is not in ON_RESUME."""
+    changes = check(Config, dict(map(_parse_override, overrides)), "--set")
+    if fixed := [key for key in changes if key not in ON_RESUME]:
+        raise UserError(
+            f"--resume takes the run's own settings, and {fixed[0]} cannot change; for other settings, start a new run "
+            "with --set start_from=RUN (docs/train.md)"
+        )
+    return changes
+
+
+def check_files(config: Config) -> None:
+    """Raises UserError if the file of prompts or a LoRA file does not exist."""
     if config.prompts and not Path(config.prompts).exists():
         raise UserError(f"cannot read prompts {config.prompts}: there is no such file")
     for file in config.lora_files:
@@ -183,8 +230,6 @@ def make_config(
             raise UserError(f"cannot read teacher_lora {file}: its name must end in .safetensors")
         if not Path(file).is_file():
             raise UserError(f"cannot read teacher_lora {file}: there is no such file")
-    config.plan()
-    return config
 
 
 def for_method(recipe: Mapping[str, Any], method: str, where: str) -> dict[str, Any]:
@@ -201,11 +246,25 @@ def from_dict(values: Mapping[str, Any], where: str) -> Config:
 
 
 def _parse_override(text: str) -> tuple[str, Any]:
-    """The key and the value of `key=value`. What is not a TOML value is a string."""
-    key, equals, value = text.partition("=")
+    """The key and the value of `key=value`. Values are written as in TOML or Python; anything else is a string."""
+    key, equals, value = (part.strip() for part in text.partition("="))
     if not equals:
         raise UserError(f"--set {text!r}: expected key=value")
+    is_text = key not in Config.__annotations__ or Config.__annotations__[key].startswith("str")
     try:
-        return key.strip(), parse_toml(f"v = {value}")["v"]
+        parsed = parse_toml(f"v = {value}")["v"]
     except ValueError:
-        return key.strip(), value.strip()
+        parsed = value if is_text else _python_value(value)
+    if not is_text and isinstance(parsed, float) and parsed.is_integer() and "e" in value.lower():
+        return key, int(parsed)  # 1e3 may be a number of steps; a setting for any number takes a whole one too
+    return key, parsed
+
+
+def _python_value(text: str) -> Any:
+    """True, False, None, or a number such as .5 or 05; else the text itself."""
+    if text in PYTHON_WORDS:
+        return PYTHON_WORDS[text]
+    for number in int, float:
+        with suppress(ValueError):
+            return number(text)
+    return text

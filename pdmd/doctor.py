@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import importlib.metadata
+import os
 import shutil
+import subprocess
 import sys
 import tempfile
 from collections.abc import Callable
@@ -14,6 +16,7 @@ import numpy as np
 
 from pdmd.command import INSTALL
 from pdmd.errors import first_line
+from pdmd.teachers.interface import OLD_DRIVER
 
 PACKAGES = (
     "torch",
@@ -62,7 +65,17 @@ def _device() -> str:
     import torch
 
     names = [torch.cuda.get_device_name(i) for i in range(torch.cuda.device_count())]
+    if not names and torch.backends.cuda.is_built() and _driver_sees_gpu():
+        raise RuntimeError(f"torch cannot use this machine's GPU; {OLD_DRIVER}")
     return ", ".join(names) if names else f"CPU, {torch.get_num_threads()} threads"
+
+
+def _driver_sees_gpu() -> bool:
+    """Whether NVIDIA's driver has a GPU that the user has not hidden."""
+    if os.environ.get("CUDA_VISIBLE_DEVICES") in ("", "-1") or not shutil.which("nvidia-smi"):
+        return False
+    listing = subprocess.run(["nvidia-smi", "--list-gpus"], capture_output=True, text=True, timeout=30)
+    return listing.stdout.startswith("GPU ")
 
 
 def _torchvision() -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from itertools import groupby, pairwise
 
@@ -17,6 +17,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from pdmd.flow import renoise
 from pdmd.plan import Phase, Plan
 from pdmd.progress import Bars, no_bars
 from pdmd.rollout import simulate
@@ -47,21 +48,29 @@ RECENT, GROWN = 8, 20.0
 #: After this many updates of a stage the run warns if the student would make less than LEAST_WAY at this speed. Its
 #: samples would then hardly differ from what the teacher makes in as few steps without guidance.
 FIRST_LOOK, LEAST_WAY = 10, 0.1
+#: The noise level at which the teacher is asked whether a sample shows its prompt.
+FOLLOWING_AT = 0.6
+#: The run warns if `following` falls below this share of the teacher's own, provided that the teacher's own is clear.
+LEAST_FOLLOWING, CLEAR_FOLLOWING = 0.5, 0.3
 #: Guidance that changes less than this (a norm) asks for nothing: its weight is 1.
 LEAST_CHANGE = 1e-3
+#: The figures that every health check has.
+ALWAYS = ("distance", "motion", "colour", "contrast")
 
 
 @dataclass(frozen=True)
 class Figures:
     """`distance`: the mean RMS distance between the latents of one prompt, in standard deviations. `motion`: the RMS
     difference of consecutive latent frames; 0 for images. `colour` and `contrast`: see `colour_and_contrast`.
-    `fidelity`: the share of attributes in the prompts that the samples show; None outside the embedded world."""
+    `fidelity`: the share of attributes in the prompts that the samples show; None outside the embedded world.
+    `following`: see `Probe.following`."""
 
     distance: float
     motion: float
     colour: float
     contrast: float
     fidelity: float | None
+    following: float | None = None
 
     def flat(self, prefix: str) -> dict[str, float]:
         """The figures as a run logs them, by names such as "teacher/motion"."""
@@ -70,15 +79,23 @@ class Figures:
     @staticmethod
     def read(row: Mapping[str, float], prefix: str) -> Figures | None:
         """Figures from a row of the log; None if it lacks some."""
-        names = {field.name: f"{prefix}/{field.name}" for field in fields(Figures)}
-        values = {name: row[key] for name, key in names.items() if key in row}
-        fidelity = values.pop("fidelity", None)
-        return Figures(**values, fidelity=fidelity) if len(values) == len(names) - 1 else None
+        try:
+            distance, motion, colour, contrast = (row[f"{prefix}/{name}"] for name in ALWAYS)
+        except KeyError:
+            return None
+        optional = row.get(f"{prefix}/fidelity"), row.get(f"{prefix}/following")
+        return Figures(distance, motion, colour, contrast, *optional)
 
     def times(self, reference: Figures) -> dict[str, float]:
-        """How many times the reference's figures these are, by name."""
-        mine, other = asdict(self), asdict(reference)
+        """How many times the reference's figures these are, by name. `following` can be negative and is left out."""
+        mine, other = asdict(replace(self, following=None)), asdict(reference)
         return {name: (x + LEVEL) / (other[name] + LEVEL) for name, x in mine.items() if x is not None}
+
+    def ignores_prompts(self, reference: Figures) -> bool:
+        """Whether these samples follow their prompts far less than the reference's do."""
+        if self.following is None or reference.following is None or reference.following < CLEAR_FOLLOWING:
+            return False
+        return self.following < LEAST_FOLLOWING * reference.following
 
     def saturation(self, reference: Figures) -> float:
         """How many times the reference's colour or contrast these have, whichever is more."""
@@ -182,11 +199,38 @@ class Probe:
 
         Only the first process decodes. All go on with its figures: the last digits of two GPUs may differ.
         """
+        following = self.following(x)
         if processes.rank() == 0:
-            return processes.agreed(self._measure(x, show))
+            return processes.agreed(replace(self._measure(x, show), following=following))
         for _ in self._parts(x):
             pass  # only asks, with the first process, whether to stop
         return processes.agreed(None)
+
+    @torch.no_grad()
+    def following(self, x: Tensor) -> float | None:
+        """How well the probe's latents x (n, ...) follow their prompts, judged by the teacher itself. None if there is
+        only one prompt, and if clips start from an image, which says more than the prompt.
+
+        The teacher denoises each sample twice, told its own prompt and told another one. This is how much smaller its
+        squared error is with the right prompt, relative to the squared difference of both answers: 1 for samples of
+        the teacher without guidance, more with guidance, and 0 for samples that ignore their prompts.
+        """
+        teacher = self.teacher
+        if not teacher.experts or teacher.first_frames or len(x) == self.seeds:
+            return None
+        net = teacher.experts[expert_at(FOLLOWING_AT, teacher.bounds)]
+        eps = torch.randn(x.shape, generator=torch.Generator().manual_seed(SEEDS)).to(x.device)  # not a probe's seed
+        x_t = renoise(x, eps, 0.0, FOLLOWING_AT)
+
+        def velocity(rows: Tensor, cond: Cond) -> Tensor:
+            return teacher.velocity(net, rows, rows.new_full((len(rows),), FOLLOWING_AT), cond)
+
+        other_prompts = self.cond[torch.arange(len(x)).roll(self.seeds)]
+        with teacher.hold(net):
+            told_own = self.split.sample(velocity, x_t, self.cond)
+            told_other = self.split.sample(velocity, x_t, other_prompts)
+        gain = (told_other - (eps - x)).pow(2).sum() - (told_own - (eps - x)).pow(2).sum()
+        return float(gain / (told_own - told_other).pow(2).sum().clamp(min=LEAST_CHANGE**2))
 
     def _measure(self, x: Tensor, show: Callable[[np.ndarray], object] | None) -> Figures:
         looks, shares, shown = [], [], []

@@ -8,6 +8,7 @@ checkpoints/     the newest few, each a folder step-N
 previews/        contact sheets of the probe
 best-STEP/       the best student so far by the probe; after the run only if it is better than the last one
 student/         the finished student, with checksums; written last
+student-STEP/    the student that a run had finished before it was given more updates
 samples.png      points of a student of the teacher `mixture`
 .lock            held while a process works in the folder
 """
@@ -33,7 +34,7 @@ from pdmd.media import contact_sheet, write_png
 from pdmd.scale import processes
 from pdmd.teachers import EMBEDDED
 from pdmd.teachers.model_files import STUDENT_FILE, has_student
-from pdmd.teachers.names import RUNS, STUDENT, earlier_settings
+from pdmd.teachers.names import HUB_ID, RUNS, STUDENT, earlier_settings, relocated
 from pdmd.teachers.pipeline_folder import has_sha256
 from pdmd.version import __version__, is_newer
 
@@ -91,7 +92,7 @@ class Run:
             raise UserError(f"{path} is damaged; start the run again with another --out") from None
         try:
             config = from_dict(EARLIER | values if isinstance(values, dict) else values, str(path))
-            config = _found_from(Path(str(content.get("started_in", ""))), config)
+            config = _found_from(Path(str(content.get("started_in", ""))), folder, config)
             earlier = earlier_settings(config.teacher, made_by)
             config = dataclasses.replace(config, **{k: v for k, v in earlier.items() if getattr(config, k) is None})
             config.plan()
@@ -164,6 +165,24 @@ class Run:
             ]
         return warnings
 
+    @property
+    def finished_at(self) -> object:
+        """The step at which the run had finished before it was given more updates; None if it never was."""
+        return self.content.get("finished_at")
+
+    def adopt(self, config: Config, last_checkpoint: int) -> None:
+        """Go on with other settings, and note them in config.json. A finished student is kept as student-STEP."""
+        if config == self.config:
+            return
+        if last_checkpoint == self.config.generator_steps < config.generator_steps:
+            self.content["finished_at"] = last_checkpoint
+            if self._claim and self.student.exists():
+                self.student.rename(self.folder / f"{STUDENT}-{last_checkpoint:06d}")
+        self.config = config
+        self.content |= {"config": dataclasses.asdict(config), "started_in": str(Path.cwd())}
+        if self._claim:
+            self._write_content()
+
     def _write_content(self) -> None:
         write_bytes(self.folder / "config.json", (json.dumps(self.content, indent=1) + "\n").encode())
 
@@ -225,19 +244,21 @@ class Run:
             self._claim.close()
 
 
-def _found_from(folder: Path, config: Config) -> Config:
-    """The configuration with paths that work from here. `folder` is the one in which the run was started: relative
-    paths that lead nowhere from here may start there."""
-    if folder in (Path(), Path.cwd()):  # earlier versions did not note it
-        return config
+def _found_from(started_in: Path, folder: Path, config: Config) -> Config:
+    """The configuration of the run in `folder`, with paths that work from here. A path that leads nowhere may be
+    relative to where the run was started, or may have moved with the run."""
 
     def path(typed: str) -> str:
-        if not typed or typed in EMBEDDED or os.path.exists(typed) or not os.path.exists(folder / typed):
+        if not typed or typed in EMBEDDED or os.path.exists(typed):
             return typed  # what is here belongs to a copy of the folder, too
-        return str(folder / typed)
+        candidate = str(started_in / typed)
+        if os.path.isabs(typed) or not HUB_ID.fullmatch(typed):
+            candidate = relocated(candidate, folder)
+        return candidate if os.path.exists(candidate) else typed
 
     loras = ",".join(map(path, config.lora_files))
-    return dataclasses.replace(config, teacher=path(config.teacher), prompts=path(config.prompts), teacher_lora=loras)
+    teacher, prompts, start_from = path(config.teacher), path(config.prompts), path(config.start_from)
+    return dataclasses.replace(config, teacher=teacher, prompts=prompts, start_from=start_from, teacher_lora=loras)
 
 
 def new_folder(config: Config) -> Path:

@@ -49,6 +49,12 @@ class State:
         """What is in training, by its name in checkpoints."""
         return {"expert": self.expert} | ({"fake": self.fake} if self.fake else {})
 
+    @property
+    def rates(self) -> str:
+        """The learning rates in force, in words."""
+        fake = f", F {self.fake.optimizer.defaults['lr']:.3g}" if self.fake else ""
+        return f"learning rates: student {self.expert.optimizer.defaults['lr']:.3g}{fake}"
+
     def networks(self, teacher: Teacher, level: float | None = None) -> Networks:
         """The networks of a training step. `level` is that of `Networks`; with it F has one of its own, too."""
         fake = self.fake
@@ -121,11 +127,12 @@ def begin_stage(teacher: Teacher, config: Config, experts: list[nn.Module], stag
     trained = [net for net in (experts[index], fake) if net]
     teacher.keep_on_device(trained, [net for i, net in enumerate(experts) if i != index], level)
     average = {k: p.detach().clone() for k, p in experts[index].named_parameters()} if plan.ema else None
+    fake_width = config.lr_width if config.fake_lr_width is None else config.fake_lr_width
     return State(
         step,
         experts,
-        Trainee(experts[index], _adamw(experts[index], config.lr, config), config.context),
-        Trainee(fake, _adamw(fake, config.fake_lr, config), config.context) if fake else None,
+        Trainee(experts[index], _adamw(experts[index], config.lr, config.lr_width, config), config.context),
+        Trainee(fake, _adamw(fake, config.fake_lr, fake_width, config), config.context) if fake else None,
         average,
     )
 
@@ -155,16 +162,16 @@ def lora_of(config: Config, role: str, index: int) -> Lora | None:
     return None
 
 
-def rate_of(net: nn.Module, lr: float, config: Config) -> float:
+def rate_of(net: nn.Module, lr: float, width: int) -> float:
     """The learning rate of a network. The output of a transformer moves with the square root of its width if each of
-    its layers learns at the same rate, so with `lr_width` adapters on narrower ones get a higher rate."""
-    if not config.lr_width:
+    its layers learns at the same rate, so adapters on transformers narrower than `width` get a higher rate."""
+    if not width:
         return lr
     from pdmd.teachers.lora import Adapted  # loads PEFT
 
     adapted = [one for one in (net.values() if isinstance(net, nn.ModuleDict) else [net]) if isinstance(one, Adapted)]
     widths = [a.weight.shape[1] for one in adapted for a, _ in one.parts().values()]
-    return lr * math.sqrt(config.lr_width / min(widths)) if widths else lr
+    return lr * math.sqrt(width / min(widths)) if widths else lr
 
 
 def set_rate(state: State, config: Config) -> None:
@@ -176,11 +183,11 @@ def set_rate(state: State, config: Config) -> None:
     done = state.step - start
     share = min(1.0, (done + 1) / WARM_UP) * (1 - done / (end - start))
     for group in state.expert.optimizer.param_groups:
-        group["lr"] = share * rate_of(state.expert.net, config.lr, config)
+        group["lr"] = share * state.expert.optimizer.defaults["lr"]
 
 
-def _adamw(net: nn.Module, lr: float, config: Config) -> torch.optim.Optimizer:
-    lr = rate_of(net, lr, config)
+def _adamw(net: nn.Module, lr: float, width: int, config: Config) -> torch.optim.Optimizer:
+    lr = rate_of(net, lr, width)
     fused = next(net.parameters()).device.type in FUSED
     return torch.optim.AdamW(net.parameters(), lr=lr, betas=(config.beta1, config.beta2), weight_decay=0.0, fused=fused)
 

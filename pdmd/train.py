@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import json
-import math
 import shutil
-import signal
 import time
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from types import FrameType
 
 import torch
 
@@ -28,6 +25,7 @@ from pdmd.progress import Bars, no_bars
 from pdmd.prompt_file import Say
 from pdmd.run import PROBE_FILE, Run
 from pdmd.scale import networks, processes
+from pdmd.signals import Signals
 from pdmd.state import State, first_step, stage_of
 from pdmd.step import NotFinite, finite, fit_fake, random_stream, update_student
 from pdmd.teachers import Compute, Teacher
@@ -45,31 +43,12 @@ CHECKPOINT_SECONDS = 30 * 60
 GRACE = 15.0
 #: An earlier student counts as better than the last one if its gap (`Figures.gap`) is smaller by this much.
 MARGIN = 0.1
+#: A run whose student will hardly learn stops if its remaining steps would take longer than this. Others only warn.
+STUCK_SECONDS = 30 * 60
 
 
 class Interrupted(Exception):  # noqa: N818 - a stop that was asked for
-    """Ctrl-C or SIGTERM. Holds the step whose state is saved."""
-
-
-class _Signals:
-    """Notes Ctrl-C and SIGTERM while a run trains, so that the run can end its step and save its state."""
-
-    since = math.inf  # when the first one came
-
-    def __enter__(self) -> _Signals:
-        self.before = {s: signal.signal(s, self._catch) for s in (signal.SIGINT, signal.SIGTERM)}
-        return self
-
-    def _catch(self, number: int, frame: FrameType | None) -> None:
-        self.since = min(self.since, time.monotonic())
-
-    def waiting(self, seconds: float = 0.0) -> bool:
-        """Whether one came that many seconds ago, in any process."""
-        return processes.anywhere(time.monotonic() - self.since >= seconds)
-
-    def __exit__(self, *_: object) -> None:
-        for number, handler in self.before.items():
-            signal.signal(number, handler)
+    """Ctrl-C, SIGTERM or a closed terminal. Holds the step whose state is saved."""
 
 
 class Diverged(UserError):  # noqa: N818 - says what happened
@@ -87,9 +66,14 @@ class Task:
     start: list[states.Weights] = field(default_factory=list)
 
 
-def prepare(config: Config, say: Say | None = None, begun: str = "", checkpointed: bool = False) -> Task:
-    """Load the teacher and the prompts. Writes nothing. `say` and `begun` are those of `Batches`. A run that is
-    `checkpointed` does not need its `start_from` any more. Raises UserError for bad input."""
+def prepare(
+    config: Config, say: Say | None = None, begun: str = "", checkpointed: bool = False, tune: Say | None = None
+) -> Task:
+    """Load the teacher and the prompts. Writes nothing. Raises UserError for bad input.
+
+    `say` and `begun` are those of `Batches`. A run that is `checkpointed` does not need its `start_from` any more. With
+    `tune`, the task gets the fastest `attention` and `compile`, and `tune` is told the timings.
+    """
     processes.check_shares(config.batch, config.context, processes.size())
     with processes.in_turn():
         with during("loading the teacher"):
@@ -100,9 +84,30 @@ def prepare(config: Config, say: Say | None = None, begun: str = "", checkpointe
         batches = Batches(teacher, config, say, begun)
     if config.context > 1:
         check_tokens(teacher, config, batches.banks)
+    if tune:
+        config = _tuned(config, teacher, batches, tune)
     for net in teacher.experts:
         networks.shard(net, teacher.device, config.context)
     return Task(config, teacher, batches, start)
+
+
+def _tuned(config: Config, teacher: Teacher, batches: Batches, tell: Say) -> Config:
+    """Set the teacher up for the fastest way to compute, and return the configuration that says so."""
+    from pdmd.teachers import speed
+    from pdmd.teachers.pipeline import PipelineTeacher
+
+    if not isinstance(teacher, PipelineTeacher) or config.context > 1:  # shared tokens limit both choices
+        return config
+    trials = []
+    if processes.rank() == 0:
+        tell("timing ways to compute a block; --set tune=false skips this")
+        trials = speed.trials(teacher, batches.banks[teacher.frames].read(torch.tensor([0])))
+    trials = processes.agreed(trials)
+    for line in speed.in_words(trials):
+        tell(line)
+    fastest = speed.fastest(trials).compute
+    teacher.run_as(fastest)
+    return replace(config, attention=fastest.attention, compile=fastest.compile)
 
 
 def teacher_of(config: Config, compute: Compute) -> Teacher:
@@ -125,9 +130,11 @@ def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> No
             raise UserError(f"context = {config.context} does not go into the {tokens} tokens of a sample")
 
 
-def train(run: Run, task: Task, resume: bool, report: Report, say: Say, bars: Bars = no_bars) -> Path:
+def train(
+    run: Run, task: Task, resume: bool, report: Report, say: Say, bars: Bars = no_bars, tell: Say = lambda text: None
+) -> Path:
     """Train to the end and return the student's folder. `resume` goes on from the newest checkpoint. `bars` shows how
-    far those samples are that take long before steps begin.
+    far those samples are that take long before steps begin. `say` gets warnings, `tell` other news.
 
     Raises Interrupted once the state is saved, Diverged at a number that is not finite, and UserError for bad input.
     """
@@ -135,12 +142,13 @@ def train(run: Run, task: Task, resume: bool, report: Report, say: Say, bars: Ba
         if processes.rank() == 0:
             for warning in run.note_or_compare(task.teacher.identity(), task.batches.sha256):
                 say(warning)
+        run.adopt(task.config, processes.agreed(checkpoints.last_step(run.checkpoints)))
         task.batches.bars = bars
-        write_student(task, _all_steps(run, task, resume, report, say, bars), run.student)
+        write_student(task, _all_steps(run, task, resume, report, say, bars, tell), run.student)
         return run.student
 
 
-def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bars: Bars) -> State:
+def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bars: Bars, tell: Say) -> State:
     """Train from the newest checkpoint, or from the start, to the last step. Returns the state after it."""
     config, teacher, batches = task.config, task.teacher, task.batches
     reference = processes.agreed(Figures.read(run.first_row(), "teacher")) if resume else None
@@ -148,11 +156,11 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bar
     begun = checkpoints.step_of(saved[-1]) if saved else 0 if reference else -1
     run.rewind(begun)
     run.forget_best(later_than=begun)
-    signals = _Signals()
+    signals = Signals()
 
     def check_signals() -> None:
         if signals.waiting(GRACE):
-            raise Interrupted(max(map(checkpoints.step_of, checkpoints.list_checkpoints(run.checkpoints)), default=0))
+            raise Interrupted(checkpoints.last_step(run.checkpoints))
 
     batches.split = replace(batches.split, before_part=check_signals)
     probe = None
@@ -163,10 +171,12 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bar
             run.log(0, **probe.reference.flat("teacher"))
     state = _load_state(run, task) if saved else states.begin(teacher, config, start=task.start)
     task.start.clear()
+    tell(state.rates)
     watch, saved_at, headway = FakeWatch(), time.monotonic(), None
     with signals:
         while state.step < config.generator_steps:
             stage, end = stage_of(config, state.step)
+            stuck = ""
             at, updates = state.step + 1, state.step + 1 - first_step(config, stage)
             if probe and teacher.experts and headway is None:
                 headway = Headway(probe, config.plan(), state, stage)
@@ -180,7 +190,11 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bar
                 if headway and (updates == FIRST_LOOK or state.step % config.probe_every == 0 or last):
                     row["moved"] = headway.measure()
                     if updates == FIRST_LOOK and (warning := headway.warning(row["moved"], end - state.step)):
-                        say(f"step {state.step}: {warning}")
+                        left = row["seconds"] * (config.generator_steps - state.step)
+                        if config.stop_if_stuck and processes.anywhere(left > STUCK_SECONDS):
+                            stuck = warning
+                        else:
+                            say(f"step {state.step}: {warning}")
                 if probe and (state.step % config.probe_every == 0 or last):
                     with during("a health check"):
                         row |= _lag(task, state, stage)  # F knows the latest weights, not their average
@@ -198,12 +212,15 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bar
                     state = states.begin_stage(teacher, config, state.experts, stage + 1, state.step)
             stop = signals.waiting()
             due = processes.anywhere(time.monotonic() - saved_at > CHECKPOINT_SECONDS)
-            if state.step % config.checkpoint_every == 0 or last or stop or due:
+            if state.step % config.checkpoint_every == 0 or last or stop or due or stuck:
                 with during("saving"):
                     checkpoints.save(state, run.checkpoints, config.keep)
                 saved_at = time.monotonic()
             if stop and state.step < config.generator_steps:
                 raise Interrupted(state.step)
+            if stuck:
+                resume_anyway = f"to go on all the same: pdmd train --resume --out {run.folder}"
+                raise UserError(f"stopped and saved at step {state.step}: {stuck}; {resume_anyway}")
     checkpoints.prune(run.checkpoints, config.keep)  # a run killed while it saved its last checkpoint saves no more
     return state
 
@@ -215,6 +232,8 @@ def _load_state(run: Run, task: Task) -> State:
     stage, _ = stage_of(task.config, min(step, task.config.generator_steps - 1))
     state = states.begin(task.teacher, task.config, stage, step)
     checkpoints.load(state, checkpoint)
+    if step == run.finished_at:  # a run ends with the averaged weights in place of the latest ones
+        states.swap_average(state)
     return state
 
 
@@ -261,6 +280,8 @@ def _health(run: Run, task: Task, state: State, stage: int, probe: Probe, say: S
         say(f"step {state.step}: the probe's diversity is {share:.0%} of the teacher's; the student may be collapsing")
     if (times := figures.saturation(probe.reference)) > MOST_SATURATED:
         say(f"step {state.step}: colour or contrast is {times:.1f} times the teacher's; the student may over-saturate")
+    if figures.ignores_prompts(probe.reference):
+        say(f"step {state.step}: the student follows its prompts less than half as well as the teacher")
     if stage == len(plan.stages) - 1:
         _keep_best(run, task, state, figures.gap(probe.reference), say)
     return figures.flat("probe")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
+from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from functools import partial
 from pathlib import Path
@@ -52,7 +53,9 @@ def train(
         ),
     ] = None,
     out: Annotated[Path | None, typer.Option(help="The run's folder.  [runs/TEACHER-METHOD]")] = None,
-    resume: Annotated[bool, typer.Option("--resume", help="Go on with the run in --out.")] = False,
+    resume: Annotated[
+        bool, typer.Option("--resume", help="Go on with the run in --out; a finished one with --set generator_steps=N.")
+    ] = False,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Only say what the run would need: memory, time, dollars.")
     ] = False,
@@ -67,15 +70,19 @@ def train(
     """
     if json and not dry_run:
         raise UserError("--json writes the numbers of --dry-run; those of a run are in its metrics.jsonl")
+    options = {"student": student, "fake": fake, "device": device}
+    overrides = [*(f"{key}={value}" for key, value in options.items() if value), *(set_ or [])]
+    if not dry_run:
+        _check_not_under_srun()
     with _processes():
         if resume:
             if out is None:
                 raise UserError("--resume needs --out, the folder of the run to go on with")
-            if method or teacher or recipe or student or fake or device or set_:
-                raise UserError("--resume takes the run's own settings; leave out all others but --out")
+            if method or recipe:
+                raise UserError("--resume takes the run's own settings; leave out --method and --recipe")
             if not (out / "config.json").is_file():
                 raise UserError(f"{out} is not a run folder: it has no config.json")
-            _go_on(out)
+            _go_on(out, teacher, overrides)
             return
         from pdmd.config import make_config
         from pdmd.files import as_json, check_new, check_place, json_output
@@ -86,8 +93,7 @@ def train(
             (check_planned if dry_run else check_name)(teacher)
         if not dry_run:
             check_new(out) if out else check_place("--out", RUNS, folder=True)
-        kinds = [f"{key}={value}" for key, value in (("student", student), ("fake", fake), ("device", device)) if value]
-        config = make_config(method, teacher, recipe, [*kinds, *(set_ or [])])
+        config = make_config(method, teacher, recipe, overrides)
         if not dry_run:
             if gpus > 1:
                 from pdmd.memory.advice import many_gpus
@@ -118,7 +124,19 @@ def _dry_run(config: Config, gpus: int) -> dict[str, Any]:
     known = {hub_id: name for name, hub_id in HUB_IDS.items()}  # of these nothing is downloaded
     size = sizes.find_size(known.get(config.teacher, config.teacher))
     print(advice.dry_run(size, config, gpus))
+    if line := advice.free_student(config):
+        print(line, file=sys.stderr)
     return advice.figures(size, config, gpus)
+
+
+def _check_not_under_srun() -> None:
+    """Raises UserError if srun started several copies of this command. Each would train the whole run by itself."""
+    tasks = os.environ.get("SLURM_STEP_NUM_TASKS", "1")
+    if tasks != "1" and "WORLD_SIZE" not in os.environ:
+        raise UserError(
+            f"srun started {tasks} tasks, and each would train alone; for one run use srun --ntasks-per-node=1 "
+            "torchrun ... -m pdmd train (docs/gpus.md), for separate runs set WORLD_SIZE=1"
+        )
 
 
 def _processes() -> AbstractContextManager[None]:
@@ -139,25 +157,29 @@ def _begin(config: Config, out: Path | None, recipe: Path | None) -> None:
     from pdmd.teachers.names import RUNS
 
     task = _load(config, folder=out or RUNS)  # before the folder is made: bad input leaves nothing behind
-    run = Run.create(processes.agreed(out or new_folder(config)), config)
+    run = Run.create(processes.agreed(out or new_folder(config)), task.config)
     _train(run, task, False, find_recipe(recipe, config.teacher).name, recipe)
 
 
-def _go_on(folder: Path) -> None:
-    """Train an interrupted run to its end."""
+def _go_on(folder: Path, teacher: str | None, overrides: Sequence[str]) -> None:
+    """Train an interrupted run to its end, or a finished run further. `teacher` is where its teacher lies now."""
+    from pdmd.config import resume_changes
+
+    changes = ({"teacher": teacher} if teacher else {}) | resume_changes(overrides)
     print(visible(f"loading {folder}"))
-    from pdmd.checkpoints import list_checkpoints
+    from pdmd.checkpoints import last_step
+    from pdmd.resume import amended
     from pdmd.run import Run
     from pdmd.teachers.model_files import has_student
 
-    run = Run.reopen(folder)
-    if has_student(run.student):
-        print(visible(f"{folder} is finished: its student is {run.student}"))
-        return
-    task = _load(
-        run.config, str(run.begun_with.get("prompts", "")), checkpointed=bool(list_checkpoints(run.checkpoints))
-    )
-    _train(run, task, True, "its own settings")
+    with contextlib.closing(Run.reopen(folder)) as run:
+        config = amended(run, changes)
+        if has_student(run.student) and config.generator_steps == run.config.generator_steps:
+            print(visible(f"{folder} is finished: its student is {run.student}"))
+            print(f"to train it further, add --set generator_steps=N with N above {config.generator_steps}")
+            return
+        task = _load(config, str(run.begun_with.get("prompts", "")), checkpointed=last_step(run.checkpoints) > 0)
+        _train(run, task, True, "its own settings")
 
 
 def _load(config: Config, begun: str = "", folder: Path | None = None, checkpointed: bool = False) -> Task:
@@ -169,6 +191,7 @@ def _load(config: Config, begun: str = "", folder: Path | None = None, checkpoin
     from pdmd.memory.estimate import read_prompts
     from pdmd.memory.sizes import read_size
     from pdmd.prompt_summary import short_warning
+    from pdmd.scale import processes
     from pdmd.state import share_of_start
     from pdmd.teachers import check_device
     from pdmd.teachers.names import needs_few_steps
@@ -195,11 +218,15 @@ def _load(config: Config, begun: str = "", folder: Path | None = None, checkpoin
     if folder and size:
         for line in advice.outlook(size, config):
             print(line)
-        if warning := advice.check_disk(size, config, folder):
+        if line := advice.free_student(config):
+            print(line)
+        for warning in filter(None, (advice.check_disk(size, config, folder), advice.check_download(size, config))):
             warn(warning)
         if config.prompts and size.domain == "open" and (warning := short_warning(read_prompts(config.prompts))):
             warn(warning)
-    task = prepare(config, warn, begun, checkpointed)
+    worth_tuning = bool(folder and size and config.tune and advice.long_run_seconds(size, config))
+    tune = (lambda text: print(visible(text))) if processes.agreed(worth_tuning) else None
+    task = prepare(config, warn, begun, checkpointed, tune)
     if size:
         task.teacher.roomy = advice.holds_all(size, config)
     return task
@@ -214,7 +241,7 @@ def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | Non
     from pdmd.recipes import earlier_ways
     from pdmd.scale import processes
 
-    config = run.config
+    config = task.config
     print(visible(f"training {config.method} from {config.teacher} into {run.folder}, by {settings}"))
     if not (resume or recipe):
         for version, options in earlier_ways(config.teacher, config.guidance, config.negative_prompt).items():
@@ -237,7 +264,7 @@ def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | Non
             say(progress, f"warning: {text}")
 
         try:
-            trainer.train(run, task, resume, report, warn, partial(add_joint_bar, progress))
+            trainer.train(run, task, resume, report, warn, partial(add_joint_bar, progress), partial(say, progress))
         except (trainer.Interrupted, Stopped) as stop:
             progress.stop()
             if processes.rank() == 0:

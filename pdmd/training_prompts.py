@@ -68,6 +68,9 @@ def prompts_of(
         own = {frames: teacher.training_prompts(count, seed, frames < teacher.frames) for frames in lengths}
         if begun and teacher.domain == "open" and checksum(own.values()) != begun:
             return dict.fromkeys(lengths, Prompts(captions.earlier(count, seed)))
+        fewest = min(map(len, own.values()))
+        if say and teacher.domain == "open" and fewest < count:
+            say(f"pdmd has only {fewest:,} different captions, not prompt_count={count}; for more, --set prompts=FILE")
         return own
     if teacher.domain == UNCONDITIONAL:
         raise UserError(f"teacher {teacher.name} takes no prompts: leave out --set prompts")

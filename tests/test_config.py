@@ -98,11 +98,39 @@ def test_an_adapter_learns_at_ten_times_the_rate_of_a_whole_f_unless_the_user_se
     assert config.fake_lr == pytest.approx(rate)
 
 
+def test_a_whole_student_learns_at_a_tenth_of_an_adapters_rate() -> None:
+    assert make_config(None, OWN, None, ["student=full"]).lr == pytest.approx(1e-5)
+    assert make_config(None, OWN, None, ["student=full", "lr=3e-5"]).lr == 3e-5
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        ("checkpointing=True", True),
+        ("sgts=False", False),
+        ("ema=None", None),
+        ("ema=.5", 0.5),
+        ("shift=2.", 2.0),
+        ("generator_steps=1e3", 1000),
+        ("seed=007", 7),
+        ("negative_prompt=None", "None"),
+    ],
+)
+def test_values_may_be_written_as_in_python(text, value) -> None:
+    assert getattr(make_config(overrides=[text]), text.partition("=")[0]) == value
+
+
+def test_lora_files_may_have_spaces_between_them_and_commas_in_their_names() -> None:
+    files = Config(teacher_lora="high, epoch 3.safetensors , low.safetensors").lora_files
+    assert files == ["high, epoch 3.safetensors", "low.safetensors"]
+
+
 def test_a_run_says_what_it_builds_on_and_how_fast_a_whole_f_learns(tmp_path, cli, capsys) -> None:
     file, out = tmp_path / "mine.toml", tmp_path / "run"
     file.write_text("generator_steps = 2\nprobe_every = 0\nbatch = 2\npool = 2\n")
     assert cli("train", "--teacher", "mixture", "--recipe", file, "--out", out) == 0
-    said = capsys.readouterr().out
+    said, progress = capsys.readouterr()
+    assert "learning rates: student 0.0005, F 0.001\n" in progress
     assert f"into {out}, by {file} over the recipe mixture\n" in said
     assert "F is trained whole, at a learning rate of 0.001\n" in said
     assert find_recipe(None, "mixture").name == "the recipe mixture"

@@ -4,7 +4,6 @@ import json
 from itertools import pairwise
 from pathlib import Path
 
-import numpy as np
 import pytest
 import torch
 from diffusers import DDIMPipeline, DDIMScheduler, DDPMScheduler
@@ -19,8 +18,8 @@ from pdmd.media import read_video
 from pdmd.memory.passes import network_calls
 from pdmd.plan import METHODS
 from pdmd.run import Run
-from pdmd.sample import Guided, Student, load_model
-from pdmd.teachers import Compute, load_teacher
+from pdmd.sample import Student, load_model
+from pdmd.teachers import load_teacher
 from pdmd.teachers.ddpm import Ddpm
 from pdmd.teachers.ddpm_schedule import PREDICTIONS, Schedule, radius
 from pdmd.teachers.load import save_student
@@ -214,16 +213,25 @@ def test_the_recipe_takes_bfloat16_only_where_the_cpu_has_it(teacher_folder, mon
     assert make_config(teacher=str(teacher_folder)).dtype == dtype
 
 
-@pytest.mark.skipif(not isinstance(PUBLISHED, str), reason="google/ddpm-cifar10-32 is not in the cache")
-def test_the_published_model_learns_its_own_path_and_runs_in_stock_diffusers(cli, tmp_path):
-    """The recipe with its own rates, cut to six updates of two samples. That is enough to restore the contrast that
-    the teacher loses in four steps."""
-    folder = str(Path(PUBLISHED).parent)
-    short = "--set=generator_steps=6", "--set=batch=2", "--set=probe_every=0"
-    assert cli("train", "--teacher", folder, "--out", "run", *short) == 0
+published = pytest.mark.skipif(not isinstance(PUBLISHED, str), reason="google/ddpm-cifar10-32 is not in the cache")
+
+
+@published
+def test_the_published_model_trains_and_its_student_runs_in_stock_diffusers(cli, tmp_path):
+    """A random U-Net hides what the real one shows: its first step multiplies every rounding error by 27."""
+    short = "--set=generator_steps=1", "--set=batch=1", "--set=probe_every=0"
+    assert cli("train", "--teacher", Path(PUBLISHED).parent, "--out", "run", *short) == 0
     assert cli("export", "run", "exported") == 0
     student = latents(load_model(str(tmp_path / "exported")))
     assert torch.allclose((student / 2 + 0.5).clamp(0, 1), stock_images(tmp_path / "exported"), atol=1e-4)
-    teacher = load_teacher(folder, compute=Compute())
-    few, many = (latents(Guided(teacher, steps)) for steps in (4, 20))
-    assert np.abs(student.std() - many.std()) < 0.5 * np.abs(few.std() - many.std())
+    assert 0.1 < student.std() < 0.6  # an image, where noise would have 1
+
+
+@pytest.mark.slow
+@published
+def test_the_recipe_brings_the_published_model_close_to_its_own_50_steps(cli, tmp_path):
+    """The whole default run. From the same noise, the teacher's own 4 steps lie about 0.2 away."""
+    folder = str(Path(PUBLISHED).parent)
+    assert cli("train", "--teacher", folder, "--out", "run") == 0
+    student, teacher = (load_model(name).latents([""] * 16, range(16)) for name in (str(tmp_path / "run"), folder))
+    assert (student - teacher).pow(2).mean().sqrt() < 0.08

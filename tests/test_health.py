@@ -1,6 +1,7 @@
 """The figures of a health check, and what a run does with them: it warns, and keeps the best student."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -13,7 +14,9 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.health import FIRST_LOOK, MOST_SATURATED, Figures, Headway, Probe, colour_and_contrast
 from pdmd.run import PROBE_FILE, Run
-from pdmd.sample import load_model
+from pdmd.sample import guided_flow, load_model
+from pdmd.scale.processes import RowSplit
+from pdmd.teachers import load_teacher
 from pdmd.train import prepare, train
 
 TEACHER = Figures(1.0, 0.5, 0.3, 0.2, None)
@@ -93,6 +96,21 @@ IMAGES = (
 )
 #: The default rates of version 0.2.0, at which a student hardly learns.
 SLOW = "student_alpha=8 fake_alpha=8 lr=5e-5 fake_lr=1e-4".split()
+
+
+def test_samples_that_ignore_their_prompts_are_seen_without_a_judge():
+    """The teacher's own images, made for the probe's prompts and for unrelated ones."""
+    teacher = load_teacher("sprites")
+    teacher.settings, teacher.frames = replace(teacher.settings, frames=1), 1
+    probe = Probe(teacher, teacher.training_prompts(64, 0, True), RowSplit(), TEACHER)
+    unrelated = teacher.encode(teacher.training_prompts(len(probe.z), 1, True).texts)
+    sound, ignoring = (
+        replace(TEACHER, following=probe.following(guided_flow(teacher, probe.z, cond, teacher.grid(8))))
+        for cond in (probe.cond, unrelated)
+    )
+    assert sound.following > 0.8
+    assert ignoring.ignores_prompts(sound)
+    assert not sound.ignores_prompts(sound)
 
 
 def test_a_run_that_will_not_arrive_says_so_after_its_first_steps(tmp_path, monkeypatch):

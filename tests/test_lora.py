@@ -177,8 +177,9 @@ def test_narrow_transformers_learn_at_a_higher_rate_than_wide_ones():
         return tuple(trainee.optimizer.param_groups[0]["lr"] for trainee in began.trainees.values())
 
     assert rates() == pytest.approx([1e-4 * (5120 / 192) ** 0.5] * 2)
-    assert rates("lr=3e-4") == (3e-4, 1e-4)  # a rate that a user states stands as it is
-    assert rates("student=full", "fake=full") == (1e-4, 1e-5)
+    assert rates("lr=3e-4") == (3e-4, rates()[1])  # a stated rate stands as it is, and leaves the other one alone
+    assert rates("fake_lr=3e-4") == (rates()[0], 3e-4)
+    assert rates("student=full", "fake=full") == pytest.approx((1e-5, 1e-5))
 
 
 @pytest.mark.slow

@@ -261,7 +261,7 @@ def test_without_f_each_step_learns_the_mean_velocity_along_it(monkeypatch):
     assert float(net.off.detach()) == pytest.approx(0.81)
 
 
-@pytest.mark.parametrize(("t", "s"), [(0.8, 0.5), (0.4, 0.0)])
+@pytest.mark.parametrize(("t", "s"), [(0.6, 0.3), (0.4, 0.0)])
 def test_the_teachers_path_is_followed_to_second_order(t, s):
     """For a Gaussian the path is known: x keeps its size in standard deviations. A rule of first order would have a
     quarter of the error with four times the points."""

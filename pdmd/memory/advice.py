@@ -22,7 +22,8 @@ from pdmd.memory import estimate
 from pdmd.memory.machine import FEW, GB, GPU, GPUS, HOUR, disk_room, duration, read_gpus, room, speed
 from pdmd.memory.sizes import Size
 from pdmd.prompt_summary import summary
-from pdmd.teachers.published import HUB_IDS
+from pdmd.teachers.names import HUB_ID
+from pdmd.teachers.published import FREE_STUDENTS, HUB_IDS
 
 #: What saves memory, in the order in which it is offered; a batch in as many parts as it has rows.
 SAVINGS: dict[str, Any] = {
@@ -94,13 +95,47 @@ def holds_all(size: Size, config: Config) -> bool:
     return estimate.total(size, config) + others * estimate.expert_bytes(size, config) <= room(config.device, 1)
 
 
+def long_run_seconds(size: Size, config: Config) -> float | None:
+    """How long the steps of a run take on this machine; None if that is less than an hour."""
+    flops = config.generator_steps * estimate.step_flops(size, config)
+    if flops < FEW:
+        return None
+    seconds = flops / (speed(config.device, config.dtype) * scale.processes.size())
+    return seconds if seconds >= HOUR else None
+
+
+def free_student(config: Config) -> str | None:
+    """A line that names a published student of the teacher, unless the run distils the user's own fine-tune."""
+    student = FREE_STUDENTS.get(HUB_IDS.get(config.teacher, config.teacher))
+    if not student or config.teacher_lora or config.start_from:
+        return None
+    return f"Before you pay for a run, try this base's free student: {student}"
+
+
+def check_download(size: Size, config: Config) -> str | None:
+    """A warning if the disk of the hub's cache has too little room for a teacher that is not downloaded yet."""
+    from huggingface_hub import constants
+
+    if not HUB_ID.fullmatch(config.teacher) or Path(config.teacher).exists():
+        return None
+    cache = Path(constants.HF_HUB_CACHE)
+    blobs = cache.glob(f"models--{config.teacher.replace('/', '--')}/blobs/*")
+    least = 2 * (size.parameters * (len(size.bounds) + 1) + size.encoder + size.autoencoder)  # all in bfloat16
+    missing, free = least - sum(blob.stat().st_size for blob in blobs), disk_room(cache / "blobs")
+    if 2 * missing <= free:
+        return None
+    return (
+        f"downloading {config.teacher} takes {missing / GB:.3g} GB, or twice that for float32 files, in {cache}, where "
+        f"{free / GB:.3g} GB are free; make room, or set HF_HOME to a larger disk"
+    )
+
+
 def outlook(size: Size, config: Config) -> list[str]:
     """Three lines about a run of more than an hour, with text that is safe for a terminal; none about a shorter one.
     Nobody should find out after a day that the prompts were lines of JSON."""
-    flops, processes = config.generator_steps * estimate.step_flops(size, config), scale.processes.size()
-    if flops < FEW or (seconds := flops / (speed(config.device, config.dtype) * processes)) < HOUR:
+    if (seconds := long_run_seconds(size, config)) is None:
         return []
-    memory = estimate.needs(size, config, processes) | {"the disk": disk_needs(size, config)}
+    memory = estimate.needs(size, config, scale.processes.size()) | {"the disk": disk_needs(size, config)}
     checks = (
         "; health checks come on top, the first before step 1: hours for a large model" if config.probe_every else ""
     )

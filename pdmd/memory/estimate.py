@@ -187,10 +187,10 @@ def read_prompts(file: str) -> tuple[str, ...]:
 
 def needs(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """Bytes that each process takes at its peaks, by the memory that it takes them of: its device's, and the CPU's,
-    into which a teacher is loaded whole."""
+    into which a teacher is loaded whole, with its text encoder in bfloat16."""
     device, host = peak(size, config, processes), sum(on_cpu(size, config, processes).values())
     if config.device.startswith("cuda"):
-        return {config.device: device, "cpu": max(host, loading(size, config))}
+        return {config.device: device, "cpu": max(host, loading(size, config) + 2 * size.encoder)}
     return {config.device: max(device + host, loading(size, config))}
 
 

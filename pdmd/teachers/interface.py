@@ -29,6 +29,11 @@ DTYPES = get_args(Dtype)
 DEVICES = ("cpu", "cuda", "mps", "xpu", "hpu", "npu")
 #: How to get a torch for GPUs in place of one for CPUs.
 WITH_CUDA = "if there is a GPU, pip uninstall torch torchvision, unset PIP_EXTRA_INDEX_URL, and install pdmd again"
+#: How to get a torch for a driver that is older than the CUDA of the default one.
+OLD_DRIVER = (
+    "if nvidia-smi shows an older CUDA than torch.version.cuda, update the driver, or install torch and torchvision "
+    "from PyTorch's wheel index for an older CUDA, such as cu126"
+)
 C = TypeVar("C", bound="Cond")
 
 
@@ -107,6 +112,8 @@ def check_device(device: str) -> None:
         reason = first_line(error)
         if kind == "cuda" and not torch.backends.cuda.is_built():
             reason = f"the installed torch is for CPUs; {WITH_CUDA}"
+        elif kind == "cuda" and "too old" in reason:
+            reason = f"the NVIDIA driver is too old for this torch; {OLD_DRIVER}"
         raise UserError(f"device {device!r} cannot be used here: {reason}") from None
 
 

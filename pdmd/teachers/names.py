@@ -96,8 +96,23 @@ def is_unconditional(name: str) -> bool:
 
 
 def lora_paths(text: str) -> list[str]:
-    """The files in a list with commas. Spaces around a comma are not part of a name."""
-    return [name.strip() for name in text.split(",")] if text else []
+    """The files in a list with commas. A comma only separates files after a file ending, so names may have commas."""
+    return re.split(r"(?<=\.safetensors)\s*,\s*", text.strip()) if text else []
+
+
+def relocated(path: str, near: Path) -> str:
+    """A folder or file that may have moved together with the folder `near`, as when a project is moved or copied to
+    another machine. If the absolute `path` is gone, this looks for its longest ending below each folder above `near`.
+    Whoever loads the result has to compare its checksum."""
+    old = Path(path)
+    if not old.is_absolute() or old.exists():
+        return path
+    for first in range(1, len(old.parts)):
+        for parent in near.resolve().parents:
+            candidate = parent.joinpath(*old.parts[first:])
+            if candidate.exists() and not near.resolve().is_relative_to(candidate):
+                return str(candidate)
+    return path
 
 
 def _folders(parent: Path) -> list[str]:
@@ -152,10 +167,17 @@ def find_model(name: str) -> Source:
     is_run = (path / "config.json").is_file() and not (path / "model_index.json").exists()  # early pipelines have both
     folder = path / STUDENT if is_run else path
     if has_student(folder):
-        return Source(name, folder, read_student(folder))
+        return Source(name, folder, _with_base_found(read_student(folder), folder))
     if is_run:
         raise UserError(f"run {path} is not finished; go on with: pdmd train --resume --out {path}")
     return Source(name, folder)
+
+
+def _with_base_found(student: StudentFile, folder: Path) -> StudentFile:
+    """The student in a folder, with the present place of its base if it is a LoRA student."""
+    if not student.lora:
+        return student
+    return replace(student, lora=replace(student.lora, base=relocated(student.lora.base, folder)))
 
 
 @dataclass(frozen=True)
