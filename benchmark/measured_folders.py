@@ -20,7 +20,7 @@ from .media.sample_folder import read_record
 from .paired_folders import pair_first
 from .report.terminal import say
 from .results import result
-from .results.saved import SavedResult, locate, read_saved
+from .results.saved import SavedResult, is_result, locate, read_saved
 from .set_metrics import FEWEST
 from .suites import get_suite
 
@@ -41,7 +41,7 @@ def compared(
 def compared_as_sets(folders: Sequence[Path], refusal: NoPairsError, **settings: Any) -> SetComparison:
     """Compare two folders of images that have no pairs as sets. `settings` are those of `measured`. Raises the
     `refusal` for results, clips and small folders, and UserError if the weights of DINOv2 are missing."""
-    if any(locate(folder).is_file() or has_videos(folder) for folder in folders):
+    if any(is_result(folder) or has_videos(folder) for folder in folders):
         raise refusal
     if min(len(media_files(folder, images=True).files) for folder in folders) < FEWEST:
         raise refusal
@@ -72,7 +72,7 @@ def measured(
     together or have the same size, length and frame rate, if the `gates` do not fit, or, with `same_noise`, if the
     seeds differ.
     """
-    folders = {path.resolve(): path for path in paths if not locate(path).is_file()}  # one may come twice
+    folders = {path.resolve(): path for path in paths if not is_result(path)}  # one may come twice
     again = {} if folders else _by_another_flow(paths)
     if not folders and not again:
         return [locate(path) for path in paths]
@@ -128,7 +128,7 @@ def suite_of(paths: Sequence[Path]) -> str:
     """The suite of the first result, or record of pdmd's own, among the paths. Else motion if there is a video, and
     diversity if not. Raises UserError for a path that is neither a result nor a folder."""
     for path in paths:
-        if locate(path).is_file():
+        if is_result(path):
             return result.load(locate(path)).suite
         if not path.is_dir():
             raise UserError(f"{path}: there is no such {'result' if path.suffix == '.json' else 'folder'}")

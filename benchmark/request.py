@@ -101,7 +101,8 @@ class Request:
 
     def match_media(self, alone: bool = True) -> list[Media]:
         """The folders of `media`, matched to prompts. Raises UserError like `match`."""
-        return [match(folder, self.suite, self.prompts, self.limit, self.domain, alone) for folder in self.media]
+        settings = self.suite, self.prompts, self.limit, self.domain
+        return [match(folder, *settings, alone, others=self.media) for folder in self.media]
 
 
 def _suite_in(folder: Path) -> str | None:

@@ -245,13 +245,16 @@ def _sha256(content: bytes) -> str:
 
 
 def _ids(rows: Sequence[Mapping[str, Any]]) -> list[Any]:
-    """The prompts' ids. Where a file has none, they are the names of the files that its column file_name lists, else
-    p001, p002 and so on."""
+    """The prompts' ids. Where a file has none, they are the names of the files that its column file_name lists, with
+    their folders if names repeat; else p001, p002 and so on."""
     if any("id" in row for row in rows):
         return [row.get("id") for row in rows]
-    names = [PurePosixPath(str(row.get("file_name", ""))).stem for row in rows]
-    if all(map(_fits_id, names)) and len({*names}) == len(names):
-        return names
+    paths = [PurePosixPath(str(row.get("file_name", ""))) for row in rows]
+    stems = [path.stem for path in paths]
+    with_folders = ["_".join(path.parent.name.split()) + f"_{path.stem}" for path in paths]
+    for names in stems, with_folders:
+        if all(stems) and all(map(_fits_id, names)) and len({*names}) == len(names):
+            return names
     return [f"p{number:03}" for number in range(1, len(rows) + 1)]
 
 

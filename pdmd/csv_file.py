@@ -7,12 +7,14 @@ import io
 import math
 import re
 from collections.abc import Iterable, Sequence
+from itertools import chain
 from pathlib import Path
 
 from pdmd.errors import UserError
 
 #: Text that a spreadsheet takes for a formula, also in full width, or that has our apostrophe before it.
 FORMULA = re.compile("'*\\s*[-=+@\uff0d\uff1d\uff0b\uff20]")
+DECIMAL_COMMA = re.compile(r"-?\d+,\d+(E[-+]\d+)?")
 
 
 def csv_text(rows: Iterable[Sequence[object]]) -> str:
@@ -44,7 +46,9 @@ def read_csv(path: Path, needed: Sequence[str], plain: bool = False) -> list[dic
     file is damaged or lacks a `needed` column."""
     try:
         with path.open(encoding="utf-8-sig", newline="") as f:
-            reader = csv.DictReader(f, strict=True)
+            header = f.readline()
+            semicolons = header.count(";") > header.count(",")  # saved by a spreadsheet with decimal commas
+            reader = csv.DictReader(chain([header], f), delimiter=";" if semicolons else ",", strict=True)
             names, rows = reader.fieldnames or (), list(reader)
     except OSError as error:
         raise UserError(f"cannot read {path}: {error.strerror or error}; a result needs this file") from None
@@ -54,7 +58,18 @@ def read_csv(path: Path, needed: Sequence[str], plain: bool = False) -> list[dic
         raise UserError(f"{path} has no column {lacking[0]!r}; run the benchmark again")
     if any(None in row or None in row.values() for row in rows):
         raise UserError(f"{path} is cut short or ragged; run the benchmark again")
+    if semicolons:
+        rows = [{key: _with_point(cell) for key, cell in row.items()} for row in rows]
     return rows if plain else [{key: as_written(cell) for key, cell in row.items()} for row in rows]
+
+
+def _with_point(cell: str) -> str:
+    return cell.replace(",", ".").lower() if DECIMAL_COMMA.fullmatch(cell) else cell
+
+
+def for_spreadsheets(text: str) -> str:
+    """CSV text as a file should hold it. Without a byte order mark, Excel garbles all letters beyond ASCII."""
+    return text if text.isascii() else f"\ufeff{text}"
 
 
 def as_written(cell: str) -> str:

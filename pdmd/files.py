@@ -27,6 +27,7 @@ LOCKED_BYTE = 2**20  # Windows locks a byte of the file for readers too; program
 WAIT = 0.2  # seconds between two tries to lock a folder
 HOME = re.compile(r"(?<![^=,])~(?=/)")
 LFS, LFS_SIZE = b"version https://git-lfs.github.com/", 1024  # how a pointer of Git LFS begins; it has fewer bytes
+CLUTTER = frozenset({"@eaDir", "#recycle", "#snapshot", "@Recycle", "__MACOSX", "$RECYCLE.BIN"})
 UNUSED = 30 * 24 * 3600  # seconds after which a file in a cache folder is deleted
 
 
@@ -285,6 +286,11 @@ def relative_path(path: Path, folder: Path = Path()) -> str:
         return os.path.relpath(path, folder)
     except ValueError:
         return str(path.absolute())
+
+
+def is_clutter(name: str) -> bool:
+    """Whether a file or folder is hidden, or is one that a NAS or an operating system keeps beside people's files."""
+    return name.startswith(".") or name in CLUTTER
 
 
 def readable_name(name: str) -> str:

@@ -19,6 +19,8 @@ WORD = re.compile(r"--\w+[\s=]+\S+", re.ASCII)
 PROMPT = re.compile(r"--prompt[\s=]+(.*)", re.DOTALL)
 #: What image programs write in the lines under a prompt.
 NOTE = re.compile(r"^\s*(?:Negative prompt:|Steps: \d+, )", re.IGNORECASE | re.MULTILINE)
+#: A command of Stable Diffusion web UI within a prompt, such as <lora:ink:0.8>.
+TAG = re.compile(r"<(?:lora|lyco|hypernet):[^<>]*>", re.IGNORECASE)
 #: `clip.mp4|what it shows`.
 MEDIA = (".mp4", ".mov", ".mkv", ".avi", ".webm", ".gif", ".png", ".jpg", ".jpeg", ".webp")
 
@@ -32,6 +34,15 @@ def split_prompt(text: str) -> tuple[str, str]:
         prompt, options = _split_options(prompt)
         rest = " ".join(filter(None, (options, rest)))
     return prompt, rest
+
+
+def split_tags(text: str) -> tuple[str, list[str]]:
+    """The prompt without its LoRA tags and the commas that they leave behind, and the tags."""
+    tags = TAG.findall(text)
+    if not tags:
+        return text, []
+    rest = " ".join(TAG.sub(" ", text).split())
+    return re.sub(r" ?,( ?,)*", ",", rest).strip(" ,"), tags
 
 
 def _split_options(text: str) -> tuple[str, str]:

@@ -8,10 +8,11 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
+from pdmd.caption_folder import folder_rows
 from pdmd.errors import UserError, first_line
 from pdmd.files import decode, parse_json, read_content
-from pdmd.foreign_prompts import MEDIA, NOTE, split_name, split_prompt
-from pdmd.prompt_table import PARQUET, TABLES, TEXT, Row, parquet_rows, table_rows
+from pdmd.foreign_prompts import NOTE, split_name, split_prompt, split_tags
+from pdmd.prompt_table import PARQUET, TABLES, TEXT, Row, parquet_rows, table_rows, title_lines
 
 #: What 0.2.0 left out behind a prompt, and sometimes within it: today's rule is `foreign_prompts.OPTION`.
 EARLIER_OPTIONS = re.compile(
@@ -24,8 +25,11 @@ BINARY = {
     b"PK\3\4": "a workbook or an archive: save it as .csv, or unpack it",
     b"\x1f\x8b": "compressed: unpack it with gunzip",
     b"\x28\xb5\x2f\xfd": "compressed: unpack it with unzstd",
+    b"\xd0\xcf\x11\xe0": "a file of Excel or Word: save it as .csv or .txt",
 }
-CAPTIONS = (".txt", ".caption")  # the endings of captions beside clips or images
+RICH_TEXT = b"{\\rtf"
+#: Spaces that text from web pages has, and that tokenizers do not take for spaces.
+ODD_SPACES = str.maketrans({"\u00a0": " ", "\u202f": " ", "\u2007": " ", "\u200b": None})
 
 Say = Callable[[str], object]
 Filter = Callable[[list[Row], str, Say | None], list[Row]]
@@ -34,7 +38,7 @@ Filter = Callable[[list[Row], str, Say | None], list[Row]]
 def read_rows(path: Path, say: Say | None = None) -> list[Row]:
     """`parse_rows` of a file, or the captions of a folder. Raises UserError also if it cannot be read."""
     if path.is_dir():
-        return _prompts(_captions(path), str(path), say)
+        return _prompts(folder_rows(path), str(path), say)
     return parse_rows(prompt_content(path), str(path), say)
 
 
@@ -43,19 +47,30 @@ def prompt_content(path: Path) -> bytes:
     read."""
     try:
         if path.is_dir():
-            return "".join(json.dumps(row) + "\n" for _, row in _captions(path)).encode()
+            return "".join(json.dumps(row) + "\n" for _, row in folder_rows(path)).encode()
         return read_content(path)
     except (OSError, ValueError) as error:  # a NUL in its name
         raise UserError(f"cannot read prompts {path}: {getattr(error, 'strerror', None) or error}") from None
 
 
+def _earlier_rows(path: Path, lines: Filter) -> list[Row]:
+    """The rows of a file or folder as versions up to 0.3.0 found them."""
+    if path.is_dir():
+        return folder_rows(path, as_in_0_3=True)
+    return _rows(prompt_content(path), str(path), lines, titles=False)
+
+
+def _as_in_0_3(path: Path) -> list[Row]:
+    return _without_options(_earlier_rows(path, _without_notes), str(path), None)
+
+
 def _as_in_0_2(path: Path) -> list[Row]:
-    rows = _rows(prompt_content(path), str(path), _without_comments)
+    rows = _earlier_rows(path, _without_comments)
     return [(where, {**row, "text": EARLIER_OPTIONS.sub("", row["text"])}) for where, row in rows]
 
 
 def _with_comments(path: Path) -> list[Row]:
-    return _rows(prompt_content(path), str(path), lambda lines, *_: lines)
+    return _earlier_rows(path, lambda lines, *_: lines)
 
 
 def _all_lines(path: Path) -> list[Row]:
@@ -63,10 +78,10 @@ def _all_lines(path: Path) -> list[Row]:
     return [("", {"text": line.strip()}) for line in lines if line.strip()]
 
 
-#: Today's reading of a file, and those of earlier versions, for the runs that they began: pdmd took some sentences for
-#: options; before, it trained on comments and options; and the first release on each line of a table, with its byte
-#: order mark.
-READINGS = (read_rows, _as_in_0_2, _with_comments, _all_lines)
+#: Today's reading of a file, and the earlier ones, which resumed runs may need. 0.3.0 kept LoRA tags, odd spaces and
+#: empty prompts; 0.2.0 took some sentences for options; before that, comments and options were trained on; and the
+#: first release trained on each line of a table, with its byte order mark.
+READINGS = (read_rows, _as_in_0_3, _as_in_0_2, _with_comments, _all_lines)
 
 
 def parse_rows(content: bytes, name: str, say: Say | None = None) -> list[Row]:
@@ -80,7 +95,25 @@ def parse_rows(content: bytes, name: str, say: Say | None = None) -> list[Row]:
 
 
 def _prompts(rows: Iterable[Row], name: str, say: Say | None) -> list[Row]:
-    """The rows with nothing but the prompt in "text"."""
+    """The rows that have a prompt, with nothing but the prompt in "text". Raises UserError if no row has one."""
+    prompts, empty, tagged = [], list[str](), list[str]()
+    for where, row in _without_options(rows, name, say):
+        text, tags = split_tags(row["text"].translate(ODD_SPACES))
+        tagged += tags[:1]
+        if text.strip():
+            prompts.append((where, {**row, "text": text}))
+        else:
+            empty.append(where)
+    if not prompts:
+        raise UserError(f"{empty[0]}: the prompt is empty, and so are all others; fill them in")
+    if say and tagged:
+        say(f"{name}: LoRA tags are left out of {count(len(tagged), 'prompt')}: {tagged[0]}")
+    if say and empty:
+        say(f"{count(len(empty), 'row')} without a prompt left out, such as {empty[0]}")
+    return prompts
+
+
+def _without_options(rows: Iterable[Row], name: str, say: Say | None) -> list[Row]:
     prompts, left_out = [], list[str]()
     for where, row in rows:
         text, rest = split_prompt(row["text"])
@@ -99,38 +132,24 @@ def count(n: int, noun: str) -> str:
     return f"{n:,} {noun}{'s' * (n != 1)}"
 
 
-def _captions(folder: Path) -> list[Row]:
-    """A caption for each text file in a folder. If some have a clip or an image of the same name beside them, only
-    those. Raises UserError if there is none."""
-    files = sorted(path for path in folder.iterdir() if not path.name.startswith("."))
-    media = {path.stem: path.absolute() for path in files if path.suffix.lower() in MEDIA}
-    texts = [path for path in files if path.suffix.lower() in CAPTIONS]
-    texts = [path for path in texts if path.stem in media] or texts
-    rows = []
-    for path in texts:
-        try:
-            text = " ".join(decode(path.read_bytes()).split())
-        except (OSError, ValueError) as error:
-            raise UserError(f"cannot read prompts {path}: {error}") from None
-        if text:
-            beside = {"file_name": str(media[path.stem])} if path.stem in media else {}
-            rows.append((str(path), {"text": text} | beside))
-    if not rows:
-        raise UserError(f"{folder} has no captions: it needs a .txt file for each clip, or name a file of prompts")
-    return rows
-
-
-def _rows(content: bytes, name: str, lines: Filter, say: Say | None = None) -> list[Row]:
-    """The prompts in a file with all that other programs write around them. `lines` takes those of a text file."""
+def _rows(content: bytes, name: str, lines: Filter, say: Say | None = None, titles: bool = True) -> list[Row]:
+    """The prompts in a file with all that other programs write around them. `lines` takes those of a text file. With
+    `titles`, a table may have lines above its header."""
     ending = Path(name).suffix.lower()
     if content.startswith(PARQUET):
         return parquet_rows(content, name)
+    if content.startswith(RICH_TEXT):
+        raise UserError(f"cannot read prompts {name}: it is rich text (RTF); save it as plain text")
     try:
         text = decode(content)
     except ValueError as error:
         kind = next((kind for start, kind in BINARY.items() if content.startswith(start)), error)
         raise UserError(f"cannot read prompts {name}: {kind}") from None
-    if ending in (*TABLES, ".json") and _is_prose(text, ending):
+    if titles and ending in TABLES and (above := title_lines(text, TABLES[ending])):
+        if say:
+            say(f"{name}: {count(above, 'line')} above the table's header left out")
+        text = "\n" * above + text.split("\n", above)[-1]  # messages keep their line numbers
+    elif ending in (*TABLES, ".json") and _is_prose(text, ending):
         if say:
             say(f"{name}: it holds no {'JSON' if ending == '.json' else 'table'}, so each line is a prompt")
         ending = ""
@@ -218,6 +237,8 @@ def _with_text(row: Any, where: str) -> dict[str, Any]:
     if len(names) > 1:
         raise UserError(f"{where}: it has {' and '.join(names)}; call the right one 'text'")
     text = row[names[0]] if names else None
+    if names and text is None:  # a gap that a captioning model has left
+        text = ""
     if isinstance(text, list) and len(text) == 1:  # as Open-Sora has it
         text = text[0]
     if not isinstance(text, str):

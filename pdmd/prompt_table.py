@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -13,6 +14,8 @@ from pdmd.errors import UserError, first_line, visible
 TABLES = {".csv": ",;\t", ".tsv": "\t,;"}  # by ending: what may stand between cells, the usual first
 PARQUET = b"PAR1"  # what such a file begins with
 TEXT = ("text", "prompt", "caption", "prompt_en", "cap")  # names for the prompt itself; VBench's, and Open-Sora's
+MOST_TITLE_LINES = 10  # above a table's header
+HEADER_WORDS = 3  # in the name of a column, at most
 
 #: Where a prompt stands, such as "p.csv, line 3", and its values. "text" is the prompt.
 Row = tuple[str, dict[str, Any]]
@@ -33,6 +36,16 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
     return [(f"{name}, row {i}", {"text": text}) for i, text in enumerate(values, start=1) if isinstance(text, str)]
 
 
+def title_lines(text: str, separators: str) -> int:
+    """How many lines stand above a table's header, which is the first line with a cell named like a column of prompts.
+    0 if there is none among the first lines."""
+    for above, line in enumerate(text.split("\n", MOST_TITLE_LINES + 1)[: MOST_TITLE_LINES + 1]):
+        cells = [cell.strip(' "').casefold() for cell in re.split(f"[{separators}]", line)]
+        if any(cell in TEXT for cell in cells) and all(len(cell.split()) <= HEADER_WORDS for cell in cells):
+            return 0 if re.fullmatch(r"\s*(sep=.\s*)?", "\n".join(text.split("\n", above)[:above])) else above
+    return 0
+
+
 def table_rows(text: str, name: str, separators: str) -> list[Row]:
     """The rows of a table that has a column for the prompt. What separates its cells shows in the first row."""
     problems = []
@@ -40,7 +53,7 @@ def table_rows(text: str, name: str, separators: str) -> list[Row]:
         try:
             return list(_cells(text, name, separator))
         except UserError as error:
-            problems.append((text.partition("\n")[0].count(separator), error))
+            problems.append((text.lstrip("\n").partition("\n")[0].count(separator), error))
     raise max(problems, key=lambda problem: problem[0])[1]
 
 
@@ -63,9 +76,7 @@ def _cells(text: str, name: str, separator: str) -> Iterator[Row]:
                 )
             values = {key: value for key, value in zip(head, row, strict=False) if key and value}
             values.pop("tags", None)  # a list, which a cell cannot be
-            if column not in values:
-                raise UserError(f"{where}: its {column} is empty; fill it in, or delete the row")
-            yield where, {**values, "text": values[column]}
+            yield where, {**values, "text": values.get(column, "")}
     except csv.Error as error:
         raise UserError(f"{name}, line {reader.line_num}: not a whole table ({error})") from None
 

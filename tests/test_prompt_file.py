@@ -15,10 +15,10 @@ from pdmd.benchmark.compare.gates import read_gates
 from pdmd.benchmark.media.manifest import read_manifest
 from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.config import make_config
-from pdmd.csv_file import csv_text, read_csv
+from pdmd.csv_file import csv_text, for_spreadsheets, read_csv
 from pdmd.errors import UserError
 from pdmd.files import decode, parse_json, parse_toml
-from pdmd.prompt_file import parse_rows, prompt_content, read_rows
+from pdmd.prompt_file import READINGS, parse_rows, prompt_content, read_rows
 from pdmd.teachers import Prompts, load_teacher
 from pdmd.training_prompts import checksum, texts
 
@@ -68,11 +68,10 @@ def test_training_and_the_benchmark_read_every_kind_of_file(tmp_path: Path, name
         ("a.csv", b"cat\ndog\n", "needs a column called text, prompt or caption; its columns are: cat"),
         ("a.txt", b"# A cat\n#A dog\n", "has only comments"),
         ("a.txt", b"A cat\n--w 832 --h 480\n", "line 2: it has options but no prompt"),
-        ("a.csv", b"My prompts;\nid;text\n1;A cat\n", "its columns are: My prompts"),
         ("a.csv", b"id;title\n1;A cat\n", "its columns are: id, title"),
         ("a.csv", b"prompt,caption\nA cat,A dog\n", "has prompt and caption"),
         ("a.csv", b"id,text\n1,A cat, asleep\n", "line 2: it has more cells than the first row"),
-        ("a.csv", b"id,text\n1,\n", "line 2: its text is empty"),
+        ("a.csv", b"id,text\n1,\n", "line 2: the prompt is empty"),
         ("a.csv", b'id,text\n1,"A cat\n', "not a whole table"),
         ("a.csv", b"id,text\n", "a.csv is empty"),
         ("a.json", b'[{"text": "A cat"},\n]', "a.json: not JSON"),
@@ -144,7 +143,7 @@ def test_a_folder_has_a_caption_beside_each_clip(tmp_path: Path) -> None:
     (tmp_path / "b.png").unlink()
     assert read_prompts(tmp_path) == ["A cat", "A dog", "MIT"]
     with pytest.raises(UserError, match="has no captions"):
-        read_rows(Path(__file__).parent)
+        read_rows(Path(__file__).parent / "simulation")
 
 
 SENTENCES = [
@@ -269,3 +268,62 @@ def test_numbers_stay_numbers() -> None:
 def test_what_0_1_0_wrote_has_no_apostrophes_of_ours(tmp_path: Path, text: str) -> None:
     (tmp_path / "items.csv").write_text(f"id\n{text}\n")
     assert read_csv(tmp_path / "items.csv", ("id",), plain=True) == [{"id": text}]
+
+
+def texts_and_notes(path) -> tuple[list[str], list[str]]:
+    notes = []
+    return [row["text"] for _, row in read_rows(path, notes.append)], notes
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "note"),
+    [
+        ("p.txt", "a cat, <lora:ink:0.8>, asleep\na dog <lyco:x:1>\n", "LoRA tags are left out of 2 prompts"),
+        ("p.txt", "a\u00a0cat, asleep\na\u202fdog\u200b\n", None),
+        ("p.csv", 'id,text\n1,"a cat, asleep"\n2,\n3,a dog\n', "1 row without a prompt left out"),
+        ("p.jsonl", '{"text": "a cat, asleep"}\n{"text": null}\n{"text": ""}\n{"text": "a dog"}\n', "2 rows without"),
+        ("p.csv", "Our captions\nby a model, in May\nid;text\n1;a cat, asleep\n2;a dog\n", "2 lines above the table"),
+    ],
+)
+def test_what_is_not_a_prompt_is_left_out_and_named(tmp_path, name, content, note):
+    (tmp_path / name).write_text(content, encoding="utf-8")
+    texts, notes = texts_and_notes(tmp_path / name)
+    assert texts == ["a cat, asleep", "a dog"]
+    assert [note in line for line in notes] == [True] * bool(note)
+
+
+def test_a_run_of_the_last_release_finds_its_prompts_again(tmp_path):
+    (tmp_path / "p.txt").write_text("a\u00a0cat <lora:ink:0.8> --ar 16:9\n", encoding="utf-8")
+    readings = [read(tmp_path / "p.txt")[0][1]["text"] for read in READINGS]
+    assert readings[:2] == ["a cat", "a\u00a0cat <lora:ink:0.8>"]
+
+
+def test_folders_may_have_subfolders_or_lists(tmp_path):
+    for folder, animal in ("captions/5_cats", "cat"), ("captions/10_dogs", "dog"), ("captions/@eaDir", "thumbnail"):
+        (tmp_path / folder).mkdir(parents=True)
+        (tmp_path / folder / "000.mp4").touch()
+        (tmp_path / folder / "000.txt").write_text(f"a {animal}\nin the\nevening\n")
+    prompts = load_prompts(get_suite("motion"), "open", tmp_path / "captions").prompts
+    assert {p.id: p.text for p in prompts} == {
+        "10_dogs_000": "a dog in the evening",
+        "5_cats_000": "a cat in the evening",
+    }
+    (tmp_path / "lists").mkdir()
+    (tmp_path / "lists/animals.txt").write_text("a cat\na dog\na hen\n")
+    assert texts_and_notes(tmp_path / "lists")[0] == ["a cat", "a dog", "a hen"]
+
+
+def test_rich_text_is_named(tmp_path):
+    (tmp_path / "p.txt").write_text(r"{\rtf1\ansi a cat}")
+    with pytest.raises(UserError, match="rich text"):
+        read_rows(tmp_path / "p.txt")
+
+
+def test_tables_go_to_excel_and_come_back(tmp_path):
+    (tmp_path / "ours.csv").write_text(for_spreadsheets(csv_text([["prompt"], ["一只猫"]])), encoding="utf-8")
+    assert (tmp_path / "ours.csv").read_bytes().startswith(b"\xef\xbb\xbf")
+    assert read_csv(tmp_path / "ours.csv", ["prompt"]) == [{"prompt": "一只猫"}]
+    (tmp_path / "german.csv").write_text("prompt;flow;noise\na cat, asleep;1,5;2,5E-05\n")
+    assert read_csv(tmp_path / "german.csv", ["flow"]) == [
+        {"prompt": "a cat, asleep", "flow": "1.5", "noise": "2.5e-05"}
+    ]

@@ -103,6 +103,13 @@ class AlignedResults:
         ids = [key for key in base if key in student and key not in self.other_format]
         return _with_partners(ids, base, student), _with_partners(ids, student, base)
 
+    @property
+    def copies(self) -> list[str]:
+        """The student's files that have the same bytes as their partners in the base."""
+        base, student = self.rows
+        checksums = {key: row["sha256"] for key, row in base.items() if row.get("sha256")}
+        return [row["file"] for key, row in student.items() if key in checksums and row.get("sha256") == checksums[key]]
+
     @cached_property
     def same_files(self) -> bool:
         """Whether both results are of the same files: by the checksums that they keep, or, if an older result has none,

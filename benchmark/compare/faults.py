@@ -21,6 +21,7 @@ from ..paired_tests import UNDECIDED
 from .aligned_results import AlignedResults, Samples, looks
 from .gates import FAILED, PASSED, Gates
 
+MISSING = "missing"  # the count of missing_samples.py
 ALLOWED = 0.05  # of the samples: by this share, the student may have a fault more often than the base
 ROUNDING = 1e-9
 FACTS = 0.8  # of the chance of a false alarm, for faults that a sample shows by itself; the rest is for pairs
@@ -64,6 +65,11 @@ class FaultCount:
 
     def __str__(self) -> str:
         return f"{self.student} of {self.of} {self.what} {self.says}"
+
+    @property
+    def brief(self) -> str:
+        """The count for a headline, beside that of the base if the base has such samples too."""
+        return f"{self} (base: {self.base})" if self.base else str(self)
 
     @property
     def text(self) -> str:
@@ -221,7 +227,7 @@ def count_faults(results: AlignedResults, gates: Gates) -> tuple[FaultCount, ...
     gates allow a fault that does not exist.
     """
     for name in gates.allow or ():
-        check_known(f"gates {gates.source}: allow names no fault {name!r}", name, FAULTS)
+        check_known(f"gates {gates.source}: allow names no fault {name!r}", name, [*FAULTS, MISSING])
     base, student = results.samples
     if not all(any(row.get("look") for row in samples.rows) for samples in (base, student)):
         return ()

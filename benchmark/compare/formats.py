@@ -21,6 +21,7 @@ from . import words
 from .aligned_results import AlignedResults
 from .comparison import EARLIER, Change, Comparison, PromptChange
 from .gates import FAILED, NOT_MEASURED, PASSED, UNDECIDED
+from .next_step import next_step
 
 PROMPTS = 5  # with the greatest losses, and as many with the greatest gains, for each metric in Markdown
 PROMPT_LENGTH = 120  # characters of a prompt in Markdown
@@ -40,7 +41,8 @@ def terminal(comparison: Comparison, width: int) -> Group:
     answers = [_plain(answer, "red" if answer.status == FAILED else "") for answer in words.answers(comparison)]
     legend = _plain(words.metric_legend(comparison), "dim")
     headline = _plain(words.headline(comparison), "bold")
-    parts: list[Text | Table] = [headline, Text(), _bullets(answers), Text(), table, Text(), legend]
+    todo = [_plain(f"What to do: {step}"), Text()] if (step := next_step(comparison)) else []
+    parts: list[Text | Table] = [headline, Text(), _bullets(answers), Text(), *todo, table, Text(), legend]
     if notes := words.notes(comparison):
         parts.append(_bullets(list(map(_plain, notes))))
     return Group(*parts)
@@ -68,6 +70,8 @@ def markdown(comparison: Comparison) -> str:
     """A pull-request comment or a job summary."""
     lines = [f"## {escape(words.headline(comparison))}", ""]
     lines += [f"- {escape(str(answer))}" for answer in words.answers(comparison)]
+    if step := next_step(comparison):
+        lines += ["", f"**What to do:** {escape(step)}"]
     rows = [row[: words.NARROW] for row in words.metric_rows(comparison)]
     lines += ["", _table(words.METRIC_HEAD[: words.NARROW], rows)]
     lines += ["", escape(words.metric_legend(comparison))]
@@ -153,7 +157,8 @@ def _xml(text: str) -> str:
 def as_json(comparison: Comparison) -> str:
     """The whole comparison. Before it the verdict, and the lines of the summary that say what failed."""
     failures = [str(answer) for answer in words.answers(comparison) if answer.status == FAILED]
-    return json.dumps({"failures": failures, **_fields(comparison)}, indent=2, allow_nan=False, default=_fields) + "\n"
+    content = {"failures": failures, "next_step": next_step(comparison), **_fields(comparison)}
+    return json.dumps(content, indent=2, allow_nan=False, default=_fields) + "\n"
 
 
 def _fields(part: object) -> dict[str, object]:

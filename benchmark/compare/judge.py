@@ -83,7 +83,7 @@ def _compared(base: SavedResult, student: SavedResult, gates: Gates, same_noise:
     for i, values in enumerate(paired):
         if values.metric.startswith(FLOW):
             paired[i], notes = under_equal_noise(values, results)
-    faults = (*count_missing(results), *count_faults(results, gates))
+    faults = (*count_missing(results, gates), *count_faults(results, gates))
     worse = [str(count) for count in faults if count.status == FAILED]
     outcomes = decide(gates, {values.metric: values for values in paired}, _absent(gates, results), worse)
     by_metric, changes = {outcome.metric: outcome for outcome in outcomes}, []
@@ -244,6 +244,8 @@ def _pairing(results: AlignedResults) -> Iterator[str]:
         yield f"{both} pairs of files with the same name were compared, since no prompt is known"
     elif both < max(len(base), len(student), suite):
         yield f"prompts on both sides: {both} (base: {len(base)}, student: {len(student)}, suite: {suite or 'unknown'})"
+    if (copies := results.copies) and not results.same_files:
+        yield f"{len(copies)} of the student's files are identical to the base's: {listed(copies)}"
     if alone := results.seeds_alone:
         yield f"only seeds that both sides have are compared; left out: {listed(alone)}"
     before, after = results.rows

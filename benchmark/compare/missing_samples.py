@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from .aligned_results import AlignedResults
-from .faults import FaultCount, chance
-from .gates import FAILED
+from .faults import MISSING, FaultCount, chance
+from .gates import FAILED, PASSED, Gates
 from .paired_values import FEW
 
 
-def count_missing(results: AlignedResults) -> tuple[FaultCount, ...]:
+def count_missing(results: AlignedResults, gates: Gates) -> tuple[FaultCount, ...]:
     """The prompts without a sample, and the samples that cannot be read; empty if there are none, or only a FEW of the
     second kind. A prompt may have fewer seeds than in the base."""
     base, student = results.base.by_prompt, results.student.by_prompt
@@ -21,7 +21,7 @@ def count_missing(results: AlignedResults) -> tuple[FaultCount, ...]:
     missing = len(absent) + len(damaged)
     return (
         FaultCount(
-            name="missing",
+            name=MISSING,
             what="clips" if any(row["frames"] not in ("0", "1") for row in results.base.items) else "images",
             says=" or ".join(["are missing"] * bool(absent) + ["cannot be read"] * bool(damaged)),
             of=of,
@@ -30,6 +30,6 @@ def count_missing(results: AlignedResults) -> tuple[FaultCount, ...]:
             prompts=tuple(dict.fromkeys([*absent, *damaged])),
             p=chance(missing, 0),
             notable=True,
-            status=FAILED,
+            status=PASSED if MISSING in (gates.allow or ()) else FAILED,
         ),
     )

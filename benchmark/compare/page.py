@@ -20,6 +20,7 @@ from ..report.exhibits import PageMedia
 from ..report.page import Group, each_once, gallery
 from . import words
 from .comparison import Change, Comparison
+from .next_step import next_step
 
 PICTURE = Markup(
     '<figure style="margin:.3em 0"><figcaption>{}</figcaption>'
@@ -47,6 +48,7 @@ def page(comparison: Comparison, folder: Path | None) -> str:
         comparison=comparison,
         words=words,
         notes=notes,
+        next_step=next_step(comparison),
         forests={c.metric: forest(c, margins.get(c.metric)) for c in comparison.changes},
         **gallery(
             {base: comparison.results.base, student: comparison.results.student},

@@ -65,7 +65,7 @@ def advice(comparison: Comparison) -> str:
 
 def seen_at_once(comparison: Comparison) -> list[str]:
     """The counts that a headline names: those that failed, or the notable ones if nothing failed."""
-    return [str(c) for c in comparison.faults if (c.status == FAILED if comparison.failed else c.notable)]
+    return [c.brief for c in comparison.faults if (c.status == FAILED if comparison.failed else c.notable)]
 
 
 def answers(comparison: Comparison) -> list[Answer]:

@@ -1,8 +1,9 @@
 """What the name of a media file says about its prompt and seed.
 
-Understood are ID, ID_seedN, ID-seedN, ID_N, ID-N, and seedN or N in a folder called ID; also ID_0000N_, as ComfyUI
-counts. The text of the prompt may stand in place of the ID. Letter case, spaces and punctuation do not matter, and a
-long text may be cut. Wan's generate.py writes the first 50 characters of the prompt, between its settings and the time.
+Understood are ID, ID_seedN, seedN_ID, ID-seedN, ID_N, ID-N, and seedN or N in a folder called ID; also ID_0000N_, as
+ComfyUI counts. The text of the prompt may stand in place of the ID. Letter case, spaces and punctuation do not matter,
+and a long text may be cut. Wan's generate.py writes the first 50 characters of the prompt, between its settings and
+the time.
 """
 
 from __future__ import annotations
@@ -29,6 +30,9 @@ TIME = re.compile(r"(?<!\d)20\d\d-?[01]\d-?[0-3]\d[-_ T]?[0-2]\d[-_:.h]?[0-5]\d(
 #: A random id, which tells nothing.
 UUID = re.compile(r"[0-9a-f]{8}-(?:[0-9a-f]{4}-){3}[0-9a-f]{12}", re.IGNORECASE)
 COUNTER = re.compile(r"(?:.*[-_ ])?(?:\d{5,}_|0\d{4,})", re.DOTALL)  # ComfyUI's running number, which is not a seed
+PROCESS = re.compile(r"(?:rank|gpu|proc|worker|node)\d+")  # a word that names the process which wrote a file
+MINUS = re.compile(r"(?<=[\s_=])-(?=\d)")
+FRACTION = re.compile(r"\d\.\d+$")
 
 
 class _Letters(dict[int, str]):
@@ -110,7 +114,7 @@ def name_of(file: PurePosixPath) -> Name:
     if prompt := wan_prompt(file):
         return Name(words(prompt), timed=True, folder=above)
     stem = UUID.sub(" ", TIME.sub(" ", file.stem))
-    name = numbered(words(stem) or words(file.stem), COUNTER.fullmatch(file.stem) is not None)
+    name = numbered(_seed_last(words(stem) or words(file.stem)), COUNTER.fullmatch(file.stem) is not None)
     name = replace(name, timed=stem != file.stem, folder=above)
     folder, top = words(file.parent.name), str(file.parent.parent).removeprefix(".")
     seed = numbered(folder)
@@ -123,9 +127,48 @@ def name_of(file: PurePosixPath) -> Name:
     return name
 
 
+def _seed_last(parts: tuple[str, ...]) -> tuple[str, ...]:
+    """The words with a leading seed moved to the end: seed42_a_cat says the same as a_cat_seed42."""
+    for length in 1, 2:
+        seed, rest = parts[:length], parts[length:]
+        if numbered(seed).is_seed and any(word.isalpha() for word in rest) and not numbered(rest).is_seed:
+            return rest + seed
+    return parts
+
+
 def names_of(files: Iterable[str]) -> dict[str, Name]:
-    """The names of a folder's files. If all end in the same words, the number before these counts: cat_0_base.png."""
+    """The names of a folder's files, read together."""
     names = {file: name_of(PurePosixPath(file)) for file in files}
+    return _before_shared_end(_without_processes(_with_settings(names)))
+
+
+def _with_settings(names: dict[str, Name]) -> dict[str, Name]:
+    """If all names end in a decimal fraction, or some differ only in a sign, their last number is a setting such as a
+    strength or an angle. It then belongs to the name, with its sign, and is not a seed."""
+    stems = {file: PurePosixPath(file).stem for file in names}
+    signed = {file: words(MINUS.sub(" minus ", stem)) for file, stem in stems.items()}
+    unsigned = {file: words(stem) for file, stem in stems.items()}
+    fractions = all(FRACTION.search(stem) for stem in stems.values())
+    if not fractions and len(set(signed.values())) == len(set(unsigned.values())):
+        return names
+    if any(name.is_seed for name in names.values()):
+        return {file: replace(name_of(_spelled(file)), folder=name.folder) for file, name in names.items()}
+    return {file: Name(signed[file], folder=name.folder) for file, name in names.items()}
+
+
+def _spelled(file: str) -> PurePosixPath:
+    return PurePosixPath(MINUS.sub(" minus ", file))
+
+
+def _without_processes(names: dict[str, Name]) -> dict[str, Name]:
+    """The names without the number of the process that wrote each file, unless that number tells files apart."""
+    shorter = {file: name.without({*filter(PROCESS.fullmatch, name.words)}) for file, name in names.items()}
+    tagged = all(any(map(PROCESS.fullmatch, name.words)) for name in names.values())
+    return shorter if tagged and len(set(shorter.values())) == len(set(names.values())) else names
+
+
+def _before_shared_end(names: dict[str, Name]) -> dict[str, Name]:
+    """If all names end in the same words, the number before these words counts: cat_0_base.png."""
     if len(names) < 2 or any(name.one_of_several and not name.outer for name in names.values()):
         return names
     for last in range(1, min(len(name.words) for name in names.values())):

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from pdmd.errors import UserError
-from pdmd.files import readable_name
+from pdmd.files import is_clutter, readable_name
 from pdmd.media import (
     STILL_CLIPS,
     VIDEOS,
@@ -35,16 +35,20 @@ class FolderFiles:
     left_out: dict[str, str]
 
 
-def media_files(folder: Path, images: bool) -> FolderFiles:
+def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> FolderFiles:
     """The images, or else the videos, of a folder and its subfolders. Links are followed; hidden files, texts and sound
-    do not count.
+    do not count, nor do the `others`: folders that are measured by themselves and may lie inside this one. A folder of
+    nothing but frames is one clip, called ".".
 
     Raises UserError if there are none.
     """
     wanted = "image" if images else "video"
     unread: dict[Path, str] = {}
     found: dict[Path, Kind] = {}
-    for path in sorted(_walk(folder, unread, clips=not images)):
+    if not images and _is_one_clip(folder):
+        return FolderFiles([PurePosixPath(".")], {})
+    skipped = {_identity(other) for other in others if other.is_dir()} - {_identity(folder)}
+    for path in sorted(_walk(folder, unread, not images, skipped)):
         if reason := _no_clip(path):
             unread[path] = reason
         elif (kind := kind_of(path)) == "unknown":
@@ -84,7 +88,23 @@ def media_files(folder: Path, images: bool) -> FolderFiles:
 def has_videos(folder: Path) -> bool:
     """Whether there is a video in a folder or its subfolders."""
     clips = (path for path in _walk(folder, {}, clips=True) if kind_of(path) == "video")
-    return any(path.is_file() or says_frames(frame_files(path)[0]) for path in clips)
+    return _is_one_clip(folder) or any(path.is_file() or says_frames(frame_files(path)[0]) for path in clips)
+
+
+def _is_one_clip(folder: Path) -> bool:
+    """Whether the folder holds the frames of one clip and no other clip, as `ffmpeg ... frame_%04d.png` leaves it."""
+    try:
+        frames = frame_files(folder)
+    except OSError:
+        return False
+    if not frames or not says_frames(frames[0]):
+        return False
+    return not any(path.is_dir() or path.suffix.lower() in VIDEOS for path in _walk(folder, {}, clips=True))
+
+
+def _identity(folder: Path) -> tuple[int, int]:
+    about = folder.stat()
+    return about.st_dev, about.st_ino
 
 
 def has_numbered_folders(folder: Path) -> bool:
@@ -103,16 +123,16 @@ def _walk(
     comes once. `unread` gets those that cannot be read, with the reason."""
     seen = set() if seen is None else seen
     try:
-        about = folder.stat()
+        identity = _identity(folder)
         entries = sorted(os.scandir(folder), key=lambda entry: entry.name)
     except OSError as error:
         unread[folder] = f"cannot be read: {error.strerror}"
         return
-    if (about.st_dev, about.st_ino) in seen:
+    if identity in seen:
         return
-    seen.add((about.st_dev, about.st_ino))
+    seen.add(identity)
     for entry in entries:
-        if entry.name.startswith("."):
+        if is_clutter(entry.name):
             continue
         path = folder / entry.name
         try:

@@ -104,6 +104,15 @@ def read_manifest(path: Path, torn_tail: bool = False) -> list[Sample]:
     return samples
 
 
+def is_foreign(path: Path) -> bool:
+    """Whether a manifest.jsonl is another tool's own log: its first line is an object without an id and a file."""
+    try:
+        row = parse_json(decode(path.read_bytes()).lstrip().partition("\n")[0])
+    except (OSError, ValueError):
+        return False  # reading it says what is wrong
+    return isinstance(row, dict) and not row.keys() & {"id", "file", "check"}
+
+
 def _damaged(path: Path, number: int) -> UserError:
     return UserError(f"{path}, line {number}: damaged, its check does not match; delete the line and run again")
 

@@ -22,7 +22,7 @@ from pdmd.files import readable_name
 from ..suites import NO_PROMPTS, Prompt, PromptSet, Suite, first_frames_record, load_prompts, prompts_record
 from .file_names import Name, as_written, in_file_name, listed, name_of
 from .folder_files import media_files
-from .manifest import NAME, NO_SEED, Sample, grouped, read_manifest, relative
+from .manifest import NAME, NO_SEED, Sample, grouped, is_foreign, read_manifest, relative
 from .sample_folder import Media, read_record
 from .table import WITH_SEED, Unit, additions, fits, own_table
 
@@ -47,9 +47,10 @@ def match(
     limit: int | None = None,
     domain: str | None = None,
     alone: bool = True,
+    others: Sequence[Path] = (),
 ) -> Media:
     """Match a folder to the first `limit` prompts of a suite for a domain, or of the user's own prompt `file`. `alone`:
-    it is not compared with another one.
+    it is not compared with another one. Files in the `others`, folders that are measured too, are not its own.
 
     Without a domain, it is the one that most files belong to, by manifest or name; in a tie it is "open". Raises
     UserError for a folder without media, a damaged manifest, an unknown domain, and a folder that according to its
@@ -57,7 +58,7 @@ def match(
     """
     if not folder.is_dir():
         raise UserError(f"--media {folder}: there is no such folder")
-    matched = _match_folder(folder, suite, file, limit, domain, alone)
+    matched = _match_folder(folder, suite, file, limit, domain, alone, others)
     samples, refused = _once_each(matched.samples)
     if not matched.prompts:  # else they belong to the first prompts already
         first = {*[*dict.fromkeys(sample.id for sample in samples)][:limit]}
@@ -94,12 +95,19 @@ def how_matched(media: Media) -> str:
 
 
 def _match_folder(
-    folder: Path, suite: Suite, file: Path | None, limit: int | None, domain: str | None, alone: bool
+    folder: Path,
+    suite: Suite,
+    file: Path | None,
+    limit: int | None,
+    domain: str | None,
+    alone: bool,
+    others: Sequence[Path],
 ) -> Match:
     """The samples of a folder, by its record, its manifest, or the names of its files."""
     domains = [domain] if domain else sorted(suite.prompt_files, key=lambda name: name != "open")
     sets = [load_prompts(suite, name, file) for name in domains if name != NO_PROMPTS]
-    if (manifest := folder / "manifest.jsonl").is_file():
+    manifest = folder / "manifest.jsonl"
+    if manifest.is_file() and not is_foreign(manifest):
         rows, record = read_manifest(manifest), read_record(folder)
         if record is None:
             return _match_rows(relative(folder, rows), sets, limit, (domain or "open").replace(NO_PROMPTS, "open"))
@@ -107,7 +115,7 @@ def _match_folder(
         if limit and (stated := record.get("prompts")):
             record["prompts"] = stated | {"n": min(stated.get("n", 0), limit)}
         return Match(rows, _domain(record), "by its own record", record=record)
-    media = media_files(folder, images=suite.frames == 1)
+    media = media_files(folder, images=suite.frames == 1, others=others)
     if matched := _largest([match_names(media.files, prompts) for prompts in sets], limit):
         samples = [*_with_seeds(matched, suite)]
         return replace(matched, samples=samples, left_out={**media.left_out, **matched.left_out})
@@ -233,6 +241,10 @@ def _named_after(
                     continue  # a number alone is not a prompt's name
                 fitting = {known[other].id: known[other] for other in others}
                 yield unit.id, [*fitting.values()], name.number if way in WITH_SEED else None
+    by_id = {prompt.id: prompt for prompt in prompts}
+    for file in names:  # as in nature/007.mp4, where the folder is not the prompt and the number is not a seed
+        if prompt := by_id.get(PurePosixPath(file).stem):
+            yield file, [prompt], None
 
 
 def _with_seeds(matched: Match, suite: Suite) -> Iterator[Sample]:

@@ -20,12 +20,15 @@ from .manifest import Sample, read_manifest
 
 
 def read_record(folder: Path) -> dict[str, Any] | None:
-    """The folder's generation.json, None if there is none. Raises UserError if it is damaged."""
+    """The folder's generation.json, None if there is none, or if it is another tool's. Raises UserError if it is
+    damaged."""
     path = folder / "generation.json"
     if not path.is_file():
         return None
     try:
         content = parse_json(path.read_bytes())
+        if content and "suite" not in content and not isinstance(content.get("model"), dict):
+            return None
         parts = [content.get(name, {}) for name in ("suite", "prompts", "media")]
         assert all(isinstance(part, dict) for part in (content["model"], *parts))
         assert isinstance(parts[0].get("seeds", []), list)

@@ -16,7 +16,7 @@ from functools import cached_property
 from pathlib import PurePosixPath
 
 from .counters import without_counters
-from .file_names import SEED, Name, as_written, compact, listed, names_of, words
+from .file_names import SEED, Name, as_written, compact, listed, names_of, wan_prompt, words
 from .manifest import MANIFEST, NAME, NO_SEED, PAIRED, Sample, grouped
 
 #: What two units may have in common, the surest first, in words that follow "by".
@@ -34,6 +34,8 @@ PLAIN = WAYS[:5]  # they need no example
 WITH_SEED = WAYS[5], WAYS[7]  # the number at the end of the name is a seed then
 CUT_LENGTH = 20  # letters and digits: a shorter name is not the beginning of a prompt that was cut
 SEVERAL = 8  # units that fit one of the other side: more make no difference
+MOST_SEEDS = 16  # of a prompt, if no word says that they are seeds and there are fewer prompts than that
+PROMPT_WORDS = 3  # a shorter name, such as output or IMG, is not a prompt
 UNCOUNTABLE = "the numbers of the files only count them, so they do not say which ones one side lacks"
 
 
@@ -169,7 +171,7 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
         file for before, after in zip(whole, names, strict=True) for file in before if before[file] != after[file]
     ]:
         readings.append(f"numbers that are neither prompt nor seed do not count, such as in {cut[0]}")
-    if counted := _counted_on(*left):
+    if counted := _counted_on(*left) or _by_time(*left):
         if len(left[0]) == len(left[1]):
             pairs["their order, since their numbers only count them"] = counted
             left = [[], []]
@@ -303,15 +305,44 @@ def _numbered(units: Iterable[Unit]) -> list[Unit]:
 
 def _are_seeds(units: Iterable[Unit]) -> bool:
     """Whether the numbers at the end of names, by which these units were grouped, are seeds. Numbers that run on from
-    folder to folder are not, nor is the number in clip_1, clip_2, clip_3."""
-    groups = [unit.names for unit in _numbered(units)]
+    folder to folder are not, nor is the number in clip_1, clip_2, clip_3, nor are many numbers in each of a few
+    categories."""
+    numbered = _numbered(units)
+    groups = [unit.names for unit in numbered]
     several = [names for names in groups if len(names) > 1]
+    if _only_times_differ(numbered):
+        return False
     if any(name.is_seed or (name.timed and name.number is None) for names in several for name in names):
         return True
+    if several and min(map(len, groups)) > max(MOST_SEEDS, len(groups)):
+        return False
     numbers = [name.number or 0 for names in groups for name in names]
     bare = all(name.bare for names in groups for name in names)
     counted = bare and len({*numbers}) == len(numbers) == max(numbers, default=0) - min(numbers, default=0) + 1
     return bool(several) and len(groups) > 1 and not counted
+
+
+def _only_times_differ(units: Sequence[Unit]) -> bool:
+    """Whether the files of these units have the same name but for the time, and the name has no prompt."""
+    names = {name for unit in units for name in unit.names}
+    files = [PurePosixPath(sample.file) for unit in units for sample in unit.samples]
+    if len(names) != 1 or len(files) < 2 or not all(unit.only_named for unit in units):
+        return False
+    (name,) = names
+    return name.timed and len(name.words) < PROMPT_WORDS and not wan_prompt(files[0])
+
+
+def _by_time(base: Sequence[Unit], student: Sequence[Unit]) -> list[tuple[Unit, Unit]]:
+    """Units in the order of the times in their names, if nothing else tells them apart and no file name is on both
+    sides. Else empty."""
+    if not (_only_times_differ(base) and _only_times_differ(student)):
+        return []
+    base_by_stem = {PurePosixPath(unit.samples[0].file).stem: unit for unit in base}
+    student_by_stem = {PurePosixPath(unit.samples[0].file).stem: unit for unit in student}
+    if base_by_stem.keys() & student_by_stem.keys():
+        return []
+    in_order = zip(sorted(base_by_stem), sorted(student_by_stem), strict=False)  # `joint_table` refuses other lengths
+    return [(base_by_stem[first], student_by_stem[second]) for first, second in in_order]
 
 
 def _taken(sides: Sequence[Iterable[Unit]], seeds: bool) -> str:

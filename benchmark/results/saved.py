@@ -11,6 +11,7 @@ from pathlib import Path, PurePosixPath
 from pdmd.checksums import digest
 from pdmd.csv_file import read_csv
 from pdmd.errors import UserError
+from pdmd.files import parse_json
 from pdmd.media import only_pointer, path_inside
 
 from ..media.file_names import name_of
@@ -123,11 +124,24 @@ def locate(path: Path) -> Path:
     return path if path.suffix == ".json" else path / "result.json"
 
 
+def is_result(path: Path) -> bool:
+    """Whether a path is a result or its folder. Another tool's result.json among clips is not."""
+    file = locate(path)
+    if file == path or not file.is_file() or file.with_name("items.csv").exists():
+        return file.is_file()
+    try:
+        return "schema_version" in parse_json(file.read_bytes())
+    except (OSError, ValueError, TypeError):
+        return True  # reading it says what is wrong
+
+
 def saved_in(folder: Path) -> list[Path]:
     """The result.json of a result, or those in a folder at any depth."""
-    if locate(folder).is_file():
+    if is_result(folder):
         return [locate(folder)]
-    return [file for file in sorted(folder.rglob("result.json")) if file.parent.name != FIRST]
+    return [
+        file for file in sorted(folder.rglob("result.json")) if file.parent.name != FIRST and is_result(file.parent)
+    ]
 
 
 def read_saved(path: Path) -> SavedResult:

@@ -112,7 +112,10 @@ def _same(a: float, b: float) -> bool:
 
 def sample_frame(files: Sequence[Path], folder: Path) -> pd.DataFrame:
     """A row per sample of these results. If there are several, `result` has the folder of each, below `folder`."""
-    import pandas as pd  # slow to import, and only needed here
+    try:
+        import pandas as pd  # slow to import, and only needed here
+    except ImportError:
+        raise UserError("pdmd.results needs pandas, which is not installed; run: pip install pandas") from None
 
     frames, seeds = [], list[int]()
     for file in files:

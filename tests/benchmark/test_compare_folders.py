@@ -13,13 +13,16 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.compare.comparison import Comparison
+from pdmd.benchmark.compare.faults import FAULTS
+from pdmd.benchmark.compare.gates import default_gates
+from pdmd.benchmark.compare.next_step import REMEDIES
 from pdmd.benchmark.measured_folders import suite_of
 from pdmd.benchmark.media.matching import match
 from pdmd.benchmark.request import distinct_names
 from pdmd.benchmark.results.result import load
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.run import Request, run_suite
-from pdmd.benchmark.suites import get_suite, load_prompts
+from pdmd.benchmark.suites import SUITES, get_suite, load_prompts
 from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
 
@@ -277,3 +280,36 @@ def test_a_folder_may_be_called_first_frames(tmp_path) -> None:
     folder = clips(tmp_path / "mine" / "first-frames", 6, NAMES[:1])
     request = Request(get_suite("motion"), [], tmp_path / "out", media=[folder])
     assert request.names == ["mine-first-frames"]
+
+
+def test_every_answer_says_what_to_do_after_a_failure(cli, tmp_path, capfd) -> None:
+    clips(tmp_path / "base", 4, NAMES)
+    clips(tmp_path / "student", 0, NAMES)
+    assert cli("compare", "base", "student", "--json", "a.json", "--markdown", "a.md", "--html", "a.html") == 1
+    answers = [capfd.readouterr().out, *((tmp_path / f"a.{end}").read_text() for end in ("json", "md", "html"))]
+    assert all("the student moves too little: train with a higher guidance" in answer for answer in answers)
+
+
+def test_every_fault_and_default_gate_has_a_remedy() -> None:
+    gated = {gate.metric.removesuffix("_dis") for suite in SUITES for gate in default_gates(suite).gates}
+    assert {*FAULTS, *gated} <= set(" ".join(REMEDIES.values()).split())
+
+
+def test_a_first_look_may_lack_clips_and_copies_of_the_base_are_named(tmp_path) -> None:
+    base, student = clips(tmp_path / "base", 4, NAMES), clips(tmp_path / "student", 5, NAMES[:5])
+    shutil.copy(base / "clip 0.mp4", student)
+    (tmp_path / "gates.toml").write_text(
+        'suite = "motion"\nallow = ["missing"]\n[gate.optical_flow_dis]\nmargin = 0.2\n'
+    )
+    comparison = pdmd.compare(base, student, tmp_path / "gates.toml", out=tmp_path / "out", quiet=True)
+    assert comparison.failed == []
+    assert "1 of the student's files are identical to the base's: clip 0.mp4" in comparison.notes
+
+
+def test_frames_directly_in_a_folder_are_one_clip(tmp_path) -> None:
+    for side, speed in ("base", 4), ("student", 0):
+        for number, frame in enumerate(moving(speed, 0), start=1):
+            write_png(str(tmp_path / side / f"frame_{number:04}.png"), frame)
+    comparison = pdmd.compare(tmp_path / "base", tmp_path / "student", out=tmp_path / "out", quiet=True)
+    assert comparison.suite == "motion"
+    assert "1 of 1 clips stand still" in str(comparison)

@@ -8,11 +8,13 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.compare.comparable import check_pairs
+from pdmd.benchmark.measured_folders import suite_of
 from pdmd.benchmark.media.frame_format import frame_format, nearly, same_formats
 from pdmd.benchmark.media.manifest import NAME, Sample
 from pdmd.benchmark.media.table import JointTable, joint_table, own_table, paired_before, without_common_seed
 from pdmd.benchmark.paired_folders import pair_folders, summary
 from pdmd.benchmark.request import Request
+from pdmd.benchmark.results.saved import is_result
 from pdmd.benchmark.suites import NO_PROMPTS, get_suite
 
 LONG = [
@@ -117,12 +119,50 @@ def test_a_name_that_fits_two_files_is_left_alone() -> None:
         ([f"clip {s}.mp4" for s in range(8)], 8),  # nothing else tells them apart
         ([f"part{i // 4}/{i:04}.mp4" for i in range(8)], 8),  # the numbers run on
         ([f"{i}.mp4" for i in range(8)], 8),
+        ([f"2024-12-03-10:0{s}:00_seed{s}_a {p}.mp4" for p in ("cat", "dog") for s in range(4)], 2),
     ],
 )
 def test_seeds_of_a_prompt_count_once(names, prompts) -> None:
     found = paired(names, names[:-1])
     assert len(found.pairs) == (prompts if prompts < 8 else 7)
     assert bool(found.readings) == (names[0] != "0.mp4")
+
+
+TIMES = [f"20250714-10{minute}12" for minute in range(20, 26)]
+
+
+@pytest.mark.parametrize(
+    ("base", "student"),
+    [
+        ([f"{style}/{i:05}.jpg" for style in ("anime", "photo") for i in range(20)], None),
+        ([f"rank{i % 2}_{i:04}.png" for i in range(12)], [f"rank{i % 4}_{i:04}.png" for i in range(12)]),
+        ([f"{time}_42.mp4" for time in TIMES], [f"{time.replace('14', '15')}_42.mp4" for time in TIMES]),
+        ([f"output_{time}.mp4" for time in TIMES], [f"output_{time.replace('14', '15')}.mp4" for time in TIMES]),
+        ([f"IMG_{time}.mp4" for time in TIMES], None),
+        ([f"age_{strength}.mp4" for strength in ("-1.5", "-1.0", "1.0", "1.5")], None),
+        ([f"{move} {angle}.mp4" for move in ("pan", "tilt") for angle in ("-30", "+30")], None),
+        ([f"pan {angle}_seed1.mp4" for angle in ("-30", "30")], None),
+    ],
+    ids=["categories", "processes", "time and seed", "time", "photos", "strengths", "angles", "angles with a seed"],
+)
+def test_numbers_that_are_not_seeds_give_a_prompt_each(base, student) -> None:
+    """If they counted as seeds, a few "prompts" would be left, and a gate could hardly fail."""
+    student = student or base
+    assert set(files(paired(sorted(base), sorted(student)))) == set(zip(base, student, strict=True))
+
+
+def test_other_tools_files_and_a_folder_inside_do_not_count(tmp_path) -> None:
+    base, student = tmp_path / "clips", tmp_path / "clips" / "student"
+    for folder in base, student, base / "@eaDir":
+        folder.mkdir()
+        for name in "cat.mp4", "dog.mp4":
+            (folder / name).touch()
+    (base / "result.json").write_text('{"fvd": 123.4}')
+    (base / "generation.json").write_text('{"steps": 4}')
+    (base / "manifest.jsonl").write_text('{"video": "cat.mp4", "seconds": 12.5}\n')
+    request = Request(get_suite("motion"), [], tmp_path / "out", media=(base, student))
+    assert (suite_of([base]), is_result(base)) == ("motion", False)
+    assert [*summary(pair_folders((base, student), {}, request)[0], ["a", "b"])] == ["2 pairs of a and b"]
 
 
 WORDS = "cat dog cow hen pig ant fox owl elk bee yak emu runs sits jumps sleeps eats on under 3 1969 red blue".split()
