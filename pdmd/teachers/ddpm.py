@@ -20,6 +20,7 @@ from pdmd.checksums import json_sha256, known_sha256
 from pdmd.errors import UserError, first_line
 from pdmd.files import parse_json, refuse_pointers
 from pdmd.flow import time_grid
+from pdmd.scale import processes
 from pdmd.teachers.ddpm_schedule import Schedule, radius
 from pdmd.teachers.interface import UNCONDITIONAL, Compute, Lora, Prompts, Teacher, check_device
 from pdmd.teachers.names import Source
@@ -51,7 +52,7 @@ class Ddpm(Teacher):
         """The U-Net, ready to run. Convolutions in bfloat16 are faster with the channels last; in float32 not."""
         if self.compute.checkpointing:
             unet.enable_gradient_checkpointing()
-        if self.compute.dtype == "bfloat16":
+        if self.compute.dtype == "bfloat16" and processes.size() == 1:  # FSDP shards only contiguous weights
             unet.to(memory_format=torch.channels_last)
         if self.compute.compile:
             unet.compile()
