@@ -14,6 +14,7 @@ from pdmd.errors import UserError
 
 #: Text that a spreadsheet takes for a formula, also in full width, or that has our apostrophe before it.
 FORMULA = re.compile("'*\\s*[-=+@\uff0d\uff1d\uff0b\uff20]")
+ROW_NUMBER = "row"  # the first column of a file with a byte order mark
 DECIMAL_COMMA = re.compile(r"-?\d+,\d+(E[-+]\d+)?")
 
 
@@ -58,6 +59,8 @@ def read_csv(path: Path, needed: Sequence[str], plain: bool = False) -> list[dic
         raise UserError(f"{path} has no column {lacking[0]!r}; run the benchmark again")
     if any(None in row or None in row.values() for row in rows):
         raise UserError(f"{path} is cut short or ragged; run the benchmark again")
+    for row in rows:
+        row.pop(ROW_NUMBER, None)
     if semicolons:
         rows = [{key: _with_point(cell) for key, cell in row.items()} for row in rows]
     return rows if plain else [{key: as_written(cell) for key, cell in row.items()} for row in rows]
@@ -67,9 +70,16 @@ def _with_point(cell: str) -> str:
     return cell.replace(",", ".").lower() if DECIMAL_COMMA.fullmatch(cell) else cell
 
 
-def for_spreadsheets(text: str) -> str:
-    """CSV text as a file should hold it. Without a byte order mark, Excel garbles all letters beyond ASCII."""
-    return text if text.isascii() else f"\ufeff{text}"
+def spreadsheet_text(rows: Sequence[Sequence[object]]) -> str:
+    """`csv_text` of a header and its rows, as a file should hold it.
+
+    Without a byte order mark, Excel garbles all letters beyond ASCII. A program that reads plain UTF-8 takes the mark
+    for part of the first column's name, so such a file starts with a column of row numbers that nobody needs.
+    """
+    text = csv_text(rows)
+    if text.isascii():
+        return text
+    return "\ufeff" + csv_text([number or ROW_NUMBER, *row] for number, row in enumerate(rows))
 
 
 def as_written(cell: str) -> str:

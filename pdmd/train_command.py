@@ -218,8 +218,8 @@ def _load(config: Config, begun: str = "", folder: Path | None = None, checkpoin
     if folder and size:
         for line in advice.outlook(size, config):
             print(line)
-        if line := advice.free_student(config):
-            print(line)
+        if student := advice.free_student(config):
+            print(student)
         for warning in filter(None, (advice.check_disk(size, config, folder), advice.check_download(size, config))):
             warn(warning)
         if config.prompts and size.domain == "open" and (warning := short_warning(read_prompts(config.prompts))):

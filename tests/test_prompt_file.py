@@ -15,7 +15,7 @@ from pdmd.benchmark.compare.gates import read_gates
 from pdmd.benchmark.media.manifest import read_manifest
 from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.config import make_config
-from pdmd.csv_file import csv_text, for_spreadsheets, read_csv
+from pdmd.csv_file import csv_text, read_csv, spreadsheet_text
 from pdmd.errors import UserError
 from pdmd.files import decode, parse_json, parse_toml
 from pdmd.prompt_file import READINGS, parse_rows, prompt_content, read_rows
@@ -320,9 +320,10 @@ def test_rich_text_is_named(tmp_path):
 
 
 def test_tables_go_to_excel_and_come_back(tmp_path):
-    (tmp_path / "ours.csv").write_text(for_spreadsheets(csv_text([["prompt"], ["一只猫"]])), encoding="utf-8")
+    (tmp_path / "ours.csv").write_text(spreadsheet_text([["prompt"], ["一只猫"]]), encoding="utf-8")
     assert (tmp_path / "ours.csv").read_bytes().startswith(b"\xef\xbb\xbf")
     assert read_csv(tmp_path / "ours.csv", ["prompt"]) == [{"prompt": "一只猫"}]
+    assert "prompt" in next(csv.DictReader((tmp_path / "ours.csv").read_text(encoding="utf-8").splitlines()))
     (tmp_path / "german.csv").write_text("prompt;flow;noise\na cat, asleep;1,5;2,5E-05\n")
     assert read_csv(tmp_path / "german.csv", ["flow"]) == [
         {"prompt": "a cat, asleep", "flow": "1.5", "noise": "2.5e-05"}

@@ -80,8 +80,8 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
         why = "; hidden files do not count"
     if left_out:
         name, reason = next(iter(left_out.items()))
-        others = f", and {len(left_out) - 1} more are of no use either" if len(left_out) > 1 else ""
-        why += f"; {name} {reason}{others}"
+        rest = f", and {len(left_out) - 1} more are of no use either" if len(left_out) > 1 else ""
+        why += f"; {name} {reason}{rest}"
     raise UserError(f"{folder} has no {wanted}{why}")
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from pdmd.csv_file import csv_text, for_spreadsheets
+from pdmd.csv_file import spreadsheet_text
 
 from .. import metrics
 from ..media.frame_format import frame_format, usual_format
@@ -159,7 +159,7 @@ def items_csv(items: Sequence[Item]) -> str:
         ]
         for item, row in zip(items, facts, strict=True)
     ]
-    return for_spreadsheets(csv_text([[*head, *columns, *names, "problems"], *rows]))
+    return spreadsheet_text([[*head, *columns, *names, "problems"], *rows])
 
 
 def _cell(fact: Any) -> Any:
@@ -172,4 +172,4 @@ def _cell(fact: Any) -> Any:
 def prompts_csv(prompts: Sequence[PromptScore], names: Sequence[str]) -> str:
     """One row per prompt, as CSV text: its id, then a column for each of the metrics, empty where missing."""
     rows = [[prompt.id, *(prompt.values.get(name, "") for name in names)] for prompt in prompts]
-    return for_spreadsheets(csv_text([["id", *names], *rows]))
+    return spreadsheet_text([["id", *names], *rows])
