@@ -22,7 +22,7 @@ jobs:
           - session: newest
             python: "3.14"  # onnxruntime has no build for 3.15
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 150  # a slow test distils a published model
     env:
       PIP_EXTRA_INDEX_URL: https://download.pytorch.org/whl/cpu
     steps:

@@ -49,7 +49,7 @@ class Ddpm(Teacher):
         self.device = torch.device(compute.device)
 
     def on_device(self, unet: Any) -> Any:
-        """The U-Net, ready to run. Convolutions in bfloat16 are faster with the channels last; in float32 not."""
+        """The U-Net, ready to run. In bfloat16 its convolutions are faster with the channels last."""
         if self.compute.checkpointing:
             unet.enable_gradient_checkpointing()
         if self.compute.dtype == "bfloat16" and processes.size() == 1:  # FSDP shards only contiguous weights

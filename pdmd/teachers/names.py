@@ -212,7 +212,7 @@ def outline(source: Source) -> Outline | None:
 def earlier_settings(spec: str, version: str) -> dict[str, Any]:
     """The `guidance` and `negative_prompt` that an earlier version of pdmd had for a teacher, by embedded name, folder
     or hub id. Those that are the same today are left out, and those that the teacher's folder states."""
-    if spec in EMBEDDED or version not in OTHER_DEFAULTS:
+    if spec in EMBEDDED or version not in OTHER_DEFAULTS or is_unconditional(spec):
         return {}
     from pdmd.teachers.pipeline_folder import read_blueprint, settings_folder
 
