@@ -288,7 +288,7 @@ def test_a_run_that_is_short_for_its_average_gets_a_warning(tmp_path, monkeypatc
 
 
 def test_a_signal_while_a_run_starts_or_its_student_is_written_is_one_line(tmp_path, monkeypatch, cli, capsys):
-    def killed(*_: object) -> None:
+    def killed(*_: object, **__: object) -> None:
         os.kill(os.getpid(), signal.SIGTERM)
         time.sleep(10)
 
