@@ -32,7 +32,7 @@ UUID = re.compile(r"[0-9a-f]{8}-(?:[0-9a-f]{4}-){3}[0-9a-f]{12}", re.IGNORECASE)
 COUNTER = re.compile(r"(?:.*[-_ ])?(?:\d{5,}_|0\d{4,})", re.DOTALL)  # ComfyUI's running number, which is not a seed
 PROCESS = re.compile(r"(?:rank|gpu|proc|worker|node)\d+")  # a word that names the process which wrote a file
 MINUS = re.compile(r"(?<=[\s_=])-(?=\d)")
-FRACTION = re.compile(r"\d\.\d+$")
+FRACTION = re.compile(r"\d+\.\d+$")
 
 
 class _Letters(dict[int, str]):
@@ -113,7 +113,7 @@ def name_of(file: PurePosixPath) -> Name:
     above = "" if file.parent == PurePosixPath() else str(file.parent)
     if prompt := wan_prompt(file):
         return Name(words(prompt), timed=True, folder=above)
-    stem = UUID.sub(" ", TIME.sub(" ", file.stem))
+    stem = _timeless(file.stem)
     name = numbered(_seed_last(words(stem) or words(file.stem)), COUNTER.fullmatch(file.stem) is not None)
     name = replace(name, timed=stem != file.stem, folder=above)
     folder, top = words(file.parent.name), str(file.parent.parent).removeprefix(".")
@@ -125,6 +125,11 @@ def name_of(file: PurePosixPath) -> Name:
     if seed.is_seed and not seed.words and (not name.end or (name.is_seed and name.number == seed.number)):
         return replace(name, end=name.end or seed.end, outer=not name.end, folder=top)
     return name
+
+
+def _timeless(stem: str) -> str:
+    """A name without its time and its random id."""
+    return UUID.sub(" ", TIME.sub(" ", stem))
 
 
 def _seed_last(parts: tuple[str, ...]) -> tuple[str, ...]:
@@ -143,12 +148,13 @@ def names_of(files: Iterable[str]) -> dict[str, Name]:
 
 
 def _with_settings(names: dict[str, Name]) -> dict[str, Name]:
-    """If all names end in a decimal fraction, or some differ only in a sign, their last number is a setting such as a
-    strength or an angle. It then belongs to the name, with its sign, and is not a seed."""
-    stems = {file: PurePosixPath(file).stem for file in names}
+    """If the names end in different decimal fractions, or some differ only in a sign, their last number is a setting
+    such as a strength or an angle. It then belongs to the name, with its sign, and is not a seed."""
+    stems = {file: _timeless(PurePosixPath(file).stem) for file in names}
     signed = {file: words(MINUS.sub(" minus ", stem)) for file, stem in stems.items()}
     unsigned = {file: words(stem) for file, stem in stems.items()}
-    fractions = all(FRACTION.search(stem) for stem in stems.values())
+    endings = {match and match[0] for match in map(FRACTION.search, stems.values())}
+    fractions = None not in endings and len(endings) > 1
     if not fractions and len(set(signed.values())) == len(set(unsigned.values())):
         return names
     if any(name.is_seed for name in names.values()):

@@ -53,6 +53,11 @@ def files(pairs: JointTable) -> list[tuple[str, str]]:
         (["ComfyUI_00001_.mp4", "ComfyUI_00002_.mp4"], ["ComfyUI_00003_.mp4", "ComfyUI_00004_.mp4"]),
         (["cat_00001_.mp4", "dog_00001_.mp4"], ["cat_00002_.mp4", "dog_00007_.mp4"]),
         (["cat_20261201_120304.mp4", "dog_20261201_120402.mp4"], ["cat_20261202_090001.mp4", "dog.mp4"]),
+        (
+            ["20261201_120304_cat_cfg7.5.mp4", "20261201_120402_dog_cfg7.5.mp4"],
+            ["20261202_090001_cat_cfg7.5.mp4", "20261202_090117_dog_cfg7.5.mp4"],
+        ),
+        (["cat_20261201_120304_7.5.mp4", "dog_20261201_120402_4.5.mp4"], ["cat_7.5.mp4", "dog_4.5.mp4"]),
         (["cat.mp4", "dog.mp4"], ["000_student_cat.mp4", "001_student_dog.mp4"]),
         ([f"{text}.mp4" for text in LONG], [f"student_{text[:50]}.mp4" for text in LONG]),
     ],
