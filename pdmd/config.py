@@ -29,7 +29,7 @@ ADAPTER_RATE = 10
 ON_RESUME = (
     *("teacher", "teacher_lora", "start_from", "prompts", "embeddings"),
     *("device", "dtype", "accumulate", "context", "checkpointing", "offload", "compile", "attention", "tune"),
-    *("checkpoint_every", "keep", "probe_every", "stop_if_stuck", "generator_steps"),
+    *("keep_attention", "checkpoint_every", "keep", "probe_every", "stop_if_stuck", "generator_steps"),
 )
 #: Values as Python writes them, where TOML differs.
 PYTHON_WORDS = {"True": True, "False": False, "None": None}
@@ -60,6 +60,7 @@ class Config:
     t_shift: Positive = 1.0  # Time shift of t over (0, 1), cut to the phase: 1 is even; recipes for Wan use 5 to 8.
     fake_samples: FakeSamples | None = None  # What F learns from: `stopped` rollouts or `finished` ones.
     fits: CountOr0 | None = None  # Updates of F before each update of the student.
+    reuse_sample: bool | None = None  # The last of these learns from the student's own samples, which saves a rollout.
     ema: Share | None = None  # Decay of the student's averaged weights, which are then exported; 0 turns it off.
     # Networks
     student: Training = "full"  # `full` trains a copy of the teacher's network, `lora` trains adapters on it.
@@ -78,10 +79,11 @@ class Config:
     # Speed and memory
     dtype: Precision = "float32"  # Precision of matrix products and frozen weights; `auto` takes the faster one.
     checkpointing: bool = False  # Recompute activations in the backward pass: less memory, more time.
+    keep_attention: bool = False  # With `checkpointing`, keep attention's output: [faster](gpus.md#speed), more memory.
     offload: bool = False  # Keep activations in the CPU's memory until the backward pass.
     compile: bool = False  # Compile the transformer's blocks with torch.compile.
     attention: Literal["torch", "cudnn", "flash3"] = "torch"  # What computes attention: [gpus.md](gpus.md#speed).
-    tune: bool = True  # A run of over an hour times `attention` and `compile`, unless you set one of them.
+    tune: bool = True  # A long run chooses `attention`, `compile` and `keep_attention`, unless you set one.
     device: str = "cpu"  # Where the networks run, in torch's names: `cpu`, `cuda`, `cuda:1`.
     # Optimisers (AdamW)
     lr: Positive = 1e-4  # Learning rate of the student. With `student=full` in place of adapters, a tenth of it.
@@ -131,7 +133,7 @@ class Config:
             raise UserError(f"generator_steps {self.generator_steps} are fewer than the phases, {len(plan.stages)}")
         if self.early_steps * (len(plan.stages) - 1) >= self.generator_steps:
             raise UserError(f"early_steps {self.early_steps} leave none of {self.generator_steps} for the last phase")
-        names = "target", "weight", "fits", "ema", "t_shift", "fake_samples"
+        names = "target", "weight", "fits", "ema", "t_shift", "fake_samples", "reuse_sample"
         return with_options(plan, **{name: getattr(self, name) for name in names})
 
     @property
@@ -146,7 +148,9 @@ class Config:
     @property
     def compute(self) -> Compute:
         dtype = faster_dtype(self.device) if self.dtype == "auto" else self.dtype
-        return Compute(dtype, self.checkpointing, self.offload, self.compile, self.device, self.attention)
+        return Compute(
+            dtype, self.checkpointing, self.offload, self.compile, self.device, self.attention, self.keep_attention
+        )
 
     def rows_at_once(self, processes: int) -> int:
         """How many samples a process computes at once in a training step, at most. `processes` share the batch."""
@@ -181,7 +185,7 @@ def make_config(
     method = given.get("method") or found.stated.get("method") or found.base.get("method") or Config.method
     own = for_method(found.stated, method, str(recipe)) | given
     base = for_method(found.base, method, found.name)
-    untuned = {"tune": False} if own.keys() & {"attention", "compile"} else {}
+    untuned = {"tune": False} if own.keys() & {"attention", "compile", "keep_attention"} else {}
     config = resolved(Config(**_with_rates_for(base, own) | untuned | own))
     check_files(config)
     config.plan()

@@ -1,7 +1,8 @@
 """Health checks during training, because the losses of distribution matching say little about the student.
 
 The probe is 4 prompts x 4 seeds. The student runs the phases that are trained so far, and the guided teacher finishes
-the samples. The teacher's own figures on the same prompts and seeds are the reference.
+the samples. The teacher's own figures on the same prompts and seeds are the reference. In the last phase the student's
+samples are cheap, so it is also asked for 32 other prompts, to see whether it follows them.
 """
 
 from __future__ import annotations
@@ -30,6 +31,8 @@ from pdmd.step import Batch, Networks, errors_of_parts, nothing
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher, expert_at
 
 PROMPTS, SEEDS = 4, 4
+#: Further prompts with one sample each, of which the teacher makes none.
+MORE_PROMPTS = 32
 #: Frames of each clip in a preview.
 SHOWN = 5
 #: So many numbers of latents are decoded at a time: one clip of 81 frames of 480 x 832.
@@ -91,11 +94,15 @@ class Figures:
         mine, other = asdict(replace(self, following=None)), asdict(reference)
         return {name: (x + LEVEL) / (other[name] + LEVEL) for name, x in mine.items() if x is not None}
 
+    def following_share(self, reference: Figures) -> float:
+        """`following` as a share of the reference's; 1 if it is not known, or if the reference's is not clear."""
+        if self.following is None or reference.following is None or reference.following < CLEAR_FOLLOWING:
+            return 1.0
+        return self.following / reference.following
+
     def ignores_prompts(self, reference: Figures) -> bool:
         """Whether these samples follow their prompts far less than the reference's do."""
-        if self.following is None or reference.following is None or reference.following < CLEAR_FOLLOWING:
-            return False
-        return self.following < LEAST_FOLLOWING * reference.following
+        return self.following_share(reference) < LEAST_FOLLOWING
 
     def saturation(self, reference: Figures) -> float:
         """How many times the reference's colour or contrast these have, whichever is more."""
@@ -103,8 +110,10 @@ class Figures:
         return max(times["colour"], times["contrast"])
 
     def gap(self, reference: Figures) -> float:
-        """How far these figures are from the reference's: |log| of the ratio that is farthest from 1."""
-        return max(abs(math.log(x)) for x in self.times(reference).values())
+        """How far these figures are from the reference's: |log| of the ratio that is farthest from 1. `following`
+        counts only if it falls short."""
+        gaps = [abs(math.log(ratio)) for ratio in self.times(reference).values()]
+        return max(*gaps, -math.log(max(self.following_share(reference), LEVEL)))
 
 
 def colour_and_contrast(pixels: np.ndarray) -> tuple[float, float]:
@@ -156,6 +165,9 @@ class Probe:
         self.prompts = prompts[[texts.index(text) for text in by_length[:PROMPTS] for _ in range(self.seeds)]]
         self.z = noise(teacher, [i % self.seeds for i in range(len(self.prompts))], teacher.frames)
         self.cond = teacher.encode(self.prompts.texts, self.prompts.images).to(teacher.device)
+        others = by_length[PROMPTS:]
+        #: Prompts of all lengths that the probe's samples do not show.
+        self.more_texts = others[:: max(1, len(others) // MORE_PROMPTS)][:MORE_PROMPTS]
         self.reference = reference or self._teacher_figures(bars)
 
     def _teacher_figures(self, bars: Bars) -> Figures:
@@ -188,10 +200,12 @@ class Probe:
     @torch.no_grad()
     def run(self, phases: Sequence[Phase], state: State) -> Tensor:
         """The probe's noise after these phases of the student (n, ...)."""
-        x = self.z
+        return self._run(phases, state, self.z, self.cond)
+
+    def _run(self, phases: Sequence[Phase], state: State, x: Tensor, cond: Cond) -> Tensor:
         for phase in phases:
             with self.teacher.hold(state.experts[phase.expert]):
-                x = self.split.sample(partial(simulate, self.teacher.velocity, state.experts, (phase,)), x, self.cond)
+                x = self.split.sample(partial(simulate, self.teacher.velocity, state.experts, (phase,)), x, cond)
         return x
 
     def measure(self, x: Tensor, show: Callable[[np.ndarray], object] | None = None) -> Figures:
@@ -206,18 +220,40 @@ class Probe:
             pass  # only asks, with the first process, whether to stop
         return processes.agreed(None)
 
-    @torch.no_grad()
+    @property
+    def can_judge_prompts(self) -> bool:
+        """False if there is only one prompt, and if clips start from an image, which says more than the prompt."""
+        return bool(self.teacher.experts) and not self.teacher.first_frames and len(self.z) > self.seeds
+
     def following(self, x: Tensor) -> float | None:
-        """How well the probe's latents x (n, ...) follow their prompts, judged by the teacher itself. None if there is
-        only one prompt, and if clips start from an image, which says more than the prompt.
+        """How well the probe's latents x (n, ...) follow their prompts, judged by the teacher itself.
 
         The teacher denoises each sample twice, told its own prompt and told another one. This is how much smaller its
         squared error is with the right prompt, relative to the squared difference of both answers: 1 for samples of
         the teacher without guidance, more with guidance, and 0 for samples that ignore their prompts.
         """
-        teacher = self.teacher
-        if not teacher.experts or teacher.first_frames or len(x) == self.seeds:
+        if not self.can_judge_prompts:
             return None
+        gain, difference = self._prompt_gain(x, self.cond, self.seeds)
+        return gain / max(difference, LEAST_CHANGE**2)
+
+    @torch.no_grad()
+    def wide_following(self, x: Tensor, plan: Plan, state: State) -> float | None:
+        """`following` of a finished student, over its latents x for the probe and its samples of `more_texts`."""
+        if not self.can_judge_prompts or len(self.more_texts) < 2:
+            return self.following(x)
+        gain, difference = self._prompt_gain(x, self.cond, self.seeds)
+        for seeds in torch.arange(len(self.more_texts)).tensor_split(-(-len(self.more_texts) // len(x))):
+            cond = self.teacher.encode([self.more_texts[i] for i in seeds]).to(self.teacher.device)
+            z = noise(self.teacher, (SEEDS + 1 + seeds).tolist(), self.teacher.frames)
+            more_gain, more_difference = self._prompt_gain(self._run(plan.phases, state, z, cond), cond, 1)
+            gain, difference = gain + more_gain, difference + more_difference
+        return gain / max(difference, LEAST_CHANGE**2)
+
+    @torch.no_grad()
+    def _prompt_gain(self, x: Tensor, cond: Cond, per_prompt: int) -> tuple[float, float]:
+        """The numerator and the denominator of `following`, for latents with `per_prompt` samples of each prompt."""
+        teacher = self.teacher
         net = teacher.experts[expert_at(FOLLOWING_AT, teacher.bounds)]
         eps = torch.randn(x.shape, generator=torch.Generator().manual_seed(SEEDS)).to(x.device)  # not a probe's seed
         x_t = renoise(x, eps, 0.0, FOLLOWING_AT)
@@ -225,12 +261,11 @@ class Probe:
         def velocity(rows: Tensor, cond: Cond) -> Tensor:
             return teacher.velocity(net, rows, rows.new_full((len(rows),), FOLLOWING_AT), cond)
 
-        other_prompts = self.cond[torch.arange(len(x)).roll(self.seeds)]
         with teacher.hold(net):
-            told_own = self.split.sample(velocity, x_t, self.cond)
-            told_other = self.split.sample(velocity, x_t, other_prompts)
+            told_own = self.split.sample(velocity, x_t, cond)
+            told_other = self.split.sample(velocity, x_t, cond[torch.arange(len(x)).roll(per_prompt)])
         gain = (told_other - (eps - x)).pow(2).sum() - (told_own - (eps - x)).pow(2).sum()
-        return float(gain / (told_own - told_other).pow(2).sum().clamp(min=LEAST_CHANGE**2))
+        return float(gain), float((told_own - told_other).pow(2).sum())
 
     def _measure(self, x: Tensor, show: Callable[[np.ndarray], object] | None) -> Figures:
         looks, shares, shown = [], [], []

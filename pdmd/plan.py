@@ -76,6 +76,7 @@ class Plan:
     the number of updates of F before each update of the student. `ema` is the decay of the student's averaged weights,
     which are then exported; 0 turns it off. `t_shift` is the time shift of the noise levels t; 1 draws them uniformly.
     `fake_samples` are what F learns from: rollouts with the phase's random stop, or finished ones, as users get them.
+    With `reuse_sample` the last update of F follows the student's and learns from the same samples, as in DMD2.
 
     With `points` there is no F. Each of the student's steps learns the guided teacher's mean velocity, from this many
     points `along` the student's straight line or the teacher's own path. With `unit_gradients` the gradient of each
@@ -93,6 +94,7 @@ class Plan:
     points: int = 0
     along: Along = "line"
     unit_gradients: bool = False
+    reuse_sample: bool = False
 
     @property
     def has_fake(self) -> bool:
@@ -124,6 +126,12 @@ class Plan:
             return 2 * phase.steps
         random_stop = phase.random_stop and not (of_fake and self.fake_samples == "finished")
         return (1 + phase.steps) / 2 if random_stop else phase.steps
+
+    def reuses_sample(self, phase: Phase) -> bool:
+        """Whether F learns from the student's own samples in this phase. It cannot if F needs finished samples and the
+        student's may stop early."""
+        same_samples = self.fake_samples == "stopped" or not phase.random_stop
+        return self.reuse_sample and self.fits > 0 and same_samples
 
     def level(self, expert: int) -> float:
         """The noise level whose teacher network an expert starts as, for teachers with several networks: 1 if the

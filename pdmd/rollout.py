@@ -30,6 +30,10 @@ class Rollout:
     x0: Tensor
     inputs: tuple[Tensor, ...] = ()
 
+    def detached(self) -> Rollout:
+        """The samples alone, without the graph and the inputs that made them."""
+        return Rollout(self.x_s.detach(), self.x0)
+
 
 def draw_stop(phase: Phase, rng: torch.Generator) -> int:
     """The number of steps in a rollout: random, from 1 to the phase's number, if the phase has a random stop."""

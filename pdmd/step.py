@@ -211,16 +211,39 @@ def fit_fake(
 
     The batch is computed in `parts`. `before_part` is called before each one and may raise to stop.
     """
-    values = []
+    return _descend_fake(nets, errors_of_parts(nets, plan, phase, batch, parts, before_part))
+
+
+def fit_fake_again(
+    nets: Networks,
+    plan: Plan,
+    phase: Phase,
+    samples: Sequence[tuple[Batch, float, Rollout]],
+    before_part: Callable[[], None] = nothing,
+) -> Tensor:
+    """One update of F on the `samples` of the student's last update; returns `fake_gap`."""
+
+    def errors() -> Iterator[tuple[Tensor, Tensor]]:
+        with nets.answering():
+            for part, share, sample in samples:
+                before_part()
+                loss, gap = fake_errors(nets, plan, phase, part, sample)
+                yield share * loss, share * gap
+
+    return _descend_fake(nets, errors())
+
+
+def _descend_fake(nets: Networks, errors: Iterable[tuple[Tensor, Tensor]]) -> Tensor:
+    gaps = []
 
     def losses() -> Iterator[Tensor]:
-        for loss, gap in errors_of_parts(nets, plan, phase, batch, parts, before_part):
-            values.append(gap)
+        for loss, gap in errors:
+            gaps.append(gap)
             yield loss
 
     assert nets.fake
     nets.fake.descend(losses(), "fake")
-    return torch.stack(values).sum()
+    return torch.stack(gaps).sum()
 
 
 @dataclass(frozen=True)
@@ -232,6 +255,7 @@ class Update:
     gradient: Tensor
     norm: Tensor
     normaliser: Tensor | None
+    samples: Sequence[tuple[Batch, float, Rollout]] = ()
 
 
 def update_student(
@@ -248,6 +272,7 @@ def update_student(
     if not plan.has_fake:
         return follow_teacher(nets, plan, phase, batch, parts, before_part)
     velocity, expert, gradients, normalisers = nets.teacher.velocity, nets.expert.net, [], []
+    used = []
 
     def sampled(part: Batch) -> Rollout:
         return rollout(velocity, expert, phase, part.start, part.cond, part.stop)
@@ -277,11 +302,12 @@ def update_student(
             with torch.no_grad(), nets.answering():
                 compared = [compare(part, sample) for (part, _), sample in zip(group, samples, strict=True)]
             for (part, share), sample, gradient in zip(group, samples, compared, strict=True):
+                used.append((part, share, sample.detached()))
                 for x in with_gradient(part, sample):
                     yield share * surrogate(x, gradient + STRAIGHTEN * (x - sample.x_s).detach())
 
     norm = nets.expert.descend(losses(), "student")
-    return Update(torch.cat(gradients).pow(2).mean(), norm, torch.cat(normalisers))
+    return Update(torch.cat(gradients).pow(2).mean(), norm, torch.cat(normalisers), used)
 
 
 mean_velocity = along_line  # its name in version 0.3.0

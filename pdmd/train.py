@@ -27,7 +27,7 @@ from pdmd.run import PROBE_FILE, Run
 from pdmd.scale import networks, processes
 from pdmd.signals import Signals
 from pdmd.state import State, first_step, stage_of
-from pdmd.step import NotFinite, finite, fit_fake, random_stream, update_student
+from pdmd.step import NotFinite, finite, fit_fake, fit_fake_again, random_stream, update_student
 from pdmd.teachers import Compute, Teacher
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.model_files import CARD
@@ -246,12 +246,15 @@ def train_step(task: Task, state: State, stage: int) -> dict[str, float]:
     nets, before_part = state.networks(task.teacher, level), batches.split.before_part
     fits = plan.fits if config.image_fits is None or frames == task.teacher.frames else config.image_fits
     losses = []
-    for _ in range(fits if state.fake else 0):
+    reuse = fits > 0 and plan.reuses_sample(phase)
+    for _ in range(fits - reuse if state.fake else 0):
         batch = batches.draw(state, phase, frames, rng, level)
         losses.append(processes.mean(fit_fake(nets, plan, phase, batch, config.accumulate, before_part)))
     batch = batches.draw(state, phase, frames, rng, level)
     states.set_rate(state, config)
     update = update_student(nets, plan, phase, batch, config.accumulate, before_part)
+    if reuse:
+        losses.append(processes.mean(fit_fake_again(nets, plan, phase, update.samples, before_part)))
     for name, average in (state.average or {}).items():
         average.lerp_(state.expert.net.get_parameter(name).data, 1 - plan.ema)
     row = {"fake_loss": float(torch.stack(losses).mean()) if losses else 0.0} if state.fake else {}
@@ -275,6 +278,9 @@ def _health(run: Run, task: Task, state: State, stage: int, probe: Probe, say: S
     plan = task.config.plan()
     latents = finite("the probe's sample", probe.sample(plan, state, stage))
     figures = probe.measure(latents, partial(run.preview, f"step-{state.step:06d}"))
+    finished = stage == len(plan.stages) - 1
+    if finished:
+        figures = replace(figures, following=processes.agreed(probe.wide_following(latents, plan, state)))
     if figures.distance < LEAST_DIVERSITY * probe.reference.distance:
         share = figures.distance / probe.reference.distance
         say(f"step {state.step}: the probe's diversity is {share:.0%} of the teacher's; the student may be collapsing")
@@ -282,7 +288,7 @@ def _health(run: Run, task: Task, state: State, stage: int, probe: Probe, say: S
         say(f"step {state.step}: colour or contrast is {times:.1f} times the teacher's; the student may over-saturate")
     if figures.ignores_prompts(probe.reference):
         say(f"step {state.step}: the student follows its prompts less than half as well as the teacher")
-    if stage == len(plan.stages) - 1:
+    if finished:
         _keep_best(run, task, state, figures.gap(probe.reference), say)
     return figures.flat("probe")
 

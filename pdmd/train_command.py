@@ -7,6 +7,7 @@ import os
 import sys
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -60,13 +61,16 @@ def train(
         bool, typer.Option("--dry-run", help="Only say what the run would need: memory, time, dollars.")
     ] = False,
     gpus: Annotated[int, typer.Option(min=1, metavar="N", help="With --dry-run: on this many GPUs.")] = 1,
+    processes: Annotated[
+        int, typer.Option(min=1, metavar="N", help="Train in N processes on this machine, each with a GPU of its own.")
+    ] = 1,
     json: Annotated[
         Path | None, typer.Option(help="With --dry-run: write its numbers as JSON to this file; - is standard output.")
     ] = None,
 ) -> None:
     """Distil a teacher into a few-step student.
 
-    Under torchrun (torchrun --nproc-per-node N -m pdmd train ...) the processes share the batch and the weights.
+    With --processes, or under torchrun, the processes share the batch and the weights.
     """
     if json and not dry_run:
         raise UserError("--json writes the numbers of --dry-run; those of a run are in its metrics.jsonl")
@@ -74,6 +78,12 @@ def train(
     overrides = [*(f"{key}={value}" for key, value in options.items() if value), *(set_ or [])]
     if not dry_run:
         _check_not_under_srun()
+    if dry_run:
+        gpus = max(gpus, processes)
+    elif processes > 1 and "LOCAL_RANK" not in os.environ:
+        from pdmd.scale.launcher import launch
+
+        raise typer.Exit(launch(sys.argv[1:], processes))
     with _processes():
         if resume:
             if out is None:
@@ -226,6 +236,9 @@ def _load(config: Config, begun: str = "", folder: Path | None = None, checkpoin
             warn(warning)
     worth_tuning = bool(folder and size and config.tune and advice.long_run_seconds(size, config))
     tune = (lambda text: print(visible(text))) if processes.agreed(worth_tuning) else None
+    if tune and size and not processes.anywhere(not advice.should_keep_attention(size, config)):
+        config = replace(config, keep_attention=True)
+        print("there is room to keep attention's output: training with keep_attention=true")
     task = prepare(config, warn, begun, checkpointed, tune)
     if size:
         task.teacher.roomy = advice.holds_all(size, config)

@@ -6,16 +6,17 @@ import hashlib
 import json
 import re
 from importlib.resources import files
+from types import SimpleNamespace
 
 import pytest
 import tiny_pipelines
 
 from pdmd.batches import Batches
 from pdmd.captions import compose, earlier, read_scenes
-from pdmd.config import make_config
+from pdmd.config import Config, make_config
 from pdmd.prompt_summary import count_words, short_warning, summary
 from pdmd.teachers import Prompts, load_teacher
-from pdmd.training_prompts import checksum
+from pdmd.training_prompts import checksum, prompts_of
 
 PARTS = {"main", "place", "light", "view", "move", "short", "together", "drawn"}
 
@@ -83,3 +84,12 @@ def test_a_user_hears_how_long_the_prompts_are_and_how_often_each_is_used():
 @pytest.mark.parametrize(("text", "words"), [("", 0), ("a  dog's tail", 3), ("一只猫", 2), ("我们 like cats 吧", 4)])
 def test_chinese_is_counted_too(text, words):
     assert count_words(text) == words
+
+
+def test_a_run_that_asks_for_more_captions_than_there_are_is_told():
+    teacher, said = SimpleNamespace(domain="open", frames=1), []
+    teacher.training_prompts = lambda n, seed, image: Prompts(compose(n, seed, clips=False))
+    prompts = prompts_of(Config(prompt_count=10_000), teacher, [1], said.append)[1]
+    assert said == [
+        f"pdmd has only {len(prompts):,} different captions, not prompt_count=10000; for more, --set prompts=FILE"
+    ]

@@ -28,6 +28,7 @@ FIGURES = ("fake_loss", "gradient", "gradient_norm", "normaliser/50%")
 #: setting -> the largest relative difference of a figure in four steps.
 TOLERANCE = {
     "checkpointing=true": 1e-6,
+    "checkpointing=true keep_attention=true offload=true": 1e-6,
     "offload=true": 1e-6,
     "accumulate=2": 1e-4,
     "dtype=bfloat16": 0.1,
@@ -49,7 +50,7 @@ def plain(wan_folder, tmp_path_factory) -> list[list[float]]:
 
 @pytest.mark.parametrize("setting", TOLERANCE)
 def test_the_loss_trace_stays(wan_folder, plain, tmp_path, setting):
-    found = torch.tensor(trace(wan_folder, tmp_path / "run", setting))
+    found = torch.tensor(trace(wan_folder, tmp_path / "run", *setting.split()))
     torch.testing.assert_close(found, torch.tensor(plain), rtol=TOLERANCE[setting], atol=1e-7)
     if setting == "dtype=bfloat16":
         assert not torch.allclose(found, torch.tensor(plain), rtol=1e-5)
@@ -191,3 +192,24 @@ def test_before_they_take_turns_a_graph_lets_go_of_weights(tiny, monkeypatch):
     left = sum(size for storage, size in held if storage() is not None) / sum(size for _, size in held)
     assert v.requires_grad
     assert left < 0.1
+
+
+@pytest.mark.parametrize("compiled", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_kept_attention_is_not_computed_again(wan_folder, compiled):
+    """It saves one forward pass of each block's self-attention, and the gradient stays the same."""
+
+    def backward(keep: bool) -> tuple[int, torch.Tensor]:
+        teacher = load_teacher(str(wan_folder), compute=Compute(checkpointing=True, keep_attention=keep))
+        net = teacher.network(1.0, Lora("a", 2, 8, 0))
+        for block in teacher.experts[0].blocks if compiled else ():
+            block.compile(backend="aot_eager")
+        v = teacher.velocity(net, noise(teacher, [3], 5), torch.tensor([0.7]), teacher.encode(["a red circle"]))
+        with torch.profiler.profile(activities=[torch.profiler.ProfilerActivity.CPU]) as profile:
+            v.pow(2).sum().backward()
+        kernels = [event for event in profile.events() if event.name.endswith("flash_attention_for_cpu")]
+        computed = [event for event in kernels if any(part.name == "aten::empty" for part in event.cpu_children)]
+        return len(computed), torch.cat([p.grad.flatten() for p in net.parameters()])
+
+    (all_again, expected), (only_cross, gradient) = backward(False), backward(True)
+    assert all_again == 2 * only_cross > 0
+    torch.testing.assert_close(gradient, expected)

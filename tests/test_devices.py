@@ -70,6 +70,18 @@ def test_a_torch_for_cpus_says_how_to_get_one_for_gpus(monkeypatch):
         check_device("cuda")
 
 
+def test_a_driver_that_is_too_old_is_named(monkeypatch):
+    """Rented machines often have one. The words are those of torch's own error."""
+
+    def zeros(*_, device):
+        raise RuntimeError("The NVIDIA driver on your system is too old (found version 12040).")
+
+    monkeypatch.setattr(torch.backends.cuda, "is_built", lambda: True)
+    monkeypatch.setattr(torch, "zeros", zeros)
+    with pytest.raises(UserError, match=r"driver is too old for this torch; .* wheel index for an older CUDA"):
+        check_device("cuda")
+
+
 def test_transformers_make_room_for_the_text_encoder(wan_folder, tmp_path, monkeypatch):
     """An encoder can be as large as the transformer: 11 GB beside 3 for Wan2.1-1.3B."""
     teacher, seen, embed = load_teacher(str(wan_folder), embeddings=tmp_path), [], Wan.embed

@@ -113,6 +113,22 @@ def test_samples_that_ignore_their_prompts_are_seen_without_a_judge():
     assert not sound.ignores_prompts(sound)
 
 
+def test_the_best_student_is_chosen_by_more_prompts_than_the_probes(monkeypatch):
+    """A student that knows only the probe's four prompts looks sound on them."""
+    task = prepare(make_config("stepwise", "sprites", None, ("prompt_count=64",)))
+    teacher, plan = task.teacher, task.config.plan()
+    teacher.settings, teacher.frames = replace(teacher.settings, frames=1), 1
+    probe = Probe(teacher, teacher.training_prompts(64, 0, True), RowSplit(), TEACHER)
+    x = guided_flow(teacher, probe.z, probe.cond, teacher.grid(8))
+    monkeypatch.setattr(probe, "_run", lambda phases, state, z, cond: guided_flow(teacher, z, cond, teacher.grid(8)))
+    sound = replace(TEACHER, following=probe.wide_following(x, plan, None))
+    monkeypatch.setattr(probe, "_run", lambda phases, state, z, cond: x[: len(z)])
+    narrow = replace(TEACHER, following=probe.wide_following(x, plan, None))
+    reference = replace(TEACHER, following=probe.following(x))
+    assert len(probe.more_texts) == health.MORE_PROMPTS
+    assert narrow.gap(reference) > sound.gap(reference) + 0.5
+
+
 def test_a_run_that_will_not_arrive_says_so_after_its_first_steps(tmp_path, monkeypatch):
     monkeypatch.setattr(Probe, "_teacher_figures", lambda *_: TEACHER)
     monkeypatch.setattr(health, "SEEDS", 1)

@@ -17,7 +17,8 @@ from pdmd.sample import load_model
 from pdmd.sprites import grammar, reader
 from pdmd.teachers import Lora
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.lora import adapt, checkpoint_blocks, plain
+from pdmd.teachers.lora import adapt, plain
+from pdmd.teachers.recompute import checkpoint_blocks
 from pdmd.teachers.wan import Wan
 from pdmd.train import prepare, train
 

@@ -10,7 +10,7 @@ import pytest
 import tiny_pipelines
 
 from pdmd import train_command
-from pdmd.config import make_config
+from pdmd.config import Config, make_config
 from pdmd.errors import UserError
 from pdmd.memory import __main__ as memory_command
 from pdmd.memory import advice, estimate, machine, sampling, sizes
@@ -197,7 +197,7 @@ def test_the_command_prints_memory_hours_and_dollars(monkeypatch, capsys):
     assert (small[1], small[-2:]) == ("no", [f"{hours:.0f}", "-"])
     assert (large[1], large[-2:]) == ("yes", [f"{hours:.0f}", f"{2 * hours:.0f}"])
     assert not any("add" in line for line in lines)  # it fits, and is cheap
-    assert "torchrun --nproc-per-node 8 -m pdmd train" in lines[-3]
+    assert "use --processes 8 in place of --gpus" in lines[-3]
     assert "--teacher Wan-AI/Wan2.1-T2V-14B-Diffusers --device cuda" in lines[-1]
     by_hub_id = printed(
         monkeypatch, capsys, gpus, "generator_steps=3", teacher="Wan-AI/Wan2.1-T2V-14B-Diffusers", count=8
@@ -298,3 +298,21 @@ def test_long_sampling_is_announced(wan_folder, monkeypatch):
     clip, still = (float(text.replace(",", "")) for text in days)
     assert clip > 1.9 * still
     assert sampling.outlook(object(), 10**6, None) == ""
+
+
+def test_a_download_that_the_hubs_cache_cannot_hold_is_warned_of(monkeypatch, tmp_path):
+    monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_CACHE", str(tmp_path))
+    size, config = sizes.find_size("wan2.1-1.3b"), Config(teacher="Wan-AI/Wan2.1-T2V-1.3B-Diffusers")
+    monkeypatch.setattr(advice, "disk_room", lambda _: 10 * machine.GB)
+    assert re.search(
+        r"takes 14\.\d GB, .* 10 GB are free; make room, or set HF_HOME", advice.check_download(size, config)
+    )
+    monkeypatch.setattr(advice, "disk_room", lambda _: 100 * machine.GB)
+    assert advice.check_download(size, config) is None
+
+
+@pytest.mark.parametrize(("teacher", "keeps"), [("wan2.1-1.3b", True), ("wan2.1-14b", False)])
+def test_attention_is_kept_where_a_gpu_of_80_gb_has_room(monkeypatch, teacher, keeps):
+    monkeypatch.setattr(advice, "room", lambda *_: 80 * machine.GB)
+    config = make_config(None, teacher, None, ["device=cuda"])
+    assert advice.should_keep_attention(sizes.find_size(teacher), config) == keeps

@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from datetime import timedelta
 from pathlib import Path
@@ -351,3 +352,19 @@ def test_a_process_says_whom_it_waits_for(monkeypatch, capfd) -> None:
     with pytest.raises(UserError, match="unset WORLD_SIZE"):
         processes.meet()
     assert "waiting for the other processes of this run (WORLD_SIZE=2, RANK=0" in capfd.readouterr().err
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs process groups")
+def test_ctrl_c_with_several_processes_saves_and_exits_with_130(tmp_path):
+    """torchrun would end with a traceback and exit code 1."""
+    run = tmp_path / "run"
+    words = "train --teacher mixture --processes 2 --set generator_steps=100000 --set batch=4 --set probe_every=0"
+    command = [sys.executable, "-m", "pdmd", *words.split(), "--out", str(run)]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, start_new_session=True) as started:
+        while started.poll() is None and not list(run.glob("checkpoints/step-*")):
+            time.sleep(0.1)
+        os.killpg(started.pid, signal.SIGINT)  # as a terminal does
+        said = started.communicate(timeout=120)[1]
+    assert started.returncode == 130, said
+    assert "Traceback" not in said
+    assert said.count(f"interrupted at step {checkpoints.last_step(run / 'checkpoints')};") == 1

@@ -9,11 +9,14 @@ from random_tensors import rng
 from torch import Tensor, nn
 
 from pdmd import step
+from pdmd.config import make_config
 from pdmd.flow import score_from_velocity, shift_time
 from pdmd.plan import METHODS, Phase, Plan, phased, sgts, stepwise, trajectory, with_options
 from pdmd.rollout import along_path, jumps, rollout, simulate
+from pdmd.state import begin
 from pdmd.step import Batch, Networks, Trainee, draw, draw_noise, draw_t, fake_error, fit_fake, update_student
 from pdmd.teachers.mixture import MLP, Mixture, Modes
+from pdmd.train import prepare, train_step
 
 TEACHER = Mixture()
 BATCH, STEPS, LR, FAKE_LR = 256, 100, 1e-3, 2e-3
@@ -279,3 +282,22 @@ def test_unit_gradients_make_small_and_large_errors_count_equally():
         before = net.weight.detach().clone()
         Trainee(net, torch.optim.SGD(net.parameters(), 1.0)).descend([size * net.weight.sum()], "student", unit=True)
         assert float(before - net.weight.detach()) == pytest.approx(1.0, rel=1e-4)
+
+
+@pytest.mark.parametrize(
+    ("method", "fake_samples", "saved"),
+    [("stepwise", "finished", 4), ("dmd", "stopped", 1), ("sgts", "finished", 0)],
+)
+def test_f_can_learn_from_the_students_own_samples(method, fake_samples, saved):
+    """That saves a rollout, and F is updated as often. Samples that stopped early do not count as finished ones."""
+
+    def student_calls(reuse: bool) -> int:
+        settings = "batch=8", "fits=2", f"fake_samples={fake_samples}", f"reuse_sample={reuse}"
+        task = prepare(make_config(method, "mixture", None, settings))
+        state, calls = begin(task.teacher, task.config), []
+        state.expert.net.register_forward_hook(lambda *_: calls.append(1))
+        train_step(task, state, 0)
+        assert {int(moments["step"]) for moments in state.fake.optimizer.state.values()} == {2}
+        return len(calls)
+
+    assert student_calls(False) - student_calls(True) == saved

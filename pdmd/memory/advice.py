@@ -38,6 +38,9 @@ SAVINGS: dict[str, Any] = {
 LONG = 24.0
 #: A smaller batch, as in the default recipe, and fewer updates of F, as for `sprites`.
 BATCH, FITS = 16, 1
+#: A run keeps attention's output if that saves this share of its work, and if it then needs at most this share of the
+#: memory. The estimate of memory can be a fifth too low.
+LEAST_SAVING, SAFE_SHARE = 0.03, 0.8
 #: How many prompts are shown, and how much of each.
 SHOWN, LETTERS = 3, 60
 
@@ -93,6 +96,15 @@ def holds_all(size: Size, config: Config) -> bool:
         return False
     others = len(size.bounds) + 1 - estimate.experts_on_device(size, config)
     return estimate.total(size, config) + others * estimate.expert_bytes(size, config) <= room(config.device, 1)
+
+
+def should_keep_attention(size: Size, config: Config) -> bool:
+    """Whether `keep_attention` saves enough work, and leaves enough of this machine's memory free."""
+    keeping = replace(config, keep_attention=True)
+    local = int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
+    needed = estimate.needs(size, keeping, scale.processes.size())[config.device]
+    saving = 1 - estimate.step_flops(size, keeping) / estimate.step_flops(size, config)
+    return saving >= LEAST_SAVING and needed <= SAFE_SHARE * room(config.device, local)
 
 
 def long_run_seconds(size: Size, config: Config) -> float | None:
@@ -283,7 +295,7 @@ def dry_run(size: Size, config: Config, processes: int) -> str:
 
 
 def many_gpus(processes: int) -> str:
-    return f"To train on {processes} GPUs, run torchrun --nproc-per-node {processes} -m pdmd train ... without --gpus"
+    return f"To train on {processes} GPUs, use --processes {processes} in place of --gpus"
 
 
 def _largest_first(sizes: dict[str, float]) -> list[tuple[str, float]]:

@@ -83,7 +83,8 @@ def parts(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     steps = max(phase.steps if phase.full_graph else 1 for phase in plan.phases)
     if config.checkpointing:  # the inputs of all blocks; one block at a time is computed again
         inputs = steps * rows * tokens * size.width * weight * size.blocks
-        graph, cast = kept + (0 if config.offload else inputs), size.block
+        attention = inputs if keeps_attention(config) else 0  # as large as a block's input, and never offloaded
+        graph, cast = kept + attention + (0 if config.offload else inputs), size.block
     else:
         graph, cast = 0 if config.offload else steps * (kept + stored * (size.blocks - 1)), size.parameters
     casts = 2 * cast if any(whole.values()) and weight == 2 else 0  # of weights in training
@@ -107,6 +108,11 @@ def parts(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
         ACTIVATIONS: 4 * size.autoencoder
         + max(graph + casts + latents + embeddings + level_bytes(size, rows * tokens), stepping - gathered),
     }
+
+
+def keeps_attention(config: Config) -> bool:
+    """Whether blocks are recomputed without their self-attention. FlashAttention 3 is not one of torch's kernels."""
+    return config.checkpointing and config.keep_attention and config.attention != "flash3"
 
 
 def level_bytes(size: Size, tokens: float) -> float:
@@ -229,9 +235,10 @@ def step_flops(size: Size, config: Config) -> float:
     each = passes(config)
     linear, attention = 2.0 * size.per_token * size.tokens, 4.0 * size.tokens**2 * size.width * size.blocks
     forward = linear + attention
+    recomputed = linear if keeps_attention(config) else config.checkpointing * forward
 
     def backward(whole: bool) -> float:
-        return linear * (1 + whole) + 2 * attention + config.checkpointing * forward
+        return linear * (1 + whole) + 2 * attention + recomputed
 
     student, fake = backward(config.student == "full"), backward(config.fake == "full")
     return config.batch * (each.forward * forward + each.student_backward * student + each.fake_backward * fake)

@@ -30,7 +30,8 @@ def passes(config: Config, guided: bool = True) -> Passes:
             forward += before * (config.pool_refresh is None)  # then each step adds a batch to the pool
             before = 0
         if plan.has_fake:
-            forward += plan.fits * (before + plan.rollout_steps(phase, of_fake=True) + 1)
+            fresh_rollouts = plan.fits - plan.reuses_sample(phase)
+            forward += plan.fits + fresh_rollouts * (before + plan.rollout_steps(phase, of_fake=True))
             forward += before + plan.rollout_steps(phase) + teacher + 1
         else:
             forward += before + phase.steps * (1 + teacher * plan.points)

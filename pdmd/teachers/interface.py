@@ -81,7 +81,7 @@ class Compute:
     `dtype` is the precision of matrix products and frozen weights; trained weights, gradients and losses are float32.
     With `checkpointing` the backward pass recomputes activations. With `offload` they wait in the CPU's memory. With
     `compile` the blocks run by torch.compile. `device` is torch's name of a device. `attention` names what computes
-    attention.
+    attention. With `keep_attention`, checkpointing keeps the output of self-attention and does not compute it again.
     """
 
     dtype: Dtype = "float32"
@@ -90,6 +90,7 @@ class Compute:
     compile: bool = False
     device: str = "cpu"
     attention: Literal["torch", "cudnn", "flash3"] = "torch"
+    keep_attention: bool = False
 
     @property
     def stated(self) -> dict[str, str]:

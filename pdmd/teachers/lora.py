@@ -9,7 +9,7 @@ from __future__ import annotations
 import copy
 import math
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -17,7 +17,6 @@ import torch
 from peft import LoraConfig, inject_adapter_in_model
 from peft.tuners.lora import LoraLayer
 from torch import Tensor, nn
-from torch.utils.checkpoint import checkpoint
 
 from pdmd.teachers.interface import Lora
 
@@ -142,7 +141,7 @@ def in_dtype(net: Any, dtype: torch.dtype) -> nn.Module:
 @contextmanager
 def switched(layers: Collection[LoraLayer], name: str | None) -> Iterator[None]:
     """Inside, these layers use one adapter, or none; afterwards the one that was active before."""
-    before = _active(layers)
+    before = active_adapters(layers)
     _switch(layers, [name] if name else [])
     try:
         yield
@@ -150,23 +149,12 @@ def switched(layers: Collection[LoraLayer], name: str | None) -> Iterator[None]:
         _switch(layers, before)
 
 
-def checkpoint_blocks(net: Any) -> None:
-    """Recompute each block in the backward pass, with the adapter that was active in its forward pass."""
-
-    def run(block: nn.Module, *args: Any) -> Any:
-        layers = layers_of(block).values()
-        name = next(iter(_active(layers)), None)
-        return checkpoint(block, *args, use_reentrant=False, context_fn=lambda: (nullcontext(), switched(layers, name)))
-
-    net.enable_gradient_checkpointing(run)
-
-
 def layers_of(base: nn.Module) -> dict[str, Any]:
     """The layers with adapters, by their names in the base."""
     return {path: module for path, module in base.named_modules() if isinstance(module, LoraLayer)}
 
 
-def _active(layers: Collection[LoraLayer]) -> list[str]:
+def active_adapters(layers: Collection[LoraLayer]) -> list[str]:
     """The names of the active adapters: none or one."""
     return next((layer.active_adapters for layer in layers), [])
 

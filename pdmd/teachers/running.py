@@ -15,7 +15,8 @@ from torch.utils._pytree import tree_map_only
 from pdmd.errors import UserError, first_line
 from pdmd.scale import networks, processes
 from pdmd.teachers.interface import Compute, Lora, Teacher, expert_at
-from pdmd.teachers.lora import adapt, adapters_of, base_of, checkpoint_blocks, plain, remove
+from pdmd.teachers.lora import adapt, adapters_of, base_of, plain, remove
+from pdmd.teachers.recompute import checkpoint_blocks
 
 #: Where networks wait.
 CPU = torch.device("cpu")
@@ -107,7 +108,7 @@ class Runner(Teacher):
                     f"attention={self.compute.attention} cannot be used here: {first_line(error)}"
                 ) from None
         if self.compute.checkpointing:
-            checkpoint_blocks(net)
+            checkpoint_blocks(net, self.compute.keep_attention)
         if self.compute.compile:
             # Each adapter and phase is a trace of its own; past the limit (8) torch would run uncompiled.
             torch._dynamo.config.recompile_limit = TRACES
