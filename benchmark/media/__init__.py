@@ -6,9 +6,12 @@ generate.py      prompts and seeds -> such a folder
 first_frames.py  the images that clips start from
 matching.py      a folder of any tool -> its samples, by the suite's prompts
 folder_files.py  which of its files are images or videos
-file_names.py    what the name of a file says
+file_names.py    a file's name as words and numbers
+named_prompts.py names that have the id or the text of a known prompt
+name_columns.py  where the names of a folder have numbers
+name_rule.py     what these numbers mean: prompt, seed, or nothing
+text_index.py    lookup by a text or by its beginning
 table.py         which file belongs to which prompt and seed, in one folder or in two together
-counters.py      numbers in names that are neither prompt nor seed
 frame_format.py  sizes, lengths and frame rates that can be compared
 glimpse.py       the few frames that pages show
 """

@@ -5,7 +5,7 @@ Four ways are tried, in this order:
 1. generation.json beside a manifest.jsonl, as `pdmd bench` writes them. They say everything.
 2. manifest.jsonl with id, seed and file of each sample, and optionally the prompt. A row belongs to the suite if its id
    does and the text, if stated, is the same. If no row does, the manifest has prompts of its own.
-3. File names, as file_names.py reads them. A name without a seed gets the suite's.
+3. File names, as named_prompts.py reads them. A name without a seed gets the suite's.
 4. No prompts: each file is an item of its own, or one of several seeds, by its name (table.py).
 """
 
@@ -19,12 +19,13 @@ from typing import Any
 from pdmd.errors import UserError
 from pdmd.files import readable_name
 
-from ..suites import NO_PROMPTS, Prompt, PromptSet, Suite, first_frames_record, load_prompts, prompts_record
-from .file_names import Name, as_written, in_file_name, listed, name_of
+from ..suites import NO_PROMPTS, PromptSet, Suite, first_frames_record, load_prompts, prompts_record
+from .file_names import listed, name_of
 from .folder_files import media_files
 from .manifest import NAME, NO_SEED, Sample, grouped, is_foreign, read_manifest, relative
+from .named_prompts import named_after
 from .sample_folder import Media, read_record
-from .table import WITH_SEED, Unit, additions, fits, own_table
+from .table import own_table
 
 
 @dataclass(frozen=True)
@@ -203,48 +204,20 @@ def _largest(matches: Sequence[Match], limit: int | None) -> Match | None:
 
 def match_names(files: Sequence[PurePosixPath], prompts: PromptSet) -> Match:
     """Files as samples of the prompts that they are named after; there may be none."""
-    names = {str(file): name_of(file) for file in files}
-    samples: dict[str, Sample] = {}
-    left_out: dict[str, str] = {}
-    for file, fitting, seed in _named_after(names, prompts.prompts):
-        if file in samples or file in left_out:
-            continue
-        if prompt := _exactly_named(PurePosixPath(file), names[file], fitting):
-            why = f"prompt {'id' if prompt.id in file else 'text'}" + NO_SEED * (seed is None)
-            samples[file] = Sample(prompt.id, prompt.text, seed or 0, file, why=why)
-        else:
-            several = ", ".join(prompt.id for prompt in fitting)
+    named = named_after([str(file) for file in files], prompts.prompts)
+    samples, left_out = [], {}
+    for file in map(str, files):
+        if file not in named:
+            left_out[file] = f"not named after a prompt of {prompts.file}"
+        elif len(named[file].prompts) > 1:
+            several = ", ".join(prompt.id for prompt in named[file].prompts)
             left_out[file] = f"fits several prompts ({several}); name the files after their ids"
-        if len(samples) + len(left_out) == len(names):
-            break
-    others = [file for file in names if file not in samples and file not in left_out]
-    left_out |= dict.fromkeys(others, f"not named after a prompt of {prompts.file}")
-    by_id = all(sample.why.startswith("prompt id") for sample in samples.values())
-    in_order = [samples[file] for file in names if file in samples]
-    return Match(in_order, prompts.domain, f"by prompt {'id' if by_id else 'text'}", prompts, left_out)
-
-
-def _named_after(
-    names: Mapping[str, Name], prompts: Sequence[Prompt]
-) -> Iterator[tuple[str, Sequence[Prompt], int | None]]:
-    """Files with the prompts whose id or text they have in their names, and with their seeds. The surest come first."""
-    units = [Unit(file, "", [Sample(file, "", 0, file, why=NAME)], [name]) for file, name in names.items()]
-    ids = {Unit(prompt.id, ""): prompt for prompt in prompts}
-    texts = {Unit("", prompt.text): prompt for prompt in prompts}
-    rounds = [(ids | texts, set[str](), False)]
-    rounds += [(known, additions(units, known), cut) for known, cut in ((ids, False), (texts, False), (texts, True))]
-    for known, added, cut in rounds:
-        for way, found in fits(units, known, added, cut):
-            for unit, others in found.items():
-                whole, name = unit.names[0], unit.names[0].without(added)
-                if whole.words and whole.end and not name.words:
-                    continue  # a number alone is not a prompt's name
-                fitting = {known[other].id: known[other] for other in others}
-                yield unit.id, [*fitting.values()], name.number if way in WITH_SEED else None
-    by_id = {prompt.id: prompt for prompt in prompts}
-    for file in names:  # as in nature/007.mp4, where the folder is not the prompt and the number is not a seed
-        if prompt := by_id.get(PurePosixPath(file).stem):
-            yield file, [prompt], None
+        else:
+            prompt, seed = named[file].prompts[0], named[file].seed
+            why = f"prompt {'id' if prompt.id in file else 'text'}" + NO_SEED * (seed is None)
+            samples.append(Sample(prompt.id, prompt.text, seed or 0, file, why=why))
+    by_id = all(sample.why.startswith("prompt id") for sample in samples)
+    return Match(samples, prompts.domain, f"by prompt {'id' if by_id else 'text'}", prompts, left_out)
 
 
 def _with_seeds(matched: Match, suite: Suite) -> Iterator[Sample]:
@@ -256,13 +229,4 @@ def _with_seeds(matched: Match, suite: Suite) -> Iterator[Sample]:
             yield sample
             continue
         yield replace(sample, seed=first[sample.id])
-        first[sample.id] += name_of(PurePosixPath(sample.file)).timed
-
-
-def _exactly_named(file: PurePosixPath, name: Name, prompts: Sequence[Prompt]) -> Prompt | None:
-    """The prompt that a file is named after; of several, the one whose punctuation it has, too. None if that does not
-    tell them apart."""
-    if len(prompts) > 1:
-        written = {in_file_name(file.stem), in_file_name(PurePosixPath(as_written(file, name)).name)}
-        prompts = [prompt for prompt in prompts if written & {prompt.id, in_file_name(prompt.text)}]
-    return prompts[0] if len(prompts) == 1 else None
+        first[sample.id] += any(word.kind in ("time", "id") for word in name_of(sample.file).words)

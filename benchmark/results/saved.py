@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from operator import itemgetter
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 from pdmd.checksums import digest
 from pdmd.csv_file import read_csv
@@ -14,8 +14,8 @@ from pdmd.errors import UserError
 from pdmd.files import parse_json
 from pdmd.media import only_pointer, path_inside
 
-from ..media.file_names import name_of
 from ..media.manifest import MANIFEST, NAME, NO_SEED, Sample, grouped
+from ..media.named_prompts import stated_seed
 from ..media.table import own_table
 from ..suites import NO_PROMPTS
 from . import embeddings, result
@@ -169,6 +169,6 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
     named = model.get("domain") == NO_PROMPTS and not str(model.get("matched")).startswith("by manifest")
     by_prompt = str(model.get("matched")).startswith("by prompt")
     for row in items:
-        unstated = by_prompt and name_of(PurePosixPath(row["file"])).number is None
+        unstated = by_prompt and stated_seed(row["file"]) is None
         row["why"] = NAME if named else "prompt" + NO_SEED * unstated if by_prompt else MANIFEST
     return whole if whole.prompts or not named else whole.with_samples(own_table(whole.samples))

@@ -90,7 +90,7 @@ def test_names_are_read_once(monkeypatch) -> None:
     first = joint_table(base, samples(["0001_dog_seed7.mp4", "0002_cat_seed7.mp4"]))
     second = joint_table(first.sides[0], samples(["my dog seed5.mp4", "my cat seed5.mp4"]))
     assert paired_before(base, base) is None
-    monkeypatch.setattr("pdmd.benchmark.media.table.names_of", None)
+    monkeypatch.setattr("pdmd.benchmark.media.table.read_names", None)
     for old in base, first.sides[0]:
         for new in first.sides[1], second.sides[1]:
             table = paired_before(old, new)
