@@ -2,46 +2,19 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from operator import itemgetter
 from typing import TypeVar
 
-import numpy as np
-
+from ..faults import Row, Samples
 from ..media.frame_format import format_of
 from ..media.manifest import grouped
 from ..media.table import JointTable, without_common_seed
-from ..metric_table import DIS
 from ..results.saved import HEAD, Key, SavedResult, key_of
-from ..scores.signs import thumbnails
-
-LOOK = re.compile("[0-9a-f]{64}")  # a thumbnail
-NUMBER = re.compile(r"-?\d+(\.\d+)?(e[-+]\d+)?")
 
 T = TypeVar("T")
-Row = Mapping[str, str]  # of items.csv
-
-
-@dataclass(frozen=True)
-class Samples:
-    """One result's samples, and for each of them a partner: the other result's sample for the same prompt. The columns
-    of their rows become arrays (n,), with NaN where there is no value."""
-
-    rows: Sequence[Row]
-    partners: Sequence[Row]
-
-    def own(self, column: str) -> np.ndarray:
-        return _numbers(self.rows, column)
-
-    def partner(self, column: str) -> np.ndarray:
-        return _numbers(self.partners, column)
-
-    @property
-    def prompts(self) -> np.ndarray:
-        return np.array([row["id"] for row in self.rows])
 
 
 @dataclass(frozen=True)
@@ -123,16 +96,6 @@ class AlignedResults:
         columns = rows[0].keys() & rows[-1].keys() - {*HEAD, "why", "sha256", "problems"}
         same = all(base[key][name] == student[key][name] for key in base for name in columns)
         return same and self.base.prompts == self.student.prompts
-
-
-def looks(rows: Sequence[Row]) -> np.ndarray:
-    """Thumbnails (n, 64) of mean 0 and length 1; zeros for one that shows nothing."""
-    return thumbnails([text if LOOK.fullmatch(text := row.get("look", "")) else "0" * 64 for row in rows])
-
-
-def _numbers(rows: Sequence[Row], column: str) -> np.ndarray:
-    texts = [row.get(column) or row.get(column + DIS) or "" for row in rows]
-    return np.array([float(text) if NUMBER.fullmatch(text) else np.nan for text in texts])
 
 
 def _with_partners(ids: Sequence[str], samples: Mapping[str, list[Row]], others: Mapping[str, list[Row]]) -> Samples:

@@ -8,7 +8,7 @@ from operator import attrgetter
 from ..stats import Interval, PValue
 from .aligned_results import AlignedResults
 from .coverage import Coverage
-from .faults import FaultCount
+from .fault_counts import FaultCount
 from .gates import FAILED, PASSED, UNDECIDED, Outcome
 from .votes import Preference
 

@@ -18,13 +18,14 @@ from pdmd.checksums import digest, state
 from pdmd.errors import UserError
 from pdmd.media import Frames, read_through
 
+from ..faults import Row
 from ..features.dis import VERSIONS, halved
 from ..features.estimators import FlowEstimator
 from ..paired_tests import PairedValues
 from ..scores import cache
 from ..scores.clip_motion import optical_flow
 from ..scores.workers import Part, in_parallel
-from .aligned_results import AlignedResults, Row
+from .aligned_results import AlignedResults
 
 FLOW = "optical_flow"
 HEARD = 1  # grey level (SD): a larger difference of noise changes the flow. Films without noise differ by up to 0.8

@@ -15,6 +15,7 @@ from rich.text import Text
 
 from pdmd.errors import visible
 
+from ..metric_table import title
 from ..report.markdown import escape, grid
 from ..report.terminal import put
 from . import words
@@ -81,14 +82,14 @@ def markdown(comparison: Comparison) -> str:
     lines += _folded("Gates in numbers", [gates, "", escape(words.gate_legend(comparison))])
     for change in comparison.changes:
         if rows := _changed_most(change):
-            title = f"Prompts that changed most: {html.escape(visible(change.metric))}"
-            lines += _folded(title, [_table(["id", "prompt", "base", "student"], rows)])
+            heading = f"Prompts that changed most: {html.escape(visible(title(change.metric)))}"
+            lines += _folded(heading, [_table(["id", "prompt", "base", "student"], rows)])
     origins = [f"- {escape(f'{what}: {text}')}" for what, text in words.origins(comparison)]
     return "\n".join([*lines, *_folded("What was compared, and how", origins)]) + "\n"
 
 
-def _folded(title: str, lines: Sequence[str]) -> list[str]:
-    return ["", f"<details><summary>{title}</summary>", "", *lines, "", "</details>"]
+def _folded(heading: str, lines: Sequence[str]) -> list[str]:
+    return ["", f"<details><summary>{heading}</summary>", "", *lines, "", "</details>"]
 
 
 def _changed_most(change: Change) -> list[list[str]]:
@@ -103,8 +104,7 @@ def _changed_most(change: Change) -> list[list[str]]:
 
 
 def _table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """A Markdown table that fits on a phone: the names in its first column may break after an underscore."""
-    return grid(head, [[escape(first).replace("_", "_<wbr>"), *map(escape, others)] for first, *others in rows])
+    return grid(head, [[escape(cell) for cell in row] for row in rows])
 
 
 def junit(comparison: Comparison) -> str:
@@ -155,9 +155,10 @@ def _xml(text: str) -> str:
 
 
 def as_json(comparison: Comparison) -> str:
-    """The whole comparison. Before it the verdict, and the lines of the summary that say what failed."""
+    """The whole comparison. It starts with what failed, what to do, and the names that people read."""
     failures = [str(answer) for answer in words.answers(comparison) if answer.status == FAILED]
-    content = {"failures": failures, "next_step": next_step(comparison), **_fields(comparison)}
+    titles = {name: title(name) for name in (*comparison.scales, *comparison.statuses)}
+    content = {"failures": failures, "next_step": next_step(comparison), "titles": titles, **_fields(comparison)}
     return json.dumps(content, indent=2, allow_nan=False, default=_fields) + "\n"
 
 

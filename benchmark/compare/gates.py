@@ -26,7 +26,7 @@ from pdmd.files import parse_toml
 from pdmd.strict import Range, read
 
 from .. import stats
-from ..metric_table import kind
+from ..metric_table import kind, title
 from ..paired_tests import FEWEST, POWER, UNDECIDED, PairedValues
 from ..stats import Step
 from .paired_values import COMPANIONS, CONTENT, STATED_BY
@@ -181,7 +181,9 @@ def decide(
     for (gate, values), several in zip(tested.items(), p_values, strict=True):
         settled[gate.metric] = _not_worse(gate, values, [next(steps) for _ in several], first, gates.level)
     outcomes = [settled[g.metric] or _non_inferior(g, paired[g.metric], gates.level) for g in gates.gates]
-    doubts = [f"{o.metric} failed" for o in outcomes if o.status == FAILED and kind(o.metric).is_guard] + [*faults]
+    doubts = [f"{title(o.metric)} failed" for o in outcomes if o.status == FAILED and kind(o.metric).is_guard] + [
+        *faults
+    ]
     return tuple(_doubted(o, paired[o.metric], gates.level, doubts) if o.status == PASSED else o for o in outcomes)
 
 

@@ -16,7 +16,7 @@ from pdmd.errors import UserError, suggest
 
 from ..media.file_names import listed
 from ..media.frame_format import nearly
-from ..metric_table import kind
+from ..metric_table import kind, title
 from ..paired_tests import BETTER, UNDECIDED, WORSE, PairedValues, verdict
 from ..results.saved import FIRST, SavedResult, locate, read_saved
 from ..stats import Interval
@@ -27,7 +27,7 @@ from .comparable import check_comparable, other_libraries
 from .comparison import SCHEMA_VERSION, Change, Comparison, Judged, PromptChange, Source
 from .coverage import coverage_of
 from .equal_noise import FLOW, under_equal_noise
-from .faults import count_faults
+from .fault_counts import count_faults
 from .gates import FAILED, NOT_WORSE, Gates, check_suite, decide, default_gates
 from .missing_samples import count_missing
 from .paired_values import COMPANIONS, CONTENT, STATED_BY, has, pair_all
@@ -45,11 +45,11 @@ def compare_results(baseline: Path, new: Path, gates: Gates | None = None, same_
     gates = gates or default_gates(base.result.suite)
     if first := first_of(baseline):
         gates = replace(gates, share=0.5)
-    comparison = _compared(base, student, gates, same_noise)
+    comparison = compare_saved(base, student, gates, same_noise)
     if first:  # its gates fail only if a loss is shown
         shown = replace(gates, gates=tuple(replace(gate, require=NOT_WORSE) for gate in gates.gates))
         try:
-            since = _compared(read_saved(first), student, shown, same_noise)
+            since = compare_saved(read_saved(first), student, shown, same_noise)
         except UserError as error:
             notes = *comparison.notes, f"the first baseline is left out: {error}"
             comparison = replace(comparison, notes=notes)
@@ -75,7 +75,7 @@ def first_of(baseline: Path) -> Path | None:
     return first if locate(first).is_file() else None
 
 
-def _compared(base: SavedResult, student: SavedResult, gates: Gates, same_noise: bool) -> Comparison:
+def compare_saved(base: SavedResult, student: SavedResult, gates: Gates, same_noise: bool) -> Comparison:
     """The comparison of two results, still without its summary in words."""
     results = check_comparable(base, student, same_noise)
     _check_gates(gates, results)
@@ -91,7 +91,7 @@ def _compared(base: SavedResult, student: SavedResult, gates: Gates, same_noise:
         gate = by_metric.get(values.metric)
         change = change_of(values, gates.level, gate.margin if gate else None)
         if change.verdict == BETTER and gate and gate.status == UNDECIDED:
-            notes.append(f"{change.metric} {gate.reason}")
+            notes.append(f"{title(change.metric)} {gate.reason}")
             change = replace(change, verdict=UNDECIDED)
         changes.append(replace(change, prompts=tuple(_by_loss(values, results))))
     if left_out := list(dict.fromkeys(text for values in paired for text in values.left_out)):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from .aligned_results import AlignedResults
-from .faults import MISSING, FaultCount, chance
+from .fault_counts import MISSING, FaultCount, chance
 from .gates import FAILED, PASSED, Gates
 from .paired_values import FEW
 

@@ -2,11 +2,22 @@
 
 from __future__ import annotations
 
+import math
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from ..faults import looks
 from ..metric_table import DIS
+from ..paired_tests import FEWEST
 from .comparison import Comparison
-from .gates import FAILED, UNDECIDED
+from .gates import FAILED, UNDECIDED, Outcome
 from .words import advice
 
+#: Thumbnails of a pair that correlate less than this show different scenes.
+OTHER_SCENE = 0.5
+#: More seeds for a prompt, or a wider margin, are no useful advice.
+MOST_SEEDS, WIDEST_MARGIN = 16, 0.5
 #: What to try, and the metrics and faults that call for it.
 REMEDIES = {
     "the student moves too little: train with a higher guidance, or with --method phased in place of sgts": (
@@ -34,10 +45,7 @@ REMEDIES = {
 def next_step(comparison: Comparison) -> str:
     """One line that says what to do about the first failure, or about an undecided verdict. Empty if it passed."""
     if comparison.verdict == UNDECIDED:
-        return (
-            f"{advice(comparison)}; pdmd prompts {comparison.suite} lists pdmd's own, and --prompts takes yours. The "
-            "same seeds on both sides, more seeds for each prompt, or wider margins in --gates also help"
-        )
+        return "; or ".join(_ways_to_decide(comparison))
     if comparison.verdict != FAILED:
         return ""
     faults = [count.name for count in comparison.faults if count.status == FAILED]
@@ -47,3 +55,45 @@ def next_step(comparison: Comparison) -> str:
             if name.removesuffix(DIS) in symptoms.split():
                 return remedy if name == "missing" else f"{remedy} (docs/symptoms.md)"
     return "see the line that says FAILED; docs/compare.md explains each gate"
+
+
+def _ways_to_decide(comparison: Comparison) -> Iterator[str]:
+    """What would turn "undecided" into a verdict, by what the files show. The cheapest way comes first."""
+    undecided = [outcome for outcome in comparison.outcomes if outcome.status == UNDECIDED and outcome.needed]
+    if _shows_other_scenes(comparison):
+        yield "sample both models from the same noise, which needs far fewer prompts (these pairs show other scenes)"
+    yield f"{advice(comparison)} (`pdmd prompts {comparison.suite}` lists some; --prompts takes yours)"
+    if undecided and (seeds := _seeds_needed(comparison, undecided)):
+        yield seeds
+    if margins := _margins_that_pass(comparison, undecided):
+        yield f"accept what is shown so far, with these margins in --gates FILE: {', '.join(margins)}"
+
+
+def _shows_other_scenes(comparison: Comparison) -> bool:
+    """Whether most pairs look unrelated, as samples from different noise do."""
+    student = comparison.results.samples[1]
+    if not student.rows or not all(row.get("look") for row in (*student.rows, *student.partners)):
+        return False
+    correlations = (student.looks * looks(student.partners)).sum(axis=1)
+    return bool(np.median(correlations) < OTHER_SCENE)
+
+
+def _seeds_needed(comparison: Comparison, undecided: Sequence[Outcome]) -> str:
+    """How many seeds would do with the same prompts. That only works if chance, and not the prompt, makes the losses
+    differ, so it is a lower limit."""
+    by_prompt = comparison.results.readable[1]
+    if len(by_prompt) < FEWEST:
+        return ""
+    seeds_now = min(map(len, by_prompt.values()))
+    seeds = math.ceil(seeds_now * max(outcome.needed or 0 for outcome in undecided) / len(by_prompt))
+    return f"make at least {seeds} seeds for each of these prompts" if seeds <= MOST_SEEDS else ""
+
+
+def _margins_that_pass(comparison: Comparison, undecided: Sequence[Outcome]) -> list[str]:
+    """The margins, rounded up, within which the losses are shown to stay. Empty unless they decide everything."""
+    changes = {change.metric: change for change in comparison.changes}
+    margins = {outcome.metric: math.floor(100 * changes[outcome.metric].losses[1] + 1) / 100 for outcome in undecided}
+    others = [name for name, status in comparison.statuses.items() if status == UNDECIDED and name not in margins]
+    if others or any(not outcome.margin < margins[outcome.metric] <= WIDEST_MARGIN for outcome in undecided):
+        return []
+    return [f"{metric} {margin:g}" for metric, margin in margins.items()]

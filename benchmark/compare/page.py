@@ -38,16 +38,13 @@ def page(comparison: Comparison, folder: Path | None) -> str:
         base: {metric: {prompt.id: prompt.base for prompt in of} for metric, of in prompts.items()},
         student: {metric: {prompt.id: prompt.student for prompt in of} for metric, of in prompts.items()},
     }
-    notes = words.notes(comparison)
-    for metric in sorted((o.metric for o in comparison.outcomes), key=len, reverse=True):
-        notes = [note.replace(metric, title(metric)) for note in notes]
     margins = {o.metric: o.margin for o in comparison.outcomes}
     return markup.render(
         "compare/comparison.html.j2",
         title=words.headline(comparison),
         comparison=comparison,
         words=words,
-        notes=notes,
+        notes=words.notes(comparison),
         next_step=next_step(comparison),
         forests={c.metric: forest(c, margins.get(c.metric)) for c in comparison.changes},
         **gallery(

@@ -20,6 +20,7 @@ import numpy as np
 from pdmd.errors import UserError
 
 from .. import metrics
+from ..faults import Row, looks
 from ..media.file_names import listed
 from ..metric_table import PICTURES_ALIKE, kind
 from ..paired_tests import PairedValues
@@ -27,7 +28,7 @@ from ..results import embeddings
 from ..results.embeddings import Embeddings
 from ..results.saved import Key, SavedResult, key_of
 from ..results.values import prompt_means, values
-from .aligned_results import AlignedResults, Row, looks
+from .aligned_results import AlignedResults
 
 #: Whether samples show their prompts: `fidelity` is for the embedded world, `prompt_match` for all others.
 COMPANIONS = "fidelity", "prompt_match"

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Set
 from dataclasses import dataclass, replace
 
 from ..features.weights import SOURCES, can_run, fetch_command
-from ..metric_table import DIS, kind
+from ..metric_table import DIS, kind, title
 from ..paired_tests import FLOW_FLOOR, UNDECIDED, Ratio, Share
 from ..stats import Interval
 from ..suites import OF_SEVERAL
@@ -33,7 +33,7 @@ class Answer:
     status: str
 
     def __str__(self) -> str:
-        return f"{self.metric}: {self.text}" + (f": {word(self.status)}" if self.status else "")
+        return f"{title(self.metric)}: {self.text}" + (f": {word(self.status)}" if self.status else "")
 
 
 def word(status: str) -> str:
@@ -46,11 +46,17 @@ def headline(comparison: Comparison) -> str:
     said = f"{result}, but {seen}" if seen else result
     if result == FAILED:
         counts = {count.name for count in comparison.faults}
-        said = f"FAILED: {', '.join(filter(None, [seen, *(x for x in comparison.failed if x not in counts)]))}"
+        metrics = [with_gate(name) for name in comparison.failed if name not in counts]
+        said = f"FAILED: {', '.join(filter(None, [seen, *metrics]))}"
     if result == UNDECIDED:
         said += f"{';' if seen else ','} {advice(comparison)}"
     same = f"; {SAME_FILES}" if comparison.same_files else ""
     return f"{comparison.suite}: {comparison.student.model} against {comparison.base.model}: {said}{same}"
+
+
+def with_gate(metric: str) -> str:
+    """A metric's name for people, with its name in gates files if that differs. Scripts look for the latter."""
+    return metric if title(metric) == metric else f"{title(metric.removesuffix(DIS))} (gate {metric})"
 
 
 def advice(comparison: Comparison) -> str:
@@ -202,11 +208,11 @@ def notes(comparison: Comparison) -> list[str]:
     """What a reader has to know beside the answers."""
     judged = {o.metric.removesuffix(DIS) for o in comparison.outcomes if o.status != NOT_MEASURED}
     unguarded = [] if judged & {*COMPANIONS, "content"} else [UNGUARDED]
-    unsure = [f"{o.metric} {sensitivity(o, '')}" for o in comparison.outcomes if o.blind]
+    unsure = [f"{title(o.metric)} {sensitivity(o, '')}" for o in comparison.outcomes if o.blind]
     few = [f"too few prompts: {', '.join(unsure)}"] if unsure else []
     still = [
-        f"{c.metric} over all {c.n} prompts: {with_interval(c.change, c.interval, c.scale)}; still ones count as "
-        f"{FLOW_FLOOR} pixels a frame"
+        f"{title(c.metric)} over all {c.n} prompts: {with_interval(c.change, c.interval, c.scale)}; still ones count "
+        f"as {FLOW_FLOOR} pixels a frame"
         for c in comparison.changes
         if c.judged.n < c.n
     ]
@@ -224,11 +230,12 @@ def _not_judged(comparison: Comparison, judged: Set[str]) -> Iterator[str]:
         fetched = [metric for metric in fetched if STATED_BY.get(metric, metric) not in OF_SEVERAL]
     unnamed = *COMPANIONS, "factor_diversity", "seeds_alike", *fetched
     if others := [metric for metric in absent if metric not in unnamed]:
-        yield f"not in both results, so not judged: {', '.join(others)}"
+        yield f"not in both results, so not judged: {', '.join(map(title, others))}"
     if fetched:
         small = f"; without a GPU, this is enough for content (88 MB): {fetch_command('dinov2')}"
         torch = "" if can_run() else "with torch installed, "
-        yield f"{torch}--fetch would add {', '.join(fetched)}" + (small if "content" in fetched and can_run() else "")
+        names = ", ".join(map(title, fetched))
+        yield f"{torch}--fetch would add {names}" + (small if "content" in fetched and can_run() else "")
 
 
 def metric_rows(comparison: Comparison) -> list[list[str]]:
@@ -238,7 +245,7 @@ def metric_rows(comparison: Comparison) -> list[list[str]]:
         base, student = (f"{c.base:.4g}", f"{c.student:.4g}") if c.n else ("–", "–")
         change = "unknown" if unknown(c) else with_interval(c.judged.change, c.judged.interval, c.scale)
         n = str(c.n) if c.judged.n == c.n else f"{c.judged.n} of {c.n}"
-        rows.append([c.metric, base, student, change, n, p_text(c.test.p if c.test else None)])
+        rows.append([title(c.metric), base, student, change, n, p_text(c.test.p if c.test else None)])
     return rows
 
 
@@ -256,7 +263,7 @@ def gate_rows(comparison: Comparison) -> list[list[str]]:
     for o in comparison.outcomes:
         if o.status != NOT_MEASURED:
             scale = comparison.scales.get(o.metric, "")
-            rows.append([o.metric, amount(o.margin, scale), loss_text(o, scale), sensitivity(o, scale)])
+            rows.append([title(o.metric), amount(o.margin, scale), loss_text(o, scale), sensitivity(o, scale)])
     return rows
 
 
@@ -271,7 +278,7 @@ def origins(comparison: Comparison) -> list[tuple[str, str]]:
         if c.interval and c.test:
             p = p_text(c.test.p) if c.test.p < 0.001 else f"= {p_text(c.test.p)}"
             how = f"{c.unit}; {c.n} prompts; interval {c.interval.method}; p {p}, {c.test.method}"
-            rows.append((c.metric, how))
+            rows.append((title(c.metric), how))
     return rows
 
 

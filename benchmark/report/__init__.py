@@ -3,7 +3,7 @@
 terminal.py   a result in the terminal
 markdown.py   report.md, of one result or of several
 pictures.py   the picture in report.md
-plain_faults.py  samples that show nothing, stand still or stop
+plain_faults.py  the faults that samples show by themselves
 page.py       report.html: which samples it shows, and its numbers
 charts.py     axes and bars of the page's charts
 paper.py      the paper's numbers

@@ -33,6 +33,7 @@ FULL_COLOUR = 1 / 32  # of the short side: the flow per frame that gets full col
 EMBED_LIMIT = 20_000_000  # bytes of all media on a page; if there are more, they are linked, or small copies
 COPY_SIDE = 240  # pixels: largest short side of a small copy
 COPY = Codec(crf=28)
+QUALITY = 85  # of JPEG
 FPS = 8  # for a clip that states no frame rate
 
 IMAGE_TYPES = {b"\x89PNG": "image/png", b"\xff\xd8\xff": "image/jpeg", b"RIFF": "image/webp"}
@@ -80,7 +81,7 @@ class PageMedia:
             if drawn is None:
                 seen = glimpse(path)
                 if seen.length == 1:
-                    picture = webp(seen.first) if self.folder or self.small else image_uri(path)
+                    picture = picture_uri(seen.first) if self.folder or self.small else image_uri(path)
                     return Shown(row["seed"], seen.width, seen.height, picture, link=link, read=row.get("read", ""))
                 drawn = draw(seen)
                 with contextlib.suppress(UserError, OSError):  # without its folder, pages go on
@@ -149,13 +150,11 @@ def image_uri(path: Path) -> str:
 
 
 def draw(seen: Glimpse) -> Shown:
-    """The pictures of a clip: its first frame, frames in a strip, and below each the flow to the next one as colour.
-    The strips are transparent in their gaps, and where a short clip has no frame."""
-    frames = [np.dstack([frame, np.full(frame.shape[:2], 255, np.uint8)]) for frame in seen.strip]
-    flows = [flow_colour(next(iter(Dis().pairs(step))).flow) for step in seen.steps]
-    empty = [np.zeros_like(frames[0])] * (STRIP - len(frames))
-    strip, flow = (webp(side_by_side(images + empty)) for images in (frames, flows))
-    return Shown("", seen.width, seen.height, webp(seen.first), strip=strip, flow=flow)
+    """The pictures of a clip: its first frame, frames in a strip, and below each the flow to the next as colour."""
+    estimator = Dis()
+    flows = [on_white(flow_colour(next(iter(estimator.pairs(step))).flow)) for step in seen.steps]
+    strip, flow = picture_uri(side_by_side(list(seen.strip))), picture_uri(side_by_side(flows))
+    return Shown("", seen.width, seen.height, picture_uri(seen.first), strip=strip, flow=flow)
 
 
 def _cache_file(path: Path) -> Path:
@@ -193,17 +192,28 @@ def wheel() -> str:
     it."""
     y, x = np.mgrid[-1 : 1 : WHEEL * 1j, -1 : 1 : WHEEL * 1j]
     flow = np.stack([x, y], axis=-1).astype(np.float32) * (np.hypot(x, y) <= 1)[..., None]
-    return webp(flow_colour(flow * FULL_COLOUR * WHEEL))
+    return picture_uri(on_white(flow_colour(flow * FULL_COLOUR * WHEEL)))
+
+
+def on_white(image: np.ndarray) -> np.ndarray:
+    """An image with opacity, uint8 (H, W, 4), on a white ground (H, W, 3)."""
+    opacity = image[..., 3:].astype(np.uint16)
+    return (255 - (255 - image[..., :3]) * opacity // 255).astype(np.uint8)
 
 
 def side_by_side(images: list[np.ndarray]) -> np.ndarray:
-    """Images (H, W, 4) in a row, with transparent gaps."""
-    return np.concatenate([np.pad(image, ((0, 0), (0, GAP), (0, 0))) for image in images], axis=1)[:, :-GAP]
+    """Up to STRIP images (H, W, 3) in a row of STRIP places, with white gaps."""
+    height, width = images[0].shape[:2]
+    row = np.full((height, STRIP * (width + GAP) - GAP, 3), 255, np.uint8)
+    for i, image in enumerate(images):
+        row[:, i * (width + GAP) : i * (width + GAP) + width] = image
+    return row
 
 
-def webp(image: np.ndarray) -> str:
-    """An image, uint8 (H, W, 3 or 4), as a data URL: lossless if it is small, else at quality 85."""
-    order = [2, 1, 0, 3][: image.shape[-1]]
-    quality = 101 if image.shape[0] <= SMALL and image.shape[1] <= 8 * SMALL else 85
-    content = cv2.imencode(".webp", np.ascontiguousarray(image[..., order]), [cv2.IMWRITE_WEBP_QUALITY, quality])[1]
-    return data_uri(content.tobytes(), "image/webp")
+def picture_uri(image: np.ndarray) -> str:
+    """An image, uint8 (H, W, 3), as a data URL: a PNG if it is tiny, else a JPEG. WebP would be smaller, but encoding
+    it took most of a page's time."""
+    pixels = np.ascontiguousarray(image[..., ::-1])
+    if len(image) < SMALL:
+        return data_uri(cv2.imencode(".png", pixels)[1].tobytes(), "image/png")
+    return data_uri(cv2.imencode(".jpg", pixels, [cv2.IMWRITE_JPEG_QUALITY, QUALITY])[1].tobytes(), "image/jpeg")

@@ -21,7 +21,7 @@ from .charts import answer
 from .exhibits import page_media, wheel
 from .markdown import facts, next_command, note
 from .paper import CITATION, PAPER, PAPER_NOTES
-from .plain_faults import PLAIN, fault_lines, faulty
+from .plain_faults import fault_lines, faulty_rows
 
 PICKED = 4  # clips under each heading
 PROMPTS = 42  # whose images a page shows
@@ -62,8 +62,10 @@ def results_page(
     by_label = {label: {name: v.means for name, v in by_name.items()} for label, by_name in read.items()}
     averaged = {label: {name: v.averaged for name, v in by_name.items()} for label, by_name in read.items()}
     texts = {key: text for entry in saved.values() for key, text in entry.first("prompt").items()}
-    found = [faulty(entry) for entry in saved.values()]
-    faults = {fault: [row["id"] for side in found for row in side.get(fault, ())] for fault in PLAIN}
+    faults: dict[str, list[str]] = {}
+    for entry in saved.values():
+        for fault, rows in faulty_rows(entry).items():
+            faults.setdefault(fault, []).extend(row["id"] for row in rows)
     groups = by_diversity(by_label, texts) if still(saved) else by_motion(by_label, texts, faults)
     published = [name for row in PAPER.get(suite, ()) for name in row.values]
     return markup.render(

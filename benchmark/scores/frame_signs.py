@@ -1,6 +1,6 @@
 """What a careful viewer notices in a single frame, as numbers: its tone, its texture, and lines that no camera makes.
 
-They only serve to find faults: compare/faults.py has the limits, and signs.py says what a new sign needs.
+They only serve to find faults: faults.py has the limits, and signs.py says what a new sign needs.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What a careful viewer notices in a clip or an image, as numbers that need no network: does it stop, jerk, jump or
 flicker? Do its colours drift, does it run backward, does only the camera move? frame_signs.py looks at single frames.
 
-A sign only serves to find faults, which compare/faults.py counts. What is averaged over prompts, and can be better or
+A sign only serves to find faults, which faults.py counts. What is averaged over prompts, and can be better or
 worse, is a metric: a row of metric_table.py. If you change a sign, or add one, raise READING in cache.py.
 """
 

@@ -469,7 +469,7 @@ def test_a_change_that_two_prompts_leave_open_is_unknown(tmp_path) -> None:
     (tmp_path / "g.toml").write_text("level = 0.999\n[gate.optical_flow_dis]\nmargin = 0.2\n")
     code, text = run("compare", *sides, "--gates", tmp_path / "g.toml", "--json", tmp_path / "c.json")
     assert code == 0
-    assert "optical_flow_dis: unknown change in 2 prompts, too few to judge: undecided" in text
+    assert "optical flow (DIS): unknown change in 2 prompts, too few to judge: undecided" in text
     assert json.loads((tmp_path / "c.json").read_text())["changes"][1]["interval"]["high"] > 1e5
 
 
@@ -543,7 +543,7 @@ def test_a_slow_slide_is_judged_against_the_first_baseline(old, tmp_path) -> Non
     comparison = compare(base, third)
     assert (comparison.passed, comparison.failed) == (False, ["optical_flow_dis"])
     lost = "since the first baseline (2026-11-21): 27 % less motion (all prompts alike), more than the 20 % allowed"
-    assert f"optical_flow_dis: {lost}: FAILED" in comparison.summary
+    assert f"optical flow (DIS): {lost}: FAILED" in comparison.summary
     suites = ET.fromstring(formats.junit(comparison))
     assert [suite.get("failures") for suite in (suites, *suites)] == ["1", "0", "1"]
     assert suites[1].find(".//failure").get("message") == lost.partition(": ")[2]

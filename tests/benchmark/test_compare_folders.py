@@ -13,9 +13,9 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.compare.comparison import Comparison
-from pdmd.benchmark.compare.faults import FAULTS
 from pdmd.benchmark.compare.gates import default_gates
 from pdmd.benchmark.compare.next_step import REMEDIES
+from pdmd.benchmark.faults import FAULTS
 from pdmd.benchmark.measured_folders import suite_of
 from pdmd.benchmark.media.matching import match
 from pdmd.benchmark.request import distinct_names
@@ -69,7 +69,7 @@ def test_a_student_that_made_the_base_s_files_is_told(cli, tmp_path, capsys) -> 
     assert cli("compare", "base", "student") == 0
     first, *others = capsys.readouterr().out.splitlines()
     assert first.endswith("passed; both folders hold the same files: was the student's LoRA applied?")
-    assert "- dynamic_degree_dis: no change: passed" in others
+    assert "- dynamic degree (DIS): no change: passed" in others
 
 
 def test_a_result_keeps_what_its_clips_had(cli, tmp_path, capsys) -> None:
@@ -79,7 +79,7 @@ def test_a_result_keeps_what_its_clips_had(cli, tmp_path, capsys) -> None:
     assert cli("compare", "baseline", "bench/motion/clips", "--accept", "--reason", "a good one") == 0
     capsys.readouterr()
     assert cli("compare", "baseline", "bench/motion/clips") == 0
-    assert "optical_flow_dis: no change: passed" in capsys.readouterr().out
+    assert "optical flow (DIS): no change: passed" in capsys.readouterr().out
     shutil.rmtree(tmp_path / "clips")
     clips(tmp_path / "clips", 2, NAMES)
     assert cli("compare", "baseline", "clips") == 1
@@ -209,12 +209,12 @@ def test_images_are_compared_without_a_network(cli, tmp_path, capsys) -> None:
                 cv2.imwrite(str(tmp_path / folder / f"{animal}_{seed}.{kind}"), picture)
     assert suite_of([tmp_path / "base"]) == "diversity"
     assert cli("compare", "base", "sound") == 0
-    assert "--fetch would add dinov3_similarity" in capsys.readouterr().out.replace("\n", " ")
+    assert "--fetch would add DINOv3 similarity" in capsys.readouterr().out.replace("\n", " ")
     shutil.copytree(tmp_path / "base", tmp_path / "more")
     for file in (tmp_path / "base").iterdir():
         shutil.copy(file, tmp_path / "more" / f"old {file.name}")
     assert cli("compare", "base", "more") == 0  # images for further prompts do not make the others more alike
-    assert "pictures_alike: no change: passed" in capsys.readouterr().out
+    assert "likeness of pictures: no change: passed" in capsys.readouterr().out
     assert cli("compare", "base", "repeats") == 1
     said = capsys.readouterr().out.replace("\n", " ")
     assert "FAILED: 12 of 12 images look like another seed's, pictures_alike" in said
@@ -238,8 +238,8 @@ def test_fetching_is_not_offered_for_diversity_among_single_images(cli, tmp_path
             cv2.imwrite(str(tmp_path / name / f"{animal}.png"), np.full((64, 64, 3), 9 * i, np.uint8))
     cli("compare", "base", "student")
     (offered,) = re.findall("--fetch would add .*", capsys.readouterr().out)
-    assert "imaging_quality" in offered
-    assert "dinov3" not in offered
+    assert "imaging quality" in offered
+    assert "DINOv3" not in offered
 
 
 def test_a_metric_says_what_it_needs(tmp_path) -> None:

@@ -15,10 +15,10 @@ from real_motion import leaves
 from viewer_students import BASES, FAULTY, SOUND
 
 from pdmd.benchmark.compare import compare
-from pdmd.benchmark.compare.aligned_results import Samples
 from pdmd.benchmark.compare.comparable import align
-from pdmd.benchmark.compare.faults import FAULTS, certainly_more, chance, count_faults, faulty
+from pdmd.benchmark.compare.fault_counts import certainly_more, chance, count_faults
 from pdmd.benchmark.compare.gates import default_gates
+from pdmd.benchmark.faults import FAULTS, Samples, faulty
 from pdmd.benchmark.measured_folders import measured
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.scores.signs import Noticed
@@ -205,4 +205,16 @@ def test_noise_does_not_count_as_motion(tmp_path) -> None:
     changes = [change.change for new in students for change in compare(base, new).changes if "flow" in change.metric]
     assert changes == pytest.approx([0, -0.5], abs=0.05)
     shutil.rmtree(folders[0])  # as of a baseline without clips
-    assert "optical_flow_dis: no pair can be compared: undecided" in str(compare(base, students[0]))
+    assert "optical flow (DIS): no pair can be compared: undecided" in str(compare(base, students[0]))
+
+
+def test_a_single_folder_is_told_all_faults_that_need_no_base(tmp_path, cli, capsys) -> None:
+    """`pdmd bench --media` names them as `pdmd compare` does."""
+    (tmp_path / "clips").mkdir()
+    first, second = scene(0, 1)[:12, ::2, ::2], scene(2, 0)[:12, ::2, ::2]
+    write_video(tmp_path / "clips/cut.mp4", np.concatenate([first, 255 - second]), 16)
+    write_video(tmp_path / "clips/jerky.mp4", second.repeat(2, axis=0), 16)
+    assert cli("bench", "--media", tmp_path / "clips", "--quiet", "--out", tmp_path / "out") == 0
+    said = capsys.readouterr().out
+    assert "1 of 2 clips jump to another scene: cut.mp4" in said
+    assert "1 of 2 clips repeat frames: jerky.mp4" in said

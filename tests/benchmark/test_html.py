@@ -161,8 +161,8 @@ def test_clips_play_in_the_page_beside_frames_and_flow(hostile) -> None:
     strips = [a for _, a in found.tags if a.get("alt") == "frames from first to last"]
     assert len({a["src"] for a in strips}) == 1  # of two frames, not as wide as the page
     frames = decoded(strips[0]["src"])
-    assert frames.shape == (32, 6 * 32 + 5 * exhibits.GAP, 4)
-    assert not frames[:, 2 * (32 + exhibits.GAP) :, 3].any()
+    assert frames.shape == (32, 6 * 32 + 5 * exhibits.GAP, 3)
+    assert (frames[:, 2 * (32 + exhibits.GAP) :] == 255).all()
     assert sum(a.get("alt") == "their flow as colour" for _, a in found.tags) == len(HOSTILE)
     assert "file:" not in found.policy()
 
@@ -199,7 +199,7 @@ def test_large_images_that_are_linked_have_thumbnails(tmp_path) -> None:
     write_png(tmp_path / "a.png", np.zeros((600, 900, 3), np.uint8))
     shown = exhibits.PageMedia(tmp_path / "pages").show(tmp_path, {"seed": "0", "file": "a.png"})
     assert shown.link == "../a.png"
-    assert shown.picture.startswith("data:image/webp")
+    assert shown.picture.startswith("data:image/jpeg")
     embedded = exhibits.PageMedia().show(tmp_path, {"seed": "0", "file": "a.png"})
     assert (embedded.link, embedded.width, embedded.height) == ("", 900, 600)
 

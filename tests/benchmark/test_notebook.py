@@ -25,7 +25,7 @@ def test_a_comparison_shows_its_answer_and_the_worst_pair(folders) -> None:
     comparison = pdmd.compare(*folders)
     assert repr(comparison) == str(comparison)
     page = comparison._repr_html_()
-    assert "optical_flow_dis: 50 % less motion" in page
+    assert "optical flow (DIS): 50 % less motion" in page
     assert "<img" not in page  # the samples are gone
     worst = next(c for c in comparison.changes if c.metric == "optical_flow_dis").prompts[0]
     for folder in folders:

@@ -37,13 +37,13 @@ def said(metric: str, old: np.ndarray, new: np.ndarray, margin: float, require: 
 def test_motion_in_words(factor: float, spread: float, margin: float, expected: str) -> None:
     old = np.full(N, 0.5)
     new = factor * old * np.exp(spread * SPREAD)
-    assert said("optical_flow_dis", old, new, margin) == f"optical_flow_dis: {expected}"
+    assert said("optical_flow_dis", old, new, margin) == f"optical flow (DIS): {expected}"
 
 
 def test_lower_is_better_is_turned_into_diversity() -> None:
     old = np.full(N, 0.5)
     less = said("dinov3_similarity", old, old + 0.1 + 0.1 * SPREAD, 0.03)
-    assert less == "dinov3_similarity: 0.1 less diverse (0.074 to 0.13), more than the 0.03 allowed: FAILED"
+    assert less == "DINOv3 similarity: 0.1 less diverse (0.074 to 0.13), more than the 0.03 allowed: FAILED"
     unclear = said("dinov3_similarity", old, old + 0.005 + 0.05 * SPREAD, 0.03)
     assert "no clear change (0.018 less to 0.008 more diverse)" in unclear
 
@@ -59,9 +59,9 @@ def test_a_verdict_that_the_interval_leaves_open_names_its_test(require: str) ->
 
 def test_losses_without_spread() -> None:
     exact = said("steadiness_dis", np.ones(10), np.full(10, 0.95), 0.05)
-    assert exact == "steadiness_dis: 0.05 less steady (all prompts alike), within the 0.05 allowed: passed"
+    assert exact == "steadiness (DIS): 0.05 less steady (all prompts alike), within the 0.05 allowed: passed"
     few = said("words_right", np.ones(5), np.full(5, 0.9), 0.08)
-    assert few == "words_right: 0.1 worse (all prompts alike), probably more than the 0.08 allowed: undecided"
+    assert few == "words right: 0.1 worse (all prompts alike), probably more than the 0.08 allowed: undecided"
 
 
 def test_a_non_inferior_gate_says_what_was_shown() -> None:
@@ -73,7 +73,7 @@ def test_a_non_inferior_gate_says_what_was_shown() -> None:
 
 def test_a_gate_without_numbers_says_why() -> None:
     (outcome,) = decide(Gates("here", (Gate("lpips", 0.1),)), {}, {"lpips": "m003-3 is missing"})
-    assert str(words.answer(None, outcome)) == "lpips: cannot be judged: m003-3 is missing: FAILED"
+    assert str(words.answer(None, outcome)) == "LPIPS: cannot be judged: m003-3 is missing: FAILED"
 
 
 @pytest.mark.parametrize(
