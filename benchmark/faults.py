@@ -76,7 +76,7 @@ class Fault:
     """What anybody may see in a sample. `says` completes "5 of 20 clips", and `find` tells which samples have it (n,).
 
     paired         a sample shows it only beside its partner, which may happen to two sound samples too
-    student_alone  only the student can have it
+    in_base        what finds it in the base's samples, if that is not `find`
     sure           no sound sample looks like this, so it needs no proof if most samples have it
     rare           sound samples hardly ever have it, so two cases are worth a word if the base has none
     in_twos        samples have it together, so two of them are only one piece of evidence
@@ -86,7 +86,7 @@ class Fault:
     says: str
     find: Callable[[Samples], np.ndarray]
     paired: bool = False
-    student_alone: bool = False
+    in_base: Callable[[Samples], np.ndarray] | None = None
     sure: bool = False
     rare: bool = False
     in_twos: bool = False
@@ -240,7 +240,7 @@ FAULTS = {
     "blank": Fault("show nothing", blank, sure=True, rare=True),
     "static": Fault("are pure noise", static, sure=True, rare=True),
     "twin": Fault("look like another prompt's", twins, in_twos=True),
-    "stranger": Fault("show what the base shows for another prompt", strangers, student_alone=True),
+    "stranger": Fault("show what the base shows for another prompt", strangers, in_twos=True, in_base=twins),
     "repeat": Fault("look like another seed's", repeats),
     "still": Fault("stand still", still, rare=True),
     "halted": Fault("stop before the end", halted),
@@ -271,8 +271,8 @@ def faulty(samples: Samples, student: bool = True) -> dict[str, np.ndarray]:
     sample that shows nothing, or pure noise, has no other fault."""
     has = {}
     for name, fault in FAULTS.items():
-        applies = student or not fault.student_alone
-        has[name] = fault.find(samples) if applies else np.zeros(len(samples.rows), bool)
-    has["stranger"] &= ~has["twin"]
+        has[name] = fault.find(samples) if student else (fault.in_base or fault.find)(samples)
+    if student:
+        has["stranger"] &= ~has["twin"]
     shows_nothing = has["blank"] | has["static"]
     return {name: has[name] if fault.sure else has[name] & ~shows_nothing for name, fault in FAULTS.items()}

@@ -16,7 +16,7 @@ def faulty_rows(saved: SavedResult) -> dict[str, list[Row]]:
         return {}
     by_fault = {}
     for name, has_fault in faulty(Samples(rows, rows), student=False).items():
-        if has_fault.any() and not FAULTS[name].paired:
+        if has_fault.any() and not (FAULTS[name].paired or FAULTS[name].in_base):
             by_fault[FAULTS[name].says] = list(compress(rows, has_fault))
     return by_fault
 
