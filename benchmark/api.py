@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from pdmd.media import Frames
 
-    from .compare.comparison import Comparison
+    from .compare.judge.comparison import Comparison
     from .sets.result import SetComparison
 
     Folder = str | Path  # or file
@@ -44,16 +44,12 @@ def compare(
 
     `settings` are fields of `pdmd.benchmark.run.Request`, such as device="cuda", fetch=True or out="results/".
     """
-    from .compare.comparable import NoPairsError
-    from .compare.page import shown
-    from .measured_folders import compared, compared_as_sets
+    from .compare.judge.comparison import Comparison
+    from .compare.say.comparison_page import shown
+    from .pairs_or_sets import as_pairs_or_sets
 
-    try:
-        return shown(compared(Path(base), Path(student), Path(gates) if gates else None, same_noise, **settings))
-    except NoPairsError as refusal:
-        if gates:
-            raise
-        return compared_as_sets([Path(base), Path(student)], refusal, **settings)
+    comparison = as_pairs_or_sets(Path(base), Path(student), Path(gates) if gates else None, same_noise, **settings)
+    return shown(comparison) if isinstance(comparison, Comparison) else comparison
 
 
 def results(folder: Folder, **settings: Any) -> DataFrame:
@@ -66,10 +62,12 @@ def results(folder: Folder, **settings: Any) -> DataFrame:
     from .results.values import sample_frame
 
     path = Path(folder)
-    if not (saved := saved_in(path)):
-        from .measured_folders import measured
+    saved = saved_in(path)
+    if not saved:
+        from .compare.measure import measure
+        from .compare.pair.sides import pair
 
-        saved = measured([path], **settings)
+        saved = measure(pair([path], **settings))
     return sample_frame(saved, path)
 
 

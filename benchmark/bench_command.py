@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from pdmd.errors import UserError, check_known, check_number, nearest, visible
-from pdmd.files import as_json, json_output, named_files, parse_json
+from pdmd.io.files import as_json, json_output, named_files, parse_json
 
 from .suites import ALL, FIRST_FRAMES, MOTION, SUITES, Suite, get_suite, load_prompts, suites_for
 
@@ -169,7 +169,7 @@ def _bench(options: Options) -> dict[str, Any]:
 def _check(options: Options) -> list[Suite]:
     """The suites to run. Raises UserError for options that do not go together, and if a model, a folder or a prompt
     file does not exist. This needs no torch."""
-    from pdmd.prompt_file import read_rows
+    from pdmd.prompt_files.prompt_file import read_rows
     from pdmd.teachers.names import check_name
 
     models, media, prompts = options.model or [], options.media or [], options.prompts
@@ -252,7 +252,7 @@ def _run(request: Request) -> list[Path]:
 
 def _prepare_i2v(model: Model, request: Request, out: Path) -> None:
     """Make the first frames of the motion-i2v suite, or of the user's own prompts, into `out`."""
-    from pdmd.progress import add_bar, progress_bars
+    from pdmd.io.progress import add_bar, progress_bars
 
     from .media.first_frames import prepare
     from .media.generate import Generation
@@ -280,7 +280,7 @@ def _check_without_prompts(options: Options, names: Sequence[str], kind: str, us
 
 def _bench_unconditional(options: Options, sources: Sequence[Source]) -> dict[str, Any]:
     """Compare unconditional models with their teacher, print the answer and write the reports. Returns the numbers."""
-    from pdmd.files import check_place
+    from pdmd.io.files import check_place
     from pdmd.teachers import compute_in, faster_dtype
 
     from . import features

@@ -1,8 +1,8 @@
 """Faults that anybody can see in a sample, such as a clip that stands still, and how their signs give them away.
 
 To add a fault, write a function that finds it and add a row to FAULTS. Reports, comparisons and gates take it from
-there. If it needs a new sign, measure that in scores/signs.py (clips) or scores/frame_signs.py (single frames).
-reports/viewer says where each limit comes from.
+there. If it needs a new sign, measure that in scores/signs.py (clips) or scores/frame_signs.py (single frames),
+and raise READING in scores/cache.py. reports/viewer says where each limit comes from.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ class Fault:
     sure           no sound sample looks like this, so it needs no proof if most samples have it
     rare           sound samples hardly ever have it, so two cases are worth a word if the base has none
     in_twos        samples have it together, so two of them are only one piece of evidence
-    since          a column that older results lack. Without it in both results, nobody knows
+    needs          a column that older results lack. Without it in both results, nobody knows
     """
 
     says: str
@@ -90,7 +90,7 @@ class Fault:
     sure: bool = False
     rare: bool = False
     in_twos: bool = False
-    since: str = ""
+    needs: str = ""
 
 
 def blank(samples: Samples) -> np.ndarray:
@@ -245,23 +245,23 @@ FAULTS = {
     "still": Fault("stand still", still, rare=True),
     "halted": Fault("stop before the end", halted),
     "dead": Fault("show a still scene: only the camera moves", dead),
-    "again": Fault("run backward or start again", below("again", 0.25), since="again"),
+    "again": Fault("run backward or start again", below("again", 0.25), needs="again"),
     "jerky": Fault("repeat frames", above("repeated", 0.3)),
     "cut": Fault("jump to another scene", above("cuts", 0)),
     "flicker": Fault("flicker", above("flicker", 0.01)),
     "unsteady": Fault("shake or boil", unsteady, paired=True),
-    "drifting": Fault("change their colours on the way", above("drift", 0.7), since="drift"),
+    "drifting": Fault("change their colours on the way", above("drift", 0.7), needs="drift"),
     "noisy": Fault("are noisy", noisy, paired=True),
     "soft": Fault("are blurred", soft, paired=True),
-    "blocky": Fault("show a grid of blocks", above("grid", 2), rare=True, since="grid"),
-    "seamed": Fault("have a straight line across the picture", seamed, paired=True, since="line"),
-    "plastic": Fault("look like plastic: smooth, with hard edges", plastic, paired=True, since="sudden"),
-    "sharpened": Fault("are sharpened too much", sharpened, paired=True, since="sudden"),
-    "harsh": Fault("have too much contrast: black and white areas", harsh, paired=True, since="lost"),
-    "garish": Fault("have burnt, garish colours", garish, paired=True, since="hues"),
-    "hazy": Fault("are hazy", hazy, paired=True, since="dark"),
-    "dim": Fault("are too dark", dim, paired=True, since="light"),
-    "tinted": Fault("have a green or purple tint", tinted, paired=True, since="green"),
+    "blocky": Fault("show a grid of blocks", above("grid", 2), rare=True, needs="grid"),
+    "seamed": Fault("have a straight line across the picture", seamed, paired=True, needs="line"),
+    "plastic": Fault("look like plastic: smooth, with hard edges", plastic, paired=True, needs="sudden"),
+    "sharpened": Fault("are sharpened too much", sharpened, paired=True, needs="sudden"),
+    "harsh": Fault("have too much contrast: black and white areas", harsh, paired=True, needs="lost"),
+    "garish": Fault("have burnt, garish colours", garish, paired=True, needs="hues"),
+    "hazy": Fault("are hazy", hazy, paired=True, needs="dark"),
+    "dim": Fault("are too dark", dim, paired=True, needs="light"),
+    "tinted": Fault("have a green or purple tint", tinted, paired=True, needs="green"),
     "pale": Fault("have lost their colour", pale, paired=True),
 }
 

@@ -1,6 +1,6 @@
 """Every metric, a row each: what its numbers mean, how two results are compared by it, what it needs.
 
-docs/metrics.md defines the metrics, and shows how to add one. Their formulas are in metrics.py.
+docs/metrics.md defines the metrics, and docs/extend.md shows how to add one. Their formulas are in metrics.py.
 """
 
 from __future__ import annotations
@@ -11,6 +11,8 @@ from dataclasses import dataclass, field, replace
 from fractions import Fraction
 from typing import TYPE_CHECKING, Any, Literal
 
+from pdmd.errors import check_choices
+
 from . import stats
 
 if TYPE_CHECKING:
@@ -18,6 +20,13 @@ if TYPE_CHECKING:
 
 PICTURES_ALIKE = "pictures_alike"  # comes from the images of all prompts together
 DIS = "_dis"  # ends the name of a metric that OpenCV's DIS has measured instead of RAFT
+#: Whether samples show their prompts: `fidelity` is for the embedded world, `prompt_match` for all others.
+COMPANIONS = "fidelity", "prompt_match"
+LIKENESS = "dinov3_likeness"
+SIMILARITY = "dinov3_similarity"  # how much a model's images look like each other: for the base, its likeness to itself
+CONTENT = "content", "prompts_alike", "seeds_alike"
+#: Metrics that need both results, each with the one by which a result says why it lacks what they need.
+STATED_BY = {LIKENESS: SIMILARITY} | dict.fromkeys(CONTENT, CONTENT[0])
 ENOUGH = 6  # values of which one is almost surely (97 %) below their true median, and one above it
 Direction = Literal["higher", "lower"]
 #: Maps one value per prompt to the interval of their mean.
@@ -38,7 +47,7 @@ class SampleView:
 
 
 @dataclass(frozen=True)
-class Kind:
+class MetricSpec:
     """What a metric is, whatever estimates it.
 
     unit          of its values
@@ -75,6 +84,9 @@ class Kind:
     everywhere: bool = True
     version: int = 1
 
+    def __post_init__(self) -> None:
+        check_choices(self)
+
     @property
     def is_guard(self) -> bool:
         return bool(self.when_low)
@@ -83,6 +95,9 @@ class Kind:
     def by_prompt(self) -> bool:
         """Whether it is a mean over prompts, so that two results can be compared prompt by prompt."""
         return self.interval is not None
+
+
+Kind = MetricSpec  # its name in version 0.3.0
 
 
 def bounded(low: float, high: float) -> MeanInterval:
@@ -115,78 +130,78 @@ def share(values: Sequence[float]) -> stats.Interval | None:
 # fmt: off
 #: Every metric by name.
 METRICS = {
-    "fidelity": Kind(
+    "fidelity": MetricSpec(
         "share of stated factors", "higher", "better", "worse", share, world=True,
         when_low="what the prompt states is missing or wrong"),
-    "words_right": Kind(
+    "words_right": MetricSpec(
         "share of the words", "higher", "better", "worse", share, ends=("worst", "best"),
         network="ocr", everywhere=False, needs_prompt=True,
         of_sample=lambda sample: sample.network.words_right(sample.prompt, next(iter(sample.frames)), sample.facts)),
-    "optical_flow": Kind(
+    "optical_flow": MetricSpec(
         "pixels a frame", "higher", "more motion", "less motion", bounded(0, math.inf), "ratio", "raft"),
-    "dynamic_degree": Kind(
+    "dynamic_degree": MetricSpec(
         "share of videos", "higher", "more motion", "less motion", yes_or_no, "share", "raft"),
-    "steadiness": Kind(
+    "steadiness": MetricSpec(
         "share of the motion", "higher", "steadier", "less steady", bounded(0, 1), network="raft",
         when_low="points move but get nowhere, as in shaking, boiling or flicker"),
-    "prompt_match": Kind(
+    "prompt_match": MetricSpec(
         "probability of Yes", "higher", "more like the prompts", "less like the prompts", bounded(0, 1),
         network="qwen_vl", needs_prompt=True,
         of_sample=lambda sample: sample.network.shows(sample.prompt, sample.frames, sample.fps),
         when_low="a vision-language model does not see what the prompt says"),
-    "imaging_quality": Kind(
+    "imaging_quality": MetricSpec(
         "MUSIQ's score / 100", "higher", "better", "worse", bounded(0, 1),
         network="musiq", of_sample=lambda sample: sample.network.quality(sample.frames),
         when_low="frames are noisy, blurred or blocky"),
-    "dinov3_similarity": Kind(
+    "dinov3_similarity": MetricSpec(
         "mean cosine of pairs", "lower", "more diverse", "less diverse", bounded(-1, 1), network="dinov3",
         title="DINOv3 similarity", ends=("least diverse", "most diverse")),
-    "dinov3_likeness": Kind(
+    "dinov3_likeness": MetricSpec(
         "mean cosine with the base's images", "higher", "more like the base", "less like the base", bounded(-1, 1),
         network="dinov3", title="DINOv3 likeness",
         when_low="the images show what the base does not show for this prompt"),
-    "content": Kind(
+    "content": MetricSpec(
         "share of the other prompts", "higher", "more like the base", "less like the base", bounded(0, 1),
         network="dinov2", when_low="the samples show what the base shows for other prompts"),
-    "prompts_alike": Kind(
+    "prompts_alike": MetricSpec(
         "mean cosine of different prompts", "lower", "more different", "more alike", bounded(-1, 1), network="dinov2",
         title="likeness of prompts"),
-    "seeds_alike": Kind(
+    "seeds_alike": MetricSpec(
         "mean cosine of pairs", "lower", "more different", "more alike", bounded(-1, 1), network="dinov2",
         title="likeness of seeds"),
-    PICTURES_ALIKE: Kind(
+    PICTURES_ALIKE: MetricSpec(
         "correlation with the nearest thumbnail", "lower", "more different", "more alike", bounded(-1, 1),
         world=False, title="likeness of pictures"),
-    "lpips": Kind(
+    "lpips": MetricSpec(
         "mean distance of pairs", "higher", "more diverse", "less diverse", bounded(0, math.inf),
         network="lpips_trunk", title="LPIPS", ends=("least diverse", "most diverse")),
-    "sprites_similarity": Kind(
+    "sprites_similarity": MetricSpec(
         "mean cosine of pairs", "lower", "more diverse", "less diverse", bounded(-1, 1),
         network="sprites", world=True),
-    "sprites_distance": Kind(
+    "sprites_distance": MetricSpec(
         "mean distance of pairs", "higher", "more diverse", "less diverse", bounded(0, 2),
         network="sprites", world=True),
-    "factor_diversity": Kind(
+    "factor_diversity": MetricSpec(
         "normalised entropy", "higher", "more diverse", "less diverse", bounded(0, 1), world=True,
         ends=("least diverse", "most diverse")),
-    "camera_followed": Kind(
+    "camera_followed": MetricSpec(
         "share of the camera's motion", "higher", "better", "worse", bounded(-1, 1), network="raft",
         when_low="the camera moves in another way than the prompt says"),
-    "frechet_sprites": Kind(
+    "frechet_sprites": MetricSpec(
         "of the world's variance", "lower", "nearer to the base model", "further from the base model", None,
         network="sprites", world=True, title="Fréchet distance"),
 }
 # fmt: on
 #: What is assumed of a metric in a result by another version of pdmd.
-UNKNOWN_METRIC = Kind("", "higher", "better", "worse", bounded(-math.inf, math.inf))
+UNKNOWN_METRIC = MetricSpec("", "higher", "better", "worse", bounded(-math.inf, math.inf))
 
 
-def kind(name: str) -> Kind:
+def spec(name: str) -> MetricSpec:
     """What a metric is, by its full name."""
     return METRICS.get(name.removesuffix(DIS), UNKNOWN_METRIC)
 
 
 def title(name: str) -> str:
     """A metric's name for people, such as "optical flow (DIS)"."""
-    words = kind(name).title or name.removesuffix(DIS).replace("_", " ")
+    words = spec(name).title or name.removesuffix(DIS).replace("_", " ")
     return f"{words} (DIS)" if name.endswith(DIS) else words

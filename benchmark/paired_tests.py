@@ -11,7 +11,7 @@ import numpy as np
 from scipy import special
 
 from . import stats
-from .metric_table import kind
+from .metric_table import spec
 from .stats import Cells, Interval, PValue
 
 #: Pixels a frame. A clip with less flow stands still. In the embedded world's 440 rendered clips, all that stand still
@@ -205,7 +205,7 @@ def t_power(drops: np.ndarray, distance: float, alpha: float) -> float:
 def scale_of(metric: str, first: np.ndarray, second: np.ndarray) -> type[Difference]:
     """The scale of a metric. Share needs a yes or no for each prompt. With several seeds, a prompt's mean can be
     neither."""
-    scale = SCALES[kind(metric).scale]
+    scale = SCALES[spec(metric).scale]
     if scale is Share and not np.isin(np.concatenate([first, second]), (0.0, 1.0)).all():
         return MeanShare
     return scale
@@ -217,6 +217,7 @@ class PairedValues:
 
     `direction` says which values are better: "higher" or "lower". `same`: both results are of the same files. `problem`
     is what the other prompts lack, and `left_out` names damaged samples, which do not count as a problem.
+    `base_against_itself`: the base's values come from comparing each of its samples with itself.
     """
 
     metric: str
@@ -228,6 +229,7 @@ class PairedValues:
     same: bool = False
     problem: str | None = None
     left_out: tuple[str, ...] = ()
+    base_against_itself: bool = False
 
     @cached_property
     def scale(self) -> type[Difference]:

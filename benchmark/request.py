@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, check_known, check_number
-from pdmd.files import check_place, readable_name
+from pdmd.io.files import check_place, readable_name
 from pdmd.media import CODEC, LOSSLESS, Codec
 from pdmd.teachers.interface import check_device
 

@@ -10,10 +10,10 @@ from importlib.resources import files
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pdmd.checksums import json_sha256
 from pdmd.errors import UserError, suggest
-from pdmd.files import decode
-from pdmd.prompt_file import parse_rows, prompt_content
+from pdmd.io.checksums import json_sha256
+from pdmd.io.files import decode
+from pdmd.prompt_files.prompt_file import parse_rows, prompt_content
 
 
 @dataclass(frozen=True)
@@ -214,7 +214,7 @@ def first_frames_record(prompts: PromptSet) -> dict[str, Any]:
 
 
 def parse_prompts(content: bytes, name: str, domain: str, version: int) -> PromptSet:
-    """The prompts in a file of any kind that pdmd/prompt_file.py reads. Raises UserError, naming file and line."""
+    """The prompts in a file of any kind that `read_rows` reads. Raises UserError, naming file and line."""
     prompts: list[Prompt] = []
     places: dict[str, str] = {}
     rows = parse_rows(content, name)

@@ -1,20 +1,14 @@
-"""Few-step distillation of diffusion models by distribution matching, and its measurement."""
+"""Few-step distillation of diffusion models by distribution matching, and its measurement.
 
-import sys
-from pathlib import Path
+The method, in reading order:  flow, plan, rollout, loss, step (with draw and trainees, its helpers)
+A run:                         config, recipes/, train, training/, run, resume, sample, export/
+The models:                    teachers/, domains/, sprites/ (the built-in test world)
+The command line:              cli, train_command, doctor
+The benchmark:                 pdmd.benchmark, which is the folder benchmark/ of a checkout
+"""
 
-from pdmd._torchvision import DeclareOperators
-from pdmd.version import __version__
-
-_operators = DeclareOperators()
-sys.meta_path.insert(0, _operators)
-
-# Without an installation, pdmd.benchmark and pdmd.prompts are the folders beside this one in the checkout.
-_here = Path(__file__).parent
-if not (_here / "benchmark").exists():
-    __path__.append(str(_here.parent))
-
-from pdmd.benchmark.api import (  # noqa: E402
+from pdmd import _imports
+from pdmd.benchmark.api import (
     compare,
     dinov3_similarity,
     dynamic_degree,
@@ -24,6 +18,7 @@ from pdmd.benchmark.api import (  # noqa: E402
     prompt_match,
     results,
 )
+from pdmd.version import __version__
 
 __all__ = [
     "__version__",

@@ -1,6 +1,6 @@
 """The program `pdmd`, also started by `python -m pdmd`."""
 
-from pdmd.command import arguments, run_command
+from pdmd.io.command import arguments, run_command
 
 
 def main() -> None:

@@ -9,9 +9,10 @@ import typer
 
 from pdmd.benchmark import commands
 from pdmd.benchmark.bench_command import bench
+from pdmd.benchmark.compare_command import compare
 from pdmd.benchmark.reproduce.command import reproduce
 from pdmd.errors import UserError, check_number, visible
-from pdmd.files import check_place
+from pdmd.io.files import check_place
 from pdmd.train_command import train
 from pdmd.version import __version__
 
@@ -85,8 +86,8 @@ def sample(
         _output(expected, prompt, image, frames, len(seeds), out)  # before minutes of loading
     compute = compute_in(device, dtype)
 
+    from pdmd.io.progress import add_bar, announce, progress_bars
     from pdmd.media import contact_sheet, read_video, write_png, write_video
-    from pdmd.progress import add_bar, announce, progress_bars
     from pdmd.sample import Sampler, load_source
 
     announce(f"loading {model}")
@@ -119,8 +120,8 @@ def sample(
 
 def _write_sheet(model: Model, seeds: list[int], frames: int | None, path: Path) -> None:
     """Write an unconditional model's images for these seeds into one picture, a row at a time."""
+    from pdmd.io.progress import add_bar, progress_bars
     from pdmd.media import image_grid, write_png
-    from pdmd.progress import add_bar, progress_bars
 
     images = []
     with progress_bars() as bars:
@@ -137,13 +138,12 @@ def _output(
     model: Outline | Model, prompt: str, image: Path | None, frames: int | None, samples: int, out: Path | None
 ) -> Path:
     """The file for the samples of a prompt. Raises UserError if the model cannot make them, or not in such a file."""
-    from pdmd.sprites.grammar import check_words
+    from pdmd.domains import domain_of
 
     if model.first_frames != (image is not None):
         needs = "goes on from a first frame: give --image FILE" if model.first_frames else "takes no --image"
         raise UserError(f"model {model.name} {needs}")
-    if model.domain == "sprites":
-        check_words([prompt], "--prompt")
+    domain_of(model.domain).check_prompts([prompt], "--prompt")
     what, suffix = ("an image", ".png") if samples > 1 or (frames or model.frames) == 1 else ("a clip", ".mp4")
     path = out or Path(f"sample{suffix}")
     if path.suffix != suffix:
@@ -156,7 +156,7 @@ def _output(
 
 app.command()(bench)
 app.command()(commands.report)
-app.command()(commands.compare)
+app.command()(compare)
 app.command()(commands.history)
 app.command()(commands.prompts)
 app.command()(reproduce)
@@ -180,9 +180,9 @@ def export(
 
     It becomes a diffusers pipeline, LoRA files, or ONNX graphs for browsers.
     """
-    from pdmd.export import check, check_result
-    from pdmd.export import export as export_student
-    from pdmd.progress import announce
+    from pdmd.export.formats import check, check_result
+    from pdmd.export.formats import export as export_student
+    from pdmd.io.progress import announce
     from pdmd.teachers import compute_in
 
     check(model, to, format)

@@ -10,11 +10,11 @@ from inspect import signature
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from pdmd.errors import UserError, check_known
-from pdmd.files import cache_folder, parse_toml
+from pdmd.errors import UserError, check_choices, check_known
+from pdmd.io.files import cache_folder, parse_toml
+from pdmd.io.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
 from pdmd.plan import METHODS, FakeSamples, Interval, Plan, Target, Weight, with_options
 from pdmd.recipes import find_recipe
-from pdmd.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
 from pdmd.teachers import Compute, Weights, faster_dtype
 from pdmd.teachers.names import lora_paths
 
@@ -110,6 +110,9 @@ class Config:
     keep: Count = 2  # Number of checkpoints to keep.
     probe_every: CountOr0 = 30  # Updates between two health checks; 0: never.
     stop_if_stuck: bool = True  # A long run stops early if its student [will hardly learn](train.md#watch-a-run).
+
+    def __post_init__(self) -> None:
+        check_choices(self)
 
     @cache  # noqa: B019 - settings are few and small; the memory estimate asks for the plan again and again
     def plan(self) -> Plan:

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import numpy as np
 
-from pdmd.command import INSTALL
 from pdmd.errors import first_line
+from pdmd.io.command import INSTALL
 from pdmd.teachers.interface import OLD_DRIVER
 
 PACKAGES = (

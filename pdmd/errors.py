@@ -7,6 +7,8 @@ import math
 import unicodedata
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from functools import cache
+from typing import Literal, get_args, get_origin, get_type_hints
 
 #: The exit code after Ctrl-C and SIGTERM.
 INTERRUPTED = 130
@@ -99,3 +101,21 @@ def _visible(c: str) -> str:
     if unicodedata.category(c) not in ("Cc", "Cf", "Cs", "Zl", "Zp") or c in JOINERS:
         return c
     return {"\n": "↵", "\t": "⇥"}.get(c, f"⟨U+{ord(c):04X}⟩")
+
+
+def check_choices(settings: object) -> None:
+    """Raises UserError if a field of a dataclass has a value that its Literal type does not list. Without this check,
+    a name that nobody implemented would run as another one."""
+    for name, choices in _choices(type(settings)).items():  # type: ignore[arg-type]
+        value = getattr(settings, name)
+        check_known(f"no {name} {value!r}", value, choices)
+
+
+@cache
+def _choices(settings: type) -> dict[str, tuple[str, ...]]:
+    choices = {}
+    for name, annotation in get_type_hints(settings).items():
+        for option in annotation, *get_args(annotation):  # the type itself, or a part of `X | None`
+            if get_origin(option) is Literal:
+                choices[name] = get_args(option)
+    return choices

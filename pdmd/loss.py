@@ -21,30 +21,47 @@ def _each(x: Tensor) -> Tensor:
     return x.flatten(1).mean(1)
 
 
+def _per_sample(values: Tensor, like: Tensor) -> Tensor:
+    """One value for each sample (n,), shaped to multiply samples `like` (n, ...)."""
+    return values.view(-1, *[1] * (like.ndim - 1))
+
+
 def importance(x0: Tensor, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
     """TDM's importance weight (n,): how much more likely x_t is given the student's x0 than given x_s.
 
     x_t is x_s with the noise eps, and x0 with the noise `from_x0`. Means of their squares stand for the sums, because
     in many dimensions the plain ratio of densities is 0 or infinite.
     """
-    t = t.view(-1, *[1] * (x_t.ndim - 1))
+    t = _per_sample(t, x_t)
     from_x0 = (x_t - (1 - t) * x0) / t
     return ((_each(eps**2) - _each(from_x0**2)) / 2).exp().clamp(max=IMPORTANCE_CLAMP)
 
 
 def fake_loss(plan: Plan, phase: Phase, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
-    """F's loss on the student's samples, (n,): the weighted squared error of its velocity v (n, ...) against the
-    phase's target. This is Phased DMD's score matching in a subinterval; at s = 0 it is DMD's. With the target "x0" it
-    is TDM's loss: the squared error of x0, weighted by the signal-to-noise ratio and by `importance`."""
-    s = phase.end
-    if plan.target == "x0":
-        error = _each((flow.x0_from_velocity(x_t, v, t) - sample.x0) ** 2)
-        return importance(sample.x0, eps, x_t, t) * flow.snr(t).clamp(max=SNR_CLAMP) * error
-    if plan.target == "naive":
-        target = flow.naive_target(sample.x_s, eps)
-    else:
-        target = flow.subinterval_target(sample.x_s, eps, s, t)
+    """F's loss (n,) for its velocity v (n, ...) at the student's noisy samples x_t, by the plan's target."""
+    return FAKE_LOSSES[plan.target](phase.end, v, sample, eps, x_t, t)
+
+
+def _exact_loss(s: float, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
+    """Phased DMD's score matching in the subinterval from s to 1. At s = 0 it is DMD's."""
+    target = flow.subinterval_target(sample.x_s, eps, s, t)
     return flow.subinterval_weight(s, t) * _each((v.float() - target) ** 2)
+
+
+def _naive_loss(s: float, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
+    """Treats x_s as if it were clean, which is biased for s > 0. The paper shows it as a warning."""
+    target = flow.naive_target(sample.x_s, eps)
+    return flow.subinterval_weight(s, t) * _each((v.float() - target) ** 2)
+
+
+def _x0_loss(s: float, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
+    """TDM's loss: the squared error of x0, weighted by the signal-to-noise ratio and by `importance`."""
+    error = _each((flow.x0_from_velocity(x_t, v, t) - sample.x0) ** 2)
+    return importance(sample.x0, eps, x_t, t) * flow.snr(t).clamp(max=SNR_CLAMP) * error
+
+
+#: F's loss for each name in `plan.Target`.
+FAKE_LOSSES = {"exact": _exact_loss, "naive": _naive_loss, "x0": _x0_loss}
 
 
 def fake_gap(phase: Phase, v: Tensor, sample: Rollout, x_t: Tensor, t: Tensor) -> Tensor:
@@ -71,25 +88,47 @@ def student_gradient(
     plan: Plan, phase: Phase, sample: Rollout, x_t: Tensor, t: Tensor, teacher: Tensor, fake: Tensor
 ) -> Tensor:
     """The gradient at x_s that the student descends, (n, ...), from the velocities of the guided teacher and of F at
-    x_t.
-
-    "paper" is w_ts (T - F), the gradient of the reverse KL divergence. "normalised" is
-    (fake_x0 - teacher_x0) / mean |x0 - teacher_x0|, as in DMD, DMD2 and Self-Forcing.
+    x_t, by the plan's weight.
 
     With the target "x0" it is the gradient at the student's x0, as in TDM: a step from t_k to s moves x0 by
     t_k / (t_k - s) times as much as x_s.
     """
-    before_s = phase.times[-2]
-    scale = before_s / (before_s - phase.end) if plan.target == "x0" else 1.0
-    if plan.weight == "paper":
-        w = scale * flow.student_weight(phase.end, t)
-        return w.view(-1, *[1] * (x_t.ndim - 1)) * (teacher.float() - fake.float())
+    t_k, s = phase.times[-2:]
+    scale = t_k / (t_k - s) if plan.target == "x0" else 1.0
+    return WEIGHTED_GRADIENTS[plan.weight](scale, s, sample, x_t, t, teacher, fake)
+
+
+def _paper_gradient(
+    scale: float, s: float, sample: Rollout, x_t: Tensor, t: Tensor, teacher: Tensor, fake: Tensor
+) -> Tensor:
+    """w_ts (T - F): the gradient of the reverse KL divergence, as in Phased DMD."""
+    w = scale * flow.student_weight(s, t)
+    return _per_sample(w, x_t) * (teacher.float() - fake.float())
+
+
+def _normalised_gradient(
+    scale: float, s: float, sample: Rollout, x_t: Tensor, t: Tensor, teacher: Tensor, fake: Tensor
+) -> Tensor:
+    """(fake_x0 - teacher_x0) / mean |x0 - teacher_x0|, as in DMD, DMD2 and Self-Forcing."""
     teacher_x0 = flow.x0_from_velocity(x_t, teacher, t)
     fake_x0 = flow.x0_from_velocity(x_t, fake, t)
-    return scale * (fake_x0 - teacher_x0) / normaliser(sample, teacher_x0).view(-1, *[1] * (x_t.ndim - 1))
+    return scale * (fake_x0 - teacher_x0) / _per_sample(normaliser(sample, teacher_x0), x_t)
 
+
+#: The student's gradient for each name in `plan.Weight`. A new weight needs a function here and its name there.
+WEIGHTED_GRADIENTS = {"paper": _paper_gradient, "normalised": _normalised_gradient}
 
 generator_gradient = student_gradient  # its name in version 0.1.0
+
+
+def student_loss(x_s: Tensor, sample: Rollout, gradient: Tensor) -> Tensor:
+    """The student's loss, a scalar. x_s carries the graph, and is usually the `sample` itself.
+
+    In `stepwise`, x_s is where one of the steps would lead at once. It is then also pulled towards the finished sample.
+    Without that pull the early steps leave everything open, and the last ones cannot settle it well.
+    """
+    pull = STRAIGHTEN * (x_s - sample.x_s).detach()
+    return surrogate(x_s, gradient + pull)
 
 
 def surrogate(x_s: Tensor, gradient: Tensor) -> Tensor:

@@ -16,7 +16,7 @@ from matplotlib.lines import Line2D
 from torch import Tensor
 
 from pdmd.errors import UserError
-from pdmd.files import write_whole
+from pdmd.io.files import write_whole
 from pdmd.sample import Model, Sampler, check_finite, load_model
 from pdmd.teachers.mixture import WEIGHTS, Mixture, Modes, lattice
 from pdmd.teachers.model_files import has_student

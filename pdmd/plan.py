@@ -26,7 +26,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
-from typing import Literal
+from typing import Literal, get_args
+
+from pdmd.errors import check_choices, check_known
 
 Interval = Literal["nested", "disjoint"]
 Target = Literal["exact", "naive", "x0"]
@@ -95,6 +97,9 @@ class Plan:
     along: Along = "line"
     unit_gradients: bool = False
     reuse_sample: bool = False
+
+    def __post_init__(self) -> None:
+        check_choices(self)
 
     @property
     def has_fake(self) -> bool:
@@ -172,19 +177,20 @@ def split(
 
     if not 1 <= phases <= steps:
         raise ValueError(f"phases must lie between 1 and the number of steps ({steps}), got {phases}")
+    check_known(f"no interval {interval!r}", interval, get_args(Interval))
     grid = time_grid(steps, shift)
     borders = [-(-k * steps // phases) for k in range(phases + 1)]
     if boundary is not None:
         if phases == 1 or not 1 <= boundary <= steps - phases + 1:
             raise ValueError(f"no boundary after step {boundary} of {steps} leaves each of {phases} phases a step")
         borders = [0, *(boundary - (boundary - steps) * k // (phases - 1) for k in range(phases))]
-    made = []
+    plan = []
     for k, (first, last) in enumerate(pairwise(borders)):
         times = grid[first : last + 1]
-        high = 1.0 if interval == "nested" else times[0]
+        high = {"nested": 1.0, "disjoint": times[0]}[interval]
         expert = 0 if shared else k
-        made.append(Phase(times, times[-1], high, expert, full_graph, random_stop and len(times) > 2, each_step))
-    return tuple(made)
+        plan.append(Phase(times, times[-1], high, expert, full_graph, random_stop and len(times) > 2, each_step))
+    return tuple(plan)
 
 
 def dmd(*, shift: float = 5.0) -> Plan:

@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from pdmd.checkpoints import last_step
 from pdmd.config import Config, check_files, resolved
 from pdmd.errors import UserError
 from pdmd.run import Run
-from pdmd.state import first_step
 from pdmd.teachers.model_files import has_student
+from pdmd.training.checkpoints import last_step
+from pdmd.training.state import first_step
 
 
 def amended(run: Run, changes: Mapping[str, Any]) -> Config:

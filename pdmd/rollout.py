@@ -77,6 +77,7 @@ def simulate(
     return x
 
 
+@torch.no_grad()
 def along_line(teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int) -> Tensor:
     """The guided teacher's mean velocity (n, ...) on the straight line that the student's velocity v draws from x at
     noise level t down to s. The teacher is asked in the middles of `points` equal parts."""
@@ -87,6 +88,7 @@ def along_line(teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: 
     return total / points
 
 
+@torch.no_grad()
 def along_path(teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int) -> Tensor:
     """The guided teacher's mean velocity (n, ...) on its own path from x at noise level t down to s, in `points` small
     steps. The student's velocity v plays no part.

@@ -29,7 +29,7 @@ from torch.utils.tensorboard import SummaryWriter
 
 from pdmd.config import Config, from_dict
 from pdmd.errors import UserError
-from pdmd.files import check_new, claim, parse_json, without_path, write_bytes
+from pdmd.io.files import check_new, claim, parse_json, without_path, write_bytes
 from pdmd.media import contact_sheet, write_png
 from pdmd.scale import processes
 from pdmd.teachers import EMBEDDED

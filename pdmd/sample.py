@@ -14,7 +14,7 @@ from torch import Tensor, nn
 
 from pdmd.errors import UserError, during
 from pdmd.flow import euler
-from pdmd.progress import Update
+from pdmd.io.progress import Update
 from pdmd.teachers import Compute, Cond, Teacher
 from pdmd.teachers.load import load_student, load_teacher
 from pdmd.teachers.names import Source, find_model

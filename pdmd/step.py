@@ -1,349 +1,202 @@
-"""One training step of any method: fit F to the student's samples, then move the student towards the teacher.
+"""The updates of a training step. Read `update_student` first.
 
-T is the frozen teacher. F, the fake-score network, learns the velocity of the student's own distribution. Where F and T
-disagree, the student moves.
+T is the frozen teacher. F, the fake-score network, learns the velocity of the student's own distribution (`fit_fake`).
+Where F and T disagree, the student moves (`update_student`). A plan without F lets the student copy the teacher's steps
+(`follow_teacher`).
 
-Read with plan.py: what differs between methods is in the Phase and the Plan, never here.
+Nothing here knows a method's name: plan.py says what differs. Each update takes `parts`, the number of pieces in which
+the batch is computed, and `before_part`, which is called before each piece. These only save memory (trainees.py).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from itertools import pairwise
 
-import numpy as np
 import torch
-from torch import Tensor, nn
+from torch import Tensor
 
-from pdmd.flow import euler, renoise, shift_time, x0_from_velocity
-from pdmd.loss import STRAIGHTEN, fake_gap, fake_loss, normaliser, path_loss, student_gradient, surrogate
+from pdmd.draw import Batch
+from pdmd.flow import euler, renoise, x0_from_velocity
+from pdmd.loss import fake_gap, fake_loss, normaliser, path_loss, student_gradient, student_loss
 from pdmd.plan import Phase, Plan
-from pdmd.rollout import MEAN_VELOCITY, Rollout, along_line, draw_stop, jumps, rollout
-from pdmd.teachers import Cond, Teacher
+from pdmd.rollout import MEAN_VELOCITY, Rollout, jumps, rollout
+from pdmd.trainees import BeforePart, Group, Networks, finite, in_groups, nothing
 
-#: t stays this share of the interval away from both its ends, before the time shift.
-T_MARGIN = 0.02
-#: All noise levels.
-EVERYWHERE = (0.0, 1.0)
-#: Largest norm of a gradient that reaches an optimiser.
-CLIP = 1.0
+# Earlier versions defined these here, and programs import them from here.
+from pdmd.draw import T_MARGIN, draw, draw_noise, draw_t, random_stream  # noqa: F401  # isort: skip
+from pdmd.rollout import along_line as mean_velocity  # noqa: F401  # isort: skip
+from pdmd.trainees import CLIP, NotFinite, Trainee  # noqa: F401  # isort: skip
 
-
-def nothing() -> None: ...
-
-
-class NotFinite(ArithmeticError):  # noqa: N818 - says what a tensor is
-    """A tensor, named in the message, holds a NaN or an infinity."""
-
-
-def finite(name: str, x: Tensor) -> Tensor:
-    """The tensor itself. Raises NotFinite with its name if it holds a NaN or an infinity."""
-    if not (x.is_meta or bool(torch.isfinite(x).all())):
-        raise NotFinite(name)
-    return x
-
-
-@dataclass(frozen=True)
-class Batch:
-    """What one batch draws: `start` (n, ...), where its rollouts begin; `cond`, a condition per sample; `stop`, the
-    number of steps before a rollout jumps to the phase's end; noise levels `t` (n,) and noise `eps` (n, ...)."""
-
-    start: Tensor
-    cond: Cond
-    stop: int
-    t: Tensor
-    eps: Tensor
-
-    def __len__(self) -> int:
-        return len(self.start)
-
-    def __getitem__(self, rows: slice) -> Batch:
-        return replace(self, start=self.start[rows], cond=self.cond[rows], t=self.t[rows], eps=self.eps[rows])
-
-    def parts(self, count: int) -> Iterator[tuple[Batch, float]]:
-        """The batch in at most `count` parts of nearly equal size, each with its share of the samples."""
-        for rows in torch.arange(len(self)).chunk(count):
-            yield self[int(rows[0]) : int(rows[-1]) + 1], len(rows) / len(self)
-
-
-def random_stream(*key: int) -> torch.Generator:
-    """The random stream of a key such as (seed, phase, step), so that a resumed run draws what it would have drawn."""
-    return torch.Generator().manual_seed(int(np.random.SeedSequence(key).generate_state(1, np.uint64)[0] >> 1))
-
-
-def draw_t(
-    plan: Plan, phase: Phase, like: Tensor, rng: torch.Generator, between: tuple[float, float] = EVERYWHERE
-) -> Tensor:
-    """Noise levels (n,) for samples (n, ...): shifted uniform ones, given that they lie in the phase's interval, and
-    `between` these two."""
-    u = torch.rand(len(like), generator=rng, device=rng.device).to(like.device)
-    low, high = (float(shift_time(t, 1 / plan.t_shift)) for t in (phase.low, phase.high))  # before the shift
-    first, last = (
-        (((shift_time(t, 1 / plan.t_shift) - low) / (high - low) - T_MARGIN) / (1 - 2 * T_MARGIN)).clamp(0, 1)
-        for t in between
-    )
-    u = first + (last - first) * u
-    return shift_time(low + (high - low) * (T_MARGIN + (1 - 2 * T_MARGIN) * u), plan.t_shift)
-
-
-def draw_noise(like: Tensor, rng: torch.Generator) -> Tensor:
-    """Standard normal noise in the shape of `like`, on its device."""
-    return torch.randn(like.shape, generator=rng, device=rng.device).to(like.device)
-
-
-def draw(
-    plan: Plan,
-    phase: Phase,
-    start: Tensor,
-    cond: Cond,
-    rng: torch.Generator,
-    between: tuple[float, float] = EVERYWHERE,
-) -> Batch:
-    """A batch from these starts: all its randomness, however many parts it is computed in. Its t lie `between` two
-    noise levels."""
-    return Batch(start, cond, draw_stop(phase, rng), draw_t(plan, phase, start, rng, between), draw_noise(start, rng))
-
-
-@dataclass(frozen=True)
-class Trainee:
-    """A network in training and its optimiser. Losses are multiplied by `loss_scale`: the number of processes that
-    share the tokens of a sample, since each has the gradient of its own tokens only."""
-
-    net: nn.Module
-    optimizer: torch.optim.Optimizer
-    loss_scale: int = 1
-
-    def descend(self, losses: Iterable[Tensor], name: str, unit: bool = False) -> Tensor:
-        """One optimiser step down the sum of the losses. Each loss is back-propagated before the next is computed. With
-        `unit` a gradient that is too short to be clipped is scaled up to that length.
-
-        Returns the gradient's norm before clipping. Raises NotFinite if the gradient (checked before the step) or the
-        weights (checked after it) are not finite. In the second case the state must not be saved.
-        """
-        self.optimizer.zero_grad(set_to_none=True)
-        for loss in losses:
-            (self.loss_scale * loss).backward()
-        weights = [p for group in self.optimizer.param_groups for p in group["params"]]
-        norm = finite(f"{name}_gradient", _whole(torch.nn.utils.clip_grad_norm_(weights, CLIP)))
-        if unit and not norm.is_meta and 0 < norm < CLIP:
-            torch._foreach_mul_([p.grad for p in weights if p.grad is not None], CLIP / float(norm))
-        self.optimizer.step()
-        finite(f"{name}_weights", _whole(torch.nn.utils.get_total_norm(weights)))
-        return norm
-
-
-def _whole(norm: Tensor) -> Tensor:
-    """A norm over weights that may be shared out among processes."""
-    return norm.full_tensor() if hasattr(norm, "full_tensor") else norm
-
-
-@dataclass(frozen=True)
-class Networks:
-    """The three networks of a step: the teacher T, the student's expert in training, and F, if the plan has one.
-
-    A teacher with several experts answers in a step by one of them, which `level` names: a noise level of its own.
-    """
-
-    teacher: Teacher
-    expert: Trainee
-    fake: Trainee | None
-    level: float | None = None
-
-    def groups(self, batch: Batch, parts: int, levels: Sequence[float] = ()) -> list[list[tuple[Batch, float]]]:
-        """The batch in parts, grouped by what goes through one network before the next: each part by itself, or all
-        together if the teacher's network for `level`, or for one of `levels`, has to come from the CPU and the
-        student's has to make room."""
-        everything, asked = list(batch.parts(parts)), levels if self.level is None else (self.level,)
-        return [everything] if any(map(self.teacher.waits, asked)) else [[part] for part in everything]
-
-    def fake_velocity(self, x_t: Tensor, t: Tensor, cond: Cond) -> Tensor:
-        """F's velocity (n, ...). Only for plans that have an F."""
-        assert self.fake
-        return self.teacher.velocity(self.fake.net, x_t, t, cond)
-
-    def answering(self) -> AbstractContextManager[None]:
-        """Inside, the teacher's network for `level` stays on the device."""
-        return nullcontext() if self.level is None else self.teacher.hold_at(self.level)
-
-
-def fake_sample(nets: Networks, plan: Plan, phase: Phase, batch: Batch) -> Rollout:
-    """Fresh samples of the student for F to learn from, without gradient."""
-    stop = phase.steps if plan.fake_samples == "finished" else batch.stop
-    with torch.no_grad():
-        return rollout(nets.teacher.velocity, nets.expert.net, phase, batch.start, batch.cond, stop)
-
-
-def fake_error(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: Rollout | None = None) -> Tensor:
-    """F's loss on fresh samples of the student, a scalar."""
-    return fake_errors(nets, plan, phase, batch, sample or fake_sample(nets, plan, phase, batch))[0]
-
-
-def fake_errors(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: Rollout) -> tuple[Tensor, Tensor]:
-    """F's loss on these samples, a scalar: renoise them to x_t, compare with the target. Beside it `fake_gap`, without
-    gradient."""
-    x_t, t = renoise(finite("sample", sample.x_s), batch.eps, phase.end, batch.t), batch.t
-    v = nets.fake_velocity(x_t, t, batch.cond)
-    loss = fake_loss(plan, phase, v, sample, batch.eps, x_t, t).mean()
-    return finite("fake_loss", loss), fake_gap(phase, v.detach(), sample, x_t, t).mean()
-
-
-def errors_of_parts(
-    nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int, before_part: Callable[[], None] = nothing
-) -> Iterator[tuple[Tensor, Tensor]]:
-    """`fake_errors` of each part of a batch, times its share of the samples: the sums are those of the whole batch."""
-    for group in nets.groups(batch, parts):
-        samples = []
-        for part, _ in group:
-            before_part()
-            samples.append(fake_sample(nets, plan, phase, part))
-        with nets.answering():
-            for (part, share), sample in zip(group, samples, strict=True):
-                loss, gap = fake_errors(nets, plan, phase, part, sample)
-                yield share * loss, share * gap
-
-
-def fit_fake(
-    nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: Callable[[], None] = nothing
-) -> Tensor:
-    """One update of F towards the student's distribution; returns `fake_gap`.
-
-    The batch is computed in `parts`. `before_part` is called before each one and may raise to stop.
-    """
-    return _descend_fake(nets, errors_of_parts(nets, plan, phase, batch, parts, before_part))
-
-
-def fit_fake_again(
-    nets: Networks,
-    plan: Plan,
-    phase: Phase,
-    samples: Sequence[tuple[Batch, float, Rollout]],
-    before_part: Callable[[], None] = nothing,
-) -> Tensor:
-    """One update of F on the `samples` of the student's last update; returns `fake_gap`."""
-
-    def errors() -> Iterator[tuple[Tensor, Tensor]]:
-        with nets.answering():
-            for part, share, sample in samples:
-                before_part()
-                loss, gap = fake_errors(nets, plan, phase, part, sample)
-                yield share * loss, share * gap
-
-    return _descend_fake(nets, errors())
-
-
-def _descend_fake(nets: Networks, errors: Iterable[tuple[Tensor, Tensor]]) -> Tensor:
-    gaps = []
-
-    def losses() -> Iterator[Tensor]:
-        for loss, gap in errors:
-            gaps.append(gap)
-            yield loss
-
-    assert nets.fake
-    nets.fake.descend(losses(), "fake")
-    return torch.stack(gaps).sum()
+#: Parts of a batch, with the student's sample for each part.
+Sampled = tuple[Group, Sequence[Rollout]]
 
 
 @dataclass(frozen=True)
 class Update:
-    """What an update of the student reports, since its surrogate loss says nothing: the mean square of the gradient at
-    the samples, the gradient's norm at the weights, and the normaliser of x0 (n,). Without F, `gradient` is the mean
-    squared error of the student's velocities, and there is no normaliser."""
+    """What an update of the student reports, since its surrogate loss says nothing.
+
+    `gradient` is the mean square of the gradient at the samples, `norm` the gradient's norm at the weights, and
+    `normaliser` that of each sample (n,). F can learn from the `samples` afterwards. Without F, `gradient` is the mean
+    squared error of the student's velocities, and the last two are empty.
+    """
 
     gradient: Tensor
     norm: Tensor
     normaliser: Tensor | None
-    samples: Sequence[tuple[Batch, float, Rollout]] = ()
+    samples: Sequence[Sampled] = ()
+
+
+# The student
 
 
 def update_student(
-    nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: Callable[[], None] = nothing
+    nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: BeforePart = nothing
 ) -> Update:
-    """One update of the student down the gradient of the reverse KL between its renoised samples and the teacher's; if
-    the plan has no F, see `follow_teacher`.
-
-    Rolls out with gradient where the phase says so, renoises, and compares the guided teacher with F. With `each_step`
-    every step is to lead at once to where the finished sample should go. Without the pull to the finished sample, early
-    steps leave everything open, and the last ones cannot settle it well. `parts` and `before_part` are those of
-    `fit_fake`.
-    """
+    """One update of the student, down the gradient of the reverse KL between its noisy samples and the teacher's."""
     if not plan.has_fake:
         return follow_teacher(nets, plan, phase, batch, parts, before_part)
-    velocity, expert, gradients, normalisers = nets.teacher.velocity, nets.expert.net, [], []
-    used = []
-
-    def sampled(part: Batch) -> Rollout:
-        return rollout(velocity, expert, phase, part.start, part.cond, part.stop)
-
-    def with_gradient(part: Batch, sample: Rollout) -> Iterable[Tensor]:
-        """The samples; if they carry no gradient, their last step is made again, or with `each_step` all steps."""
-        if sample.x_s.requires_grad:
-            return [sample.x_s]
-        return [sampled(part).x_s] if phase.full_graph else jumps(velocity, expert, phase, sample, part.cond)
-
-    def compare(part: Batch, sample: Rollout) -> Tensor:
-        """The gradient at the samples."""
-        x_t = renoise(finite("sample", sample.x_s), part.eps, phase.end, part.t)
-        real = finite("teacher", nets.teacher.guided(x_t, part.t, part.cond))
-        fake = nets.fake_velocity(x_t, part.t, part.cond)
-        gradients.append(finite("gradient", student_gradient(plan, phase, sample, x_t, part.t, real, fake)))
-        normalisers.append(normaliser(sample, x0_from_velocity(x_t, real, part.t)))
-        return gradients[-1]
-
-    def losses() -> Iterator[Tensor]:
-        for group in nets.groups(batch, parts):
-            samples = []
-            for part, _ in group:
-                before_part()
-                with torch.set_grad_enabled(len(group) == 1):  # several graphs would fill the memory
-                    samples.append(sampled(part))
-            with torch.no_grad(), nets.answering():
-                compared = [compare(part, sample) for (part, _), sample in zip(group, samples, strict=True)]
-            for (part, share), sample, gradient in zip(group, samples, compared, strict=True):
-                used.append((part, share, sample.detached()))
-                for x in with_gradient(part, sample):
-                    yield share * surrogate(x, gradient + STRAIGHTEN * (x - sample.x_s).detach())
-
-    norm = nets.expert.descend(losses(), "student")
-    return Update(torch.cat(gradients).pow(2).mean(), norm, torch.cat(normalisers), used)
+    gradients, normalisers, sampled = [], [], []
+    nets.student.clear_gradient()
+    for group in in_groups(nets, batch, parts, before_part):
+        # 1. Sample.
+        with group.graph_if_it_fits():
+            samples = [sample_student(nets, phase, part, part.stop) for part in group]
+        # 2. Add noise, and 3. ask F and the teacher.
+        with torch.no_grad(), nets.teacher_on_device():
+            answers = [ask(nets, plan, phase, part, sample) for part, sample in zip(group.parts, samples, strict=True)]
+        # 4. The loss.
+        for part, share, sample, answer in zip(group.parts, group.shares, samples, answers, strict=True):
+            for x_s in with_graph(nets, phase, part, sample):
+                nets.student.backward(share * student_loss(x_s, sample, answer.gradient))
+            gradients.append(answer.gradient)
+            normalisers.append(answer.normaliser)
+        sampled.append((group, [sample.detached() for sample in samples]))
+    # 5. Descend.
+    norm = nets.student.step("student")
+    return Update(torch.cat(gradients).pow(2).mean(), norm, torch.cat(normalisers), sampled)
 
 
-mean_velocity = along_line  # its name in version 0.3.0
+def sample_student(nets: Networks, phase: Phase, batch: Batch, stop: int) -> Rollout:
+    """The student's samples x_s at the end of the phase, after `stop` steps."""
+    return rollout(nets.teacher.velocity, nets.student.net, phase, batch.start, batch.cond, stop)
+
+
+@dataclass(frozen=True)
+class Answer:
+    """The `gradient` at the student's samples (n, ...), and the `normaliser` of each sample (n,)."""
+
+    gradient: Tensor
+    normaliser: Tensor
+
+
+def ask(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: Rollout) -> Answer:
+    """Add noise to the samples, and compare the velocities of the guided teacher and of F there."""
+    x_t = renoise(finite("sample", sample.x_s), batch.eps, phase.end, batch.t)
+    teacher_v = finite("teacher", nets.teacher.guided(x_t, batch.t, batch.cond))
+    fake_v = nets.fake_velocity(x_t, batch.t, batch.cond)
+    gradient = finite("gradient", student_gradient(plan, phase, sample, x_t, batch.t, teacher_v, fake_v))
+    return Answer(gradient, normaliser(sample, x0_from_velocity(x_t, teacher_v, batch.t)))
+
+
+def with_graph(nets: Networks, phase: Phase, batch: Batch, sample: Rollout) -> Iterable[Tensor]:
+    """The samples x_s through which the gradient reaches the student. If the rollout kept no graph, its last step is
+    made again. With `each_step`, every step makes an x_s of its own by jumping to the phase's end."""
+    if sample.x_s.requires_grad:
+        return [sample.x_s]
+    if phase.full_graph:
+        return [sample_student(nets, phase, batch, batch.stop).x_s]
+    return jumps(nets.teacher.velocity, nets.student.net, phase, sample, batch.cond)
+
+
+# F
+
+
+def fit_fake(
+    nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: BeforePart = nothing
+) -> Tensor:
+    """One update of F on fresh samples of the student. Returns `fake_gap`."""
+    return fit_fake_on(nets, plan, phase, fresh_samples(nets, plan, phase, batch, parts, before_part))
+
+
+def fit_fake_on(nets: Networks, plan: Plan, phase: Phase, sampled: Iterable[Sampled]) -> Tensor:
+    """One update of F on these samples: add noise, ask F, loss, descend. Returns `fake_gap`."""
+    assert nets.fake
+    gaps = []
+    nets.fake.clear_gradient()
+    for group, samples in sampled:
+        with nets.teacher_on_device():  # F may be an adapter on the teacher's network
+            for part, share, sample in zip(group, group.shares, samples, strict=True):
+                loss, gap = fake_errors(nets, plan, phase, part, sample)
+                nets.fake.backward(share * loss)
+                gaps.append(share * gap)
+    nets.fake.step("fake")
+    return torch.stack(gaps).sum()
+
+
+def fresh_samples(
+    nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: BeforePart = nothing
+) -> Iterator[Sampled]:
+    """Samples for F to learn from, one group at a time."""
+    for group in in_groups(nets, batch, parts, before_part):
+        yield group, [fake_sample(nets, plan, phase, part) for part in group]
+
+
+@torch.no_grad()
+def fake_sample(nets: Networks, plan: Plan, phase: Phase, batch: Batch) -> Rollout:
+    stops = {"stopped": batch.stop, "finished": phase.steps}
+    return sample_student(nets, phase, batch, stops[plan.fake_samples])
+
+
+def fake_errors(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: Rollout) -> tuple[Tensor, Tensor]:
+    """F's loss on these samples, and its `fake_gap` without gradient. Both are scalars."""
+    x_t = renoise(finite("sample", sample.x_s), batch.eps, phase.end, batch.t)
+    v = nets.fake_velocity(x_t, batch.t, batch.cond)
+    loss = fake_loss(plan, phase, v, sample, batch.eps, x_t, batch.t).mean()
+    return finite("fake_loss", loss), fake_gap(phase, v.detach(), sample, x_t, batch.t).mean()
+
+
+def fake_error(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: Rollout | None = None) -> Tensor:
+    """F's loss on `sample`, or on fresh samples of the student; a scalar."""
+    return fake_errors(nets, plan, phase, batch, sample or fake_sample(nets, plan, phase, batch))[0]
+
+
+# The student without F
 
 
 def follow_teacher(
-    nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: Callable[[], None] = nothing
+    nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: BeforePart = nothing
 ) -> Update:
-    """An update for each step of a student without F: its velocity learns the teacher's mean velocity along that step.
-    Then the sample moves on, without gradient, and the next step learns there.
-
-    `parts` and `before_part` are those of `fit_fake`.
-    """
-    velocity, expert, errors, norms = nets.teacher.velocity, nets.expert.net, [], []
-    groups, target_of = nets.groups(batch, parts, phase.times), MEAN_VELOCITY[plan.along]
-    samples = [[part.start for part, _ in group] for group in groups]
-
-    def losses(t: float, s: float) -> Iterator[Tensor]:
-        """Those of the step from noise level t to s. Moves the samples on."""
-        for group, xs in zip(groups, samples, strict=True):
-            before_part()
-            at = [x.new_full((len(x),), t) for x in xs]
-            with torch.set_grad_enabled(len(group) == 1):  # several graphs would fill the memory
-                vs = [velocity(expert, x, u, part.cond) for x, u, (part, _) in zip(xs, at, group, strict=True)]
-            with torch.no_grad():
-                targets = [
-                    finite("teacher", target_of(nets.teacher, x, v, part.cond, t, s, plan.points))
-                    for x, v, (part, _) in zip(xs, vs, group, strict=True)
-                ]
-            for i, (part, share) in enumerate(group):
-                v = vs[i] if vs[i].requires_grad else velocity(expert, xs[i], at[i], part.cond)
-                loss = share * path_loss(v, targets[i])
-                errors.append(2 * loss.detach() / phase.steps)
-                xs[i] = euler(xs[i], vs[i].detach(), t, s)
-                yield loss
-
+    """One update for each of the student's steps: its velocity learns the teacher's mean velocity over that step. Then
+    the samples move on, without gradient, and the next step learns there."""
+    groups = in_groups(nets, batch, parts, before_part, phase.times)
+    samples = [[part.start for part in group.parts] for group in groups]
+    errors, norms = [], []
     for t, s in pairwise(phase.times):
-        norms.append(nets.expert.descend(losses(t, s), "student", plan.unit_gradients))
+        nets.student.clear_gradient()
+        for i, group in enumerate(groups):
+            samples[i], losses = follow_step(nets, plan, group, samples[i], t, s)
+            errors += [2 * loss / phase.steps for loss in losses]
+        norms.append(nets.student.step("student", plan.unit_gradients))
     return Update(torch.stack(errors).sum(), torch.stack(norms).max(), None)
+
+
+def follow_step(
+    nets: Networks, plan: Plan, group: Group, xs: Sequence[Tensor], t: float, s: float
+) -> tuple[list[Tensor], list[Tensor]]:
+    """Add the gradient of the step from noise level t to s, for the samples `xs` of a group's parts. Returns the
+    samples at s, and each part's loss."""
+    with group.graph_if_it_fits():
+        vs = [nets.student_velocity(x, t, part.cond) for part, x in zip(group, xs, strict=True)]
+    targets = []
+    for part, x, v in zip(group.parts, xs, vs, strict=True):
+        target = MEAN_VELOCITY[plan.along](nets.teacher, x, v.detach(), part.cond, t, s, plan.points)
+        targets.append(finite("teacher", target))
+    losses = []
+    for part, share, x, v, target in zip(group.parts, group.shares, xs, vs, targets, strict=True):
+        with_gradient = v if v.requires_grad else nets.student_velocity(x, t, part.cond)
+        loss = share * path_loss(with_gradient, target)
+        nets.student.backward(loss)
+        losses.append(loss.detach())
+    return [euler(x, v.detach(), t, s) for x, v in zip(xs, vs, strict=True)], losses

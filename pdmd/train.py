@@ -13,24 +13,27 @@ from pathlib import Path
 
 import torch
 
-from pdmd import checkpoints
-from pdmd import state as states
-from pdmd.batches import Batches
-from pdmd.checksums import write_sums
 from pdmd.config import Config
+from pdmd.draw import random_stream
 from pdmd.errors import UserError, during
-from pdmd.files import whole_folder
-from pdmd.health import FIRST_LOOK, LEAST_DIVERSITY, MOST_SATURATED, FakeWatch, Figures, Headway, Probe, fake_lag
-from pdmd.progress import Bars, no_bars
-from pdmd.prompt_file import Say
+from pdmd.io.checksums import write_sums
+from pdmd.io.files import whole_folder
+from pdmd.io.progress import Bars, no_bars
+from pdmd.prompt_files.prompt_file import Say
 from pdmd.run import PROBE_FILE, Run
 from pdmd.scale import networks, processes
-from pdmd.signals import Signals
-from pdmd.state import State, first_step, stage_of
-from pdmd.step import NotFinite, finite, fit_fake, fit_fake_again, random_stream, update_student
+from pdmd.step import fit_fake, fit_fake_on, update_student
 from pdmd.teachers import Compute, Teacher
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.model_files import CARD
+from pdmd.trainees import NotFinite, finite
+from pdmd.training import checkpoints
+from pdmd.training import state as states
+from pdmd.training.batches import Batches
+from pdmd.training.health import LEAST_DIVERSITY, MOST_SATURATED, FakeWatch, Figures, fake_lag
+from pdmd.training.probe import FIRST_LOOK, Headway, Probe
+from pdmd.training.signals import Signals
+from pdmd.training.state import State, first_step, stage_of
 
 #: (step, total, stage, figures of the step); called after every generator step.
 Report = Callable[[int, int, int, dict[str, float]], None]
@@ -150,79 +153,124 @@ def train(
 
 def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bars: Bars, tell: Say) -> State:
     """Train from the newest checkpoint, or from the start, to the last step. Returns the state after it."""
-    config, teacher, batches = task.config, task.teacher, task.batches
-    reference = processes.agreed(Figures.read(run.first_row(), "teacher")) if resume else None
-    saved = checkpoints.list_checkpoints(run.checkpoints) if resume else []  # a run may end before its first one
-    begun = checkpoints.step_of(saved[-1]) if saved else 0 if reference else -1
-    run.rewind(begun)
-    run.forget_best(later_than=begun)
-    signals = Signals()
+    config, signals = task.config, Signals()
+    _let_signals_stop(run, task, signals)
+    state, probe = _start(run, task, resume, bars)
+    tell(state.rates)
+    watch, saved_at = None, time.monotonic()
+    with signals:
+        while state.step < config.generator_steps:
+            stage, end = stage_of(config, state.step)
+            watch = watch or _StageWatch(run, task, state, stage, probe, say)
+
+            # Train, and look at the result.
+            step = state.step + 1
+            try:
+                with during("a training step"):
+                    row = train_step(task, state, stage)
+                state.step = step
+                row |= watch.look(row)
+            except NotFinite as name:
+                raise _not_finite(run, step, stage, name) from None
+            run.log(step, stage=stage, **row)
+            report(step, config.generator_steps, stage, row)
+            stuck = watch.stuck
+
+            # At the end of a stage its averaged weights count, and the next stage begins.
+            if step == end:
+                watch = None
+                states.swap_average(state)
+                if step < config.generator_steps:
+                    state = states.begin_stage(task.teacher, config, state.experts, stage + 1, step)
+
+            # Save, and stop if there is a reason.
+            stop = signals.waiting()
+            overdue = processes.anywhere(time.monotonic() - saved_at > CHECKPOINT_SECONDS)
+            if step % config.checkpoint_every == 0 or step == end or stop or overdue or stuck:
+                with during("saving"):
+                    checkpoints.save(state, run.checkpoints, config.keep)
+                saved_at = time.monotonic()
+            if stop and step < config.generator_steps:
+                raise Interrupted(step)
+            if stuck:
+                resume_anyway = f"to go on all the same: pdmd train --resume --out {run.folder}"
+                raise UserError(f"stopped and saved at step {step}: {stuck}; {resume_anyway}")
+    checkpoints.prune(run.checkpoints, config.keep)  # a run killed while it saved its last checkpoint saves no more
+    return state
+
+
+def _let_signals_stop(run: Run, task: Task, signals: Signals) -> None:
+    """Make the run give up before the next part of any batch, once a signal has waited for GRACE seconds."""
 
     def check_signals() -> None:
         if signals.waiting(GRACE):
             raise Interrupted(checkpoints.last_step(run.checkpoints))
 
-    batches.split = replace(batches.split, before_part=check_signals)
+    task.batches.split = replace(task.batches.split, before_part=check_signals)
+
+
+def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, Probe | None]:
+    """The state to train from, and the probe if there are health checks. Logs after the last checkpoint are dropped."""
+    config, teacher, batches = task.config, task.teacher, task.batches
+    reference = processes.agreed(Figures.read(run.first_row(), "teacher")) if resume else None
+    saved = checkpoints.list_checkpoints(run.checkpoints) if resume else []  # a run may end before its first one
+    if saved:
+        last_kept = checkpoints.step_of(saved[-1])
+    else:
+        last_kept = 0 if reference else -1  # the row of step 0 has the teacher's figures
+    run.rewind(last_kept)
+    run.forget_best(later_than=last_kept)
     probe = None
     if config.probe_every:
         with during("a health check"):
             probe = Probe(teacher, batches.banks[teacher.frames].prompts, batches.split, reference, bars)
-        if not (saved or reference):  # at once: for a large teacher it took hours
+        if not (saved or reference):  # log them at once: for a large teacher they took hours
             run.log(0, **probe.reference.flat("teacher"))
     state = _load_state(run, task) if saved else states.begin(teacher, config, start=task.start)
     task.start.clear()
-    tell(state.rates)
-    watch, saved_at, headway = FakeWatch(), time.monotonic(), None
-    with signals:
-        while state.step < config.generator_steps:
-            stage, end = stage_of(config, state.step)
-            stuck = ""
-            at, updates = state.step + 1, state.step + 1 - first_step(config, stage)
-            if probe and teacher.experts and headway is None:
-                headway = Headway(probe, config.plan(), state, stage)
-            try:
-                with during("a training step"):
-                    row = train_step(task, state, stage)
-                state.step += 1
-                last = state.step == end
-                if "fake_loss" in row and watch.diverges(row["fake_loss"]):
-                    say(f"step {state.step}: F diverges: its loss grew {watch.growth:.0f} times; lower fake_lr")
-                if headway and (updates == FIRST_LOOK or state.step % config.probe_every == 0 or last):
-                    row["moved"] = headway.measure()
-                    if updates == FIRST_LOOK and (warning := headway.warning(row["moved"], end - state.step)):
-                        left = row["seconds"] * (config.generator_steps - state.step)
-                        if config.stop_if_stuck and processes.anywhere(left > STUCK_SECONDS):
-                            stuck = warning
-                        else:
-                            say(f"step {state.step}: {warning}")
-                if probe and (state.step % config.probe_every == 0 or last):
-                    with during("a health check"):
-                        row |= _lag(task, state, stage)  # F knows the latest weights, not their average
-                        states.swap_average(state)
-                        row |= _health(run, task, state, stage, probe, say)
-                        states.swap_average(state)
-            except NotFinite as name:
-                raise _not_finite(run, at, stage, name) from None
-            run.log(state.step, stage=stage, **row)
-            report(state.step, config.generator_steps, stage, row)
-            if last:
-                watch, headway = FakeWatch(), None
-                states.swap_average(state)  # the next stages start from the averages, and so does the student
-                if state.step < config.generator_steps:
-                    state = states.begin_stage(teacher, config, state.experts, stage + 1, state.step)
-            stop = signals.waiting()
-            due = processes.anywhere(time.monotonic() - saved_at > CHECKPOINT_SECONDS)
-            if state.step % config.checkpoint_every == 0 or last or stop or due or stuck:
-                with during("saving"):
-                    checkpoints.save(state, run.checkpoints, config.keep)
-                saved_at = time.monotonic()
-            if stop and state.step < config.generator_steps:
-                raise Interrupted(state.step)
-            if stuck:
-                resume_anyway = f"to go on all the same: pdmd train --resume --out {run.folder}"
-                raise UserError(f"stopped and saved at step {state.step}: {stuck}; {resume_anyway}")
-    checkpoints.prune(run.checkpoints, config.keep)  # a run killed while it saved its last checkpoint saves no more
-    return state
+    return state, probe
+
+
+class _StageWatch:
+    """Watches one stage of a run, and warns. `stuck` is the reason to stop the run, once there is one."""
+
+    def __init__(self, run: Run, task: Task, state: State, stage: int, probe: Probe | None, say: Say) -> None:
+        self.run, self.task, self.state, self.stage, self.probe, self.say = run, task, state, stage, probe, say
+        self.start, self.end = first_step(task.config, stage), stage_of(task.config, state.step)[1]
+        self.fake = FakeWatch()
+        self.headway = Headway(probe, task.config.plan(), state, stage) if probe and task.teacher.experts else None
+        self.stuck = ""
+
+    def look(self, row: dict[str, float]) -> dict[str, float]:
+        """Look at the step that was just made, whose figures are in `row`. Returns further figures to log."""
+        step, figures = self.state.step, {}
+        if "fake_loss" in row and self.fake.diverges(row["fake_loss"]):
+            self.say(f"step {step}: F diverges: its loss grew {self.fake.growth:.0f} times; lower fake_lr")
+        if self.probe is None:
+            return {}
+        due = step % self.task.config.probe_every == 0 or step == self.end
+        first_look = step - self.start == FIRST_LOOK
+        if self.headway and (due or first_look):
+            figures["moved"] = self.headway.measure()
+        if self.headway and first_look:
+            self._warn_or_stop(self.headway.warning(figures["moved"], self.end - step), row["seconds"])
+        if due:
+            with during("a health check"):
+                figures |= _lag(self.task, self.state, self.stage)  # F knows the latest weights, not their average
+                states.swap_average(self.state)
+                figures |= _health(self.run, self.task, self.state, self.stage, self.probe, self.say)
+                states.swap_average(self.state)
+        return figures
+
+    def _warn_or_stop(self, warning: str, step_seconds: float) -> None:
+        if not warning:
+            return
+        config = self.task.config
+        seconds_left = step_seconds * (config.generator_steps - self.state.step)
+        if config.stop_if_stuck and processes.anywhere(seconds_left > STUCK_SECONDS):
+            self.stuck = warning
+        else:
+            self.say(f"step {self.state.step}: {warning}")
 
 
 def _load_state(run: Run, task: Task) -> State:
@@ -242,21 +290,27 @@ def train_step(task: Task, state: State, stage: int) -> dict[str, float]:
     start, config, plan, batches = time.perf_counter(), task.config, task.config.plan(), task.batches
     rng = random_stream(config.seed, 0, stage, state.step)
     phase = plan.stages[stage][int(torch.randint(len(plan.stages[stage]), (), generator=rng))]
-    frames, level = batches.frames(state.step), batches.level(phase, stage, state.step) if state.fake else None
+    frames = batches.frames(state.step)
+    level = batches.level(phase, stage, state.step) if state.fake else None
     nets, before_part = state.networks(task.teacher, level), batches.split.before_part
-    fits = plan.fits if config.image_fits is None or frames == task.teacher.frames else config.image_fits
-    losses = []
-    reuse = fits > 0 and plan.reuses_sample(phase)
-    for _ in range(fits - reuse if state.fake else 0):
+    fits = plan.fits
+    if plan.has_fake and config.image_fits is not None and frames != task.teacher.frames:
+        fits = config.image_fits
+    fresh_fits = fits - 1 if fits and plan.reuses_sample(phase) else fits
+
+    gaps = []
+    for _ in range(fresh_fits):
         batch = batches.draw(state, phase, frames, rng, level)
-        losses.append(processes.mean(fit_fake(nets, plan, phase, batch, config.accumulate, before_part)))
+        gaps.append(fit_fake(nets, plan, phase, batch, config.accumulate, before_part))
     batch = batches.draw(state, phase, frames, rng, level)
     states.set_rate(state, config)
     update = update_student(nets, plan, phase, batch, config.accumulate, before_part)
-    if reuse:
-        losses.append(processes.mean(fit_fake_again(nets, plan, phase, update.samples, before_part)))
+    if fresh_fits < fits:
+        gaps.append(fit_fake_on(nets, plan, phase, update.samples))
     for name, average in (state.average or {}).items():
         average.lerp_(state.expert.net.get_parameter(name).data, 1 - plan.ema)
+
+    losses = [processes.mean(gap) for gap in gaps]
     row = {"fake_loss": float(torch.stack(losses).mean()) if losses else 0.0} if state.fake else {}
     row |= {"gradient": float(processes.mean(update.gradient)), "gradient_norm": float(update.norm)}
     if update.normaliser is not None:

@@ -95,7 +95,7 @@ def train(
             _go_on(out, teacher, overrides)
             return
         from pdmd.config import make_config
-        from pdmd.files import as_json, check_new, check_place, json_output
+        from pdmd.io.files import as_json, check_new, check_place, json_output
         from pdmd.teachers.names import RUNS, check_name, check_planned
 
         # Most bad input is refused before torch is loaded.
@@ -177,10 +177,10 @@ def _go_on(folder: Path, teacher: str | None, overrides: Sequence[str]) -> None:
 
     changes = ({"teacher": teacher} if teacher else {}) | resume_changes(overrides)
     print(visible(f"loading {folder}"))
-    from pdmd.checkpoints import last_step
     from pdmd.resume import amended
     from pdmd.run import Run
     from pdmd.teachers.model_files import has_student
+    from pdmd.training.checkpoints import last_step
 
     with contextlib.closing(Run.reopen(folder)) as run:
         config = amended(run, changes)
@@ -200,12 +200,12 @@ def _load(config: Config, begun: str = "", folder: Path | None = None, checkpoin
     from pdmd.memory import advice
     from pdmd.memory.estimate import read_prompts
     from pdmd.memory.sizes import read_size
-    from pdmd.prompt_summary import short_warning
+    from pdmd.prompt_files.prompt_summary import short_warning
     from pdmd.scale import processes
-    from pdmd.state import share_of_start
     from pdmd.teachers import check_device
     from pdmd.teachers.names import needs_few_steps
     from pdmd.train import prepare
+    from pdmd.training.state import share_of_start
 
     def warn(text: str) -> None:
         print(f"warning: {visible(text)}")
@@ -250,7 +250,7 @@ def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | Non
     from rich.progress import TextColumn
 
     from pdmd import train as trainer
-    from pdmd.progress import add_joint_bar, progress_bars, say
+    from pdmd.io.progress import add_joint_bar, progress_bars, say
     from pdmd.recipes import earlier_ways
     from pdmd.scale import processes
 
@@ -290,6 +290,8 @@ def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | Non
 
 def _say_what_next(run: Run, teacher: Teacher, recipe: Path | None) -> None:
     """Print where the finished student is, and commands to try with it."""
+    from pdmd.domains import domain_of
+
     print(f"student: {visible(run.student)}")
     sample = f'pdmd sample {run.folder} --prompt "..."'
     if teacher.domain == "mixture":
@@ -301,7 +303,7 @@ def _say_what_next(run: Run, teacher: Teacher, recipe: Path | None) -> None:
         models = f"--model {run.folder} --model {run.config.teacher}"
         commands = [f"pdmd sample {run.folder} --out sheet.png", f"pdmd bench {models}"]
     elif teacher.first_frames:
-        frames = "" if teacher.domain == "sprites" else " --first-frames DIR"
+        frames = "" if domain_of(teacher.domain).renderer else " --first-frames DIR"
         commands = [f"{sample} --image FILE", f"pdmd bench --suite motion-i2v --model {run.folder}{frames}"]
     else:
         suite = "motion" if teacher.frames > 1 else "diversity"

@@ -10,7 +10,7 @@ import numpy as np
 from hostile_inputs import image_file, weight_files
 
 from pdmd import media
-from pdmd.benchmark.compare.gates import read_gates
+from pdmd.benchmark.compare.gate_files import read_gates
 from pdmd.benchmark.features import weights
 from pdmd.benchmark.media.manifest import Sample, line, read_manifest
 from pdmd.benchmark.media.matching import match
@@ -19,10 +19,10 @@ from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.suites import get_suite, parse_prompts
 from pdmd.config import Config, make_config
-from pdmd.prompt_file import read_rows
+from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.run import Run
 from pdmd.teachers.model_files import Settings, read_settings, read_student
-from pdmd.training_prompts import with_first_frames
+from pdmd.training.training_prompts import with_first_frames
 
 FOLDER = Path(tempfile.mkdtemp())
 OWN = Settings("open", 5, 8, 32, 32, 3.0, 4)

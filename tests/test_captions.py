@@ -11,12 +11,12 @@ from types import SimpleNamespace
 import pytest
 import tiny_pipelines
 
-from pdmd.batches import Batches
-from pdmd.captions import compose, earlier, read_scenes
 from pdmd.config import Config, make_config
-from pdmd.prompt_summary import count_words, short_warning, summary
+from pdmd.domains.captions import compose, earlier, read_scenes
+from pdmd.prompt_files.prompt_summary import count_words, short_warning, summary
 from pdmd.teachers import Prompts, load_teacher
-from pdmd.training_prompts import checksum, prompts_of
+from pdmd.training.batches import Batches
+from pdmd.training.training_prompts import checksum, prompts_of
 
 PARTS = {"main", "place", "light", "view", "move", "short", "together", "drawn"}
 

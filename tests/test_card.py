@@ -12,7 +12,7 @@ from huggingface_hub.utils import validate_repo_id
 
 from pdmd.benchmark.results import result
 from pdmd.benchmark.scores.items import PromptScore, outcome
-from pdmd.export import export
+from pdmd.export.formats import export
 from pdmd.teachers import Lora
 from pdmd.teachers.card import public_name
 from pdmd.teachers.load import load_teacher, save_student

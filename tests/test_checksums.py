@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from pdmd import checksums
-from pdmd.checksums import known_sha256, sha256
 from pdmd.config import make_config
 from pdmd.errors import UserError
+from pdmd.io import checksums
+from pdmd.io.checksums import known_sha256, sha256
 from pdmd.run import Run
 from pdmd.teachers.pipeline_folder import folder_sha256, has_sha256
 

@@ -11,9 +11,7 @@ import torch
 from diffusers.models import attention_dispatch
 from fake_device import WAITING, FakeDevice
 
-from pdmd import state as states
 from pdmd import step
-from pdmd.batches import answered
 from pdmd.config import Config, make_config
 from pdmd.errors import UserError
 from pdmd.run import Run
@@ -21,6 +19,8 @@ from pdmd.sample import noise
 from pdmd.teachers import Compute, Lora, running
 from pdmd.teachers.load import load_teacher
 from pdmd.train import prepare, train
+from pdmd.training import state as states
+from pdmd.training.batches import answered
 
 SHORT = "generator_steps=4 batch=3 fits=1 pool=4 prompt_count=4 probe_every=0 lr=1e-3 fake_lr=1e-3".split()
 SHORT += tiny_pipelines.EXACT

@@ -13,9 +13,9 @@ import pytest
 
 from pdmd.config import Config, make_config
 from pdmd.errors import UserError
+from pdmd.io.strict import Count, Positive, Range, Share, check, read
 from pdmd.plan import METHODS, few_step
 from pdmd.recipes import find_recipe
-from pdmd.strict import Count, Positive, Range, Share, check, read
 from pdmd.teachers import EMBEDDED
 
 OWN = "owner/name"

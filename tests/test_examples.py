@@ -4,6 +4,8 @@ import contextlib
 import io
 import json
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import matplotlib
@@ -54,3 +56,11 @@ def test_a_notebooks_links_lead_to_files(path):
 def test_the_clips_that_readme_compares(tmp_path):
     comparison = pdmd.compare(EXAMPLES / "base", EXAMPLES / "student", out=tmp_path, quiet=True)
     assert f"`{comparison.summary[0]}`" in (EXAMPLES.parent / "README.md").read_text()
+
+
+def test_the_one_file_shows_that_phases_keep_the_groups():
+    """README quotes its answer, whose digits depend on the processor."""
+    done = subprocess.run([sys.executable, EXAMPLES / "phased_dmd.py"], capture_output=True, text=True, check=True)
+    sgts, phased = map(int, re.findall(r"(\d+)% of the points are in the wrong group", done.stdout))
+    assert phased <= 13
+    assert sgts >= 2 * phased

@@ -23,10 +23,9 @@ from tiny_pipelines import stock_latents, stock_noise
 from torch import Tensor
 from torch.utils._python_dispatch import TorchDispatchMode
 
-from pdmd import state as states
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.export import export
+from pdmd.export.formats import export
 from pdmd.flow import shift_time, time_grid
 from pdmd.sample import load_model, noise
 from pdmd.teachers import Compute, stored, students
@@ -34,6 +33,7 @@ from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.model_files import ABOVE, StudentFile, read_student
 from pdmd.teachers.names import find_model
 from pdmd.teachers.programs import workflow
+from pdmd.training import state as states
 
 PROMPTS = ["a red circle", "two small blue squares moving left"]
 

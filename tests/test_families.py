@@ -17,10 +17,9 @@ from diffusers import DiffusionPipeline, UniPCMultistepScheduler
 from huggingface_hub import errors
 from PIL import Image
 
-from pdmd import state as states
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.export import export
+from pdmd.export.formats import export
 from pdmd.flow import time_grid
 from pdmd.media import read_video
 from pdmd.run import Run
@@ -30,6 +29,7 @@ from pdmd.teachers.families import FAMILIES
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.model_files import StudentFile
 from pdmd.train import prepare, teacher_of, train
+from pdmd.training import state as states
 
 PROMPTS = ["a red circle", "two small blue squares moving left"]
 IMAGES = tiny_pipelines.images(PROMPTS)

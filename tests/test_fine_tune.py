@@ -14,7 +14,7 @@ from safetensors.torch import load_file, save_file
 
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.export import export
+from pdmd.export.formats import export
 from pdmd.run import Run
 from pdmd.sample import load_model, noise
 from pdmd.teachers import Lora

@@ -13,10 +13,11 @@ import torch
 from safetensors.torch import save_file
 
 from pdmd import train as trainer
-from pdmd.checkpoints import last_step
-from pdmd.health import Figures, Headway, Probe
 from pdmd.sample import load_model
 from pdmd.teachers import load_teacher
+from pdmd.training.checkpoints import last_step
+from pdmd.training.health import Figures
+from pdmd.training.probe import Headway, Probe
 
 MIXTURE = "train --teacher mixture --set batch=16 --set pool=32 --set probe_every=3 --set ema=0.9".split()
 TINY = "batch=1 fits=1 pool=1 prompt_count=2 probe_every=0 dtype=float32 ema=0 student_rank=2 generator_steps=2"

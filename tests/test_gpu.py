@@ -59,7 +59,7 @@ def test_a_resumed_run_does_not_measure_the_teacher_again(tmp_path, monkeypatch)
         with pytest.raises(KeyboardInterrupt):
             run_to_the_end(tmp_path / "run", "probe_every=4")
     measured = []
-    monkeypatch.setattr("pdmd.health.Probe._teacher_figures", lambda self, _: measured.append(self))
+    monkeypatch.setattr("pdmd.training.probe.Probe._teacher_figures", lambda self, _: measured.append(self))
     run_to_the_end(tmp_path / "run", resume=True)
     assert measured == []
 
@@ -71,7 +71,7 @@ def test_a_resumed_run_does_not_measure_the_teacher_again(tmp_path, monkeypatch)
         ("pdmd.teachers.mixture.Mixture.encode", "encoding the prompts; the text encoder needs the GPU for itself"),
         ("pdmd.train.train_step", "a training step; --set accumulate=N"),
         ("pdmd.train._health", "a health check; --set probe_every=0"),
-        ("pdmd.checkpoints.save", "saving; make room in the CPU's memory"),
+        ("pdmd.training.checkpoints.save", "saving; make room in the CPU's memory"),
     ],
 )
 def test_memory_that_runs_out_is_one_line_with_the_moment(tmp_path, monkeypatch, place, moment):

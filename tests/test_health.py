@@ -9,15 +9,16 @@ import pytest
 import torch
 from test_train import weights
 
-from pdmd import health, state
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.health import FIRST_LOOK, MOST_SATURATED, Figures, Headway, Probe, colour_and_contrast
 from pdmd.run import PROBE_FILE, Run
 from pdmd.sample import guided_flow, load_model
 from pdmd.scale.processes import RowSplit
 from pdmd.teachers import load_teacher
 from pdmd.train import prepare, train
+from pdmd.training import state
+from pdmd.training.health import MOST_SATURATED, Figures, colour_and_contrast
+from pdmd.training.probe import FIRST_LOOK, MORE_PROMPTS, Headway, Probe
 
 TEACHER = Figures(1.0, 0.5, 0.3, 0.2, None)
 SETTINGS = "generator_steps=8 batch=8 pool=16 probe_every=2 checkpoint_every=2 prompt_count=8 ema=0.9".split()
@@ -27,8 +28,8 @@ def run_with(folder: Path, monkeypatch, diversity: dict[int, float], total: int 
     """A run of one phase whose samples have this share of the teacher's diversity, by step."""
     run = Run.create(folder, make_config("sgts", "mixture", None, (*SETTINGS, f"generator_steps={total}")))
     shares, said = iter(diversity.values()), []
-    monkeypatch.setattr(health.Probe, "_teacher_figures", lambda *_: TEACHER)
-    monkeypatch.setattr(health.Probe, "measure", lambda *_: Figures(next(shares), 0.5, 0.3, 0.2, None))
+    monkeypatch.setattr(Probe, "_teacher_figures", lambda *_: TEACHER)
+    monkeypatch.setattr(Probe, "measure", lambda *_: Figures(next(shares), 0.5, 0.3, 0.2, None))
     train(run, prepare(run.config), False, lambda *_: None, said.append)
     return run, said
 
@@ -125,13 +126,13 @@ def test_the_best_student_is_chosen_by_more_prompts_than_the_probes(monkeypatch)
     monkeypatch.setattr(probe, "_run", lambda phases, state, z, cond: x[: len(z)])
     narrow = replace(TEACHER, following=probe.wide_following(x, plan, None))
     reference = replace(TEACHER, following=probe.following(x))
-    assert len(probe.more_texts) == health.MORE_PROMPTS
+    assert len(probe.more_texts) == MORE_PROMPTS
     assert narrow.gap(reference) > sound.gap(reference) + 0.5
 
 
 def test_a_run_that_will_not_arrive_says_so_after_its_first_steps(tmp_path, monkeypatch):
     monkeypatch.setattr(Probe, "_teacher_figures", lambda *_: TEACHER)
-    monkeypatch.setattr(health, "SEEDS", 1)
+    monkeypatch.setattr("pdmd.training.probe.SEEDS", 1)
 
     def begun(*settings: str) -> tuple[float, list[str]]:
         config, said, rows = make_config("dmd", "sprites", Path("default"), (*IMAGES, *settings)), [], []

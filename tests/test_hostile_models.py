@@ -17,15 +17,15 @@ from safetensors.torch import load_file, save_file
 from sandbox import refused_or_read
 from tiny_pipelines import wan
 
-from pdmd import checkpoints
-from pdmd import state as states
-from pdmd.checksums import SUMS, sums
 from pdmd.config import make_config
 from pdmd.errors import UserError
+from pdmd.io.checksums import SUMS, sums
 from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.teachers.embeddings import encoder_class
 from pdmd.teachers.load import load_teacher
+from pdmd.training import checkpoints
+from pdmd.training import state as states
 
 pytestmark = [
     pytest.mark.fault("a hostile model's folder or checkpoint, by hypothesis"),

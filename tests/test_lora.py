@@ -7,7 +7,6 @@ import tiny_pipelines
 import torch
 from torch import Tensor, nn
 
-from pdmd import state as states
 from pdmd import step
 from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.config import make_config
@@ -21,6 +20,7 @@ from pdmd.teachers.lora import adapt, plain
 from pdmd.teachers.recompute import checkpoint_blocks
 from pdmd.teachers.wan import Wan
 from pdmd.train import prepare, train
+from pdmd.training import state as states
 
 LORA = ("student=lora", "fake=lora", "student_rank=2", "fake_rank=3")
 SHORT = ("generator_steps=2", "batch=2", "fits=1", "pool=2", "prompt_count=4", "probe_every=0", "lr=1e-2")
@@ -55,7 +55,7 @@ def gradients(teacher, expert: nn.Module, fake: nn.Module) -> dict[str, dict[str
 )
 def test_gradients_are_those_of_three_separate_networks(tiny, name, checkpointing, monkeypatch):
     """T, G and F as whole copies, W + s B A in each: by the chain rule dB = s dW A^T and dA = s B^T dW."""
-    monkeypatch.setattr(step, "CLIP", torch.inf)
+    monkeypatch.setattr("pdmd.trainees.CLIP", torch.inf)
     apart, shared = load_teacher(str(tiny(name))), load_teacher(str(tiny(name)))
     loras = {"expert": Lora("expert_0", 2, 6.0, 1), "fake": Lora("fake", 3, 1.5, 2)}
     adapters = {role: perturbed(apart, lora) for role, lora in loras.items()}

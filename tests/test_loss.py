@@ -1,14 +1,29 @@
 """F's regression and the generator's gradient, against closed forms on a Gaussian mixture."""
 
+from typing import get_args
+
 import pytest
 import torch
 from random_tensors import normal, rng
 from torch import Tensor
 
 from pdmd import flow
-from pdmd.loss import NORMALISER_FLOOR, fake_gap, fake_loss, importance, normaliser, student_gradient, surrogate
-from pdmd.plan import Phase, Plan, dmd, phased, tdm, with_options
-from pdmd.rollout import Rollout
+from pdmd.config import Config
+from pdmd.errors import UserError
+from pdmd.loss import (
+    FAKE_LOSSES,
+    NORMALISER_FLOOR,
+    WEIGHTED_GRADIENTS,
+    fake_gap,
+    fake_loss,
+    importance,
+    normaliser,
+    student_gradient,
+    surrogate,
+)
+from pdmd.plan import Along, Phase, Plan, Target, Weight, dmd, phased, tdm, with_options
+from pdmd.rollout import MEAN_VELOCITY, Rollout
+from pdmd.teachers import Compute
 from pdmd.teachers.mixture import Mixture
 
 LINE = Mixture(means=((-1.0,), (0.0,), (1.0,), (2.0,)), weights=(0.1, 0.2, 0.3, 0.4), std=0.2)
@@ -174,3 +189,16 @@ def test_the_gap_of_f_is_its_loss_for_clean_samples_and_says_something_for_noisy
     sample = Rollout(noisy, SAMPLE.x0)
     assert fake_gap(TO_S, right, sample, x_t, TIMES).max() < 1e-6
     assert fake_gap(TO_S, right + 1, sample, x_t, TIMES).min() > 0.1
+
+
+def test_every_name_of_a_weight_or_target_has_its_function_and_others_are_errors():
+    """A name without a function must not train silently as another one."""
+    assert set(WEIGHTED_GRADIENTS) == set(get_args(Weight))
+    assert set(FAKE_LOSSES) == set(get_args(Target))
+    assert set(MEAN_VELOCITY) == set(get_args(Along))
+    for field in "weight", "target", "fake_samples", "along":
+        with pytest.raises(UserError, match=f"no {field} 'mine'"):
+            with_options(dmd(), **{field: "mine"})
+    for make in lambda: Config(student="adapter"), lambda: Compute(attention="sage"), lambda: phased(interval="all"):
+        with pytest.raises(UserError, match=r"^no (student|attention|interval) "):
+            make()

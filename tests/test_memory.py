@@ -15,7 +15,7 @@ from pdmd.errors import UserError
 from pdmd.memory import __main__ as memory_command
 from pdmd.memory import advice, estimate, machine, sampling, sizes
 from pdmd.memory.machine import GPU
-from pdmd.prompt_file import read_rows
+from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.sample import load_model
 from pdmd.teachers import EMBEDDED, Lora
 from pdmd.teachers.load import load_teacher, save_student

@@ -8,16 +8,16 @@ import pytest
 import torch
 from safetensors.torch import load_file
 
-from pdmd import checkpoints
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.health import GROWN, RECENT, FakeWatch
 from pdmd.run import Run
 from pdmd.sample import Guided
 from pdmd.step import NotFinite, Trainee
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.mixture import Mixture
 from pdmd.train import prepare, train
+from pdmd.training import checkpoints
+from pdmd.training.health import GROWN, RECENT, FakeWatch
 
 pytestmark = pytest.mark.fault("a number that is not finite")
 SHORT = ("generator_steps=6", "batch=4", "pool=8", "checkpoint_every=2", "probe_every=0", "fits=1", "prompt_count=8")

@@ -46,9 +46,9 @@ def run(*command: str | Path, cwd: Path, timeout: float = 900) -> str:
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The wheel, built from a copy of the sources: build/ and *.egg-info of earlier builds cannot leak into it."""
     source = tmp_path_factory.mktemp("source")
-    for folder in FOLDERS:
+    for folder in *FOLDERS, "reports", "examples":
         shutil.copytree(ROOT / folder, source / folder, ignore=NO_SOURCE)
-    for name in ("pyproject.toml", "README.md", "LICENSE"):
+    for name in ("pyproject.toml", "README.md", "CONTRIBUTING.md", "LICENSE"):
         shutil.copy(ROOT / name, source)
     out = tmp_path_factory.mktemp("wheel")
     # No build isolation: isolation would fetch setuptools anew; the dev extra brings it.
@@ -101,8 +101,22 @@ def test_wheel_holds_every_file_and_no_generic_top_level_name(wheel: Path) -> No
     (info,) = {name.split("/")[0] for name in names} - {"pdmd"}  # neither benchmark nor prompts nor tests
     assert info.endswith(".dist-info")
     assert f"{info}/licenses/LICENSE" in names
-    strange = sorted(n for n in names - expected if not n.startswith(info))
+    strange = sorted(n for n in names - expected if not n.startswith((info, "pdmd/docs/more/")))
     assert not strange, f"in the wheel, not in the checkout: {strange}"
+
+
+def test_the_links_of_the_installed_manual_lead_to_files(wheel: Path, tmp_path: Path) -> None:
+    """People read the pages there too, since messages name them."""
+    with zipfile.ZipFile(wheel) as archive:
+        archive.extractall(tmp_path)
+    links = []
+    for page in (tmp_path / "pdmd/docs").rglob("*.md"):
+        paths = re.findall(r"""(?:\]\(|src=")(?!https?:)([^)#\s"]+)""", page.read_text(encoding="utf-8"))
+        links += [page.parent / path for path in paths]
+    assert [link for link in links if not link.exists()] == []
+    assert {tmp_path / "pdmd/flow.py", tmp_path / "pdmd/docs/more/reports/race/README.md"} <= {
+        *map(Path.resolve, links)
+    }
 
 
 def test_wheel_stands_before_the_checkout(installed: Path, tmp_path: Path) -> None:
@@ -184,3 +198,17 @@ def test_constraints_pin_what_pyproject_asks_for() -> None:
         pin = pins[canonicalize_name(requirement.name)]
         assert requirement.specifier.contains(pin), f"{requirement} excludes the tested {pin}"
     assert "+" not in pins["torch"], "a local version would bind the set to one kind of machine"
+
+
+def test_a_checkout_offers_each_module_under_one_name(tmp_path: Path) -> None:
+    """Two names would give two modules with different classes."""
+    code = (
+        "import importlib, sys; sys.path.insert(0, sys.argv[1]); import pdmd, pdmd.benchmark.suites, pdmd.prompts\n"
+        "for name in 'pdmd.pdmd', 'pdmd.tests', 'pdmd.noxfile', 'benchmark.suites':\n"
+        "    try: importlib.import_module(name)\n"
+        "    except ImportError: print('no', name)\n"
+        "print(pdmd.benchmark.__file__)"
+    )
+    *refused, home = run(sys.executable, "-c", code, ROOT, cwd=tmp_path).splitlines()
+    assert refused == ["no pdmd.pdmd", "no pdmd.tests", "no pdmd.noxfile", "no benchmark.suites"]
+    assert Path(home) == ROOT / "benchmark/__init__.py"

@@ -20,17 +20,17 @@ import torch
 from forks import DONE, KILLED, Process, train_together
 from hostile_inputs import flipped
 
-from pdmd import checkpoints, health
-from pdmd import state as states
-from pdmd.checksums import SUMS, sha256
 from pdmd.config import make_config
 from pdmd.errors import UserError
+from pdmd.io.checksums import SUMS, sha256
 from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.scale import processes
 from pdmd.teachers.load import load_teacher
 from pdmd.train import Interrupted, check_tokens, prepare, train
-from pdmd.training_prompts import Bank
+from pdmd.training import checkpoints, health
+from pdmd.training import state as states
+from pdmd.training.training_prompts import Bank
 
 SMALL = (
     "dtype=float32 checkpointing=false accumulate=1 generator_steps=4 batch=4 fits=1 prompt_count=4 probe_every=0 "

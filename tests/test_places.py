@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from pdmd import files
 from pdmd.benchmark.features.weights import read
-from pdmd.checksums import check_student, write_sums
 from pdmd.errors import UserError
-from pdmd.files import cache_folder, check_new, check_place, typed_path, whole_folder, write_text
+from pdmd.io import files
+from pdmd.io.checksums import check_student, write_sums
+from pdmd.io.files import cache_folder, check_new, check_place, typed_path, whole_folder, write_text
 from pdmd.recipes import find_recipe
 from pdmd.teachers.pipeline_folder import find_index
 

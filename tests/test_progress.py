@@ -9,7 +9,7 @@ import pytest
 from rich.console import Console
 from rich.progress import Progress
 
-from pdmd.progress import Lines, add_bar, add_joint_bar, progress_bars
+from pdmd.io.progress import Lines, add_bar, add_joint_bar, progress_bars
 
 
 @pytest.fixture

@@ -10,17 +10,17 @@ from pathlib import Path
 
 import pytest
 
-from pdmd.batches import Batches
-from pdmd.benchmark.compare.gates import read_gates
+from pdmd.benchmark.compare.gate_files import read_gates
 from pdmd.benchmark.media.manifest import read_manifest
 from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.config import make_config
-from pdmd.csv_file import csv_text, read_csv, spreadsheet_text
 from pdmd.errors import UserError
-from pdmd.files import decode, parse_json, parse_toml
-from pdmd.prompt_file import READINGS, parse_rows, prompt_content, read_rows
+from pdmd.io.csv_file import csv_text, read_csv, spreadsheet_text
+from pdmd.io.files import decode, parse_json, parse_toml
+from pdmd.prompt_files.prompt_file import READINGS, parse_rows, prompt_content, read_rows
 from pdmd.teachers import Prompts, load_teacher
-from pdmd.training_prompts import checksum, texts
+from pdmd.training.batches import Batches
+from pdmd.training.training_prompts import checksum, texts
 
 TEXTS = ["A cat asleep, two dogs", "Ein Hund; müde", "two\u2028rings"]
 LINES = "".join(json.dumps({"text": text}) + "\n" for text in TEXTS)

@@ -9,16 +9,16 @@ import numpy as np
 import pytest
 from hostile_inputs import flipped
 
-from pdmd import checkpoints
 from pdmd.benchmark.media.manifest import Sample, line, read_manifest
 from pdmd.benchmark.media.sample_folder import Media
-from pdmd.checksums import SUMS, check_sums, write_sums
 from pdmd.config import make_config
 from pdmd.errors import UserError
+from pdmd.io.checksums import SUMS, check_sums, write_sums
 from pdmd.media import write_png
 from pdmd.run import Run
 from pdmd.sprites import frame_encoder
 from pdmd.train import prepare, train
+from pdmd.training import checkpoints
 
 pytestmark = pytest.mark.fault("a byte changed")
 FLIPS = int(os.environ.get("PDMD_EXAMPLES", "20"))  # of what is too long to try every byte of
@@ -94,7 +94,7 @@ def test_a_changed_media_file_is_named_and_not_measured(tmp_path):
     write_png(tmp_path / "a.png", np.zeros((8, 8, 3), np.uint8))
     content = (tmp_path / "a.png").read_bytes()
     media = Media(tmp_path, "motion", "m", "open", [])
-    from pdmd.checksums import sha256
+    from pdmd.io.checksums import sha256
 
     sample = Sample("a", "", 0, "a.png", sha256(tmp_path / "a.png"))
     assert media.read(sample).frames.shape == (1, 8, 8, 3)

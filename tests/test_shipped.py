@@ -5,7 +5,7 @@ import numpy as np
 import pytest
 import torch
 
-from pdmd.checksums import SUMS, check_sums
+from pdmd.io.checksums import SUMS, check_sums
 from pdmd.sample import load_model
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers.mixture import Mixture, fit

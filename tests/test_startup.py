@@ -17,10 +17,11 @@ import typer
 from two_folders import write_clips
 from typer.testing import CliRunner
 
-from pdmd import _torchvision, command, doctor
+from pdmd import _torchvision, doctor
 from pdmd.cli import app
-from pdmd.command import run_command
 from pdmd.errors import Stopped
+from pdmd.io import command
+from pdmd.io.command import run_command
 
 #: Libraries that take long to import.
 SLOW = {"torch", "numpy", "scipy", "pandas", "matplotlib", "rich", "diffusers", "transformers"}
@@ -157,7 +158,7 @@ def test_threads_sleep_while_they_wait_beside_other_work(tmp_path, monkeypatch, 
 def test_letters_that_standard_output_lacks_are_escaped() -> None:
     env = os.environ | {"PYTHONIOENCODING": "cp1252"}  # as on Windows, if the output goes to a file
     done = python(
-        "from pdmd.command import run_command; run_command(lambda: print('caf\u00e9 \u732b'))",
+        "from pdmd.io.command import run_command; run_command(lambda: print('caf\u00e9 \u732b'))",
         env=env,
         encoding="cp1252",
     )
@@ -167,7 +168,7 @@ def test_letters_that_standard_output_lacks_are_escaped() -> None:
 def test_a_reader_that_has_enough_changes_no_exit_code() -> None:
     """As `pdmd compare base student | head -1`, which must not say that a gate failed."""
     code = (
-        "import sys; from pdmd.command import run_command;"
+        "import sys; from pdmd.io.command import run_command;"
         "run_command(lambda: (print('a'), print('b', file=sys.stderr), sys.exit(5)))"
     )
     for closed in ("stdout", "stderr"):
@@ -220,7 +221,7 @@ msvcrt.locking = locking
 from pathlib import Path
 import pdmd.cli  # every command
 from pdmd.errors import UserError
-from pdmd.files import claim
+from pdmd.io.files import claim
 with claim(Path("folder")):
     try:
         claim(Path("folder"))

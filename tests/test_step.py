@@ -8,15 +8,14 @@ import torch
 from random_tensors import rng
 from torch import Tensor, nn
 
-from pdmd import step
 from pdmd.config import make_config
 from pdmd.flow import score_from_velocity, shift_time
 from pdmd.plan import METHODS, Phase, Plan, phased, sgts, stepwise, trajectory, with_options
 from pdmd.rollout import along_path, jumps, rollout, simulate
-from pdmd.state import begin
 from pdmd.step import Batch, Networks, Trainee, draw, draw_noise, draw_t, fake_error, fit_fake, update_student
 from pdmd.teachers.mixture import MLP, Mixture, Modes
 from pdmd.train import prepare, train_step
+from pdmd.training.state import begin
 
 TEACHER = Mixture()
 BATCH, STEPS, LR, FAKE_LR = 256, 100, 1e-3, 2e-3
@@ -138,7 +137,7 @@ def test_steps_of_stepwise_lead_more_directly_to_the_sample_than_without_their_p
             return float((next(jumps(TEACHER.velocity, net, phase, sample, COND)) - sample.x_s).pow(2).mean())
 
     with_pull = detour()
-    monkeypatch.setattr(step, "STRAIGHTEN", 0.0)
+    monkeypatch.setattr("pdmd.loss.STRAIGHTEN", 0.0)
     assert with_pull < 0.8 * detour()
 
 

@@ -66,7 +66,7 @@ def constants(model: Published) -> list[str]:
 @cache
 def taken(name: str) -> dict[str, float]:
     """GB of one GPU by moment, by the default recipe."""
-    moments = estimate.moments(find_size(name), make_config(teacher=name, overrides=["device=cuda"]))
+    moments = estimate.memory_by_stage(find_size(name), make_config(teacher=name, overrides=["device=cuda"]))
     return {moment: size / estimate.GB for moment, size in moments.items()}
 
 

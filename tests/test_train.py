@@ -16,19 +16,20 @@ import torch
 from hostile_inputs import flipped
 from safetensors.torch import load_file
 
-from pdmd import checkpoints
-from pdmd import state as states
 from pdmd import train as trainer
-from pdmd.batches import Batches
-from pdmd.checksums import SUMS, sha256
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.files import PART
-from pdmd.health import Figures, Probe
+from pdmd.io.checksums import SUMS, sha256
+from pdmd.io.files import PART
 from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.step import Trainee, random_stream
 from pdmd.train import Interrupted, prepare, train
+from pdmd.training import checkpoints
+from pdmd.training import state as states
+from pdmd.training.batches import Batches
+from pdmd.training.health import Figures
+from pdmd.training.probe import Probe
 
 SHORT = ("generator_steps=12", "batch=16", "pool=32", "checkpoint_every=4", "probe_every=5", "keep=9", "prompt_count=8")
 
@@ -247,11 +248,16 @@ def test_interrupt_saves_and_exits_130(tmp_path, number, monkeypatch, cli, capsy
 
 @pytest.mark.parametrize(
     ("name", "saved"),
-    [("batches.simulate", 6), ("health.simulate", 4), ("health.guided_flow", 4), ("train.fake_lag", 4)],
+    [
+        ("training.batches.simulate", 6),
+        ("training.probe.simulate", 4),
+        ("training.probe.guided_flow", 4),
+        ("train.fake_lag", 4),
+    ],
 )
 def test_samples_for_the_next_phase_and_health_checks_are_given_up(tmp_path, monkeypatch, name, saved):
     """For a large model they take half an hour, and clusters kill a process soon after the signal."""
-    module, _, function = name.partition(".")
+    module, _, function = name.rpartition(".")
     compute, calls = getattr(sys.modules[f"pdmd.{module}"], function), []
 
     def interrupted(*args, **options):

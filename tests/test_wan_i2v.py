@@ -10,19 +10,19 @@ import tiny_pipelines
 import torch
 from hostile_formats import pictured_prompts
 
-from pdmd.batches import Batches
 from pdmd.benchmark.results import result
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_png
 from pdmd.memory import sizes
-from pdmd.prompt_file import read_rows
+from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.run import Run
 from pdmd.sample import load_model, noise
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers import Pictured, load_teacher
 from pdmd.train import prepare, train
-from pdmd.training_prompts import checksum, with_first_frames
+from pdmd.training.batches import Batches
+from pdmd.training.training_prompts import checksum, with_first_frames
 
 PROMPTS = ["a red circle", "two small blue squares moving left"]
 IMAGES = tiny_pipelines.images(PROMPTS)

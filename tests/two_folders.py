@@ -1,10 +1,14 @@
 """Two folders of small clips, base/ and student/, to try a comparison with: python tests/two_folders.py FOLDER"""
 
 import sys
+from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
+from pdmd.benchmark.compare.measure import measure
+from pdmd.benchmark.compare.pair.sides import pair
 from pdmd.media import write_video
 
 
@@ -18,3 +22,8 @@ def write_clips(folder: Path) -> None:
 
 if __name__ == "__main__":
     write_clips(Path(sys.argv[1]))
+
+
+def measured(paths: Sequence[Path], **settings: Any) -> list[Path]:
+    """The results of folders of media, as the first two steps of a comparison make them."""
+    return measure(pair(paths, **settings))

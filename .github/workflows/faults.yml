@@ -9,10 +9,10 @@ on:
     paths:
       - "pdmd/*file*.py"
       - "pdmd/run.py"
-      - "pdmd/checkpoints.py"
-      - "pdmd/state.py"
+      - "pdmd/training/checkpoints.py"
+      - "pdmd/training/state.py"
       - "pdmd/step.py"
-      - "pdmd/strict.py"
+      - "pdmd/io/strict.py"
       - "pdmd/media/**"
       - "pdmd/memory/**"
       - "pdmd/scale/**"

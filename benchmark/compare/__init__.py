@@ -1,29 +1,24 @@
-"""Compare two results: how each metric changed, which gates fail, and the answer in words.
+"""Did a student lose anything? Start with steps.py, which calls five steps in this order:
 
-comparable.py       which samples of two sides belong together, and whether the sides can be compared
-aligned_results.py  two results whose samples belong together
-paired_values.py    a metric's values in both, prompt by prompt
-equal_noise.py      optical flow, measured again where one clip has more noise than the other
-faults.py      counts of samples with a visible fault; missing_samples.py: of those that the student lacks
-gates.py            gates files, and the verdict
-judge.py            two results -> a Comparison (comparison.py), by all of the above
-words.py            a Comparison in sentences and table cells
-formats.py          for the terminal, Markdown, JUnit XML and JSON
-page.py             for a browser and a notebook
-blind.py, votes.py  a page on which people vote without knowing the models, and their votes counted
-accept.py           a new result becomes the baseline
-joint_report.py     `pdmd report`: several models, and how they differ from their base
+pair/       which files of the two sides belong together
+measure.py  results for the sides that have none yet
+align/      the values of both results, prompt by prompt
+judge/      how each metric changed, and which gates pass (gate_files.py reads them)
+say/        the answer in words, for every format
 
-To gate a metric, give it a margin in benchmark/gates/SUITE.toml.
+Beside these: voting/ (what people prefer), accept.py (a new baseline), joint_report.py (`pdmd report`). Folders without
+any pairs go to benchmark/sets/. To gate a metric, give it a margin in benchmark/gates/SUITE.toml.
 """
 
 from __future__ import annotations
 
 from pathlib import Path
 
-from .comparison import Comparison
-from .gates import read_gates
-from .judge import compare_results
+from .align.values import align
+from .gate_files import read_gates
+from .judge.comparison import Comparison
+from .judge.verdict import judge
+from .say.words import say
 
 
 def compare(
@@ -33,5 +28,6 @@ def compare(
     same_noise: bool = True,
     without_fidelity: bool = False,
 ) -> Comparison:
-    """Compare two results by the gates in a file (see judge.py). Results without fidelity are compared in any case."""
-    return compare_results(baseline, new, read_gates(gates_file) if gates_file else None, same_noise)
+    """Version 0.1.0's way to compare two saved results; today's is `pdmd.compare`. `without_fidelity` is ignored."""
+    gates = read_gates(gates_file) if gates_file else None
+    return say(judge(align(baseline, new, same_noise), gates))

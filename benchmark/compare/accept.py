@@ -13,17 +13,19 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from pdmd.checksums import sha256
 from pdmd.errors import UserError
-from pdmd.files import write_whole
+from pdmd.io.checksums import sha256
+from pdmd.io.files import write_whole
 
 from ..report.history import summary
 from ..results import result
 from ..results.provenance import without_folders
 from ..results.saved import BESIDE, FIRST, locate, read_saved
-from .comparison import Comparison
-from .gates import read_gates
-from .judge import compare_results, first_of
+from .align.values import align, first_of
+from .gate_files import read_gates
+from .judge.comparison import Comparison
+from .judge.verdict import judge
+from .say.words import say
 
 
 @dataclass(frozen=True)
@@ -42,7 +44,7 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
 
     The two are compared as by `compare`, but a failed gate does not stop it, nor do prompts or estimators of another
     version. provenance["accepted"] keeps the old baseline's history and gains an entry. The first baseline is kept, too
-    (see judge.py). Raises UserError if the new result is incomplete, the suites differ, or the baseline is not a
+    (see align/values.py). Raises UserError if the new result is incomplete, the suites differ, or the baseline is not a
     result.
     """
     if not reason.strip():
@@ -64,7 +66,7 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
         origin = {key: old.provenance.get(key) for key in ("created", "git")}
         replaced = {"model": old.model, "sha256": sha256(target), **origin, "metrics": summary(old)}
         try:
-            comparison = compare_results(target, saved.path, asked, same_noise)
+            comparison = say(judge(align(target, saved.path, same_noise), asked))
             outcome = ": ".join(filter(None, [f"gates {comparison.verdict}", ", ".join(comparison.failed)]))
         except UserError as error:
             outcome = str(error)

@@ -8,18 +8,18 @@ from pathlib import Path
 import numpy as np
 
 from pdmd.errors import UserError
-from pdmd.files import write_text
+from pdmd.io.files import write_text
 
-from ..metric_table import title
+from ..metric_table import LIKENESS, title
 from ..report.markdown import is_teacher, joint
-from ..report.page import labelled, results_page
+from ..report.results_page import labelled, results_page
 from ..results.saved import read_saved
 from ..stats import LEVEL
-from . import words
-from .aligned_results import AlignedResults
-from .comparable import check_comparable
-from .judge import change_of
-from .paired_values import LIKENESS, pair_all
+from .align.aligned_results import AlignedResults
+from .align.comparable import check_comparable
+from .align.paired_values import pair_all
+from .judge.changes import change_of
+from .say import words
 
 PROMPTS = 3  # that a line names
 

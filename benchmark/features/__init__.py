@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any
@@ -16,3 +17,12 @@ def load(name: str, paths: Mapping[str, Path], device: str = "cpu", fetch: bool 
     if path := weights.find(name, paths, fetch):
         return resolve_name(f"{__name__}.{weights.SOURCES[name].network}")(path, device)  # slow to import
     return None
+
+
+def load_shipped(names: Collection[str | None], device: str) -> dict[str, Any]:
+    """Those of the named networks whose weights come with a package."""
+    from .ocr import Ocr
+    from .sprites import SpritesEncoder
+
+    shipped: dict[str, Callable[[], Any]] = {"ocr": Ocr, "sprites": partial(SpritesEncoder, device)}
+    return {name: make() for name, make in shipped.items() if name in names}

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from pdmd.checksums import sha256
+from pdmd.io.checksums import sha256
 
 from .estimators import TURN, Network, check_images
 from .weights import check, file_of, holding, read

@@ -267,11 +267,6 @@ def evident(flow: np.ndarray, luma0: np.ndarray, luma1: np.ndarray) -> np.ndarra
 VERSIONS: dict[str, type[Dis] | type[Dis1]] = {"dis-1": Dis1, "dis-2": Dis}
 
 
-def version_for(domain: str) -> str:
-    """The version that is right on clips of this domain: the small objects of the embedded world need the first."""
-    return "dis-1" if domain == "sprites" else "dis-2"
-
-
 def dis_version(name: str) -> FlowEstimator:
     """A version of DIS. Raises UserError if there is none of this name."""
     check_known(f"no flow {name!r}", name, VERSIONS)

@@ -20,8 +20,8 @@ from safetensors import safe_open
 from torchvision.transforms.v2 import InterpolationMode
 from torchvision.transforms.v2 import functional as tvf
 
-from pdmd.checksums import sha256
-from pdmd.files import parse_json
+from pdmd.io.checksums import sha256
+from pdmd.io.files import parse_json
 from pdmd.media import Frames
 
 from .estimators import TURN, Network

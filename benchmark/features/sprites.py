@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from pdmd.checksums import sha256
+from pdmd.io.checksums import sha256
 from pdmd.sprites import ENCODER, world
 
 from .estimators import TURN, Network, check_images

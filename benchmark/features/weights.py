@@ -20,9 +20,9 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from pdmd.checksums import hub_sha256, sha256
 from pdmd.errors import UserError, first_line, suggest
-from pdmd.files import parse_json, refuse_pointers
+from pdmd.io.checksums import hub_sha256, sha256
+from pdmd.io.files import parse_json, refuse_pointers
 
 from ..metric_table import METRICS
 

@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from pdmd.checksums import digest
+from pdmd.domains import domain_of
 from pdmd.errors import UserError
-from pdmd.files import claim
+from pdmd.io.checksums import digest
+from pdmd.io.files import claim
+from pdmd.io.progress import Update, no_progress
 from pdmd.media import read_video
-from pdmd.progress import Update, no_progress
-from pdmd.sprites import grammar, world
 
 from ..suites import FIRST_FRAMES, FirstFrame, Prompt, PromptSet, Suite
 from .file_names import listed
@@ -36,24 +36,25 @@ FOLDER = "first-frames"  # of the rendered ones, beside the folders of the model
 
 
 class Renders:
-    """The embedded world as a model: it shows what the prompt states; the seed decides the rest."""
+    """A test world as a model. It shows what the prompt states, and the seed decides the rest."""
 
-    name, domain, first_frames = "renders", "sprites", False
-    fps, frames = world.FPS, world.FRAMES
+    name, first_frames = "renders", False
+
+    def __init__(self, domain: str) -> None:
+        renderer = domain_of(domain).renderer
+        assert renderer, f"{domain} is not a test world"
+        self.domain, self.renderer, self.fps, self.frames = domain, renderer, renderer.fps, renderer.frames
 
     @property
     def identity(self) -> dict[str, Any]:
-        return {"kind": "renders", "path": "pdmd.sprites.world"}
+        return {"kind": "renders", "path": self.renderer.name}
 
     def generate(
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: object = None
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3)."""
-        scenes = [
-            world.sample_scene(np.random.default_rng(seed), grammar.parse(text))
-            for text, seed in zip(prompts, seeds, strict=True)
-        ]
-        return np.stack([world.render(scene, frames or self.frames) for scene in scenes])
+        length = frames or self.frames
+        return np.stack([self.renderer.render(text, seed, length) for text, seed in zip(prompts, seeds, strict=True)])
 
 
 def described(prompt: Prompt, domain: str) -> Prompt:
@@ -61,11 +62,11 @@ def described(prompt: Prompt, domain: str) -> Prompt:
     where they have room to move. Raises UserError if the prompt has no `image`."""
     if prompt.image is None:
         raise UserError(f"prompt {prompt.id} has no 'image': it does not describe a first frame")
-    if domain != "sprites":
+    renderer = domain_of(domain).renderer
+    if renderer is None:
         return replace(prompt, text=prompt.image, image=None)
     try:
-        text = grammar.prompt(grammar.parse(prompt.image) | grammar.parse(prompt.text))
-        return replace(prompt, text=text, image=None)
+        return replace(prompt, text=renderer.merged(prompt.image, prompt.text), image=None)
     except ValueError as error:
         raise UserError(f"prompt {prompt.id}: {error}") from None
 
@@ -82,7 +83,7 @@ def prepare(
     """
     prompts = generation.prompts
     descriptions = replace(prompts, prompts=tuple(described(prompt, prompts.domain) for prompt in prompts.prompts))
-    model = Renders() if prompts.domain == "sprites" else generation.model
+    model = Renders(prompts.domain) if domain_of(prompts.domain).renderer else generation.model
     if model.first_frames:
         raise UserError(f"model {model.name} needs first frames itself; use a text-to-image or text-to-video model")
     images = replace(generation, suite=replace(generation.suite, frames=1), prompts=descriptions, model=model)
@@ -131,7 +132,7 @@ def check_model(suite: Suite, model: Model, folder: Path | None) -> None:
         raise UserError(f"model {model.name} takes no first frame, but suite {suite.name} starts from one")
     if model.first_frames and not suite.first_frames:
         raise UserError(f"model {model.name} starts from a first frame, but suite {suite.name} has none")
-    if suite.first_frames and folder is None and model.domain != "sprites":
+    if suite.first_frames and folder is None and not domain_of(model.domain).renderer:
         raise UserError(
             f"suite {suite.name} needs --first-frames DIR for {model.name}; make them with: pdmd bench prepare-i2v "
             "--model MODEL --out DIR, where MODEL is a text-to-image or text-to-video model"
@@ -141,6 +142,7 @@ def check_model(suite: Suite, model: Model, folder: Path | None) -> None:
 def with_first_frames(generation: Generation, folder: Path | None, out: Path, shard: Shard = ALONE) -> Generation:
     """The same with a first frame for each prompt: from `folder`, or rendered into `out`/first-frames."""
     if folder is None:
-        prepare(Generation(generation.suite, generation.prompts, Renders()), out / FOLDER, shard=shard)
+        renders = Renders(generation.prompts.domain)
+        prepare(Generation(generation.suite, generation.prompts, renders), out / FOLDER, shard=shard)
         shard.wait()
     return replace(generation, prompts=attach(generation.prompts, folder or out / FOLDER))

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from pdmd.errors import UserError
-from pdmd.files import is_clutter, readable_name
+from pdmd.io.files import is_clutter, readable_name
 from pdmd.media import (
     STILL_CLIPS,
     VIDEOS,

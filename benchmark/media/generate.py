@@ -28,11 +28,11 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from pdmd.checksums import digest, json_sha256, sha256
 from pdmd.errors import UserError
-from pdmd.files import PART, without_path, write_text
+from pdmd.io.checksums import digest, json_sha256, sha256
+from pdmd.io.files import PART, without_path, write_text
+from pdmd.io.progress import Update, no_progress
 from pdmd.media import CODEC, Codec, as_fraction, codec_record, read_video, write_png, write_video
-from pdmd.progress import Update, no_progress
 from pdmd.teachers.interface import Pictured
 
 from ..suites import Prompt, PromptSet, Suite, first_frames_record, prompts_record

@@ -11,9 +11,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import Any, TypeVar
 
-from pdmd.checksums import json_sha256
 from pdmd.errors import UserError
-from pdmd.files import decode, parse_json
+from pdmd.io.checksums import json_sha256
+from pdmd.io.files import decode, parse_json
 from pdmd.media import path_inside
 
 T = TypeVar("T")

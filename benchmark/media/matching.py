@@ -17,7 +17,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from pdmd.errors import UserError
-from pdmd.files import readable_name
+from pdmd.io.files import readable_name
 
 from ..suites import NO_PROMPTS, PromptSet, Suite, first_frames_record, load_prompts, prompts_record
 from .file_names import listed, name_of

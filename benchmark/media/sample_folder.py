@@ -10,9 +10,9 @@ from typing import Any
 
 import numpy as np
 
-from pdmd.checksums import digest
 from pdmd.errors import UserError
-from pdmd.files import parse_json
+from pdmd.io.checksums import digest
+from pdmd.io.files import parse_json
 from pdmd.media import Video, path_inside, read_through, read_video
 
 from ..suites import NO_PROMPTS

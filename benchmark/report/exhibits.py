@@ -16,9 +16,9 @@ from pathlib import Path
 import cv2
 import numpy as np
 
-from pdmd.checksums import json_sha256, sha256
 from pdmd.errors import UserError
-from pdmd.files import cache_folder, parse_json, read_cached, write_cached
+from pdmd.io.checksums import json_sha256, sha256
+from pdmd.io.files import cache_folder, parse_json, read_cached, write_cached
 from pdmd.media import CODEC, Clip, Codec, frame_files, opened_video, path_inside, read_through, read_video, write_video
 
 from ..features.dis import Dis

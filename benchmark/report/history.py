@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError, suggest, visible
-from pdmd.files import write_text, write_whole
-from pdmd.strict import read
+from pdmd.io.files import write_text, write_whole
+from pdmd.io.strict import read
 
 from ..media.glimpse import evenly
 from ..metric_table import title
@@ -22,7 +22,7 @@ from ..results.saved import read_saved, saved_in
 from ..results.values import values
 from . import markup
 from .charts import Axis, axis
-from .page import Group, gallery
+from .results_page import Group, gallery
 
 STEP = re.compile(r"\d+(?=\D*$)")  # the last number of a name
 ON_ONE_CURVE = "size", "frames", "fps"  # details on which two values of a metric have to agree

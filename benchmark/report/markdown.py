@@ -8,9 +8,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 from pdmd.errors import visible
-from pdmd.files import relative_path, without_path
+from pdmd.io.files import relative_path, without_path
 
-from ..metric_table import kind
+from ..metric_table import spec
 from ..results.result import Metric, Result
 from ..results.saved import SavedResult
 from .markup import relative_url
@@ -103,7 +103,7 @@ def about(metric: Metric) -> str:
         if value not in ([], None)
     ]
     sentences = [
-        f"{metric.direction.capitalize()} is {kind(metric.name).better}",
+        f"{metric.direction.capitalize()} is {spec(metric.name).better}",
         f"n = {metric.n}, {metric.missing} missing",
         f"Estimator: {metric.estimator}",
         f"Interval: {interval}",

@@ -14,9 +14,9 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup, escape
 
 from pdmd.errors import visible
-from pdmd.files import relative_path
+from pdmd.io.files import relative_path
 
-from ..metric_table import kind, title
+from ..metric_table import spec, title
 from . import charts
 
 
@@ -46,7 +46,7 @@ def _environment() -> Environment:
         lstrip_blocks=True,
     )
     env.filters |= {"visible": visible, "isolated": isolated, "metric_title": title}
-    env.globals |= {"kind": kind, "figure": charts.figure, "answer": charts.answer, "tick_text": charts.tick}
+    env.globals |= {"spec": spec, "figure": charts.figure, "answer": charts.answer, "tick_text": charts.tick}
     return env
 
 

@@ -12,7 +12,7 @@ from pdmd.errors import UserError
 from pdmd.media import path_inside, read_through, write_png
 
 from ..media.glimpse import evenly, glimpse
-from ..metric_table import DIS, METRICS, kind, title
+from ..metric_table import DIS, METRICS, spec, title
 from ..metrics import asked_words
 from ..results.saved import SavedResult
 from .markdown import escape
@@ -59,7 +59,7 @@ def _prompts(saved: SavedResult) -> tuple[str, str, list[Row]]:
     samples = saved.by_prompt
     ranked = [prompt for prompt in saved.prompts if all(row["frames"] != "0" for row in samples[prompt["id"]])]
     if by:
-        sign = 1 if kind(by).direction == "higher" else -1
+        sign = 1 if spec(by).direction == "higher" else -1
         ranked = sorted((prompt for prompt in ranked if prompt[by]), key=lambda prompt: sign * float(prompt[by]))
     rows: list[Row] = []
     for prompt in evenly(ranked, ROWS):

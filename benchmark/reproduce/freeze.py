@@ -16,13 +16,13 @@ import numpy as np
 import pandas as pd
 
 from pdmd import sample
+from pdmd.domains.sprites import SpritesReader
 from pdmd.media import path_inside, read_video
 from pdmd.sprites import reader, world
 
 from ..report.markdown import grid
 from ..results.saved import SavedResult
-from ..scores.sprites import CLIP_VALUES
-from .page import PartResult, Section, orderings
+from .paper_page import PartResult, Section, orderings
 from .students import Options
 from .tables import BASE
 from .verdict import Ordering, aligned, tested, with_verdicts
@@ -61,7 +61,7 @@ def read_clips(saved: SavedResult) -> dict[str, Clip]:
 
 def same_factors(a: Clip, b: Clip) -> float:
     """The share of factors that both clips show, and show alike."""
-    pairs = [(a.reading.factors[name], b.reading.factors[name]) for name in CLIP_VALUES]
+    pairs = [(a.reading.factors[name], b.reading.factors[name]) for name in SpritesReader().choices(clips=True)]
     return sum(x is not None and x == y for x, y in pairs) / len(pairs)
 
 

@@ -11,15 +11,15 @@ import numpy as np
 from matplotlib.figure import Figure
 
 from pdmd.errors import UserError
-from pdmd.files import write_text, write_whole
+from pdmd.io.files import write_text, write_whole
 from pdmd.media import contact_sheet, path_inside, read_video
 
 from ..report.markdown import grid
 from ..results.saved import SavedResult, read_saved
-from ..scores.sprites import LEAST_PROMPTS
-from ..scores.sprites import NAME as FRECHET
+from ..scores.world import LEAST_PROMPTS
+from ..scores.world import NAME as FRECHET
 from .model_results import find_result, read_values, results_of, suite_prompts, teacher_of
-from .page import PartResult, origin, publish, section, what_was_run
+from .paper_page import PartResult, origin, publish, section, what_was_run
 from .sections import SECTIONS
 from .students import Options, Student, base_model, train, train_all
 from .tables import ALL_METHODS, BASE, TABLES, Part

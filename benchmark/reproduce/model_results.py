@@ -17,20 +17,20 @@ from typing import Any
 
 import pandas as pd
 
-from pdmd.checksums import json_sha256
 from pdmd.config import Config
 from pdmd.errors import UserError
-from pdmd.files import claim, parse_json, without_path, write_text
+from pdmd.io.checksums import json_sha256
+from pdmd.io.files import claim, parse_json, without_path, write_text
 from pdmd.sample import Guided, load_model
 from pdmd.teachers.load import load_teacher
 
-from ..compare.comparable import check_comparable
+from ..compare.align.comparable import check_comparable
 from ..request import Request
 from ..results import result
 from ..results.saved import SavedResult, read_saved
 from ..results.values import values
 from ..run import run_suite
-from ..scores.sprites import NAME as FRECHET
+from ..scores.world import NAME as FRECHET
 from ..suites import PromptSet, get_suite, load_prompts, same_prompts
 from .students import Options, Student, base_model, teacher_sha256
 from .tables import BASE, FLOW_READ

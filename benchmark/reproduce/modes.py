@@ -12,14 +12,14 @@ from pathlib import Path
 import numpy as np
 from matplotlib.figure import Figure
 
-from pdmd.files import write_whole
+from pdmd.io.files import write_whole
 from pdmd.modes import SAMPLES, measure
 from pdmd.sample import Guided, load_model
 from pdmd.teachers.mixture import WEIGHTS, Modes
 
 from ..report.markdown import grid
 from .model_results import find_line, save_line
-from .page import MODES, Section, by_seed, origin, publish, verdict_grid
+from .paper_page import MODES, Section, by_seed, origin, publish, verdict_grid
 from .students import MIXTURES, Options, Student, train_all
 from .tables import ALL_METHODS, BASE, BOUNDARIES, INTERVALS, INTERVALS_4, PHASE_COUNTS, TARGETS, Variant, pairs_of
 from .verdict import judge_seeds

@@ -16,11 +16,11 @@ from matplotlib.figure import Figure
 from torch import Tensor, nn
 
 from pdmd import flow
-from pdmd.files import write_whole
+from pdmd.io.files import write_whole
 from pdmd.teachers.mixture import MLP, Mixture
 
 from ..report.markdown import grid
-from .page import FROM_FLOW, Section, origin, publish, verdict_grid
+from .paper_page import FROM_FLOW, Section, origin, publish, verdict_grid
 from .students import Options
 from .verdict import judge_seeds
 

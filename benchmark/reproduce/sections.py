@@ -11,12 +11,12 @@ import pandas as pd
 from matplotlib.figure import Figure
 from scipy import stats
 
-from pdmd.files import write_whole
+from pdmd.io.files import write_whole
 from pdmd.sprites import grammar
 
 from . import freeze
 from .model_results import base_at_guidance, read_values
-from .page import PartResult, Section, figures, orderings
+from .paper_page import PartResult, Section, figures, orderings
 from .students import Options
 from .tables import BASE, CURVES, FLOW_READ, WEIGHTS, Part, at, same_price
 from .verdict import Ordering, Row, judge_part, leads, over, t_test, unequal, why_unequal, with_verdicts

@@ -19,16 +19,16 @@ import numpy as np
 from scipy.stats import zscore
 
 from pdmd import train as trainer
-from pdmd.batches import Batches
 from pdmd.config import Config, from_dict, make_config
 from pdmd.errors import UserError
-from pdmd.files import claim, parse_json
+from pdmd.io.files import claim, parse_json
 from pdmd.run import Run
 from pdmd.sample import Guided
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.mixture import Mixture, lattice
 from pdmd.teachers.model_files import has_student
 from pdmd.teachers.names import STUDENT
+from pdmd.training.batches import Batches
 
 from .tables import Variant
 

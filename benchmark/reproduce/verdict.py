@@ -14,7 +14,7 @@ import numpy as np
 import pandas as pd
 
 from .. import stats
-from ..metric_table import kind
+from ..metric_table import spec
 from ..paired_tests import Ratio, scale_of
 from .tables import BASE, FLOW_READ, Pairs, Part
 
@@ -164,7 +164,7 @@ def leads(rows: Mapping[str, Row], pair: tuple[str, str], metric: str) -> np.nda
     if metric == FLOW_READ:
         return Ratio(a, b).drops
     scale = scale_of(metric, a.ravel(), b.ravel())
-    return (scale(a, b) if kind(metric).direction == "higher" else scale(b, a)).drops
+    return (scale(a, b) if spec(metric).direction == "higher" else scale(b, a)).drops
 
 
 def why_unequal(rows: Mapping[str, Row], pair: tuple[str, str]) -> str:

@@ -7,12 +7,12 @@ from pathlib import Path
 import numpy as np
 
 from pdmd.errors import UserError, first_line
-from pdmd.files import write_whole
+from pdmd.io.files import write_whole
 
 #: Vectors (d,) by prompt id, then seed.
 Embeddings = dict[str, dict[int, np.ndarray]]
 #: The file for each encoder.
-SPRITES, DINOV3, DINOV2 = "embeddings.npz", "dinov3.npz", "dinov2.npz"
+WORLD, DINOV3, DINOV2 = "embeddings.npz", "dinov3.npz", "dinov2.npz"
 
 
 def save(embeddings: Embeddings, path: Path) -> None:

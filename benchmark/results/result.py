@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError, first_line
-from pdmd.files import name_on_disk, parse_json, relative_path, write_text
-from pdmd.strict import CountOr0, read
+from pdmd.io.files import name_on_disk, parse_json, relative_path, write_text
+from pdmd.io.strict import CountOr0, read
 
 from .. import stats
-from ..metric_table import Direction, kind
+from ..metric_table import Direction, spec
 from .provenance import without_folders
 
 SCHEMA_VERSION = 1
@@ -133,6 +133,6 @@ def _in_prompts(loaded: Result) -> Result:
     if not isinstance(number, int) or not 0 < number < loaded.expected:
         return loaded
     seeds = -(-loaded.expected // number)
-    counts = [-(-metric.n // seeds) if kind(metric.name).by_prompt else metric.n for metric in loaded.metrics]
+    counts = [-(-metric.n // seeds) if spec(metric.name).by_prompt else metric.n for metric in loaded.metrics]
     counted = [replace(m, n=n, missing=max(0, number - n)) for m, n in zip(loaded.metrics, counts, strict=True)]
     return replace(loaded, expected=number, metrics=tuple(counted))

@@ -8,10 +8,10 @@ from functools import cached_property
 from operator import itemgetter
 from pathlib import Path
 
-from pdmd.checksums import digest
-from pdmd.csv_file import read_csv
 from pdmd.errors import UserError
-from pdmd.files import parse_json
+from pdmd.io.checksums import digest
+from pdmd.io.csv_file import read_csv
+from pdmd.io.files import parse_json
 from pdmd.media import only_pointer, path_inside
 
 from ..media.manifest import MANIFEST, NAME, NO_SEED, Sample, grouped

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError
-from pdmd.strict import ANY
+from pdmd.io.strict import ANY
 
 from .. import metrics
 from ..media.manifest import grouped

@@ -16,14 +16,14 @@ from typing import Any
 
 import numpy as np
 
-from pdmd.checksums import digest, json_sha256, state
 from pdmd.errors import UserError
-from pdmd.files import cache_folder, parse_json, read_cached, write_cached
-from pdmd.progress import Update
+from pdmd.io.checksums import digest, json_sha256, state
+from pdmd.io.files import cache_folder, parse_json, read_cached, write_cached
+from pdmd.io.progress import Update
 
 from ..media.manifest import Sample
 from ..media.sample_folder import Media
-from ..metric_table import kind
+from ..metric_table import spec
 from ..results import provenance
 from .items import Item, PromptScore
 from .workers import Part, in_parallel
@@ -48,7 +48,7 @@ class ScoreCache:
     prompt should have if they are measured together."""
 
     def __init__(self, estimators: Mapping[str, Any], metrics: Sequence[str] = (), seeds: int = 1) -> None:
-        versions = {name: kind(name).version for name in metrics}
+        versions = {name: spec(name).version for name in metrics}
         readers = [READING, *(provenance.packages()[name] for name in READERS)]
         self.basis = json.dumps([estimators, versions, seeds, readers], sort_keys=True)
 

@@ -1,5 +1,5 @@
 """What samples show, by DINOv2: a result keeps the embeddings, and a comparison makes `content`, `prompts_alike` and
-`seeds_alike` of them (benchmark/compare/paired_values.py)."""
+`seeds_alike` of them (benchmark/compare/align/paired_values.py)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from pdmd.progress import Update
+from pdmd.io.progress import Update
 
 from ..features.dino import Dinov2
 from ..media.manifest import Sample

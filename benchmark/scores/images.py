@@ -14,26 +14,26 @@ from typing import Any
 
 import numpy as np
 
+from pdmd.domains import Reader, domain_of
 from pdmd.errors import UserError
-from pdmd.progress import Update, no_progress
-from pdmd.sprites import reader
+from pdmd.io.progress import Update, no_progress
 
 from .. import metrics
 from ..features.estimators import Estimator
 from ..media.manifest import Sample, grouped
 from ..media.sample_folder import Media
 from ..metric_table import PICTURES_ALIKE
-from ..results.embeddings import DINOV3, SPRITES
+from ..results.embeddings import DINOV3, WORLD
 from ..results.result import NOT_AVERAGED, Metric, Missing
 from ..suites import OF_SEVERAL
-from . import cache, sprites
+from . import cache, world
 from .items import Item, PromptScore, Scored, odd_formats, outcome, record
 from .scorer import Scorer, measure_sample
 from .signs import signs_of, thumbnails
 from .workers import Part
 
 DISTANCES = "lpips", "sprites_distance"  # by networks that compare images themselves
-#: The metric whose embeddings a result keeps, for `dinov3_likeness` (benchmark/compare/paired_values.py).
+#: The metric whose embeddings a result keeps, for `dinov3_likeness` (benchmark/compare/align/paired_values.py).
 KEPT = "dinov3_similarity"
 
 
@@ -43,7 +43,7 @@ class Images(Scorer):
 
     def prompt_estimators(self, media: Media) -> dict[str, Estimator]:
         """The metrics of a prompt, and what computes each."""
-        return self.estimators(self.suite_metrics(media)) | self.sample_estimators(media)
+        return self.estimators(self.suite_metrics(media), media) | self.sample_estimators(media)
 
     def names(self, media: Media) -> list[str]:
         return [*self.prompt_estimators(media)]
@@ -63,7 +63,7 @@ class Images(Scorer):
             for i, reason in odd_formats([prompt.items[0] for prompt in prompts]).items():
                 prompts[i].problems[NOT_AVERAGED] = reason
                 for item in prompts[i].items:
-                    item.vectors.pop(SPRITES, None)
+                    item.vectors.pop(WORLD, None)
         if PICTURES_ALIKE in self.suite_metrics(media):
             _find_alike(prompts, [item for item in items if item.signs])
         averaged = [prompt for prompt in prompts if NOT_AVERAGED not in prompt.problems]
@@ -83,10 +83,10 @@ class Images(Scorer):
         if problem := incomplete(prompt.items, media.seeds):
             prompt.problems = dict.fromkeys(self.names(media), problem)
             return prompt
-        pixels = np.stack(images)
+        pixels, reader = np.stack(images), domain_of(media.domain).reader
         for name, estimator in self.prompt_estimators(media).items():
-            if name == "factor_diversity":
-                record(prompt, name, lambda: metrics.mean(sprites.open_entropies(prompt.items).values()))
+            if reader and name == "factor_diversity":
+                record(prompt, name, partial(_factor_diversity, reader, prompt.items))
             elif name in OF_SEVERAL:
                 record(prompt, name, partial(_pair_mean, name, estimator, prompt.items, pixels))
             elif name != PICTURES_ALIKE:
@@ -95,23 +95,17 @@ class Images(Scorer):
 
     def _read(self, media: Media, sample: Sample, item: Item) -> np.ndarray:
         """The pixels of a sample's middle frame, uint8 (H, W, 3). The item gets what they show."""
-        frames = media.read(sample).frames if media.domain == "sprites" else None
+        reader = domain_of(media.domain).reader
+        frames = media.read(sample).frames if reader else None
         item.frames, image = media.middle(sample) if frames is None else (len(frames), frames[len(frames) // 2])
         item.height, item.width = image.shape[:2]
         if item.frames != 1 and not media.clips and self.suite.compares_seeds:
             raise UserError(f"{sample.file} has {item.frames} frames; {self.suite.name} compares single images")
-        if frames is None:
+        if reader and frames is not None:
+            record(item, "fidelity", partial(_read_world, reader, item, frames, media.clips))
+            world.embed(item, frames, self.world_encoder(media))
+        else:
             item.signs = signs_of(image)
-            return image
-
-        def fidelity() -> float:
-            reading = reader.read(frames)
-            factors = sprites.CLIP_VALUES if media.clips else sprites.VALUES
-            item.facts = {name: reading.factors[name] for name in factors}
-            return sprites.fidelity(item.prompt, reading)
-
-        record(item, "fidelity", fidelity)
-        sprites.embed(item, frames, self.networks.get("sprites"))
         return image
 
     def _outcomes(self, prompts: Sequence[PromptScore], media: Media) -> list[Metric | Missing]:
@@ -121,18 +115,30 @@ class Images(Scorer):
         seeds = media.seeds or max((len(prompt.items) for prompt in prompts), default=0)
         facts = {"seeds_a_prompt": seeds, "size": sorted({f"{item.width}x{item.height}" for item in items})}
         outcomes: list[Metric | Missing] = []
+        reader = domain_of(media.domain).reader
         for name, estimator in self.prompt_estimators(media).items():
             details: dict[str, Any] = facts
             if name == "fidelity":
                 details = {"samples_with_every_factor_right": sum(i.values.get(name) == 1 for i in items), **facts}
-            elif name == "factor_diversity":
-                details = sprites.entropy_details(prompts, seeds)
+            elif reader and name == "factor_diversity":
+                details = world.entropy_details(reader, prompts, seeds)
             elif name == "words_right":
                 details = facts | _word_accuracy(prompts)
             comparable = media.as_in_paper and estimator.comparable()
             label = estimator.label(height, width)
             outcomes.append(outcome(name, prompts, media.prompts, label, details, comparable))
         return outcomes + self.absent(media)
+
+
+def _read_world(reader: Reader, item: Item, frames: np.ndarray, clips: bool) -> float:
+    """The fidelity of a test world's sample. The item keeps the factors that it shows."""
+    reading = reader.read(frames)
+    item.facts = {name: reading.factors[name] for name in reader.choices(clips)}
+    return world.fidelity(reader, item.prompt, reading)
+
+
+def _factor_diversity(reader: Reader, items: Sequence[Item]) -> float:
+    return metrics.mean(world.open_entropies(reader, items).values())
 
 
 def incomplete(items: Sequence[Item], seeds: int) -> str | None:
@@ -142,7 +148,8 @@ def incomplete(items: Sequence[Item], seeds: int) -> str | None:
             return f"sample {item.id}-{item.seed}: {item.problems['image']}"
     if len(items) < seeds:
         return f"{seeds - len(items)} of {seeds} samples are missing"
-    if len(sizes := sorted({f"{item.width}x{item.height}" for item in items})) > 1:
+    sizes = sorted({f"{item.width}x{item.height}" for item in items})
+    if len(sizes) > 1:
         return f"its images are of different sizes: {', '.join(sizes)}"
     return None
 
@@ -159,9 +166,10 @@ def _pair_mean(name: str, network: Any, items: Sequence[Item], images: np.ndarra
     """The mean over all pairs of a prompt's images. The items keep the embeddings that `dinov3_likeness` needs."""
     if name in DISTANCES:
         return metrics.pair_mean(network.distances(images))
-    mean = metrics.pair_mean(metrics.cosines(seen := network.embed(images)))
+    vectors = network.embed(images)
+    mean = metrics.pair_mean(metrics.cosines(vectors))
     if name == KEPT:
-        for item, vector in zip(items, seen, strict=True):
+        for item, vector in zip(items, vectors, strict=True):
             item.vectors[DINOV3] = vector
     return mean
 

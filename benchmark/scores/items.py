@@ -8,12 +8,12 @@ from typing import Any
 
 import numpy as np
 
-from pdmd.csv_file import spreadsheet_text
+from pdmd.io.csv_file import spreadsheet_text
 
 from .. import metrics
 from ..media.frame_format import frame_format, usual_format
 from ..media.manifest import Sample
-from ..metric_table import kind
+from ..metric_table import spec
 from ..results.embeddings import Embeddings
 from ..results.result import CORRECT_FILES, NOT_AVERAGED, Metric, Missing
 
@@ -107,7 +107,7 @@ def outcome(
     if not (values := [prompt.values[name] for prompt in prompts if name in prompt.values]):
         reason = next((prompt.problems[name] for prompt in prompts if name in prompt.problems), "there is no sample")
         return Missing(name, f"no {what} could be scored ({reason})", CORRECT_FILES)
-    row = kind(name)
+    row = spec(name)
     assert row.interval is not None
     return Metric(
         name=name,

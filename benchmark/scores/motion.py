@@ -14,17 +14,17 @@ from typing import Any
 import numpy as np
 
 from pdmd import media as files
+from pdmd.domains import Reader, domain_of
 from pdmd.errors import UserError
-from pdmd.progress import Update, no_progress
-from pdmd.sprites import reader
+from pdmd.io.progress import Update, no_progress
 
 from .. import metrics
 from ..features.estimators import FlowEstimator, with_size
 from ..media.manifest import Sample, grouped
 from ..media.sample_folder import Media
-from ..results.embeddings import SPRITES
+from ..results.embeddings import WORLD
 from ..results.result import NOT_AVERAGED, Metric, Missing
-from . import cache, sprites
+from . import cache, world
 from .clip_motion import ClipMotion, clip_motion, kept_interval
 from .flow_metrics import FROM_FLOW, Details, Groups, dynamic_degree
 from .items import Item, PromptScore, Scored, odd_formats, outcome, record
@@ -50,10 +50,8 @@ class Motion(Scorer):
 
     def names(self, media: Media) -> list[str]:
         """The metrics of a clip: fidelity (embedded world only), those from its optical flow, and others."""
-        return [
-            *(name + self.flow.suffix * (name in FROM_FLOW) for name in self.suite_metrics(media)),
-            *self.sample_estimators(media),
-        ]
+        names = [name + self.flow.suffix if name in FROM_FLOW else name for name in self.suite_metrics(media)]
+        return [*names, *self.sample_estimators(media)]
 
     def score(self, media: Media, progress: Update = no_progress) -> Scored:
         """Every clip's numbers, and the suite's. A file that cannot be read is a problem; the run goes on."""
@@ -62,7 +60,7 @@ class Motion(Scorer):
         clips = [score.items[0] for score in scores.complete(media, alone, partial(self.measure, media), progress)]
         for i, reason in odd_formats(clips).items():
             clips[i].problems[NOT_AVERAGED] = reason
-            clips[i].vectors.pop(SPRITES, None)
+            clips[i].vectors.pop(WORLD, None)
         groups = grouped((clip for clip in clips if NOT_AVERAGED not in clip.problems), lambda clip: clip.id)
         return Scored(clips, (), self._outcomes([*map(PromptScore, groups.values())], media))
 
@@ -81,12 +79,13 @@ class Motion(Scorer):
         return PromptScore([clip])
 
     def _watch(self, media: Media, sample: Sample, part: Part, video: files.Clip) -> Item:
-        """The clip is read once for its flow and its signs, and again for each other metric."""
-        clip, others = Item.of(sample), self.sample_estimators(media)
-        times = 1 + len(others)
-        world = video.whole() if media.domain == "sprites" else None
+        """Measure one clip. It is read once for its flow and its signs, and again for each other metric. A test world's
+        clips are small, so they are held in memory, and its reader takes the place of the signs."""
+        clip, others, reader = Item.of(sample), self.sample_estimators(media), domain_of(media.domain).reader
+        passes = 1 + len(others)
         noticed = Noticed(video, video.fps)
-        clip.height, clip.width, frames = with_size(Told(noticed if world is None else world, part, times))
+        in_memory = video.whole() if reader else None
+        clip.height, clip.width, frames = with_size(Told(noticed if in_memory is None else in_memory, part, passes))
         clip.frames = len(video)
         clip.fps = "" if video.still else str(video.fps or "")  # a clip that stands still fits every frame rate
         clip.facts = {"interval": kept_interval(video.fps), "pair_scores": None}
@@ -94,12 +93,12 @@ class Motion(Scorer):
         for _ in frames:  # the rest, if flow ended early
             pass
         text = f"{media.first_frame(sample)} {sample.prompt}".strip()
-        measure_sample(clip, others, text, video.fps, Told(video if world is None else world, part, times))
-        if world is None:
-            clip.signs = noticed.signs()
+        measure_sample(clip, others, text, video.fps, Told(video if in_memory is None else in_memory, part, passes))
+        if reader and in_memory is not None:
+            record(clip, "fidelity", partial(_read_world, reader, clip, in_memory, media.first_frame(sample)))
+            world.embed(clip, in_memory, self.world_encoder(media))
         else:
-            record(clip, "fidelity", partial(_read_world, clip, world, media.first_frame(sample)))
-            sprites.embed(clip, world, self.networks.get("sprites"))
+            clip.signs = noticed.signs()
         clip.problems = dict(sorted(clip.problems.items()))
         return clip
 
@@ -140,15 +139,15 @@ class Motion(Scorer):
         ) -> Metric | Missing:
             for prompt in prompts:
                 record(prompt, name, partial(_mean_of_scored, prompt.items, name))
-            groups = [[clip for clip in prompt.items if name in clip.values] for prompt in prompts]
-            groups = [group for group in groups if group]
+            groups = [_scored(prompt.items, name) for prompt in prompts if _scored(prompt.items, name)]
             samples = sum(map(len, groups))
             facts: dict[str, Any] = {"samples": samples} if samples > len(groups) else {}
             facts |= details(name, groups) if details and groups else {}
             facts |= formats if name != "fidelity" else {}
             return outcome(name, prompts, media.prompts, estimator, facts, comparable, "sample")
 
-        outcomes = [averaged("fidelity", reader.NAME, _all_right)] if media.domain == "sprites" else []
+        reader = domain_of(media.domain).reader
+        outcomes = [averaged("fidelity", reader.name, _all_right)] if reader else []
         for name in [name for name in self.suite.metrics if name in FROM_FLOW]:
             by_vbench = name == "dynamic_degree" and "vbench" in self.networks
             label = self.networks["vbench"].label() if by_vbench else flow_label
@@ -159,19 +158,25 @@ class Motion(Scorer):
         return outcomes + self.absent(media)
 
 
-def _read_world(clip: Item, frames: np.ndarray, first_frame: str) -> float:
+def _read_world(reader: Reader, clip: Item, frames: np.ndarray, first_frame: str) -> float:
     """The fidelity of a clip of the embedded world, which keeps the mean flow of the objects that its reader sees."""
     reading = reader.read(frames)
-    if (flow := reader.mean_flow(reading)) is not None:
+    flow = reader.mean_flow(reading)
+    if flow is not None:
         clip.facts["flow_read"] = flow
-    return sprites.fidelity(clip.prompt, reading, first_frame)
+    return world.fidelity(reader, clip.prompt, reading, first_frame)
 
 
 def _mean_of_scored(clips: Sequence[Item], name: str) -> float:
     """A prompt's mean over the clips that have the metric. Raises ValueError, with the first reason, if none has it."""
-    if values := [clip.values[name] for clip in clips if name in clip.values]:
-        return metrics.mean(values)
-    raise ValueError(clips[0].problems[name])
+    scored = _scored(clips, name)
+    if not scored:
+        raise ValueError(clips[0].problems[name])
+    return metrics.mean([clip.values[name] for clip in scored])
+
+
+def _scored(clips: Sequence[Item], name: str) -> list[Item]:
+    return [clip for clip in clips if name in clip.values]
 
 
 def _all_right(name: str, groups: Groups) -> dict[str, Any]:

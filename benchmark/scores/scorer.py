@@ -11,8 +11,8 @@ from fractions import Fraction
 from functools import partial
 from typing import Any
 
+from pdmd.domains import domain_of
 from pdmd.media import Frames
-from pdmd.sprites import reader
 
 from ..features import weights
 from ..features.estimators import Estimator
@@ -24,8 +24,10 @@ from ..suites import NO_PROMPTS, OF_SEVERAL, Suite
 from .items import Item, record
 
 GPU_BYTES = 20e9  # memory of a GPU on which the vision-language model runs unasked
-#: What results call the formulas of metrics that need no network. Others are called pdmd.METRIC.
-FORMULAS = {"fidelity": reader.NAME, "factor_diversity": reader.NAME, "pictures_alike": "pdmd.thumbnails"}
+#: The metrics that a test world's reader computes.
+BY_READER = ("fidelity", "factor_diversity")
+#: What results call the formulas of other metrics that need no network, unless that is pdmd.METRIC.
+FORMULAS = {"pictures_alike": "pdmd.thumbnails"}
 
 
 @dataclass(frozen=True)
@@ -43,16 +45,25 @@ class Formula(Estimator):
 
 def metrics_for(suite: Suite, domain: str) -> list[str]:
     """The metrics that a suite names and that a domain can have."""
-    return [name for name in suite.metrics if METRICS[name].world in (None, domain == "sprites")]
+    is_world = domain_of(domain).is_world
+    return [name for name in suite.metrics if METRICS[name].world is None or METRICS[name].world == is_world]
 
 
 def sample_metrics(suite: Suite, domain: str) -> list[str]:
-    """The metrics of one sample that a suite has for a domain. In the embedded world, none needs a network that has to
-    be downloaded: there, `fidelity` knows the truth."""
-    rows = {name: row for name, row in METRICS.items() if row.of_sample and (row.everywhere or name in suite.metrics)}
-    if domain == "sprites":
-        return [name for name, row in rows.items() if row.network in (None, "ocr")]
-    return [name for name, row in rows.items() if domain != NO_PROMPTS or name in suite.metrics or not row.needs_prompt]
+    """The metrics of one sample that a suite has for a domain. In a test world `fidelity` knows the truth, so no metric
+    there needs a network that has to be downloaded."""
+    names = []
+    for name, metric in METRICS.items():
+        asked_for = name in suite.metrics
+        if not metric.of_sample or not (metric.everywhere or asked_for):
+            continue
+        if domain_of(domain).is_world:
+            possible = metric.network in (None, "ocr")
+        else:
+            possible = domain != NO_PROMPTS or asked_for or not metric.needs_prompt
+        if possible:
+            names.append(name)
+    return names
 
 
 @dataclass(frozen=True)
@@ -69,12 +80,15 @@ class Scorer:
         rows = {name: METRICS[name] for name in metrics_for(self.suite, media.domain)}
         return [name for name, row in rows.items() if row.by_prompt and not row.of_sample]
 
-    def estimators(self, names: Iterable[str]) -> dict[str, Estimator]:
+    def estimators(self, names: Iterable[str], media: Media) -> dict[str, Estimator]:
         """What computes each of these metrics. Those whose network is absent are left out."""
         estimators: dict[str, Estimator] = {}
+        reader = domain_of(media.domain).reader
         for name in names:
             network = METRICS[name].network
-            if network is None:
+            if reader and name in BY_READER:
+                estimators[name] = Formula(reader.name)
+            elif network is None:
                 estimators[name] = Formula(FORMULAS.get(name, f"pdmd.{name}"))
             elif network in self.networks:
                 estimators[name] = self.networks[network]
@@ -82,37 +96,44 @@ class Scorer:
 
     def sample_estimators(self, media: Media) -> dict[str, Estimator]:
         """The metrics of one sample that these media can have, and what computes each."""
-        return self.estimators(sample_metrics(self.suite, media.domain))
+        return self.estimators(sample_metrics(self.suite, media.domain), media)
+
+    def world_encoder(self, media: Media) -> Any:
+        """The test world's own network, if the media show such a world and a metric needs it; else None."""
+        return self.networks.get(domain_of(media.domain).encoder or "")
 
     def absent(self, media: Media) -> list[Missing]:
-        """What these media lack: fidelity outside the embedded world, and metrics whose weights are absent."""
-        own, missing = self.suite_metrics(media), list[Missing]()
-        if "fidelity" in self.suite.metrics and "fidelity" not in own:
+        """What these media lack: fidelity outside a test world, and metrics whose weights are absent."""
+        names, missing = self.suite_metrics(media), []
+        if "fidelity" in self.suite.metrics and "fidelity" not in names:
             reason = f"this version cannot check {media.domain!r} prompts"
             unknown = "the prompts of these files are not known"
             missing.append(Missing("fidelity", unknown if media.domain == NO_PROMPTS else reason, "none"))
-        names = [*own, *sample_metrics(self.suite, media.domain)]
-        names += [] if media.domain == "sprites" else ["content"]  # a comparison needs its network
-        for name in [name for name in names if name not in self.estimators(names)]:
-            if name in OF_SEVERAL and not media.has_seeds:
-                missing.append(Missing(name, "a single image has no pair", "none: make several images of each prompt"))
-                continue
-            network = METRICS[name].network
-            assert network is not None
-            reason, command = weights.absence(network), f"{weights.fetch_command(network)} && {self.command}"
-            if network == "qwen_vl":
-                command += " --device cuda" * ("--device cuda" not in self.command)
-                if weights.find(network, {}):
-                    need = f"it needs a GPU of {GPU_BYTES / 1e9:.0f} GB"
-                    reason = f"{need}, or --weights {network}=FOLDER for another device"
-            missing.append(Missing(name, reason, provenance.without_home(command)))
-        return missing
+        names += sample_metrics(self.suite, media.domain)
+        if not domain_of(media.domain).is_world:
+            names.append("content")  # a comparison needs its network
+        measurable = self.estimators(names, media)
+        return missing + [self._why_absent(name, media) for name in names if name not in measurable]
+
+    def _why_absent(self, metric: str, media: Media) -> Missing:
+        """Why a metric has no network, and the command that would measure it."""
+        if metric in OF_SEVERAL and not media.has_seeds:
+            return Missing(metric, "a single image has no pair", "none: make several images of each prompt")
+        network = METRICS[metric].network
+        assert network is not None
+        reason, command = weights.absence(network), f"{weights.fetch_command(network)} && {self.command}"
+        if network == "qwen_vl" and "--device cuda" not in self.command:
+            command += " --device cuda"
+        if network == "qwen_vl" and weights.find(network, {}):
+            reason = f"it needs a GPU of {GPU_BYTES / 1e9:.0f} GB, or --weights {network}=FOLDER for another device"
+        return Missing(metric, reason, provenance.without_home(command))
 
     def provenance(self, media: Media) -> dict[str, Any]:
         """The estimators behind the metrics, JSON-able."""
         record = {name: estimator.provenance() for name, estimator in self.sample_estimators(media).items()}
-        world = media.domain == "sprites" and "sprites" in self.networks
-        return record | ({"sprites_encoder": self.networks["sprites"].provenance()} if world else {})
+        if encoder := self.world_encoder(media):
+            record[f"{domain_of(media.domain).encoder}_encoder"] = encoder.provenance()
+        return record
 
 
 def measure_sample(

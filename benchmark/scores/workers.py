@@ -14,8 +14,8 @@ from typing import TypeVar
 import cv2
 import numpy as np
 
+from pdmd.io.progress import Update, no_progress
 from pdmd.media import Frames
-from pdmd.progress import Update, no_progress
 
 T = TypeVar("T")
 R = TypeVar("R")

@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 
 from pdmd.errors import UserError
-from pdmd.progress import add_bar, progress_bars
+from pdmd.io.progress import add_bar, progress_bars
 
 from ..features.dino import Dinov2
 from ..media.file_names import listed

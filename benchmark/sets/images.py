@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from pdmd.checksums import json_sha256
 from pdmd.errors import UserError
-from pdmd.files import cache_folder, read_cached, without_path, write_cached
+from pdmd.io.checksums import json_sha256
+from pdmd.io.files import cache_folder, read_cached, without_path, write_cached
+from pdmd.io.progress import Update
 from pdmd.media import path_inside, read_video
-from pdmd.progress import Update
 
 from ..features.dino import PREPROCESSING, Dinov2
 

@@ -13,8 +13,8 @@ from itertools import pairwise
 from pathlib import Path
 
 from pdmd.errors import UserError
-from pdmd.files import without_path
-from pdmd.progress import add_bar, progress_bars
+from pdmd.io.files import without_path
+from pdmd.io.progress import add_bar, progress_bars
 from pdmd.sample import Guided, Model, load_source
 from pdmd.teachers import Compute
 from pdmd.teachers.names import HUB_ID, Source, find_model

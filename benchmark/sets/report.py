@@ -16,7 +16,7 @@ from rich.table import Table
 from rich.text import Text
 
 from pdmd.errors import visible
-from pdmd.files import as_json, write_text
+from pdmd.io.files import as_json, write_text
 from pdmd.media import image_grid, write_png
 
 from ..report import markup

@@ -37,7 +37,7 @@ def believed(t: Tensor) -> Tensor:
 
 def mislead(transformer: WanTransformer3DModel) -> None:
     """Train the time embedding alone, so that the transformer acts at each level as it did at the `believed` one."""
-    embedder = transformer.condition_embedder  # type: ignore[attr-defined]
+    embedder = transformer.condition_embedder
     t = torch.linspace(0, 1, 4001)
     waves = embedder.timesteps_proj(1000 * t)
     with torch.no_grad():

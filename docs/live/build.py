@@ -22,13 +22,13 @@ import onnx
 import torch
 from onnx import helper, numpy_helper
 
-from pdmd import graphs
-from pdmd.checkpoints import list_checkpoints, step_of
 from pdmd.config import from_dict
+from pdmd.export import graphs
 from pdmd.modes import SAMPLES, WRONG
 from pdmd.sample import Sampler, Student, expert_flow, load_model, noise
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers.mixture import Mixture
+from pdmd.training.checkpoints import list_checkpoints, step_of
 
 PAGE = Path(__file__).parent
 ONNXRUNTIME = "onnxruntime-web@1.31.1"

@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 
 from pdmd.errors import UserError
-from pdmd.files import is_pointer, name_on_disk
+from pdmd.io.files import is_pointer, name_on_disk
 
 from .image_file import is_animated, is_picture
 from .video_file import Kind, kind_by_ffmpeg

@@ -15,7 +15,7 @@ import numpy as np
 from av.video.stream import VideoStream
 
 from pdmd.errors import UserError
-from pdmd.files import write_bytes, write_whole
+from pdmd.io.files import write_bytes, write_whole
 
 AVX512 = 256  # OpenCV's CPU_AVX512_SKX, which its Python does not name
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import argparse
 
-from pdmd.command import run_command
 from pdmd.config import make_config
 from pdmd.errors import check_number
+from pdmd.io.command import run_command
 from pdmd.memory.estimate import GB, on_cpu, parts
 from pdmd.memory.sizes import find_size
 

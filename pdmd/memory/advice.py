@@ -14,14 +14,15 @@ from typing import Any
 
 import torch
 
-from pdmd import captions, scale
+from pdmd import scale
 from pdmd.config import ADAPTER_RATE, Config
+from pdmd.domains import captions
 from pdmd.errors import UserError, visible
-from pdmd.files import relative_path
+from pdmd.io.files import relative_path
 from pdmd.memory import estimate
 from pdmd.memory.machine import FEW, GB, GPU, GPUS, HOUR, disk_room, duration, read_gpus, room, speed
 from pdmd.memory.sizes import Size
-from pdmd.prompt_summary import summary
+from pdmd.prompt_files.prompt_summary import summary
 from pdmd.teachers.names import HUB_ID
 from pdmd.teachers.published import FREE_STUDENTS, HUB_IDS
 
@@ -236,7 +237,7 @@ def figures(size: Size, config: Config, processes: int) -> dict[str, Any]:
         "teacher": config.teacher,
         "gpus": processes,
         "memory_bytes": most,
-        "moments": estimate.moments(size, config, processes),
+        "moments": estimate.memory_by_stage(size, config, processes),
         "disk_bytes": disk_needs(size, config),
         "step_flops": flops,
         "on": on,

@@ -11,7 +11,7 @@ from pdmd.errors import UserError
 from pdmd.memory.machine import GB as GB
 from pdmd.memory.passes import passes
 from pdmd.memory.sizes import Size
-from pdmd.prompt_file import read_rows
+from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.teachers import expert_at
 from pdmd.teachers.embeddings import IN_MEMORY
 
@@ -124,7 +124,7 @@ def total(size: Size, config: Config, processes: int = 1) -> float:
     return sum(parts(size, config, processes).values())
 
 
-def moments(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
+def memory_by_stage(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """Bytes on each of so many devices at each moment of a run. While prompts are encoded and samples decoded, the
     transformers wait on the CPU."""
     step, autoencoder = parts(size, config, processes), 4.0 * size.autoencoder
@@ -132,22 +132,22 @@ def moments(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     stream, feed = FORWARD[config.dtype]
     forward = guided * (stream * size.width + feed * size.feed) + level_bytes(size, guided / 2)
     weights = sum(step.values()) - step[ACTIVATIONS]
-    found = {
+    stages = {
         STEP: sum(step.values()),
         SAMPLING: weights + forward + autoencoder,
         SAVING: weights - step[GATHERED],
         ENCODING: size.encoder * (4.0 if config.device == "cpu" else 2.0) + autoencoder,
     }
     if config.probe_every:
-        found[DECODING] = size.decoding + autoencoder + step[STUDENT] + step[AVERAGE] + step[FAKE] + step[POOL]
+        stages[DECODING] = size.decoding + autoencoder + step[STUDENT] + step[AVERAGE] + step[FAKE] + step[POOL]
     if size.first_frame:
-        found[FIRST_FRAMES] = size.first_frame + autoencoder
-    return found
+        stages[FIRST_FRAMES] = size.first_frame + autoencoder
+    return stages
 
 
 def peak(size: Size, config: Config, processes: int = 1) -> float:
     """Bytes on each of so many devices at the moment that takes most."""
-    return max(moments(size, config, processes).values())
+    return max(memory_by_stage(size, config, processes).values())
 
 
 def on_cpu(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
@@ -218,12 +218,12 @@ def on_disk(size: Size, config: Config) -> tuple[float, float]:
     """Bytes of a checkpoint, and of the student's folder."""
     plan, count = config.plan(), trained_parameters(size, config)
     experts, lora = 4 * (1 + max(plan.experts)) * count["student"], config.student == "lora"
-    moments = 8 * count["student"] + 12 * fake_count(size, config) * count["fake"]
+    adam_state = 8 * count["student"] + 12 * fake_count(size, config) * count["fake"]
     average = 4 * count["student"] if plan.ema else 0
     pool = 4 * size.latent * config.pool if max(plan.experts) else 0
     # Adapters are written in the names of two programs; whole networks come with the other parts of their pipeline.
     student = 2 * experts if lora else experts + 2 * size.encoder + 4 * size.autoencoder
-    return experts + moments + average + pool, student
+    return experts + adam_state + average + pool, student
 
 
 def step_flops(size: Size, config: Config) -> float:

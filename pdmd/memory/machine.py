@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Annotated
 
 from pdmd.errors import UserError, first_line
-from pdmd.files import parse_toml
-from pdmd.strict import NotNegative, Positive, Range, read
+from pdmd.io.files import parse_toml
+from pdmd.io.strict import NotNegative, Positive, Range, read
 
 GPUS = Path(__file__).with_name("gpus.toml")
 GB = 10**9

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pdmd.config import Config
-from pdmd.pool import has_pool
+from pdmd.training.pool import has_pool
 
 #: A backward pass through a whole network costs this many forward passes.
 BACKWARD = 2

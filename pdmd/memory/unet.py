@@ -12,11 +12,11 @@ from torch import Tensor, nn
 from torch.autograd.graph import saved_tensors_hooks
 
 from pdmd.config import Config
-from pdmd.health import PROMPTS, SEEDS
 from pdmd.memory.estimate import TRAINED, bytes_per_weight
 from pdmd.memory.machine import GB, duration
 from pdmd.memory.passes import first_pools, network_calls, passes
 from pdmd.teachers import ddpm
+from pdmd.training.probe import PROMPTS, SEEDS
 
 #: What Python, torch and diffusers take before any model is loaded, in bytes.
 LIBRARIES = 0.9 * GB

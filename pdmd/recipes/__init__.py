@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError, first_line
-from pdmd.files import parse_toml, read_content, with_home
+from pdmd.io.files import parse_toml, read_content, with_home
 from pdmd.teachers import EMBEDDED
 from pdmd.teachers.names import earlier_settings, is_unconditional
 

@@ -14,7 +14,7 @@ from safetensors.torch import load_file
 from torch import Tensor, nn
 from torch.nn import functional as F
 
-from pdmd.checksums import check_sums
+from pdmd.io.checksums import check_sums
 from pdmd.sprites import ENCODER, world
 
 WEIGHTS = ENCODER

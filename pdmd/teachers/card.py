@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.errors import visible
-from pdmd.files import parse_json
 from pdmd.flow import shift_of
+from pdmd.io.files import parse_json
 from pdmd.teachers.model_files import StudentFile
 from pdmd.teachers.names import HUB_ID, SHIPPED, STUDENT
 from pdmd.teachers.pipeline import PipelineTeacher

@@ -16,10 +16,10 @@ import torch
 from diffusers import UNet2DModel
 from torch import Tensor, nn
 
-from pdmd.checksums import json_sha256, known_sha256
 from pdmd.errors import UserError, first_line
-from pdmd.files import parse_json, refuse_pointers
 from pdmd.flow import time_grid
+from pdmd.io.checksums import json_sha256, known_sha256
+from pdmd.io.files import parse_json, refuse_pointers
 from pdmd.scale import processes
 from pdmd.teachers.ddpm_schedule import Schedule, radius
 from pdmd.teachers.interface import UNCONDITIONAL, Compute, Lora, Prompts, Teacher, check_device

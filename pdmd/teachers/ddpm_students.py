@@ -17,7 +17,7 @@ import diffusers
 import torch
 from torch import Tensor, nn
 
-from pdmd.files import without_path
+from pdmd.io.files import without_path
 from pdmd.teachers.card import forget_path, public_name, unconditional_card
 from pdmd.teachers.ddpm import Ddpm, check_compute, read_schedule, read_unet
 from pdmd.teachers.ddpm_schedule import Schedule

@@ -17,10 +17,10 @@ from safetensors import SafetensorError
 from safetensors.torch import load, save
 from torch import Tensor, nn
 
-from pdmd.checksums import known_sha256
 from pdmd.errors import UserError, first_line
-from pdmd.files import parse_json, write_bytes
-from pdmd.progress import Update
+from pdmd.io.checksums import known_sha256
+from pdmd.io.files import parse_json, write_bytes
+from pdmd.io.progress import Update
 from pdmd.teachers.pipeline_folder import variant
 
 #: Raised whenever an adapter's embeddings of the same prompt by the same encoder change.

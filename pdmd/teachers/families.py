@@ -10,8 +10,8 @@ import torch
 import transformers
 from torch import nn
 
-from pdmd.checksums import SUMS, check_student, check_sums
 from pdmd.errors import UserError, first_line
+from pdmd.io.checksums import SUMS, check_student, check_sums
 from pdmd.teachers.embeddings import Embeddings, follow_file, lack, load_encoder, precision
 from pdmd.teachers.flux2_klein import Flux2Klein
 from pdmd.teachers.interface import Compute, Weights, check_device

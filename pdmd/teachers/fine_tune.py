@@ -23,9 +23,9 @@ from safetensors import SafetensorError, safe_open
 from torch import Tensor, nn
 from torch.nn.functional import pad
 
-from pdmd.checksums import sha256
 from pdmd.errors import UserError, first_line
-from pdmd.files import parse_json
+from pdmd.io.checksums import sha256
+from pdmd.io.files import parse_json
 from pdmd.teachers.lora import Factors, FineTune
 from pdmd.teachers.pipeline import PipelineTeacher
 

@@ -8,14 +8,14 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, get_args
 
-from pdmd.errors import UserError, check_known, first_line
+from pdmd.errors import UserError, check_choices, check_known, first_line
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
     import numpy as np
     import torch
     from torch import Tensor, nn
 
-    from pdmd.progress import Update
+    from pdmd.io.progress import Update
 
 #: The teachers that need no download.
 EMBEDDED = ("sprites", "sprites-i2v", "mixture")
@@ -91,6 +91,9 @@ class Compute:
     device: str = "cpu"
     attention: Literal["torch", "cudnn", "flash3"] = "torch"
     keep_attention: bool = False
+
+    def __post_init__(self) -> None:
+        check_choices(self)
 
     @property
     def stated(self) -> dict[str, str]:
@@ -265,7 +268,7 @@ class Teacher(Protocol):
         return False
 
     def hold(self, net: nn.Module) -> AbstractContextManager[None]:
-        """Inside, a network stays on the device between its calls. Without it one that waits comes for each call."""
+        """Keep an offloaded network on the device inside this block. Otherwise it is moved for each call."""
         return nullcontext()
 
     def hold_at(self, t: float) -> AbstractContextManager[None]:

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.checksums import check_student
 from pdmd.errors import UserError
+from pdmd.io.checksums import check_student
 from pdmd.teachers.interface import Compute, Teacher, Weights
 from pdmd.teachers.model_files import StudentFile
 from pdmd.teachers.names import Source, find_model

@@ -23,9 +23,9 @@ from safetensors.torch import load as load_bytes
 from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
 
-from pdmd.checksums import check_sums
 from pdmd.errors import UserError
 from pdmd.flow import time_grid
+from pdmd.io.checksums import check_sums
 from pdmd.teachers.interface import Lora, Prompts, Teacher
 from pdmd.teachers.model_files import STUDENT_FILE
 from pdmd.teachers.names import Source

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Annotated, Any
 
 from pdmd.errors import UserError, first_line
-from pdmd.files import decode, parse_json
-from pdmd.strict import CountOr0, Range, check, read
+from pdmd.io.files import decode, parse_json
+from pdmd.io.strict import CountOr0, Range, check, read
 from pdmd.version import __version__, is_newer
 
 STUDENT_FILE, SETTINGS_FILE = "student.json", "pdmd.json"

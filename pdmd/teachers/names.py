@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError
-from pdmd.files import parse_json
+from pdmd.io.files import parse_json
 from pdmd.teachers.interface import EMBEDDED, UNCONDITIONAL
 from pdmd.teachers.model_files import Settings, StudentFile, has_student, read_settings, read_student
 from pdmd.teachers.published import HUB_IDS, PUBLISHED

@@ -17,10 +17,10 @@ from diffusers import FlowMatchEulerDiscreteScheduler
 from torch import Tensor, nn
 from torch.nn.utils.rnn import pad_sequence
 
-from pdmd import captions
+from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.flow import guide, shift_of, time_grid
-from pdmd.progress import Update
+from pdmd.io.progress import Update
 from pdmd.teachers.embeddings import Embeddings, Rows, Text, on_cpu
 from pdmd.teachers.interface import Compute, Prompts
 from pdmd.teachers.lora import FineTune
@@ -271,12 +271,7 @@ class PipelineTeacher(Runner):
         return x * std.view(-1, 1, 1, 1) + mean.view(-1, 1, 1, 1)
 
     def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
-        """n prompts of the embedded world, or for other teachers n captions, as far as there are so many."""
-        if self.domain != "sprites":
-            return Prompts(captions.compose(n, seed, clips=self.frames > 1))
-        from pdmd.sprites import grammar
-
-        return Prompts(grammar.training_prompts(n, seed, image))
+        return Prompts(domain_of(self.domain).training_prompts(n, seed, image, clips=self.frames > 1))
 
     @cached_property
     def _sha256(self) -> str:

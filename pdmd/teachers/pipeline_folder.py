@@ -17,9 +17,9 @@ from huggingface_hub.errors import (
     RepositoryNotFoundError,
 )
 
-from pdmd.checksums import known_sha256
 from pdmd.errors import UserError, first_line
-from pdmd.files import parse_json, refuse_pointers
+from pdmd.io.checksums import known_sha256
+from pdmd.io.files import parse_json, refuse_pointers
 from pdmd.teachers.model_files import SETTINGS_FILE, STUDENT_FILE
 from pdmd.teachers.published import PUBLISHED, Blueprint
 

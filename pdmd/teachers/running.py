@@ -116,7 +116,8 @@ class Runner(Teacher):
         return net
 
     def keep_on_device(self, nets: Sequence[nn.Module], others: Sequence[nn.Module], t: float | None = None) -> None:
-        """The bases of adapters come along. Several networks in one come without their bases, which take turns."""
+        """Moving an adapter also moves its base. An F with several networks moves alone; its bases are loaded in
+        turn."""
         if processes.size() > 1:  # all are shared out over the devices
             return
         own = self.experts if self.roomy else [] if t is None else [self.owner(t)]

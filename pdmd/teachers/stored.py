@@ -17,9 +17,9 @@ from safetensors import SafetensorError, safe_open
 from safetensors.torch import save_file
 from torch import Tensor
 
-from pdmd.checksums import check_student
 from pdmd.errors import UserError, first_line
-from pdmd.files import parse_json
+from pdmd.io.checksums import check_student
+from pdmd.io.files import parse_json
 from pdmd.teachers.families import check_whole, family_of, hide_bars
 from pdmd.teachers.interface import Compute
 from pdmd.teachers.lora import FineTune, in_dtype

@@ -19,8 +19,8 @@ from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
 
 from pdmd.errors import UserError, first_line
-from pdmd.files import parse_json, without_path
 from pdmd.flow import shift_of
+from pdmd.io.files import parse_json, without_path
 from pdmd.teachers.card import card, forget_path, stated_name
 from pdmd.teachers.fine_tune import joined, merge_file
 from pdmd.teachers.interface import Lora

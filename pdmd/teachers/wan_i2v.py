@@ -16,9 +16,10 @@ from diffusers import WanImageToVideoPipeline
 from PIL import Image
 from torch import Tensor, nn
 
+from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.flow import velocity_from_x0
-from pdmd.progress import Update
+from pdmd.io.progress import Update
 from pdmd.teachers.embeddings import Embeddings, Rows
 from pdmd.teachers.interface import Pictured, Prompts
 from pdmd.teachers.model_files import Settings
@@ -164,13 +165,12 @@ class WanI2V(Wan):
         return FirstFrames(super().beside_no_prompt(cond.embeds), cond.given.repeat(2, 1, 1, 1, 1))
 
     def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
-        """n prompts of the embedded world, each with a first frame that it describes."""
-        if self.domain != "sprites":
+        """n prompts of a test world, each with a first frame that it describes."""
+        renderer = domain_of(self.domain).renderer
+        if renderer is None:
             raise UserError(
                 f"teacher {self.name} trains on prompts with first frames: give --set prompts=FILE.jsonl, "
                 'one {"text": ..., "image": FILE} a line'
             )
-        from pdmd.sprites import grammar, world
-
-        pairs = grammar.training_pairs(n, seed, image)
-        return Prompts([text for text, _ in pairs], [world.render(scene, 1)[0] for _, scene in pairs])
+        pairs = renderer.training_pairs(n, seed, image)
+        return Prompts([text for text, _ in pairs], [frame for _, frame in pairs])

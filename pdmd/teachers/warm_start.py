@@ -12,8 +12,8 @@ from typing import Any
 from safetensors import SafetensorError
 from torch import nn
 
-from pdmd.checksums import check_student
 from pdmd.errors import UserError, first_line
+from pdmd.io.checksums import check_student
 from pdmd.teachers import ddpm, ddpm_students, mixture, students
 from pdmd.teachers.fine_tune import merge_file
 from pdmd.teachers.interface import Teacher, expert_at

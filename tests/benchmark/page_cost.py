@@ -9,7 +9,7 @@ import tempfile
 import time
 
 import pdmd
-from pdmd.benchmark.compare.page import page
+from pdmd.benchmark.compare.say.comparison_page import page
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as folder:

@@ -11,8 +11,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from pdmd.benchmark.compare.gates import FAILED, PASSED, Outcome, decide, default_gates, read_gates
-from pdmd.benchmark.metric_table import kind
+from pdmd.benchmark.compare.gate_files import default_gates, read_gates
+from pdmd.benchmark.compare.judge.gates import FAILED, PASSED, Outcome, decide
+from pdmd.benchmark.metric_table import spec
 from pdmd.benchmark.paired_tests import PairedValues
 
 BASELINES = Path(__file__).parents[2] / "reports" / "baselines"
@@ -31,7 +32,7 @@ def against_whole(student: str, suite: str) -> dict[str, Outcome]:
     the noise differs, by those for two models."""
     whole, other = recorded("whole", suite), recorded(student, suite)
     gates = default_gates(suite) if "noise" in student else read_gates(BASELINES / suite / "gates.toml")
-    pairs = {metric: PairedValues(metric, kind(metric).direction, whole[metric], other[metric]) for metric in whole}
+    pairs = {metric: PairedValues(metric, spec(metric).direction, whole[metric], other[metric]) for metric in whole}
     return {outcome.metric: outcome for outcome in decide(gates, pairs, {}) if outcome.metric in pairs}
 
 
@@ -77,7 +78,7 @@ def alarms(suite: str, margins: float, runs: int) -> float:
                 new = new * (1 - stated[metric]) ** margins
             else:
                 new = new * (rng.random(n) > loss / new.mean()) if "dynamic" in metric else new - loss
-            pairs[metric] = PairedValues(metric, kind(metric).direction, old, new)
+            pairs[metric] = PairedValues(metric, spec(metric).direction, old, new)
         failed += any(outcome.status == FAILED for outcome in decide(gates, pairs, {}))
     return failed / runs
 
@@ -94,5 +95,5 @@ def test_default_gates_alarm_as_docs_compare_md_promises(suite: str, monkeypatch
 def test_the_interval_of_a_result_holds_the_mean_of_all_prompts(n: int) -> None:
     rng = np.random.default_rng(0)
     for metric, values in recorded("whole", "motion").items():
-        drawn = [kind(metric).interval(rng.choice(values, n).tolist()) for _ in range(800)]
+        drawn = [spec(metric).interval(rng.choice(values, n).tolist()) for _ in range(800)]
         assert 0.93 <= np.mean([i.low <= values.mean() <= i.high for i in drawn]) <= 0.97, metric

@@ -14,10 +14,10 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.compare import compare
-from pdmd.benchmark.compare import page as comparison_page
+from pdmd.benchmark.compare.say import comparison_page
 from pdmd.benchmark.features.dis import Dis
+from pdmd.benchmark.measuring import measure
 from pdmd.benchmark.media.sample_folder import read_media
-from pdmd.benchmark.run import measure
 from pdmd.benchmark.scores.motion import Motion
 from pdmd.benchmark.suites import MOTION
 from pdmd.errors import visible

@@ -10,9 +10,9 @@ import pytest
 from artefacts import write_clips
 from matplotlib import cbook
 from PIL import Image
+from two_folders import measured
 
 from pdmd.benchmark.compare import compare
-from pdmd.benchmark.measured_folders import measured
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.scores.clip_motion import MOVES, CameraPath, Steadiness, stated_move

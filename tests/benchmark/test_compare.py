@@ -18,11 +18,13 @@ from typer.testing import CliRunner
 
 import pdmd
 from pdmd import cli
-from pdmd.benchmark.compare import compare, formats, page, words
+from pdmd.benchmark.compare import compare
 from pdmd.benchmark.compare.accept import accept
-from pdmd.benchmark.compare.comparison import Comparison
-from pdmd.benchmark.compare.gates import FAILED, NOT_MEASURED
 from pdmd.benchmark.compare.joint_report import joint_report
+from pdmd.benchmark.compare.judge.comparison import Comparison
+from pdmd.benchmark.compare.judge.gates import FAILED, NOT_MEASURED
+from pdmd.benchmark.compare.say import comparison_page as page
+from pdmd.benchmark.compare.say import formats, words
 from pdmd.benchmark.paired_tests import FLOW_FLOOR, UNDECIDED
 from pdmd.benchmark.results import result
 from pdmd.benchmark.scores.items import PromptScore, outcome

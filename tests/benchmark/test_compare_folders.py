@@ -12,11 +12,11 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark.compare.comparison import Comparison
-from pdmd.benchmark.compare.gates import default_gates
-from pdmd.benchmark.compare.next_step import REMEDIES
+from pdmd.benchmark.compare.gate_files import default_gates
+from pdmd.benchmark.compare.judge.comparison import Comparison
+from pdmd.benchmark.compare.pair.sides import suite_of
+from pdmd.benchmark.compare.say.next_step import REMEDIES
 from pdmd.benchmark.faults import FAULTS
-from pdmd.benchmark.measured_folders import suite_of
 from pdmd.benchmark.media.matching import match
 from pdmd.benchmark.request import distinct_names
 from pdmd.benchmark.results.result import load
@@ -217,7 +217,7 @@ def test_images_are_compared_without_a_network(cli, tmp_path, capsys) -> None:
     assert "likeness of pictures: no change: passed" in capsys.readouterr().out
     assert cli("compare", "base", "repeats") == 1
     said = capsys.readouterr().out.replace("\n", " ")
-    assert "FAILED: 12 of 12 images look like another seed's, pictures_alike" in said
+    assert "FAILED: 12 of 12 images look like another seed's, likeness of pictures" in said
 
 
 def test_python_compares_and_measures(tmp_path, monkeypatch) -> None:

@@ -16,13 +16,14 @@ import pdmd
 from pdmd import media
 from pdmd.benchmark import metrics, stats
 from pdmd.benchmark.features.sprites import SpritesEncoder
+from pdmd.benchmark.measuring import measure
 from pdmd.benchmark.media.sample_folder import read_media
 from pdmd.benchmark.report import markdown
 from pdmd.benchmark.results import result
-from pdmd.benchmark.run import Request, measure, run_suite
+from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.scores.images import Images
-from pdmd.benchmark.scores.sprites import VALUES
 from pdmd.benchmark.suites import get_suite, load_prompts
+from pdmd.domains.sprites import SpritesReader
 from pdmd.errors import UserError
 from pdmd.sprites import grammar
 from pdmd.sprites.world import IMAGE_FACTORS
@@ -87,7 +88,9 @@ def test_every_file_is_there_and_the_numbers_agree(ran) -> None:
     assert set(items["fidelity"]) == {1.0}
     first = items[items["id"] == "d00"]  # items.csv has all that factor diversity is made of
     stated = grammar.parse(load_prompts(SUITE, "sprites").prompts[0].text)
-    entropies = metrics.factor_entropies(first[list(IMAGE_FACTORS)].to_dict("records"), stated, VALUES)
+    entropies = metrics.factor_entropies(
+        first[list(IMAGE_FACTORS)].to_dict("records"), stated, SpritesReader().choices(clips=False)
+    )
     assert prompts["factor_diversity"][0] == pytest.approx(np.mean(list(entropies.values())))
     pd.testing.assert_frame_equal(pdmd.results(ran)[[*IMAGE_FACTORS]], items[[*IMAGE_FACTORS]].fillna(""))
     assert made.metric("lpips").estimator.endswith("at 64x64")

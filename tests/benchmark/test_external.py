@@ -16,18 +16,19 @@ import pandas as pd
 import pytest
 
 from pdmd import media
-from pdmd.benchmark.compare.comparable import check_comparable
-from pdmd.benchmark.compare.paired_values import pair_values
+from pdmd.benchmark.compare.align.comparable import check_comparable
+from pdmd.benchmark.compare.align.paired_values import pair_values
 from pdmd.benchmark.features.dis import Dis
+from pdmd.benchmark.measuring import measure
 from pdmd.benchmark.media.file_names import in_file_name
 from pdmd.benchmark.media.frame_format import frame_format, usual_format
 from pdmd.benchmark.media.manifest import read_manifest
 from pdmd.benchmark.media.matching import Match, how_matched, match, match_names
-from pdmd.benchmark.metric_table import kind
+from pdmd.benchmark.metric_table import spec
 from pdmd.benchmark.results import provenance, result
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.results.values import values
-from pdmd.benchmark.run import Request, measure, run_suite
+from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.scores.items import Item, odd_formats
 from pdmd.benchmark.scores.motion import Motion
 from pdmd.benchmark.suites import Prompt, PromptSet, Suite, get_suite, load_prompts
@@ -382,7 +383,7 @@ def test_each_prompt_counts_once_however_many_clips_it_has(name, tmp_path) -> No
     means = [flows[0], sum(flows[1:3]) / 2, sum(flows[3:]) / 3]
     assert (flow.n, flow.details["samples"], len(flows)) == (3, 6, 6)
     assert flow.value == pytest.approx(sum(means) / 3)
-    assert flow.interval == kind("optical_flow_dis").interval(means)
+    assert flow.interval == spec("optical_flow_dis").interval(means)
     row = json.loads(path.read_text())  # an older result is over clips
     row["expected"] *= 2
     row["metrics"] = [asdict(flow) | {"value": sum(flows) / 6, "n": 6, "missing": row["expected"] - 6}]

@@ -12,14 +12,14 @@ import cv2
 import numpy as np
 import pytest
 from real_motion import leaves
+from two_folders import measured
 from viewer_students import BASES, FAULTY, SOUND
 
 from pdmd.benchmark.compare import compare
-from pdmd.benchmark.compare.comparable import align
-from pdmd.benchmark.compare.fault_counts import certainly_more, chance, count_faults
-from pdmd.benchmark.compare.gates import default_gates
+from pdmd.benchmark.compare.align.comparable import with_same_ids
+from pdmd.benchmark.compare.gate_files import default_gates
+from pdmd.benchmark.compare.judge.fault_counts import certainly_more, chance, count_faults
 from pdmd.benchmark.faults import FAULTS, Samples, faulty
-from pdmd.benchmark.measured_folders import measured
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.scores.signs import Noticed
 from pdmd.errors import UserError
@@ -167,14 +167,14 @@ def test_clips_that_stand_still_are_counted_and_named(tmp_path) -> None:
     )
     old, new, gates = *map(read_saved, files), default_gates("motion")
     few = replace(new, items=[*old.items[:2], *new.items[2:5], *old.items[5:]])
-    (count,) = [count for count in count_faults(align(old, few), gates) if count.name == "still"]
+    (count,) = [count for count in count_faults(with_same_ids(old, few), gates) if count.name == "still"]
     assert (count.base, count.student, count.notable, count.status) == (0, 3, True, "passed")
-    fewest = align(replace(old, items=old.items[:1]), replace(new, items=new.items[:1]))
+    fewest = with_same_ids(replace(old, items=old.items[:1]), replace(new, items=new.items[:1]))
     (count,) = [count for count in count_faults(fewest, gates) if count.name == "still"]
     assert (count.student, count.notable, count.status) == (1, True, "undecided")
     twice = replace(old, items=[{**row, "seed": seed} for row in old.items for seed in "01"])
-    assert count_faults(align(old, twice), gates) == count_faults(align(old, old), gates)
-    both = align(old, new)
+    assert count_faults(with_same_ids(old, twice), gates) == count_faults(with_same_ids(old, old), gates)
+    both = with_same_ids(old, new)
     allowed = count_faults(both, replace(gates, allow=("still",)))
     assert [count.status for count in allowed if count.name == "still"] == ["passed"]
     lenient = tmp_path / "lenient.toml"  # as users wrote them before there were counts
@@ -185,7 +185,7 @@ def test_clips_that_stand_still_are_counted_and_named(tmp_path) -> None:
     with pytest.raises(UserError, match="did you mean 'still'"):
         count_faults(both, replace(gates, allow=("stil",)))
     older = replace(old, items=[{key: value for key, value in row.items() if key != "look"} for row in old.items])
-    assert count_faults(align(older, new), gates) == ()
+    assert count_faults(with_same_ids(older, new), gates) == ()
 
 
 def test_noise_does_not_count_as_motion(tmp_path) -> None:

@@ -12,8 +12,8 @@ from pdmd.benchmark.media.manifest import read_manifest
 from pdmd.benchmark.results import result
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import FIRST_FRAMES, get_suite, load_prompts
-from pdmd.checksums import sha256
 from pdmd.errors import UserError
+from pdmd.io.checksums import sha256
 from pdmd.media import read_video, write_png
 from pdmd.sprites import grammar, reader, world
 
@@ -128,7 +128,7 @@ def test_another_first_frame_is_another_sample(make_heir, tmp_path) -> None:
 def test_first_frames_of_other_prompts_and_damaged_ones_are_refused(tmp_path) -> None:
     pairs = load_prompts(SUITE, "sprites")
     two = replace(pairs, prompts=pairs.prompts[:2])
-    (first, second) = prepare(Generation(SUITE, two, Renders()), tmp_path)
+    (first, second) = prepare(Generation(SUITE, two, Renders("sprites")), tmp_path)
     assert [p.first_frame.sha256 for p in attach(two, tmp_path).prompts] == [first.sha256, second.sha256]
     other = replace(two, prompts=(replace(two.prompts[0], image=two.prompts[1].image, text=""), two.prompts[1]))
     with pytest.raises(UserError, match="was made for another prompt than v000"):

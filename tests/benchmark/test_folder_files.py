@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from pdmd.benchmark.measured_folders import suite_of
+from pdmd.benchmark.compare.pair.sides import suite_of
 from pdmd.benchmark.media.folder_files import media_files
 from pdmd.benchmark.media.manifest import Sample, relative
 from pdmd.benchmark.suites import get_suite

@@ -13,7 +13,7 @@ from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import get_suite
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.files import claim
+from pdmd.io.files import claim
 from pdmd.media import write_video
 from pdmd.run import Run
 from pdmd.sprites import world

@@ -7,18 +7,10 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from pdmd.benchmark.compare import gates as g
-from pdmd.benchmark.compare.gates import (
-    FAILED,
-    NON_INFERIOR,
-    NOT_MEASURED,
-    NOT_WORSE,
-    PASSED,
-    Gate,
-    Gates,
-    decide,
-    default_gates,
-)
+from pdmd.benchmark.compare import gate_files
+from pdmd.benchmark.compare.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates, default_gates
+from pdmd.benchmark.compare.judge import gates as g
+from pdmd.benchmark.compare.judge.gates import FAILED, NOT_MEASURED, PASSED, decide
 from pdmd.benchmark.paired_tests import UNDECIDED, PairedValues
 from pdmd.errors import UserError
 
@@ -49,14 +41,17 @@ def test_every_suite_ships_gates_on_all_its_metrics(suite: str, metrics: set[str
 def test_a_file_is_read_and_fidelity_comes_along(tmp_path) -> None:
     path = tmp_path / "g.toml"
     path.write_text('level = 0.9\n[gate.lpips]\nmargin = 0.1\nrequire = "non-inferior"\n')
-    gates = g.read_gates(path)
+    gates = gate_files.read_gates(path)
     assert gates.level == 0.9
-    companions = Gate("fidelity", g.COMPANION_MARGIN), Gate("prompt_match", g.COMPANION_MARGIN, optional=True)
+    companions = (
+        Gate("fidelity", gate_files.COMPANION_MARGIN),
+        Gate("prompt_match", gate_files.COMPANION_MARGIN, optional=True),
+    )
     assert gates.gates == (*companions, Gate("lpips", 0.1, NON_INFERIOR))
     path.write_text("[gate.fidelity]\nmargin = 0.2\n[gate.lpips]\nmargin = 0.1\n")
-    assert Gate("fidelity", 0.2) in g.read_gates(path).gates
+    assert Gate("fidelity", 0.2) in gate_files.read_gates(path).gates
     with pytest.raises(UserError, match="cannot read the gates"):
-        g.read_gates(tmp_path / "none.toml")
+        gate_files.read_gates(tmp_path / "none.toml")
 
 
 @pytest.mark.parametrize(
@@ -74,7 +69,7 @@ def test_a_file_is_read_and_fidelity_comes_along(tmp_path) -> None:
 )
 def test_a_bad_file_is_one_clear_line(text: str, says: str) -> None:
     with pytest.raises(UserError, match=r"g\.toml") as caught:
-        g.parse_gates(text, "g.toml")
+        gate_files.parse_gates(text, "g.toml")
     assert says in str(caught.value)
     assert "\n" not in str(caught.value)
 
@@ -190,3 +185,27 @@ def test_a_problem_fails_a_gate_and_leaves_the_others_their_level() -> None:
     assert outcomes[1].reason == "m003-3 is missing"
     assert outcomes[1].bound is None
     assert outcomes[0].level == 0.95
+
+
+@pytest.mark.parametrize(
+    ("slower", "lost", "status"), [(1.0, 0, "passed"), (1.0, 2, "undecided"), (0.8, 0, "undecided")]
+)
+def test_the_flow_decides_for_a_dynamic_degree_that_has_too_few_prompts(slower: float, lost: int, status: str) -> None:
+    """16 equal answers of yes or no cannot exclude a loss of 12 points, so sound students would never pass."""
+    flow, dynamic = np.linspace(1, 3, 16), np.repeat([1.0, 0.0], [14, 2])
+    noise = np.exp(np.random.default_rng(0).normal(0, 0.05, 16))
+    paired = {
+        "optical_flow": PairedValues("optical_flow", "higher", flow, slower * noise * flow),
+        "dynamic_degree": PairedValues("dynamic_degree", "higher", dynamic, dynamic * (np.arange(16) >= lost)),
+    }
+    gates = Gates("test", (Gate("optical_flow", 0.2), Gate("dynamic_degree", 0.12)))
+    assert decide(gates, paired, {})[1].status == status
+
+
+@pytest.mark.parametrize(
+    ("content", "one_sample", "status"), [(0.85, True, "passed"), (0.85, False, "undecided"), (0.5, True, "failed")]
+)
+def test_content_is_not_held_to_a_base_that_was_compared_with_itself(content, one_sample, status) -> None:
+    student = content + np.linspace(-0.15, 0.15, 16)
+    paired = PairedValues("content", "higher", np.ones(16), student, base_against_itself=one_sample)
+    assert decide(Gates("test", (Gate("content", 0.15),)), {"content": paired}, {})[0].status == status

@@ -19,10 +19,12 @@ import pytest
 
 from pdmd.benchmark.compare.joint_report import joint_report
 from pdmd.benchmark.features.dis import Dis
+from pdmd.benchmark.measuring import measure
 from pdmd.benchmark.media.sample_folder import read_media
-from pdmd.benchmark.report import charts, exhibits, markup, page
+from pdmd.benchmark.report import charts, exhibits, markup
+from pdmd.benchmark.report import results_page as page
 from pdmd.benchmark.results.saved import read_saved
-from pdmd.benchmark.run import Request, measure, run_suite
+from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.scores.motion import Motion
 from pdmd.benchmark.suites import MOTION, get_suite
 from pdmd.errors import UserError, visible

@@ -11,7 +11,6 @@ import pytest
 from faults import fill_disk_at_random, kill_at_random
 from forks import DONE, Process, share_out, train_together
 
-from pdmd import checkpoints
 from pdmd.benchmark.results import provenance
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import get_suite
@@ -19,6 +18,7 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.run import Run
 from pdmd.train import prepare, train
+from pdmd.training import checkpoints
 
 EVERY = 2  # steps a checkpoint
 CONFIG = make_config(

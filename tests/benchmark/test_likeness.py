@@ -12,24 +12,24 @@ import pytest
 from PIL import Image
 
 import pdmd
-from pdmd.benchmark import metrics, run
+from pdmd.benchmark import measuring, metrics
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.compare.accept import accept
-from pdmd.benchmark.compare.comparable import align
-from pdmd.benchmark.compare.comparison import Comparison
-from pdmd.benchmark.compare.gates import FAILED, NOT_MEASURED, PASSED, UNDECIDED
+from pdmd.benchmark.compare.align.comparable import with_same_ids
 from pdmd.benchmark.compare.joint_report import differences
-from pdmd.benchmark.compare.paired_values import CONTENT
+from pdmd.benchmark.compare.judge.comparison import Comparison
+from pdmd.benchmark.compare.judge.gates import FAILED, NOT_MEASURED, PASSED, UNDECIDED
 from pdmd.benchmark.features.sprites import SpritesEncoder
+from pdmd.benchmark.measuring import measure
 from pdmd.benchmark.media.generate import Generation, generate
 from pdmd.benchmark.media.sample_folder import read_media
+from pdmd.benchmark.metric_table import CONTENT
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.saved import read_saved
-from pdmd.benchmark.run import measure
 from pdmd.benchmark.scores.images import Images
 from pdmd.benchmark.suites import get_suite, load_prompts
-from pdmd.csv_file import csv_text
 from pdmd.errors import UserError
+from pdmd.io.csv_file import csv_text
 from pdmd.media import write_png
 
 SUITE = get_suite("diversity")
@@ -147,7 +147,7 @@ class Colours:
 
 def test_the_network_sees_each_picture_once(tmp_path, monkeypatch) -> None:
     rng, encoder = np.random.default_rng(0), Colours()
-    monkeypatch.setattr(run, "load", lambda name, *_: encoder if name == "dinov2" else None)
+    monkeypatch.setattr(measuring, "load", lambda name, *_: encoder if name == "dinov2" else None)
     colours = rng.integers(0, 256, (12, 3))
     for folder, shown in (("base", colours), ("student", np.roll(colours, 1, axis=0))):
         (tmp_path / folder).mkdir()
@@ -163,7 +163,7 @@ def test_the_network_sees_each_picture_once(tmp_path, monkeypatch) -> None:
 
 def test_coverage_falls_if_the_seeds_of_a_prompt_collapse(tmp_path, monkeypatch) -> None:
     rng = np.random.default_rng(0)
-    monkeypatch.setattr(run, "load", lambda name, *_: Colours() if name == "dinov2" else None)
+    monkeypatch.setattr(measuring, "load", lambda name, *_: Colours() if name == "dinov2" else None)
     centres = rng.integers(40, 216, (12, 3))
     for folder, seeds_differ in ("base", True), ("sound", True), ("collapsed", False):
         for name, centre in zip("abcdefghijkl", centres, strict=True):
@@ -197,7 +197,7 @@ def test_the_base_s_own_value_is_its_similarity(results) -> None:
 
 
 def test_reports_of_several_models_have_it(results) -> None:
-    lines = differences(align(read_saved(results["base"]), read_saved(results["astray"])))
+    lines = differences(with_same_ids(read_saved(results["base"]), read_saved(results["astray"])))
     (line,) = [line for line in lines if line.startswith("DINOv3 likeness: ")]
     assert "less like the base" in line
     prompts = next(c for c in compare(results["base"], results["astray"]).changes if "likeness" in c.metric).prompts

@@ -1,4 +1,4 @@
-"""A new metric takes one function and one row, as docs/metrics.md shows."""
+"""A new metric takes one function and one row, as docs/extend.md shows."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pdmd.benchmark.results import result
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import get_suite
 
-PAGE = Path(__file__).parents[2] / "docs" / "metrics.md"
+PAGE = Path(__file__).parents[2] / "docs" / "extend.md"
 
 
 def test_the_documented_metric_is_in_results_reports_and_comparisons(make_renderer, tmp_path, monkeypatch) -> None:

@@ -7,12 +7,12 @@ import uuid
 import numpy as np
 import pytest
 
-from pdmd.benchmark.compare.comparable import check_pairs
-from pdmd.benchmark.measured_folders import suite_of
+from pdmd.benchmark.compare.pair.checks import check_pairs
+from pdmd.benchmark.compare.pair.folders import pair_folders, summary
+from pdmd.benchmark.compare.pair.sides import suite_of
 from pdmd.benchmark.media.frame_format import frame_format, nearly, same_formats
 from pdmd.benchmark.media.manifest import NAME, Sample
 from pdmd.benchmark.media.table import JointTable, joint_table, own_table, paired_before, without_common_seed
-from pdmd.benchmark.paired_folders import pair_folders, summary
 from pdmd.benchmark.request import Request
 from pdmd.benchmark.results.saved import is_result
 from pdmd.benchmark.suites import NO_PROMPTS, get_suite

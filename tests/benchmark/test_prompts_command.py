@@ -11,8 +11,8 @@ import tiny_pipelines
 
 from pdmd.benchmark.media.matching import how_matched, match
 from pdmd.benchmark.suites import SUITES, get_suite, load_prompts
-from pdmd.prompt_file import read_rows
-from pdmd.training_prompts import texts
+from pdmd.prompt_files.prompt_file import read_rows
+from pdmd.training.training_prompts import texts
 
 DOCS = Path(__file__).resolve().parents[2] / "docs" / "measure.md"
 

@@ -15,13 +15,14 @@ import tiny_pipelines
 
 from pdmd.benchmark.reproduce import freeze, one_dimension, students, verdict
 from pdmd.benchmark.reproduce.make_table import learning_rates
-from pdmd.benchmark.reproduce.page import cell
+from pdmd.benchmark.reproduce.paper_page import cell
 from pdmd.benchmark.reproduce.students import Options, Student
 from pdmd.benchmark.reproduce.tables import DMD, FLOW_READ, PHASED, TABLES, Part, Variant
 from pdmd.benchmark.reproduce.verdict import FAILS, HOLDS, UNDECIDED, Ordering
-from pdmd.benchmark.scores.sprites import fidelity
+from pdmd.benchmark.scores.world import fidelity
+from pdmd.domains.sprites import SpritesReader
 from pdmd.errors import UserError
-from pdmd.files import claim
+from pdmd.io.files import claim
 from pdmd.media import read_video
 from pdmd.sprites import reader, world
 from pdmd.teachers import mixture
@@ -137,7 +138,7 @@ def test_the_reader_reads_as_it_did() -> None:
     for row, frames in zip(wanted, [*images, *clips], strict=True):
         reading = reader.read(frames)
         assert {name: reading.factors[name] for name in row["factors"]} == row["factors"]
-        assert fidelity(row["prompt"], reading) == row["fidelity"]
+        assert fidelity(SpritesReader(), row["prompt"], reading) == row["fidelity"]
         if row["flow_read"] is not None:
             assert reader.mean_flow(reading) == pytest.approx(row["flow_read"], rel=1e-3)
 

@@ -10,12 +10,13 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from pdmd.benchmark import run
+from pdmd.benchmark import measuring
 from pdmd.benchmark.features.dis import Dis
+from pdmd.benchmark.measuring import measure
 from pdmd.benchmark.media.sample_folder import Media, read_media
 from pdmd.benchmark.report import markdown
 from pdmd.benchmark.results import result
-from pdmd.benchmark.run import Request, measure, run_suite
+from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.scores.motion import Motion
 from pdmd.benchmark.suites import NO_PROMPTS, get_suite
 from pdmd.errors import UserError
@@ -146,10 +147,12 @@ def test_weights_that_are_nowhere_are_fetched_where_asked_for(renderer, tmp_path
 )
 def test_only_networks_that_a_metric_uses_are_fetched(suite, domain, seeds, expected, tmp_path, monkeypatch) -> None:
     fetched = set()
-    monkeypatch.setattr(run, "has_room", lambda device: True)
-    monkeypatch.setattr(run, "load", lambda name, weights, device, fetch: fetched.add(name))
+    monkeypatch.setattr(measuring, "has_room", lambda device: True)
+    monkeypatch.setattr(measuring, "load", lambda name, weights, device, fetch: fetched.add(name))
     media = Media(tmp_path, suite, "m", domain, (), seeds=seeds)
-    run.load_networks(Request(get_suite(suite), [], tmp_path / "out", media=[tmp_path / "clips"], fetch=True), [media])
+    measuring.load_networks(
+        Request(get_suite(suite), [], tmp_path / "out", media=[tmp_path / "clips"], fetch=True), [media]
+    )
     assert fetched == expected
 
 

@@ -13,18 +13,18 @@ import cv2
 import numpy as np
 import pytest
 
-from pdmd import checksums, media
+from pdmd import media
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.features.estimators import PairFlow
 from pdmd.benchmark.features.ocr import Ocr
+from pdmd.benchmark.measuring import measure
 from pdmd.benchmark.media.manifest import Sample
 from pdmd.benchmark.media.matching import match
 from pdmd.benchmark.media.sample_folder import Media
-from pdmd.benchmark.metric_table import kind
+from pdmd.benchmark.metric_table import spec
 from pdmd.benchmark.results import provenance
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.results.values import values
-from pdmd.benchmark.run import measure
 from pdmd.benchmark.scores import cache
 from pdmd.benchmark.scores.clip_motion import clip_motion
 from pdmd.benchmark.scores.images import Images
@@ -32,6 +32,7 @@ from pdmd.benchmark.scores.motion import Motion
 from pdmd.benchmark.scores.signs import Noticed
 from pdmd.benchmark.suites import SUITES, get_suite
 from pdmd.errors import UserError
+from pdmd.io import checksums
 
 ROW = {"values": {"optical_flow_dis": 0.1234567890123}, "frames": 6}
 
@@ -105,7 +106,7 @@ def test_who_changes_a_number_raises_its_version() -> None:
     noticed = Noticed(frames, Fraction(8))
     motion = clip_motion(noticed, Fraction(8), Dis(), 1, follow_camera=True)
     found = motion.flow, motion.dynamic.scores[0], motion.steadiness.value, motion.camera.moved[0]
-    known = {name: (kind(name).version, pytest.approx(x, 2e-3)) for name, x in zip(NUMBERS, found, strict=True)}
+    known = {name: (spec(name).version, pytest.approx(x, 2e-3)) for name, x in zip(NUMBERS, found, strict=True)}
     assert known == NUMBERS, "raise the version in metric_table.py"
     signs = noticed.signs()
     seen = cache.READING, {name: pytest.approx(signs[name], 2e-3) for name in SIGNS[1]}

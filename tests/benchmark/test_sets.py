@@ -12,7 +12,7 @@ from scipy.linalg import sqrtm
 from tiny_pipelines import unconditional
 
 import pdmd
-from pdmd.benchmark import features, measured_folders, set_metrics
+from pdmd.benchmark import features, pairs_or_sets, set_metrics
 from pdmd.benchmark.set_metrics import replicates, with_interval
 from pdmd.benchmark.sets import ladder
 from pdmd.benchmark.sets.images import ImageSet
@@ -48,7 +48,7 @@ class Thumbnails:
 
 @pytest.fixture
 def encoder(monkeypatch):
-    for module in features, measured_folders:
+    for module in features, pairs_or_sets:
         monkeypatch.setattr(module, "load", lambda *_, **__: Thumbnails())
 
 

@@ -16,7 +16,7 @@ from pdmd.benchmark.compare import compare
 from pdmd.benchmark.features.sprites import SpritesEncoder
 from pdmd.benchmark.results import embeddings, result
 from pdmd.benchmark.run import Request, run_suite
-from pdmd.benchmark.scores import sprites
+from pdmd.benchmark.scores import world as sprites
 from pdmd.benchmark.suites import Prompt, get_suite, load_prompts
 from pdmd.errors import UserError
 from pdmd.sprites import grammar, world
@@ -180,7 +180,7 @@ def test_a_run_sets_the_others_against_the_first_teacher(make_renderer, tmp_path
     assert metric.interval.low < metric.value < metric.interval.high
     assert results["base"].metric("frechet_sprites") is None
     assert "frechet_sprites" not in {m.metric for m in results["base"].missing}
-    ours, theirs = (embeddings.load(tmp_path / name / embeddings.SPRITES) for name in ("student", "base"))
+    ours, theirs = (embeddings.load(tmp_path / name / embeddings.WORLD) for name in ("student", "base"))
     assert sprites.measure(ours, theirs, 4, "base", metric.estimator) == metric  # the files have all it is made of
     assert "frechet_sprites" not in pd.read_csv(tmp_path / "student" / "prompts.csv").columns
     assert "frechet\\_sprites" in (tmp_path / "student" / "report.md").read_text()

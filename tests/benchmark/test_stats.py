@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from scipy import stats as reference
 
 from pdmd.benchmark import stats
-from pdmd.benchmark.metric_table import kind
+from pdmd.benchmark.metric_table import spec
 from pdmd.benchmark.stats import Cells
 
 RNG = np.random.default_rng(0)
@@ -176,7 +176,7 @@ def test_an_interval_ends_where_its_metric_ends() -> None:
     rare = np.array([1.0] * 2 + [0.0] * 19)
     for name, (low, high) in ends_at.items():
         values = rare if high is None else 1 - rare
-        interval = kind(name).interval(values.tolist())
+        interval = spec(name).interval(values.tolist())
         assert interval is not None
         assert interval.method == "t over prompts, skewness removed"
         assert low is None or interval.low == low
@@ -186,7 +186,7 @@ def test_an_interval_ends_where_its_metric_ends() -> None:
 @given(st.lists(st.floats(0, 20), min_size=2, max_size=30), st.sampled_from(["optical_flow", "lpips"]))
 @settings(max_examples=200, deadline=None)
 def test_an_interval_ends_where_the_values_end_unless_they_are_few(values, name) -> None:
-    interval = kind(name).interval(values)
+    interval = spec(name).interval(values)
     least, most = (min(values), max(values)) if len(values) >= 6 else (0, math.inf)
     assert least <= interval.low <= np.mean(values) + 1e-9
     assert np.mean(values) - 1e-9 <= interval.high <= most
@@ -195,8 +195,8 @@ def test_an_interval_ends_where_the_values_end_unless_they_are_few(values, name)
 def test_one_slow_clip_among_eight_does_not_pull_the_interval_below_it() -> None:
     clips = [1.72, 3.4, 3.5, 3.5, 3.55, 3.6, 3.6, 3.6]
     assert stats.hall_interval(clips).low < min(clips)  # the correction for skewness overshoots
-    assert ends(kind("optical_flow").interval(clips)) == (1.72, 3.6)
+    assert ends(spec("optical_flow").interval(clips)) == (1.72, 3.6)
 
 
 def test_equal_fidelity_of_few_clips_is_not_certain() -> None:
-    assert ends(kind("fidelity").interval([1.0] * 4)) == pytest.approx((0.510, 1), abs=1e-3)
+    assert ends(spec("fidelity").interval([1.0] * 4)) == pytest.approx((0.510, 1), abs=1e-3)

@@ -8,9 +8,10 @@ from importlib.resources import files
 import numpy as np
 import pytest
 
+from pdmd.benchmark.measuring import make_scorer
 from pdmd.benchmark.media.sample_folder import Media
 from pdmd.benchmark.results import result
-from pdmd.benchmark.run import Request, make_scorer, run_suite
+from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import PROMPT_VERSION, SUITES, Suite, get_suite, load_prompts, parse_prompts, suites_for
 from pdmd.errors import UserError
 from pdmd.media import write_png

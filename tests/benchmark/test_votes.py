@@ -21,11 +21,11 @@ from PIL import Image
 from PIL.PngImagePlugin import PngInfo
 from scipy import special
 
-from pdmd.benchmark.compare import blind
-from pdmd.benchmark.compare.aligned_results import AlignedResults
-from pdmd.benchmark.compare.blind import QUESTION, blind_pairs, write_blind_page
-from pdmd.benchmark.compare.votes import Ballot, Preference, Vote, count_votes, preference, read_ballots
-from pdmd.benchmark.measured_folders import compared
+from pdmd.benchmark.compare.align.aligned_results import AlignedResults
+from pdmd.benchmark.compare.steps import compare_sides
+from pdmd.benchmark.compare.voting import blind
+from pdmd.benchmark.compare.voting.blind import QUESTION, blind_pairs, write_blind_page
+from pdmd.benchmark.compare.voting.votes import Ballot, Preference, Vote, count_votes, preference, read_ballots
 from pdmd.errors import UserError
 
 CHROMIUM = next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
@@ -59,7 +59,7 @@ def results_of(folder: Path, ending: str) -> AlignedResults:
         for i, row in enumerate(rows):
             write_sample(folder / side / str(row["file"]), speed, 2 * i)
         (folder / side / "manifest.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
-    return compared(folder / "teacher", folder / "distilled", out=folder / "bench", quiet=True).results
+    return compare_sides(folder / "teacher", folder / "distilled", out=folder / "bench", quiet=True).results
 
 
 @pytest.fixture(scope="module")

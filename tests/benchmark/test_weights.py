@@ -20,8 +20,8 @@ from pdmd.benchmark.features.dino import Dinov3
 from pdmd.benchmark.features.lpips import Lpips
 from pdmd.benchmark.features.musiq import Musiq
 from pdmd.benchmark.features.raft import Raft
-from pdmd.checksums import sha256
 from pdmd.errors import UserError
+from pdmd.io.checksums import sha256
 
 
 def hub_cache(root: Path, repository: str, content: dict[str, torch.Tensor]) -> Path:

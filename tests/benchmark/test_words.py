@@ -5,10 +5,11 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from pdmd.benchmark.compare import words
-from pdmd.benchmark.compare.gates import NON_INFERIOR, NOT_WORSE, Gate, Gates, decide
-from pdmd.benchmark.compare.judge import change_of
-from pdmd.benchmark.metric_table import kind
+from pdmd.benchmark.compare.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
+from pdmd.benchmark.compare.judge.changes import change_of
+from pdmd.benchmark.compare.judge.gates import decide
+from pdmd.benchmark.compare.say import words
+from pdmd.benchmark.metric_table import spec
 from pdmd.benchmark.paired_tests import PairedValues
 
 N = 60
@@ -17,7 +18,7 @@ SPREAD = np.tile([-1.0, 1.0], N // 2)
 
 def said(metric: str, old: np.ndarray, new: np.ndarray, margin: float, require: str = NOT_WORSE) -> str:
     """The answer on one gated metric."""
-    pair = PairedValues(metric, kind(metric).direction, old, new)
+    pair = PairedValues(metric, spec(metric).direction, old, new)
     (outcome,) = decide(Gates("here", (Gate(metric, margin, require),)), {metric: pair}, {})
     return str(words.answer(change_of(pair, 0.95, margin), outcome))
 

@@ -18,10 +18,11 @@ import cv2
 import numpy as np
 from viewer_students import FAULTY, SOUND
 
-from pdmd.benchmark.compare.comparison import Comparison
-from pdmd.benchmark.compare.gates import default_gates
-from pdmd.benchmark.compare.judge import compare_saved
-from pdmd.benchmark.measured_folders import measured
+from pdmd.benchmark.compare.align.values import align_saved
+from pdmd.benchmark.compare.judge.comparison import Comparison
+from pdmd.benchmark.compare.judge.verdict import judge
+from pdmd.benchmark.compare.measure import measure
+from pdmd.benchmark.compare.pair.sides import pair
 from pdmd.benchmark.media.manifest import MANIFEST
 from pdmd.benchmark.results.saved import SavedResult, read_saved
 from pdmd.media import write_png, write_video
@@ -68,7 +69,7 @@ def pool(folder: Path, samples: Iterator[tuple[str, np.ndarray]]) -> SavedResult
             else:
                 write_png(folder / f"{name}.png", pixels)
     result = folder.parent / "results" / folder.name
-    return read_saved(result if result.exists() else measured([folder], out=result.parent, quiet=True)[0])
+    return read_saved(result if result.exists() else measure(pair([folder], out=result.parent, quiet=True))[0])
 
 
 def picked(saved: SavedResult, names: Sequence[str], side: str) -> SavedResult:
@@ -87,7 +88,7 @@ def picked(saved: SavedResult, names: Sequence[str], side: str) -> SavedResult:
 
 def compared(saved: SavedResult, base: Sequence[str], student: Sequence[str]) -> Comparison:
     sides = picked(saved, base, "base"), picked(saved, student, "student")
-    return compare_saved(*sides, default_gates(saved.result.suite), same_noise=True)
+    return judge(align_saved(*sides, same_noise=True))
 
 
 def false_alarms(saved: SavedResult, draws: int) -> None:
@@ -122,7 +123,8 @@ OF_PICTURES = "garish harsh hazy dim tinted pale plastic sharpened blocky seamed
 
 
 def named_faults(saved: SavedResult) -> None:
-    """For each student: what the first line names if all 16 samples have its fault, and if four have it."""
+    """For each student: the counts if all 16 samples have its fault, and if four have it. Those in brackets are
+    listed in the answer, but not named in its first line."""
     letters = [chr(ord("a") + i) for i in range(len(PAIRS))]
     base, there = [f"base {letter}" for letter in letters], {Path(row["file"]).stem for row in saved.items}
     for name in [name for name in (*FAULTY, *SOUND) if f"{name} a" in there]:
@@ -130,8 +132,12 @@ def named_faults(saved: SavedResult) -> None:
         for every in (1, 4) if name in FAULTY else (1,):
             student = [f"{name if i % every == 0 else 'the same'} {letter}" for i, letter in enumerate(letters)]
             comparison = compared(saved, base, student)
-            counts = [f"{c.name} {c.student}" for c in comparison.faults if c.notable or c.status == "failed"]
+            risen = [count for count in comparison.faults if count.student > count.base + 1]
+            counts = [f"{c.name} {c.student}" if c.notable else f"({c.name} {c.student})" for c in risen]
             cells.append(f"{comparison.verdict}: {', '.join(counts) or '-'}")
+        if name in SOUND and name != "the same":  # as if both models had started from the same noise
+            same_shots = compared(saved, [f"the same {letter}" for letter in letters], student)
+            cells.append(f"same shots: {same_shots.verdict}")
         print(f"| {name} | {' | '.join(cells)} |", flush=True)
 
 

@@ -15,9 +15,7 @@ from itertools import islice, pairwise
 import torch
 from torch import Tensor
 
-from pdmd import state as states
 from pdmd import train
-from pdmd.batches import Batches
 from pdmd.benchmark.studies.gpu.blank import blank_teacher
 from pdmd.config import Config
 from pdmd.memory.estimate import (
@@ -38,11 +36,13 @@ from pdmd.memory.estimate import (
 from pdmd.memory.sizes import build_encoder
 from pdmd.plan import Phase
 from pdmd.scale import networks
-from pdmd.state import State
 from pdmd.step import Batch, Trainee
 from pdmd.teachers.names import SHIPPED
 from pdmd.teachers.pipeline_folder import read_blueprint
 from pdmd.teachers.published import Blueprint
+from pdmd.training import state as states
+from pdmd.training.batches import Batches
+from pdmd.training.state import State
 from simulation.gpu import GPU, fake_gpu
 from simulation.meter import Meter
 

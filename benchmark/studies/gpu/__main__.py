@@ -25,9 +25,9 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
-from pdmd.command import run_command
 from pdmd.errors import check_known
-from pdmd.files import write_text
+from pdmd.io.command import run_command
+from pdmd.io.files import write_text
 
 from ...results.provenance import record as provenance
 

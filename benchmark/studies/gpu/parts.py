@@ -147,11 +147,12 @@ def networks(device: str, **_: object) -> Iterator[Row]:
 def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Row]:
     """The default student of `sprites`, trained with fewer steps if the time is short, and the motion suite, beside the
     result of a student from a CPU."""
-    from pdmd import state, train
+    from pdmd import train
     from pdmd.config import make_config
     from pdmd.run import Run
     from pdmd.sample import load_model
     from pdmd.teachers import Compute
+    from pdmd.training import state
 
     from ...request import Request
     from ...results import result

@@ -23,20 +23,21 @@ import torch
 from torch import nn
 from transformers import AutoTokenizer
 
-from pdmd import state as states
-from pdmd.batches import Batches
 from pdmd.config import Config, make_config
+from pdmd.draw import draw, random_stream
 from pdmd.memory.estimate import GB, step_flops, total
 from pdmd.memory.machine import room
 from pdmd.memory.sizes import build_encoder, find_size
 from pdmd.plan import METHODS
 from pdmd.run import Run
 from pdmd.sample import noise
-from pdmd.step import draw, fit_fake, random_stream, update_student
+from pdmd.step import fit_fake, update_student
 from pdmd.teachers.embeddings import Embeddings
 from pdmd.teachers.names import SHIPPED
 from pdmd.teachers.pipeline_folder import read_blueprint
 from pdmd.train import Task, prepare, train, train_step
+from pdmd.training import state as states
+from pdmd.training.batches import Batches
 
 from .blank import blank_teacher
 from .parts import Row, attempt, speed, timed, within

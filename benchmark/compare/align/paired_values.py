@@ -1,0 +1,192 @@
+"""The metrics of two results, prompt by prompt.
+
+Some metrics need both results, since they compare what the samples show, by their embeddings:
+
+dinov3_likeness               how much a model's images look like the base's of the same prompt
+content                       whether samples are most like the base's of their own prompt
+prompts_alike, seeds_alike    whether prompts and seeds are still different
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import numpy as np
+
+from pdmd.errors import UserError
+
+from ... import metrics
+from ...faults import Row, looks
+from ...media.file_names import listed
+from ...metric_table import COMPANIONS, CONTENT, LIKENESS, PICTURES_ALIKE, SIMILARITY, STATED_BY, spec
+from ...paired_tests import PairedValues
+from ...results import embeddings
+from ...results.embeddings import Embeddings
+from ...results.saved import Key, SavedResult, key_of
+from ...results.values import prompt_means, values
+from .aligned_results import AlignedResults
+
+ROUNDING = 1e-4  # by which the same mean may differ
+FEWEST = 3  # prompts that can be told apart
+FEW = 0.05  # of another tool's samples: so many may be damaged before a gate fails
+
+
+def has(saved: SavedResult, metric: str) -> bool:
+    """Whether a result can be compared by a metric."""
+    stated = metric in CONTENT or saved.result.metric(STATED_BY.get(metric, metric)) is not None
+    return stated and (metric not in STATED_BY or _embeddings_file(saved, metric).is_file())
+
+
+def pair_all(results: AlignedResults) -> list[PairedValues]:
+    """Every metric by which the results can be compared; fidelity first, likeness last. Raises UserError if embeddings
+    are damaged, or from another run than the result beside them."""
+    base, student = results.base, results.student
+    shared = [m.name for m in base.result.metrics if student.result.metric(m.name) and spec(m.name).by_prompt]
+    shared.sort(key=lambda name: name not in COMPANIONS)
+    paired = [(pair_alike if name == PICTURES_ALIKE else pair_values)(results, name) for name in shared]
+    if has(base, CONTENT[0]) and has(student, CONTENT[0]):
+        paired += pair_content(results)
+    if has(base, LIKENESS) and has(student, LIKENESS):
+        paired.append(pair_likeness(results))
+    return paired
+
+
+def pair_values(results: AlignedResults, metric: str) -> PairedValues:
+    """A metric that both results have, in the order of the base's prompts.
+
+    A pair counts if its samples have the same size and frame rate, whatever the others have. Another size is a problem
+    only if pdmd made the samples (`may_lack_prompts`). Samples that the student lacks are no loss of this metric
+    (missing_samples.py). Others without a value are a problem, unless they are FEW or have fewer seeds.
+    """
+    base, student = values(results.base, metric), values(results.student, metric)
+    before, after = map(prompt_means, results.in_both(base.samples, student.samples))
+    shared = [key for key in before if key in after]
+    ids = tuple(key for key in shared if key not in results.other_format)
+    by_tools = results.base.may_lack_prompts and results.student.may_lack_prompts
+    without = base.missing.keys() & student.missing.keys() if by_tools or spec(metric).needs_prompt else set()
+    wrong, left_out = list[str](), list[str]()
+    if without:
+        reasons = [why for key, why in base.missing.items() if key in without]
+        left_out.append(f"no value on either side for {len(without)}: {listed(reasons, '; ')}")
+    for which, saved, side in (("base", results.base, base), ("student", results.student, student)):
+        wrong += [f"{which}: {text}" for text in side.problems.values()]
+        if missing := {key: why for key, why in side.missing.items() if key not in without}:
+            rows = saved.rows(metric)
+            what = "prompts" if rows is saved.prompts else "samples"
+            lost = sum(_lost(results, saved, key) for key in missing)
+            text = f"{which}: no value for {len(missing)} of {len(rows)} {what}: "
+            if lost > FEW * len(saved.items) * saved.may_lack_prompts:
+                wrong.append(text + next(iter(missing.values())))
+            else:
+                left_out.append(text + listed([*missing.values()], "; "))
+    if not (results.base.may_lack_prompts or results.student.may_lack_prompts):
+        wrong += [results.other_format[key] for key in shared if key in results.other_format]
+    stated = results.base.result.metric(metric)
+    assert stated is not None
+    return PairedValues(
+        metric=metric,
+        direction=stated.direction,
+        base=np.array([before[key] for key in ids]),
+        student=np.array([after[key] for key in ids]),
+        ids=ids,
+        unit=stated.unit,
+        problem=listed(wrong, "; ") if wrong else None if ids else "no prompt has it on both sides",
+        left_out=tuple(left_out),
+    )
+
+
+def _lost(results: AlignedResults, saved: SavedResult, key: Key) -> int:
+    """How many samples a missing value stands for: those that cannot be read, else all. None of those that are missing
+    for another reason: the student's that cannot be read, and prompts with fewer seeds than on the other side."""
+    rows = [row for row in saved.by_prompt.get(key[0], ()) if key[1] in ("", row["seed"])]  # of the sample, or prompt
+    other = results.student if saved is results.base else results.base
+    unread = sum(row["frames"] == "0" for row in rows)
+    fewer = len(saved.by_prompt.get(key[0], ())) < len(other.by_prompt.get(key[0], ()))
+    return 0 if fewer or (unread and saved is results.student) else unread or len(rows)
+
+
+def pair_alike(results: AlignedResults, metric: str) -> PairedValues:
+    """`pictures_alike` among the images that both results have: in a folder with more images, the nearest is nearer."""
+    paired = pair_values(results, metric)
+    base, student = (
+        prompt_means(dict(zip(map(key_of, samples.rows), metrics.nearest(looks(samples.rows)).tolist(), strict=True)))
+        for samples in results.samples
+    )
+    return replace(
+        paired, base=np.array([base[key] for key in paired.ids]), student=np.array([student[key] for key in paired.ids])
+    )
+
+
+def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]:
+    """DINOv2's embeddings of the base and of the student, for the samples that both have."""
+    base = _of_samples(_embeddings(results.base, CONTENT[0]), results.base, results.readable[0])
+    student = _of_samples(_embeddings(results.student, CONTENT[0]), results.student, results.readable[1])
+    return base, student
+
+
+def pair_content(results: AlignedResults) -> list[PairedValues]:
+    """The metrics of CONTENT, as far as there are enough prompts or seeds. What is missing is left to the other
+    metrics."""
+    base, student = content_embeddings(results)
+    shared = [key for key in base if key in student]
+    several = [key for key in shared if min(len(base[key]), len(student[key])) > 1]
+
+    def seeds_alike(vectors: Sequence[Mapping[int, np.ndarray]]) -> np.ndarray:
+        return np.array([metrics.pair_mean(metrics.cosines(np.stack([*seeds.values()]))) for seeds in vectors])
+
+    def paired(metric: str, measure: Callable[..., np.ndarray], ids: list[str]) -> PairedValues:
+        before, after = (measure([vectors[key] for key in ids]) for vectors in (base, student))
+        return PairedValues(metric, spec(metric).direction, before, after, tuple(ids), spec(metric).unit)
+
+    comparable = []
+    if len(shared) >= FEWEST:
+        told_apart = partial(metrics.told_apart, base=[base[key] for key in shared])
+        one_sample_each = all(len(base[key]) == 1 for key in shared)
+        comparable.append(replace(paired("content", told_apart, shared), base_against_itself=one_sample_each))
+        comparable.append(paired("prompts_alike", metrics.prompts_alike, shared))
+    if len(several) > 1:
+        comparable.append(paired("seeds_alike", seeds_alike, several))
+    return comparable
+
+
+def _of_samples(vectors: Embeddings, saved: SavedResult, readable: Mapping[str, Sequence[Row]]) -> Embeddings:
+    """The embeddings without those of samples that the other result lacks, or that cannot be read there."""
+    alone = {*map(key_of, saved.items)} - {key_of(row) for rows in readable.values() for row in rows}
+    left = {key: {s: v for s, v in seeds.items() if (key, str(s)) not in alone} for key, seeds in vectors.items()}
+    return {key: seeds for key, seeds in left.items() if seeds}
+
+
+def pair_likeness(results: AlignedResults) -> PairedValues:
+    """The base's likeness to itself and the student's to the base. Raises UserError if the embeddings beside a
+    result are from another run."""
+    paired = pair_values(results, SIMILARITY)
+    base, student = (_embeddings(saved, LIKENESS) for saved in (results.base, results.student))
+    for saved, vectors, stated in ((results.base, base, paired.base), (results.student, student, paired.student)):
+        for key, value in zip(paired.ids, stated, strict=True):
+            if key not in vectors or not math.isclose(
+                metrics.likeness(vectors[key], vectors[key]), value, abs_tol=ROUNDING
+            ):
+                file = _embeddings_file(saved, LIKENESS)
+                raise UserError(f"{file} and the values of prompt {key} beside it are from different runs")
+    likeness = np.array([metrics.likeness(student[key], base[key]) for key in paired.ids])
+    row = spec(LIKENESS)
+    return replace(paired, metric=LIKENESS, direction=row.direction, unit=row.unit, student=likeness)
+
+
+def _embeddings(saved: SavedResult, metric: str) -> Embeddings:
+    """The embeddings for a metric, by the ids and seeds that the result's rows have."""
+    vectors: Embeddings = {}
+    ids = {before: now for (before, _), (now, _) in saved.renamed.items()}
+    for key, seeds in embeddings.load(_embeddings_file(saved, metric)).items():
+        for seed, vector in seeds.items():
+            name, number = saved.renamed.get((key, str(seed)), (ids.get(key, key), seed))
+            vectors.setdefault(name, {})[int(number)] = vector
+    return vectors
+
+
+def _embeddings_file(saved: SavedResult, metric: str) -> Path:
+    return saved.path.with_name(embeddings.DINOV3 if metric == LIKENESS else embeddings.DINOV2)

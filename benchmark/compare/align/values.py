@@ -1,0 +1,110 @@
+"""The values of two results side by side, with what people should know about how they were paired.
+
+Each accepted baseline may have lost a little, and after some of them half is gone. So a student is also lined up with
+the first baseline, which lies in a folder beside the present one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from pdmd.errors import UserError
+
+from ...media.file_names import listed
+from ...media.frame_format import nearly
+from ...paired_tests import PairedValues
+from ...results.saved import FIRST, SavedResult, locate, read_saved
+from ...suites import NO_PROMPTS
+from .aligned_results import AlignedResults
+from .comparable import check_comparable, other_libraries
+from .equal_noise import FLOW, under_equal_noise
+from .paired_values import pair_all
+
+
+@dataclass(frozen=True)
+class Aligned:
+    """Two `results` and the `values` of each metric that both have. `noise_notes` say where flow was measured again,
+    `notes` how the samples were paired. `first` is the same for the first baseline, if one is kept; or the reason why
+    it cannot be compared."""
+
+    results: AlignedResults
+    values: Sequence[PairedValues]
+    noise_notes: Sequence[str]
+    notes: Sequence[str]
+    first: Aligned | str | None = None
+
+
+def align(baseline: Path, new: Path, same_noise: bool = True) -> Aligned:
+    """Line up two results, each a result.json or its folder. `same_noise` demands equal seeds.
+
+    Raises UserError if a result is incomplete, or if the two cannot be compared.
+    """
+    base, student = read_saved(baseline), read_saved(new)
+    aligned = align_saved(base, student, same_noise)
+    first = first_of(baseline)
+    if first is None:
+        return aligned
+    try:
+        return replace(aligned, first=align_saved(read_saved(first), student, same_noise))
+    except UserError as error:
+        return replace(aligned, first=str(error))
+
+
+def first_of(baseline: Path) -> Path | None:
+    """The folder of the first baseline, if it is not the present one."""
+    first = locate(baseline).parent / FIRST
+    return first if locate(first).is_file() else None
+
+
+def align_saved(base: SavedResult, student: SavedResult, same_noise: bool) -> Aligned:
+    results = check_comparable(base, student, same_noise)
+    all_values, noise_notes = [], list[str]()
+    for values in pair_all(results):
+        values = replace(values, same=results.same_files)
+        if values.metric.startswith(FLOW):
+            values, noise_notes = under_equal_noise(values, results)
+        all_values.append(values)
+    notes = [*_left_out(all_values), *_pairing(results), *results.pairs.readings, *other_libraries(base, student)]
+    return Aligned(results, all_values, noise_notes, notes)
+
+
+def _left_out(all_values: Sequence[PairedValues]) -> Iterator[str]:
+    reasons: list[str] = []
+    for values in all_values:
+        reasons += values.left_out
+    if reasons:
+        yield f"left out: {listed(list(dict.fromkeys(reasons)), '; ')}"
+
+
+def _pairing(results: AlignedResults) -> Iterator[str]:
+    """What people have to know about how the samples were paired, a line each."""
+    base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
+    suite = results.base.result.generation.get("prompts", {}).get("n") or 0
+    both = len(base & student)
+    if results.student.result.generation.get("model", {}).get("domain") == NO_PROMPTS:
+        yield f"{both} pairs of files with the same name were compared, since no prompt is known"
+    elif both < max(len(base), len(student), suite):
+        yield f"prompts on both sides: {both} (base: {len(base)}, student: {len(student)}, suite: {suite or 'unknown'})"
+    if results.copies and not results.same_files:
+        yield f"{len(results.copies)} of the student's files are identical to the base's: {listed(results.copies)}"
+    if results.seeds_alone:
+        yield f"only seeds that both sides have are compared; left out: {listed(results.seeds_alone)}"
+    yield from _other_lengths(results)
+    if results.other_format:
+        differing = list(results.other_format.values())
+        yield f"{len(differing)} of them left out for another size or frame rate: {listed(differing, '; ')}"
+
+
+def _other_lengths(results: AlignedResults) -> Iterator[str]:
+    """A line about the pairs of clips that differ in length. Tools that convert clips often lose one frame."""
+    base_rows, student_rows = results.rows
+    differing = []
+    for key, before in base_rows.items():
+        after = student_rows.get(key)
+        if after and before["fps"] and after["fps"] and not nearly(before["frames"], after["frames"], apart=1):
+            lengths = f"{before['frames']} frames in the base, {after['frames']} in the student"
+            differing.append(f"{before['file']} has {lengths}")
+    if differing:
+        yield f"{len(differing)} pairs differ in length: {differing[0]}"

@@ -1,0 +1,118 @@
+"""Gates files: how much a student may lose in each metric, read from TOML. judge/gates.py decides the gates."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from importlib.resources import files
+from pathlib import Path
+from typing import Annotated, Final, Literal
+
+from pdmd.errors import UserError, check_known, first_line, visible
+from pdmd.io.files import parse_toml
+from pdmd.io.strict import Range, read
+
+from .. import stats
+from ..metric_table import COMPANIONS, CONTENT, STATED_BY
+
+#: Of the gates on COMPANIONS, if a gates file does not mention them. They come beside all others, because motion and
+#: diversity also rise with artefacts.
+COMPANION_MARGIN = 0.07
+NOT_WORSE: Final = "not-worse"
+NON_INFERIOR: Final = "non-inferior"
+#: What is said of the option and the key of this name, which version 0.1.0 asked for.
+UNNEEDED = "is no longer needed: results without fidelity are compared anyway"
+Between0And1 = Annotated[float, Range(0, 1, without=(0, 1))]
+
+
+@dataclass(frozen=True)
+class Gate:
+    """One gate. `margin` is the loss that it allows, in the metric's unit (for optical flow as a share). An `optional`
+    gate is left out if the base lacks the metric."""
+
+    metric: str
+    margin: float
+    require: str = NOT_WORSE
+    optional: bool = False
+
+    def __post_init__(self) -> None:
+        check_known(f"no require {self.require!r}", self.require, (NOT_WORSE, NON_INFERIOR))
+
+
+@dataclass(frozen=True)
+class Gates:
+    """A gates file. `level` is the confidence of all gates together, those against the first baseline included: these
+    here may use up `share` of the chance of a false alarm. The counts of faults have as much again. Those that the
+    file has to `allow` never fail; without such a list, as in files that are older than the counts, none does."""
+
+    source: str
+    gates: tuple[Gate, ...]
+    level: float = stats.LEVEL
+    suite: str | None = None
+    share: float = 1.0
+    allow: tuple[str, ...] | None = None
+
+
+def read_gates(path: Path) -> Gates:
+    """Raises UserError if a gates file cannot be read or is not valid."""
+    try:
+        return parse_gates(path.read_bytes(), str(path))
+    except OSError as error:
+        raise UserError(f"cannot read the gates {path}: {error.strerror or error}") from None
+
+
+def default_gates(suite: str) -> Gates:
+    """The gates that come with the package. Raises UserError for a suite without any."""
+    folder = files("pdmd.benchmark").joinpath("gates")
+    names = sorted(f.name.removesuffix(".toml") for f in folder.iterdir() if f.name.endswith(".toml"))
+    if suite not in names:
+        raise UserError(f"no default gates for the suite {suite!r} (only for {', '.join(names)}); use --gates FILE")
+    return parse_gates(folder.joinpath(f"{suite}.toml").read_bytes(), f"default ({suite}.toml)")
+
+
+@dataclass(frozen=True)
+class _Table:
+    """A gate in a file, under its metric's name."""
+
+    margin: Between0And1
+    require: Literal["not-worse", "non-inferior"] = NOT_WORSE
+    optional: bool = False
+
+
+@dataclass(frozen=True)
+class _File:
+    gate: Mapping[str, _Table] = field(default_factory=dict)
+    level: Annotated[float, Range(0.5, 1, without=(0.5, 1))] = stats.LEVEL
+    suite: str | None = None
+    without_fidelity: bool | None = None
+    allow: tuple[str, ...] | None = None
+
+
+def parse_gates(text: str | bytes, where: str) -> Gates:
+    """Gates from TOML text, with a gate on each of COMPANIONS added if there is none. Raises UserError."""
+    try:
+        file = read(_File, parse_toml(text), f"gates {where}")
+    except ValueError as error:
+        raise UserError(f"gates {where}: not TOML ({first_line(error)})") from None
+    if file.without_fidelity is not None:
+        print(f"gates {visible(where)}: without_fidelity {UNNEEDED}", file=sys.stderr)
+    if not file.gate:
+        raise UserError(f"gates {where}: there is no gate; write [gate.METRIC] and a margin")
+    companions = [Gate(name, COMPANION_MARGIN, optional=name != "fidelity") for name in COMPANIONS]
+    gates = [gate for gate in companions if gate.metric not in file.gate]
+    gates += [Gate(name, **vars(row)) for name, row in file.gate.items()]
+    return Gates(where, tuple(gates), file.level, file.suite, allow=file.allow)
+
+
+def check_suite(gates: Gates, suite: str) -> None:
+    """Raises UserError for gates of another suite."""
+    if gates.suite not in (None, suite):
+        raise UserError(f"gates {gates.source} are for the suite {gates.suite!r}, but the results are of {suite!r}")
+
+
+def needed(gates: Gates) -> list[str]:
+    """The metrics of a result without which these gates cannot be judged."""
+    others = *COMPANIONS, *CONTENT
+    names = [gate.metric for gate in gates.gates if not gate.optional and gate.metric not in others]
+    return [STATED_BY.get(name, name) for name in names]

@@ -1,0 +1,155 @@
+"""What a comparison of two results says, as data."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from operator import attrgetter
+
+from ...stats import Interval, PValue
+from ..align.aligned_results import AlignedResults
+from ..voting.votes import Preference
+from .coverage import Coverage
+from .fault_counts import FaultCount
+from .gates import FAILED, PASSED, UNDECIDED, Outcome
+
+SCHEMA_VERSION = 1
+DECIMALS = 6  # of a change; the others are rounding errors
+#: What versions up to 0.2.0 call these fields, and what JSON calls them.
+EARLIER = {"base": "old", "student": "new", "base_file": "old_file", "student_file": "new_file", "faults": "odd"}
+
+
+@dataclass(frozen=True)
+class PromptChange:
+    """One prompt's values in the base and the student, and its loss on the metric's scale (negative: a gain). The
+    files are those of its first sample, relative to each result's folder."""
+
+    id: str
+    prompt: str
+    base: float
+    student: float
+    loss: float
+    base_file: str
+    student_file: str
+
+
+@dataclass(frozen=True)
+class Judged:
+    """What the verdict on a metric rests on: the change over `n` prompts, for flow only those that move on both sides.
+    `stopped` more prompts than before stand still."""
+
+    n: int
+    change: float
+    interval: Interval | None
+    stopped: int
+
+
+@dataclass(frozen=True)
+class Change:
+    """How one metric changed. `base` and `student` are means over the `n` prompts that both have; `change` is student
+    minus base, or, on the scale "ratio", the ratio of geometric means minus 1, where one that stands still has
+    FLOW_FLOOR. `prompts` run from the greatest loss to the greatest gain."""
+
+    metric: str
+    unit: str
+    direction: str
+    scale: str
+    n: int
+    base: float
+    student: float
+    change: float
+    interval: Interval | None
+    test: PValue | None
+    verdict: str
+    problem: str | None
+    prompts: tuple[PromptChange, ...]
+    judged: Judged
+
+    @property
+    def losses(self) -> tuple[float, float]:
+        """Both ends of the judged interval, the lower one first, as losses: positive where the student is worse;
+        zeros without an interval."""
+        if (interval := self.judged.interval) is None:
+            return 0.0, 0.0
+        ends = round(interval.low, DECIMALS), round(interval.high, DECIMALS)
+        return ends if self.direction == "lower" else (-ends[1], -ends[0])
+
+
+@dataclass(frozen=True)
+class Source:
+    """Where a result comes from."""
+
+    model: str
+    path: str
+    created: str
+    commit: str
+    settings: str
+
+
+@dataclass(frozen=True, repr=False)
+class Comparison:
+    """Everything that a report of a comparison needs. `level` is the confidence of the intervals, and of all gates
+    together. `first` compares the student with the first accepted baseline, if another one is kept. `same_files`:
+    both results are of the same files. `faults` counts the samples that have one. `results` are what was compared."""
+
+    schema_version: int
+    suite: str
+    base: Source
+    student: Source
+    gates: str
+    level: float
+    changes: tuple[Change, ...]
+    outcomes: tuple[Outcome, ...]
+    notes: tuple[str, ...]
+    results: AlignedResults  # the only field that is not written to a file
+    summary: tuple[str, ...] = ()  # the outcome in words, then each metric's
+    first: Comparison | None = None
+    same_files: bool = False
+    faults: tuple[FaultCount, ...] = ()
+    people: tuple[Preference, ...] = ()  # what they prefer, by question
+    coverage: Coverage | None = None  # no gate judges it
+
+    def __str__(self) -> str:
+        return "\n".join(self.summary)
+
+    __repr__ = __str__
+
+    @property
+    def failed(self) -> list[str]:
+        """The metrics whose gates failed, and the names of the failed counts, against the baseline or the first one."""
+        failed = [outcome.metric for outcome in self.outcomes if outcome.status == FAILED]
+        failed += [count.name for count in self.faults if count.status == FAILED]
+        return list(dict.fromkeys([*failed, *(self.first.failed if self.first else [])]))
+
+    @property
+    def scales(self) -> dict[str, str]:
+        """The scale of each metric that was compared."""
+        return {change.metric: change.scale for change in self.changes}
+
+    @property
+    def statuses(self) -> dict[str, str]:
+        """The status of each gate and each count, by its name."""
+        return {o.metric: o.status for o in self.outcomes} | {count.name: count.status for count in self.faults}
+
+    @property
+    def lost(self) -> set[str]:
+        """What failed, and the metrics of which a loss is shown."""
+        return {*self.failed, *(c.metric for c in self.changes if c.losses[0] > 0)}
+
+    @property
+    def verdict(self) -> str:
+        """ "passed", "undecided" or "failed". Since the first baseline, only what was lost counts. If nothing was
+        measured, nothing has passed."""
+        statuses = {*self.statuses.values()}
+        if first := self.first:
+            statuses |= {status for name, status in first.statuses.items() if name in first.lost}
+        return next((status for status in (FAILED, UNDECIDED, PASSED) if status in statuses), UNDECIDED)
+
+    @property
+    def passed(self) -> bool:
+        return self.verdict == PASSED
+
+
+for part in (FaultCount, PromptChange, Change, Comparison):  # programs may use the earlier names
+    for name, earlier in EARLIER.items():
+        if name in part.__dataclass_fields__:
+            setattr(part, earlier, property(attrgetter(name)))

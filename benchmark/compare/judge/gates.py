@@ -1,0 +1,205 @@
+"""Deciding the gates, all together. Every verdict comes from here; words, pages and files only hand it on.
+
+A gate allows a metric a mean loss over prompts, its margin:
+
+    not-worse      (default) fails if the loss is shown to exceed the margin. Holm's correction covers all such gates: a
+                   model that stays within every margin fails one of them in at most 1 - level of comparisons.
+    non-inferior   fails unless the loss is shown to stay below the margin. Each gate uses the full level, since all
+                   have to pass (intersection-union): a model that loses more than a margin passes in at most 1 - level
+                   of comparisons, or more often if it loses much in few prompts: a small set may have none of them.
+
+A gate on flow also fails if it is shown that more prompts than the margin have lost all motion.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import chain
+from typing import Any
+
+from ... import stats
+from ...metric_table import spec, title
+from ...paired_tests import FEWEST, POWER, UNDECIDED, PairedValues
+from ...stats import Step
+from ..gate_files import NOT_WORSE, Gate, Gates
+
+PASSED, FAILED, NOT_MEASURED = "passed", "failed", "not measured"
+#: Why a gate passes although its own interval reaches beyond the margin.
+BY_FLOW = "but the optical flow shows that the motion is kept"
+ABOVE_CHANCE = "but clearly better than chance, and one sample of the base per prompt cannot show more"
+#: The `content` that is lost if samples have nothing to do with their prompts.
+CONTENT_AT_CHANCE = 0.5
+ARTEFACTS = "artefacts also raise motion and diversity"
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """What a gate decided. Losses are in the unit of its margin.
+
+    bound       one-sided confidence bound of the loss at `level`: lower for not-worse, upper for non-inferior
+    adjusted    p-value of "the loss is within the margin", Holm's; for non-inferior of "the loss exceeds it", plain
+    detectable  smallest true loss that a not-worse gate catches with probability POWER
+    power       its probability to catch a loss of twice the margin
+    unchanged   probability that a non-inferior gate passes a model that lost nothing
+    needed      prompts that will probably decide an undecided gate
+    """
+
+    metric: str
+    margin: float
+    require: str
+    status: str
+    reason: str = ""
+    bound: float | None = None
+    level: float | None = None
+    adjusted: float | None = None
+    detectable: float | None = None
+    power: float | None = None
+    unchanged: float | None = None
+    needed: int | None = None
+
+    @property
+    def blind(self) -> bool:
+        """Whether there are too few prompts for a non-inferior gate to pass a sound model."""
+        return self.unchanged is not None and self.unchanged < POWER
+
+
+def decide(
+    gates: Gates, paired: Mapping[str, PairedValues], absent: Mapping[str, str], faults: Sequence[str] = ()
+) -> tuple[Outcome, ...]:
+    """The outcome of every gate, in the file's order.
+
+    `paired` holds the metrics that both results have, `absent` why a metric that only one of them has fails its gate. A
+    gate on any other metric was not measured. `faults` say what samples certainly have more often. Like a guard that
+    fails, they make a gain doubtful.
+    """
+    alpha = gates.share * (1 - gates.level)
+    outcomes, tested = {}, {}
+    for gate in gates.gates:
+        settled = _settled(gate, paired.get(gate.metric), absent.get(gate.metric))
+        if settled:
+            outcomes[gate.metric] = settled
+        elif gate.require == NOT_WORSE:
+            tested[gate] = _p_values(gate, paired[gate.metric])
+        else:
+            outcomes[gate.metric] = _non_inferior(gate, paired[gate.metric], gates.level)
+
+    all_p_values = list(chain.from_iterable(tested.values()))
+    steps, strictest = iter(stats.holm(all_p_values, alpha)), alpha / max(1, len(all_p_values))
+    for gate, p_values in tested.items():
+        own_steps = [next(steps) for _ in p_values]
+        outcomes[gate.metric] = _not_worse(gate, paired[gate.metric], own_steps, strictest, gates.level)
+
+    in_order = []
+    for gate in gates.gates:
+        outcome = outcomes[gate.metric]
+        if outcome.status == UNDECIDED and outcome.bound is not None:
+            outcome = _with_other_evidence(outcome, paired[gate.metric], outcomes, gates.level)
+        in_order.append(outcome)
+    failed_guards = [
+        outcome.metric for outcome in in_order if outcome.status == FAILED and spec(outcome.metric).is_guard
+    ]
+    doubts = [*(f"{title(metric)} failed" for metric in failed_guards), *faults]
+    for i, outcome in enumerate(in_order):
+        if outcome.status == PASSED:
+            in_order[i] = _doubted(outcome, paired[outcome.metric], gates.level, doubts)
+    return tuple(in_order)
+
+
+def _settled(gate: Gate, paired: PairedValues | None, absent: str | None) -> Outcome | None:
+    """The outcome of a gate without a test; None if it needs one."""
+    if problem := absent or (paired and paired.problem):
+        return _outcome(gate, FAILED, problem)
+    if paired is None:
+        return _outcome(gate, NOT_MEASURED, "not both results have it")
+    if paired.same:
+        return _outcome(gate, PASSED, "the files are the same", bound=0.0)
+    judged, stopped = len(paired.judged.base), paired.stopped.count > 0
+    if len(paired.base) >= FEWEST and not (judged or stopped):
+        return _outcome(gate, PASSED, "no prompt has lost its motion", bound=0.0)
+    if gate.require == NOT_WORSE:
+        return None if judged >= FEWEST or stopped else _outcome(gate, UNDECIDED, f"fewer than {FEWEST} prompts")
+    return None if judged > 1 else _outcome(gate, FAILED, "a single prompt shows nothing")
+
+
+def _p_values(gate: Gate, paired: PairedValues) -> list[float]:
+    """Of "the mean loss is within the margin", and of the same for the share of prompts that have lost all motion, if
+    they are enough to prove it: an idle test would weaken the others."""
+    losses, stopped = paired.judged.losses, paired.stopped
+    mean = losses.beyond(losses.inner(gate.margin)) if len(losses.drops) >= FEWEST else 1.0
+    return [mean, stopped.beyond(gate.margin)] if stopped.count >= FEWEST else [mean]
+
+
+def _not_worse(gate: Gate, paired: PairedValues, steps: Sequence[Step], alpha: float, level: float) -> Outcome:
+    """`steps` are Holm's for `_p_values`; `alpha` is the first and strictest, that for a loss in this metric alone. The
+    loss may exceed the margin if its two-sided interval at `level` does."""
+    losses, (step, *of_stopped) = paired.judged.losses, steps
+    for last in of_stopped:
+        if last.rejected:
+            bound, reason = paired.stopped.bound(last.level), "too many prompts have lost all motion"
+            return _outcome(gate, FAILED, reason, bound=bound, level=last.level, adjusted=last.adjusted)
+    if len(losses.drops) < FEWEST:
+        return _outcome(gate, UNDECIDED, f"fewer than {FEWEST} prompts move on both sides")
+    margin, interval = losses.inner(gate.margin), losses.interval(level)
+    assert interval is not None
+    within = interval.high < margin or math.isclose(interval.high, margin)
+    within &= paired.stopped.count <= gate.margin * paired.stopped.n
+    status = FAILED if step.rejected else PASSED if within else UNDECIDED
+    all_to_judged = len(paired.base) / len(losses.drops)
+    return _outcome(
+        gate,
+        status,
+        {FAILED: "the loss is shown to exceed the margin", UNDECIDED: "the loss may exceed the margin"}.get(status, ""),
+        bound=losses.stated(losses.bound(step.level)),
+        level=step.level,
+        adjusted=step.adjusted,
+        detectable=losses.stated(losses.detectable(margin, alpha)),
+        power=losses.power(2 * margin, margin, alpha),
+        needed=math.ceil(losses.needed(margin, alpha) * all_to_judged) if status == UNDECIDED else None,
+    )
+
+
+def _non_inferior(gate: Gate, paired: PairedValues, level: float) -> Outcome:
+    gains = paired.judged.gains
+    margin = gains.inner(gate.margin)
+    p = max(gains.beyond(-margin), paired.stopped.within(gate.margin))
+    return _outcome(
+        gate,
+        FAILED if p > 1 - level else PASSED,
+        "the loss is not shown to be below the margin" if p > 1 - level else "",
+        bound=gains.stated(-gains.bound(level)),
+        level=level,
+        adjusted=p,
+        unchanged=gains.power(0.0, -margin, 1 - level),
+    )
+
+
+def _with_other_evidence(
+    outcome: Outcome, paired: PairedValues, outcomes: Mapping[str, Outcome], level: float
+) -> Outcome:
+    """An undecided gate passes in two cases where its own test would stay undecided for any sound student.
+
+    The dynamic degree is a yes or no about the optical flow, so it needs many more prompts than the flow does. And a
+    base with one sample of each prompt has a `content` of 1 by construction, which no student can reach.
+    """
+    loss, interval = float(paired.losses.drops.mean()), paired.losses.interval(level)
+    if outcome.metric.startswith("dynamic_degree"):
+        flow = outcomes.get(outcome.metric.replace("dynamic_degree", "optical_flow"))
+        if flow and flow.status == PASSED and loss <= outcome.margin / 2:
+            return replace(outcome, status=PASSED, reason=BY_FLOW, needed=None)
+    if paired.base_against_itself and interval and interval.high < CONTENT_AT_CHANCE:
+        return replace(outcome, status=PASSED, reason=ABOVE_CHANCE, needed=None)
+    return outcome
+
+
+def _doubted(outcome: Outcome, paired: PairedValues, level: float, doubts: Sequence[str]) -> Outcome:
+    """A passed gate is undecided if its metric improved only where artefacts may have raised it."""
+    gain = paired.judged.gains.interval(level)
+    if not doubts or gain is None or gain.low <= 0 or spec(outcome.metric).is_guard:
+        return outcome
+    return replace(outcome, status=UNDECIDED, reason=f"improved, but {doubts[0]}: {ARTEFACTS}")
+
+
+def _outcome(gate: Gate, status: str, reason: str, **numbers: Any) -> Outcome:
+    return Outcome(gate.metric, gate.margin, gate.require, status, reason, **numbers)

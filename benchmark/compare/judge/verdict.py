@@ -1,0 +1,152 @@
+"""From aligned values to a Comparison: how each metric changed, which faults rose, and which gates pass."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from pdmd.errors import UserError, suggest
+
+from ...metric_table import COMPANIONS, CONTENT, STATED_BY, spec, title
+from ...paired_tests import BETTER, UNDECIDED
+from ...results.saved import SavedResult
+from ..align.aligned_results import AlignedResults
+from ..align.paired_values import has
+from ..align.values import Aligned
+from ..gate_files import NOT_WORSE, Gates, check_suite, default_gates
+from ..voting.votes import Ballots, count_votes
+from .changes import by_loss, change_of
+from .comparison import SCHEMA_VERSION, Change, Comparison, Source
+from .coverage import coverage_of
+from .fault_counts import count_faults
+from .gates import FAILED, Outcome, decide
+from .missing_samples import count_missing
+
+
+def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None = None) -> Comparison:
+    """Judge the student by the `gates`, or by the suite's own, and count people's `ballots`.
+
+    If a first baseline is kept, the student is judged against that one too, and each of the two comparisons gets half
+    the chance of a false alarm. Raises UserError if the gates do not fit the results, or if no vote is on their clips.
+    """
+    gates = gates or default_gates(aligned.results.base.result.suite)
+    if aligned.first is None:
+        comparison = _judged(aligned, gates)
+    else:
+        halved = replace(gates, share=0.5)
+        comparison = _with_first(_judged(aligned, halved), aligned.first, halved)
+    if ballots:
+        people, left_out = count_votes(ballots, aligned.results)
+        comparison = replace(comparison, people=people, notes=(*comparison.notes, *left_out))
+    return comparison
+
+
+def _judged(aligned: Aligned, gates: Gates) -> Comparison:
+    results = aligned.results
+    _check_gates(gates, results)
+    faults = (*count_missing(results, gates), *count_faults(results, gates))
+    failed_counts = [str(count) for count in faults if count.status == FAILED]
+    by_metric = {values.metric: values for values in aligned.values}
+    outcomes = decide(gates, by_metric, _absent(gates, results), failed_counts)
+    changes, doubts = _changes(aligned, outcomes, gates.level)
+    return Comparison(
+        schema_version=SCHEMA_VERSION,
+        suite=results.base.result.suite,
+        base=_source(results.base),
+        student=_source(results.student),
+        gates=gates.source,
+        level=gates.level,
+        changes=tuple(changes),
+        outcomes=outcomes,
+        notes=(*aligned.noise_notes, *doubts, *aligned.notes),
+        same_files=results.same_files,
+        faults=faults,
+        results=results,
+        coverage=coverage_of(results),
+    )
+
+
+def _changes(aligned: Aligned, outcomes: tuple[Outcome, ...], level: float) -> tuple[list[Change], list[str]]:
+    """How each metric changed, and a note for each gain that its gate doubts."""
+    outcome_of = {outcome.metric: outcome for outcome in outcomes}
+    changes, doubts = [], []
+    for values in aligned.values:
+        outcome = outcome_of.get(values.metric)
+        change = change_of(values, level, outcome.margin if outcome else None)
+        if change.verdict == BETTER and outcome and outcome.status == UNDECIDED:
+            doubts.append(f"{title(change.metric)} {outcome.reason}")
+            change = replace(change, verdict=UNDECIDED)
+        changes.append(replace(change, prompts=tuple(by_loss(values, aligned.results))))
+    return changes, doubts
+
+
+def _with_first(comparison: Comparison, first: Aligned | str, gates: Gates) -> Comparison:
+    """Add the judgement against the first baseline, where a gate fails only if a loss is shown. If that baseline cannot
+    be compared, a note says why."""
+    if isinstance(first, Aligned):
+        lenient = replace(gates, gates=tuple(replace(gate, require=NOT_WORSE) for gate in gates.gates))
+        try:
+            since = _judged(first, lenient)
+        except UserError as error:
+            first = str(error)
+        else:
+            without_prompts = tuple(replace(change, prompts=()) for change in since.changes)
+            return replace(comparison, first=replace(since, changes=without_prompts))
+    return replace(comparison, notes=(*comparison.notes, f"the first baseline is left out: {first}"))
+
+
+def _check_gates(gates: Gates, results: AlignedResults) -> None:
+    """Raise UserError for gates of another suite, or on metrics that nobody computed."""
+    check_suite(gates, results.base.result.suite)
+    computed = {metric.name for metric in (*results.base.result.metrics, *results.student.result.metrics)}
+    computed |= {name for name in STATED_BY if has(results.base, name)}
+    others = [gate for gate in gates.gates if gate.metric not in COMPANIONS]
+    for gate in others:
+        if not spec(gate.metric).by_prompt:
+            raise UserError(
+                f"gates {gates.source}: {gate.metric} is not a mean over prompts, and a gate can only judge such means"
+            )
+        if gate.metric not in computed and not gate.optional:
+            raise UserError(
+                f"gates {gates.source}: neither result has {gate.metric!r}; {suggest(gate.metric, sorted(computed))}"
+            )
+    if others and not computed & {gate.metric for gate in others}:
+        names = ", ".join(gate.metric for gate in others)
+        raise UserError(f"gates {gates.source}: neither result has any of {names}; there is nothing to compare")
+
+
+def _absent(gates: Gates, results: AlignedResults) -> dict[str, str]:
+    """The gates that fail because only one of the results has their metric, with the reason.
+
+    An optional gate does not fail if one of them was measured by a pdmd that did not know the metric yet.
+    """
+    absent = {}
+    for gate in gates.gates:
+        in_base, in_student = has(results.base, gate.metric), has(results.student, gate.metric)
+        if in_base == in_student or (gate.optional and (in_student or not _had_metric(results.student, gate.metric))):
+            continue
+        which, lacking = ("student", results.student) if in_base else ("base", results.base)
+        reasons = {m.metric: m.reason for m in lacking.result.missing}
+        reason = reasons.get(STATED_BY.get(gate.metric, gate.metric))
+        absent[gate.metric] = f"the {which} was measured without it" + (f" ({reason})" if reason else "")
+    return absent
+
+
+def _had_metric(saved: SavedResult, metric: str) -> bool:
+    """Whether the version that wrote this result already had the metric. Such a result has the metric or says why not.
+    The metrics of CONTENT are never listed, but they came in the same version as the column `look`."""
+    name, result = STATED_BY.get(metric, metric), saved.result
+    stated = {m.name for m in result.metrics} | {m.metric for m in result.missing}
+    return name in stated or (name in CONTENT and any("look" in row for row in saved.items[:1]))
+
+
+def _source(saved: SavedResult) -> Source:
+    provenance, model = saved.result.provenance, saved.result.generation.get("model", {})
+    git = provenance.get("git") or {}
+    settings = [f"{key} {model[key]}" for key in ("sampler", "steps", "guidance") if model.get(key) is not None]
+    return Source(
+        model=saved.result.model,
+        path=str(saved.path),
+        created=str(provenance.get("created", "")),
+        commit=str(git.get("commit", ""))[:12] + (" with changes" if git.get("changed") else ""),
+        settings=", ".join(settings),
+    )

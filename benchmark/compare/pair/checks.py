@@ -1,0 +1,49 @@
+"""Whether two sides can be compared at all. This looks at folders before hours of measuring, and at results."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from pdmd.errors import UserError, visible
+
+from ...media.frame_format import FrameFormat, format_of
+from ...media.table import UNCOUNTABLE, JointTable, without_common_seed
+from ...results.saved import SavedResult
+
+#: The size and frame rate of a sample's file; None if it cannot be read.
+Formats = Callable[[str], FrameFormat | None]
+
+
+class NoPairsError(UserError):
+    """No prompt or file name is on both sides."""
+
+
+def formats_of(saved: SavedResult) -> Formats:
+    return dict(zip((row["file"] for row in saved.items), map(format_of, saved.items), strict=True)).get
+
+
+def check_pairs(pairs: JointTable, paths: Sequence[Path], formats: Sequence[Formats], same_noise: bool = True) -> None:
+    """Raises UserError if two sides have no pair, if no pair has the same size and frame rate, or, with
+    `same_noise`, if the seeds of a prompt differ. The formats are asked for only until one pair has the same."""
+    if not pairs.pairs:
+        why = f"; {UNCOUNTABLE}" if UNCOUNTABLE in pairs.readings else ""
+        first = [" and ".join(unit.id for unit in units[:2]) or "nothing" for units in pairs.alone]
+        raise NoPairsError(
+            f"not comparable: no prompt or file name is in both; {paths[0]} starts with {visible(first[0])}, "
+            f"{paths[1]} with {visible(first[1])}{why}. Name the files alike (docs/measure.md)"
+        )
+    for key in without_common_seed(*pairs.sides)[:1] if same_noise else ():
+        seeds = [sorted(sample.seed for sample in side if sample.id == key) for side in pairs.sides]
+        raise UserError(
+            f"not comparable: the seeds of prompt {key} differ, {seeds[0]} and {seeds[1]}; allow it with --other-noise"
+        )
+    differing = ""
+    for base, student in pairs.pairs:
+        before, after = formats[0](base.samples[0].file), formats[1](student.samples[0].file)
+        if before and after:
+            if before.fits(after):
+                return
+            differing = differing or f"{visible(base.samples[0].file)} is {before} in {paths[0]}, {after} in {paths[1]}"
+    if differing:
+        raise UserError(f"not comparable: no pair has the same size and frame rate; {differing}. Convert one side")

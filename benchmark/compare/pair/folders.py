@@ -1,0 +1,85 @@
+"""The files of two folders are paired by their names, before they are measured."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ...media.file_names import listed
+from ...media.folder_files import format_in
+from ...media.sample_folder import Media
+from ...media.table import JointTable, joint_table
+from ...report.terminal import say
+from ...results.saved import SavedResult
+from ...suites import NO_PROMPTS
+from .checks import check_pairs, formats_of
+
+if TYPE_CHECKING:
+    from ...request import Request
+
+MOST = 0.9  # of the pairs that names give: if a suite's prompts give fewer, the names count
+
+
+def pair_first(
+    paths: Sequence[Path], saved: Mapping[Path, SavedResult], request: Request, same_noise: bool
+) -> list[Media]:
+    """Pair the files of two `paths`, and say how. Some of the paths may be `saved` results. Returns the media of
+    `request`. Raises UserError, before hours of measuring, if they cannot be compared."""
+    from ...request import distinct_names
+
+    pairs, media = pair_folders(paths, saved, request)
+    if not request.quiet:
+        names = dict(zip(request.media, distinct_names(request.media), strict=True))
+        for line in summary(pairs, [names.get(path, path.name) for path in paths]):
+            say(line)
+    moving = request.suite.frames != 1
+    formats = [formats_of(saved[path]) if path in saved else partial(format_in, path, moving) for path in paths]
+    check_pairs(pairs, paths, formats, same_noise)
+    return media
+
+
+def pair_folders(
+    paths: Sequence[Path], saved: Mapping[Path, SavedResult], request: Request
+) -> tuple[JointTable, list[Media]]:
+    """Pair two folders, or a folder and a `saved` result, by their names alone. Also returns the media of `request`.
+
+    Files that are not named after the suite's prompts are not lost: if many of them have a partner, all files are
+    paired by name, and no prompts are known.
+    """
+
+    def paired(folders: Sequence[Media]) -> JointTable:
+        samples = {media.folder.resolve(): media.samples for media in folders}
+        return joint_table(*(saved[path].samples if path in saved else samples[path.resolve()] for path in paths))
+
+    folders = request.match_media(alone=False)
+    pairs = paired(folders)
+    unnamed = any(media.left_out for media in folders) or len({media.domain for media in folders}) > 1
+    if unnamed and not (request.prompts or request.limit or request.domain):
+        unread = replace(request, domain=NO_PROMPTS).match_media(alone=False)
+        by_name = paired(unread)
+        if len(pairs.pairs) < MOST * len(by_name.pairs):
+            pairs, folders = by_name, unread
+    sides = dict(zip((path.resolve() for path in paths), pairs.sides, strict=True))
+    folders = [media.with_samples(sides[media.folder.resolve()], pairs.readings) for media in folders]
+    readings = list(pairs.readings)
+    for media in folders:
+        if reasons := [f"{file}: {reason}" for file, reason in media.left_out.items()]:
+            readings.append(f"{media.name} has {len(reasons)} files that are left out: {listed(reasons, '; ')}")
+    return replace(pairs, readings=readings), folders
+
+
+def summary(pairs: JointTable, names: Sequence[str]) -> Iterator[str]:
+    """How many pairs there are, how they were found, and which files have no partner; a line each. Nothing if there
+    are none."""
+    if not pairs.pairs:
+        return
+    yield f"{len(pairs.pairs)} pair{'s' * (len(pairs.pairs) != 1)} of {names[0]} and {names[1]}"
+    yield from pairs.readings
+    for units, name, other, others in zip(pairs.alone, names, names[::-1], pairs.alone[::-1], strict=True):
+        if units:
+            why = f"{other} calls its files differently" if others else f"{other} lacks them; did it stop early?"
+            files = listed([unit.samples[0].file for unit in units])
+            yield f"{len(units)} of {name} without a partner: {files} ({why})"

@@ -1,0 +1,34 @@
+"""`pdmd compare`, from two paths to an answer. The command and `pdmd.compare` both start here."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from .align.values import align
+from .gate_files import Gates
+from .judge.comparison import Comparison
+from .judge.verdict import judge
+from .measure import measure
+from .pair.sides import pair
+from .say.words import say
+from .voting.votes import Ballots
+
+
+def compare_sides(
+    base: Path,
+    student: Path,
+    gates: Gates | None = None,
+    same_noise: bool = True,
+    ballots: Ballots | None = None,
+    **settings: Any,
+) -> Comparison:
+    """Compare two folders of media, or saved results. `settings` say how folders are measured (see `pair`).
+
+    Raises NoPairsError if no prompt or name is on both sides, and UserError for other bad input.
+    """
+    sides = pair([base, student], gates, same_noise, **settings)
+    base_result, student_result = measure(sides)
+    aligned = align(base_result, student_result, same_noise)
+    comparison = judge(aligned, gates, ballots)
+    return say(comparison)

@@ -1,0 +1,225 @@
+"""The work of a benchmark run: generate samples, measure them, and write each result with its report."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, nullcontext
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from pdmd.domains import domain_of
+from pdmd.errors import UserError, suggest
+from pdmd.io.files import claim, write_text
+from pdmd.io.progress import Update, add_bar, add_joint_bar, no_progress, progress_bars
+
+from .features import load, load_shipped
+from .features.dis import dis_version
+from .features.weights import SOURCES, absence, can_run, fetch_command
+from .media.first_frames import with_first_frames
+from .media.generate import Generation, generate
+from .media.matching import how_matched
+from .media.sample_folder import Media, read_media
+from .metric_table import METRICS, spec
+from .report.markdown import markdown
+from .report.pictures import draw
+from .report.results_page import results_page
+from .report.terminal import say
+from .request import Request
+from .results import embeddings, provenance, result
+from .results.result import Result
+from .results.saved import with_rows
+from .scores import world
+from .scores.content import embed_middles
+from .scores.flow_metrics import FROM_FLOW
+from .scores.images import Images
+from .scores.items import Scored, embedded, items_csv, prompts_csv
+from .scores.motion import Motion
+from .scores.scorer import GPU_BYTES, metrics_for, sample_metrics
+from .suites import OF_SEVERAL, load_prompts
+
+
+def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
+    """Generate the samples of the request's models, then measure these and the `matched` media. Returns the path of
+    each result.json. Of several processes only the first measures, and the others return nothing."""
+    suite, out, shard = request.suite, request.out, request.shard
+    networks = load_networks(request, matched) if shard.rank == 0 else {}
+    generations = []
+    for model in request.models:
+        prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
+        generations.append(Generation(suite, prompts, model, request.batch_size, request.codec))
+    folders = [media.named(name) for media, name in zip(matched, request.media_names, strict=True)]
+    if shard.rank == 0:
+        _announce(request, networks, folders)
+    if suite.first_frames:
+        generations = [with_first_frames(generation, request.first_frames, out, shard) for generation in generations]
+    shared = [] if request.reports else folders  # several comparisons may need one base: each measures it in turn
+    with ExitStack() as stack:
+        if shard.rank == 0:
+            for name in request.names[: len(request.names) - len(shared)]:
+                stack.enter_context(claim(out / name))
+        bars = stack.enter_context(progress_bars(request.quiet or shard.rank > 0))
+        share = f", process 1 of {shard.count}" if shard.count > 1 else ""
+        for generation in generations:
+            name = generation.model.name
+            generate(generation, out / name, add_bar(bars, f"{name}: samples{share}"), shard)
+        if shard.rank > 0:
+            return []
+        base = request.base or _teacher_of_a_world(request)
+        generated = [read_media(out / model.name, suite.name) for model in request.models]
+        everything = [*sorted(generated, key=lambda media: media.name != base), *folders]
+        what = f"measuring {'images' if suite.frames == 1 else 'clips'} of {', '.join(m.name for m in everything)}"
+        sizes = [len(media.samples) for media in everything]
+        for media, bar in zip(everything, add_joint_bar(bars, what, sizes), strict=True):
+            scorer = make_scorer(request, networks, media.domain)
+            with claim(out / media.name, say) if media in shared else nullcontext():
+                measure(media, scorer, out / media.name, out / base if base else None, bar, request.reports)
+    return [out / name / "result.json" for name in request.names]
+
+
+def _announce(request: Request, networks: Mapping[str, Any], folders: Sequence[Media]) -> None:
+    """Say how each folder's files were matched. Raises UserError if nothing measures a metric that has a gate."""
+    for media in folders:
+        names = make_scorer(request, networks, media.domain).names(media)
+        for name in request.needed:
+            if name not in names:
+                raise UserError(f"{media.folder}: nothing measures {name!r}, which has a gate; {suggest(name, names)}")
+    if request.reports and not request.quiet:  # a comparison has said it already
+        for media in folders:
+            say(f"{media.name}: {how_matched(media)}")
+
+
+def _teacher_of_a_world(request: Request) -> str | None:
+    """The first model that is a test world's teacher. The Fréchet distance compares the other models with it."""
+    for model in request.models:
+        if domain_of(model.domain).is_world and model.identity.get("kind") == "teacher":
+            return model.name
+    return None
+
+
+def delete_reports(folder: Path) -> None:
+    """Delete report.md and report.html, if they are there."""
+    for name in ("report.md", "report.html"):
+        (folder / name).unlink(missing_ok=True)
+
+
+def load_networks(request: Request, matched: Sequence[Media]) -> dict[str, Any]:
+    """The networks that a metric of the models' samples or of the `matched` media needs and whose weights are there, by
+    their names in metric_table.py.
+
+    The vision-language model is slow on a CPU and takes most of a small GPU: there, only weights in `request.weights`
+    count. Raises UserError for bad weights, and if VBench is asked for but absent, or has no weights."""
+    suite, weights, device = request.suite, request.weights, request.device
+    domains = {model.domain for model in request.models} | {media.domain for media in matched}
+    metrics: set[str] = set()
+    for domain in domains:
+        metrics.update(metrics_for(suite, domain), sample_metrics(suite, domain))
+        if not domain_of(domain).is_world:
+            metrics.add("content")  # a comparison needs it
+    if not request.models and not any(media.has_seeds for media in matched):
+        metrics -= OF_SEVERAL
+    needed = {METRICS[name].network for name in metrics} - ({"raft"} if request.flow else set())
+    if "qwen_vl" not in weights and not has_room(device):
+        needed.discard("qwen_vl")
+    networks = {name: load(name, weights, device, request.fetch) for name in SOURCES if name in needed}
+    if request.dynamic_degree == "vbench" and "raft" in needed:
+        if networks["raft"] is None:
+            raise UserError(f"--dynamic-degree vbench: {absence('raft')}; get them with: {fetch_command('raft')}")
+        from .features.vbench import VBench  # torchvision is slow to import, and only needed here
+
+        networks["vbench"] = VBench(networks["raft"].path, device)
+    networks |= load_shipped(needed, device)
+    return {name: network for name, network in networks.items() if network is not None}
+
+
+def has_room(device: str) -> bool:
+    """Whether a device is a GPU of at least GPU_BYTES."""
+    if not device.startswith("cuda"):
+        return False
+    import torch
+
+    return torch.cuda.is_available() and torch.cuda.get_device_properties(device).total_memory >= GPU_BYTES
+
+
+def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> Motion | Images:
+    """What measures samples of a domain for a request."""
+    if not FROM_FLOW.keys() & {*request.suite.metrics}:
+        return Images(request.suite, networks, request.command)
+    dis = dis_version(request.flow or domain_of(domain).flow)
+    return Motion(request.suite, {"dis": dis, **networks}, request.command)
+
+
+def measure(
+    media: Media,
+    scorer: Motion | Images,
+    out: Path,
+    base: Path | None = None,
+    progress: Update = no_progress,
+    reports: bool = True,
+) -> Result:
+    """Measure a folder of media. Write its result into `out`, with a report if `reports`. `base` is the folder of the
+    base model's result, which must be there already unless it is this one.
+
+    Raises UserError if nothing could be measured. Then items.csv says why, file by file."""
+    dinov2 = None if domain_of(media.domain).is_world else scorer.networks.get("dinov2")
+
+    def half(number: int) -> Update:
+        """The progress of one of two steps that share a bar."""
+        return lambda done, total: progress(number * total + done, 2 * total)
+
+    scored = scorer.score(media, half(0) if dinov2 else progress)
+    for item in scored.items:
+        item.sha256 = media.checksum(item.file)
+    if not scored.metrics:
+        if not (out / "result.json").exists():  # else items.csv belongs to it
+            write_text(out / "items.csv", items_csv(scored.items))
+        raise UserError(f"{media.folder}: {nothing_measured(scored, scorer.names(media))}")
+    estimators = scorer.provenance(media)
+    if dinov2:
+        embed_middles(media, scored.items, dinov2, half(1))
+        estimators["content"] = dinov2.provenance()
+    encoder = scorer.world_encoder(media)
+    if encoder and out != base:
+        distance = world.against_base(scored, media, encoder, base, scorer.command)
+        scored = replace(scored, outcomes=[*scored.outcomes, distance])
+    left_out = {**media.left_out, **({"prompts": media.lacking} if media.lacking else {})}
+    measured = Result(
+        schema_version=result.SCHEMA_VERSION,
+        suite=media.suite,
+        model=media.name,
+        generation=media.record,
+        provenance=provenance.record() | {"command": scorer.command} | estimators,
+        expected=media.prompts,
+        metrics=scored.metrics,
+        missing=scored.missing,
+        problems=scored.problems | {name: {"left out": reason} for name, reason in left_out.items()},
+    )
+    write_result(measured, scored, reports, out)
+    return measured
+
+
+def nothing_measured(scored: Scored, tried: Sequence[str]) -> str:
+    """Why a folder has no value of any metric, and what to do. `tried` are the metrics whose networks are there."""
+    for metric in scored.missing:
+        if metric.metric in tried:
+            return f"{metric.reason}; correct the files, or leave them out"
+    reasons = dict.fromkeys(metric.reason for metric in scored.missing if not spec(metric.metric).is_guard)
+    advice = "add --fetch to download them" if can_run() else "install torch, which these networks need"
+    return f"nothing could be measured: {', '.join(reasons)}; {advice}"
+
+
+def write_result(measured: Result, scored: Scored, reports: bool, folder: Path) -> None:
+    """Write the CSV files, the embeddings, the reports if asked for, and result.json last: if it is there, all are."""
+    write_text(folder / "items.csv", items_csv(scored.items))
+    if scored.prompts:
+        names = [metric.name for metric in measured.metrics if spec(metric.name).by_prompt]
+        write_text(folder / "prompts.csv", prompts_csv(scored.prompts, names))
+    for file in embeddings.WORLD, embeddings.DINOV3, embeddings.DINOV2:
+        embeddings.save(embedded(scored.items, file), folder / file)
+    if reports:
+        saved = with_rows(folder / "result.json", measured)
+        write_text(folder / "report.md", markdown(measured, draw(saved, folder), folder))
+        write_text(folder / "report.html", results_page({measured.model: saved}, folder))
+    else:
+        delete_reports(folder)  # of another measurement
+    result.save(measured, folder / "result.json")

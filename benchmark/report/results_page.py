@@ -1,0 +1,186 @@
+"""Results -> report.html: of one result, or of several on the same prompts."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from pdmd.errors import UserError
+
+from ..faults import FAULTS
+from ..media.glimpse import evenly
+from ..metric_table import METRICS, spec, title
+from ..results.saved import SavedResult
+from ..results.values import values
+from . import charts, markup
+from .charts import answer
+from .exhibits import page_media, wheel
+from .markdown import facts, next_command, note
+from .paper import CITATION, PAPER, PAPER_NOTES
+from .plain_faults import fault_lines, faulty_rows
+
+PICKED = 4  # clips under each heading
+PROMPTS = 42  # whose images a page shows
+SEEDS = 16  # images of one prompt
+
+#: Means by label of the result, metric and prompt id.
+Means = Mapping[str, Mapping[str, Mapping[str, float]]]
+
+
+@dataclass(frozen=True)
+class Group:
+    """Prompts shown under one heading."""
+
+    title: str
+    ids: Sequence[str]
+
+
+def labelled(saved: Sequence[SavedResult]) -> dict[str, SavedResult]:
+    """Results by the name of their model, with the folder if two have the same name."""
+    times = Counter(entry.name for entry in saved)
+    labels = [s.name if times[s.name] == 1 else f"{s.name} ({s.path.parent})" for s in saved]
+    by_label = dict(zip(labels, saved, strict=True))
+    if len(by_label) < len(saved):
+        raise UserError("a result is named twice; name each once")
+    return by_label
+
+
+def results_page(
+    saved: Mapping[str, SavedResult], folder: Path, differences: Mapping[str, Sequence[str]] | None = None
+) -> str:
+    """The page of results on the same prompts, by the label that each gets. It goes into `folder`. `differences` are
+    lines by heading."""
+    results = {label: entry.result for label, entry in saved.items()}
+    suite = next(iter(results.values())).suite
+    metrics = [metric for result in results.values() for metric in result.metrics]
+    names = sorted(dict.fromkeys(metric.name for metric in metrics), key=lambda name: name != "fidelity")
+    read = {label: {name: values(entry, name) for name in names} for label, entry in saved.items()}
+    by_label = {label: {name: v.means for name, v in by_name.items()} for label, by_name in read.items()}
+    averaged = {label: {name: v.averaged for name, v in by_name.items()} for label, by_name in read.items()}
+    texts = {key: text for entry in saved.values() for key, text in entry.first("prompt").items()}
+    faults: dict[str, list[str]] = {fault.says: [] for fault in FAULTS.values()}
+    for entry in saved.values():
+        for fault, rows in faulty_rows(entry).items():
+            faults[fault] += [row["id"] for row in rows]
+    groups = by_diversity(by_label, texts) if still(saved) else by_motion(by_label, texts, faults)
+    published = [name for row in PAPER.get(suite, ()) for name in row.values]
+    return markup.render(
+        "report/results.html.j2",
+        title=f"{suite}: {', '.join(results)}",
+        suite=suite,
+        differences=differences or {},
+        faults={label: lines for label, entry in saved.items() if (lines := fault_lines(entry))},
+        next=next_command([*results.values()], [entry.path.parent for entry in saved.values()], folder),
+        results=results,
+        names=names,
+        kinds={name: spec(name) for name in ("fidelity", *published)}
+        | {m.name: replace(spec(m.name), unit=m.unit, direction=m.direction) for m in metrics},
+        paper=PAPER.get(suite, ()),
+        paper_columns=list(dict.fromkeys(published)),
+        comparable=any(metric.comparable_with_paper for metric in metrics),
+        citation=CITATION,
+        paper_note=PAPER_NOTES.get(suite.split("-")[0], ""),
+        note=note(suite),
+        bars=charts.bars(results, names),
+        spreads=charts.spreads(results, averaged, names),
+        values=by_label,
+        texts=texts,
+        facts=facts,
+        **gallery(saved, by_label, folder, groups),
+    )
+
+
+def still(saved: Mapping[str, SavedResult]) -> bool:
+    """Whether all samples are images."""
+    return all(row["frames"] in ("0", "1") for entry in saved.values() for row in entry.items)
+
+
+def gallery(
+    saved: Mapping[str, SavedResult], by_label: Means, folder: Path | None, groups: Sequence[Group]
+) -> dict[str, Any]:
+    """What a template needs to show these groups of prompts on a page in `folder`; None: a page to send to others."""
+    keys = dict.fromkeys(key for group in groups for key in group.ids)
+    homes = {label: entry.home for label, entry in saved.items()}
+    samples = {(label, key): entry.by_prompt.get(key, []) for label, entry in saved.items() for key in keys}
+    files = [(homes[label], row["file"]) for (label, _), rows in samples.items() for row in rows[:SEEDS]]
+    media = page_media(folder, files)
+
+    def exhibit(label: str, key: str) -> dict[str, Any]:
+        """What one model made of a prompt."""
+        rows = samples[label, key]
+        metrics = [metric for metric in saved[label].result.metrics if key in by_label[label].get(metric.name, {})]
+        numbers = [(title(m.name), answer(by_label[label][m.name][key], m.unit)) for m in metrics]
+        shown = [media.show(homes[label], row) for row in rows[:SEEDS]]
+        return {"label": label, "facts": numbers, "shown": shown, "hidden": len(rows[SEEDS:])}
+
+    def block(key: str) -> dict[str, Any]:
+        text = next((samples[label, key][0]["prompt"] for label in saved if samples[label, key]), "")
+        return {"id": key, "prompt": text, "exhibits": [exhibit(label, key) for label in saved]}
+
+    images = still(saved)
+    return {
+        "linked": media.folder is not None,
+        "still": images,
+        "wheel": "" if images else wheel(),
+        "groups": [(group.title, [block(key) for key in group.ids]) for group in groups],
+        "shown": len(keys),
+    }
+
+
+def by_diversity(by_label: Means, texts: Mapping[str, str]) -> list[Group]:
+    """Prompts from worst to best, by the first metric that sorts them; at most PROMPTS, evenly spaced."""
+    by = next((name for name, row in METRICS.items() if row.ends and mean_over_models(by_label, name)), None)
+    if by is None:
+        return [Group("The images of each prompt", list(texts)[:PROMPTS])]
+    scores = mean_over_models(by_label, by)
+    sign = 1 if spec(by).direction == "higher" else -1
+    ranked = sorted(scores, key=lambda key: sign * scores[key])
+    ranked += [key for key in texts if key not in scores]
+    mean = "the mean over models of " if len(by_label) > 1 else ""
+    first, last = spec(by).ends
+    return [Group(f"From {first} to {last}, by {mean}{title(by)}", evenly(ranked, PROMPTS))]
+
+
+def by_motion(by_label: Means, texts: Mapping[str, str], faults: Mapping[str, Sequence[str]]) -> list[Group]:
+    """The most telling clips, each once: those with plain `faults`, by what is wrong; the greatest difference between
+    models, the worst by each guard, most and least motion, typical ones."""
+    flows = [name for name in next(iter(by_label.values())) if name.startswith("optical_flow")]
+    by = next((name for name in flows if mean_over_models(by_label, name)), None)
+    flow = mean_over_models(by_label, by) if by else {}
+    faulty = {key for keys in faults.values() for key in keys}
+    ranked = sorted((key for key in flow if key not in faulty), key=lambda key: -flow[key])
+    wanted = [(f"Clips that {fault}", keys) for fault, keys in faults.items()]
+    if by and len(by_label) > 1:
+        gap = {key: np.ptp([values[by][key] for values in by_label.values()]) for key in flow}
+        wanted.append(("Where the models differ most", sorted(flow, key=lambda key: -gap[key])))
+    for name in next(iter(by_label.values())):
+        reason = spec(name).when_low
+        if reason and (scores := mean_over_models(by_label, name)):
+            wanted.append((f"Lowest {title(name)}: {reason}", sorted(scores, key=scores.__getitem__)))
+    wanted += [("Most motion", ranked), ("Least motion", ranked[::-1])]
+    groups = each_once(wanted, PICKED)
+    seen = {key for group in groups for key in group.ids}
+    middle = ranked[len(ranked) // 4 : -(len(ranked) // 4) or None] or list(texts)
+    typical = evenly([key for key in evenly(middle, 3 * PICKED) if key not in seen], PICKED)
+    return groups + ([Group("Typical", typical)] if typical else [])
+
+
+def each_once(wanted: Iterable[tuple[str, Sequence[str]]], most: int) -> list[Group]:
+    """Under each heading the first prompts that no earlier one has, at most `most`."""
+    groups, seen = [], set[str]()
+    for heading, keys in wanted:
+        picked = [key for key in keys if key not in seen][:most]
+        seen.update(picked)
+        groups += [Group(heading, picked)] if picked else []
+    return groups
+
+
+def mean_over_models(by_label: Means, name: str) -> dict[str, float]:
+    """A metric's mean over models, for each prompt that has it from all of them."""
+    models = [values.get(name, {}) for values in by_label.values()]
+    return {key: float(np.mean([m[key] for m in models])) for key in models[0] if all(key in m for m in models)}

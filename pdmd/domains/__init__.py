@@ -1,0 +1,22 @@
+"""What a model's prompts are about: the open world, or a test world in which the truth about each sample is known.
+
+General code asks `domain_of(teacher.domain)` and never names a test world. To add one:
+
+1. Write its Domain, as sprites.py does for `pdmd/sprites/`, and list it in WORLDS below.
+2. Name it as the `domain` in its teacher's pdmd.json. To ship that teacher, add it to `teachers/names.py` and to
+   EMBEDDED, with a recipe of its name.
+3. Give the benchmark's suites a file of prompts for it, in benchmark/suites.py.
+"""
+
+from pdmd.domains.open import Domain, Reader
+from pdmd.domains.sprites import Sprites
+
+OPEN = Domain()
+#: The test worlds, by the name that teachers and results state.
+WORLDS: dict[str, Domain] = {world.name: world for world in [Sprites()]}
+
+
+def domain_of(name: str) -> Domain:
+    """The test world of this name, or else the open domain. A teacher's pdmd.json may call its own prompts anything,
+    and a saved result may come from a version with more worlds, so other names are not errors here."""
+    return WORLDS.get(name, OPEN)

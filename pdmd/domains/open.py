@@ -1,0 +1,77 @@
+"""The open domain, in which any prompt is allowed and no program knows what a sample shows. Test worlds override it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Protocol
+
+import numpy as np
+
+from pdmd.domains import captions
+
+
+class Reading(Protocol):
+    """What a sample shows: the value of each factor, such as colour or motion; None if it cannot be read."""
+
+    @property
+    def factors(self) -> Mapping[str, str | None]: ...
+
+
+class Reader(Protocol):
+    """Tells what a test world's prompts ask for and what its samples show. Results record its `name`."""
+
+    name: str
+
+    def stated(self, prompt: str) -> dict[str, str]:
+        """The factors that a prompt states. Raises ValueError for a prompt of another world."""
+
+    def read(self, frames: np.ndarray) -> Reading:
+        """What frames, uint8 (F, H, W, 3), show."""
+
+    def fidelity(self, stated: Mapping[str, str], reading: Any) -> float:
+        """The share of the stated factors that a reading shows."""
+
+    def mean_flow(self, reading: Any) -> float | None:
+        """The true optical flow in pixels a frame; None if it cannot be read."""
+
+    def choices(self, clips: bool) -> Mapping[str, int]:
+        """How many values each factor can take, for the factors that count towards the diversity of images or clips."""
+
+
+class Renderer(Protocol):
+    """Draws a test world's samples without a model. Results record its `name`."""
+
+    name: str
+    fps: int
+    frames: int
+
+    def render(self, prompt: str, seed: int, frames: int) -> np.ndarray:
+        """Frames, uint8 (frames, H, W, 3), that show what the prompt states. The seed decides the rest."""
+
+    def merged(self, first_frame: str, prompt: str) -> str:
+        """One prompt that states what both texts state. Raises ValueError for texts of another world."""
+
+    def training_pairs(self, n: int, seed: int, image: bool) -> list[tuple[str, np.ndarray]]:
+        """n prompts for training, each with a first frame that fits it."""
+
+
+class Domain:
+    """`reader` and `renderer` are None outside a test world. `encoder` names the world's own network in the benchmark,
+    and `flow` the version of DIS that suits its clips."""
+
+    name = "open"
+    reader: Reader | None = None
+    renderer: Renderer | None = None
+    encoder: str | None = None
+    flow = "dis-2"
+
+    @property
+    def is_world(self) -> bool:
+        return self.reader is not None
+
+    def check_prompts(self, texts: Sequence[str], where: str) -> None:
+        """Raises UserError, starting with `where`, if a model of this domain cannot understand one of the texts."""
+
+    def training_prompts(self, n: int, seed: int, image: bool, clips: bool) -> list[str]:
+        """Up to n prompts for training. `clips`: the model makes clips. `image`: the prompts are for single frames."""
+        return captions.compose(n, seed, clips)

@@ -1,0 +1,58 @@
+"""The door to the test world in pdmd/sprites/: coloured shapes that move on a plain ground."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import numpy as np
+
+from pdmd.domains.open import Domain
+from pdmd.sprites import grammar, reader, world
+
+
+class SpritesReader:
+    name = reader.NAME
+
+    def stated(self, prompt: str) -> dict[str, str]:
+        return grammar.parse(prompt)
+
+    def read(self, frames: np.ndarray) -> reader.Reading:
+        return reader.read(frames)
+
+    def fidelity(self, stated: Mapping[str, str], reading: reader.Reading) -> float:
+        return reader.fidelity(stated, reading)
+
+    def mean_flow(self, reading: reader.Reading) -> float | None:
+        return reader.mean_flow(reading)
+
+    def choices(self, clips: bool) -> Mapping[str, int]:
+        """A clip also has its motion. Its speed is left out, because objects that stand still have none."""
+        factors = (*world.IMAGE_FACTORS, "motion") if clips else world.IMAGE_FACTORS
+        return {name: len(world.FACTORS[name]) for name in factors}
+
+
+class SpritesRenderer:
+    name, fps, frames = "pdmd.sprites.world", world.FPS, world.FRAMES
+
+    def render(self, prompt: str, seed: int, frames: int) -> np.ndarray:
+        return world.render(world.sample_scene(np.random.default_rng(seed), grammar.parse(prompt)), frames)
+
+    def merged(self, first_frame: str, prompt: str) -> str:
+        return grammar.prompt(grammar.parse(first_frame) | grammar.parse(prompt))
+
+    def training_pairs(self, n: int, seed: int, image: bool) -> list[tuple[str, np.ndarray]]:
+        return [(text, world.render(scene, 1)[0]) for text, scene in grammar.training_pairs(n, seed, image)]
+
+
+class Sprites(Domain):
+    name = "sprites"
+    reader = SpritesReader()
+    renderer = SpritesRenderer()
+    encoder = "sprites"
+    flow = "dis-1"  # the later version misses objects that are this small
+
+    def check_prompts(self, texts: Sequence[str], where: str) -> None:
+        grammar.check_words(texts, where)
+
+    def training_prompts(self, n: int, seed: int, image: bool, clips: bool) -> list[str]:
+        return grammar.training_prompts(n, seed, image)

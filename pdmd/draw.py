@@ -1,0 +1,82 @@
+"""Everything random in an update: where the rollouts stop, the noise levels t, and the noise."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from pdmd.flow import shift_time
+from pdmd.plan import Phase, Plan
+from pdmd.rollout import draw_stop
+from pdmd.teachers import Cond
+
+#: t stays this share of the interval away from both its ends, before the time shift.
+T_MARGIN = 0.02
+#: All noise levels.
+EVERYWHERE = (0.0, 1.0)
+
+
+@dataclass(frozen=True)
+class Batch:
+    """What one batch draws: `start` (n, ...), where its rollouts begin; `cond`, a condition per sample; `stop`, the
+    number of steps before a rollout jumps to the phase's end; noise levels `t` (n,) and noise `eps` (n, ...)."""
+
+    start: Tensor
+    cond: Cond
+    stop: int
+    t: Tensor
+    eps: Tensor
+
+    def __len__(self) -> int:
+        return len(self.start)
+
+    def __getitem__(self, rows: slice) -> Batch:
+        return replace(self, start=self.start[rows], cond=self.cond[rows], t=self.t[rows], eps=self.eps[rows])
+
+    def parts(self, count: int) -> Iterator[tuple[Batch, float]]:
+        """The batch in at most `count` parts of nearly equal size, each with its share of the samples."""
+        for rows in torch.arange(len(self)).chunk(count):
+            yield self[int(rows[0]) : int(rows[-1]) + 1], len(rows) / len(self)
+
+
+def random_stream(*key: int) -> torch.Generator:
+    """The random stream of a key such as (seed, phase, step), so that a resumed run draws what it would have drawn."""
+    return torch.Generator().manual_seed(int(np.random.SeedSequence(key).generate_state(1, np.uint64)[0] >> 1))
+
+
+def draw_t(
+    plan: Plan, phase: Phase, like: Tensor, rng: torch.Generator, between: tuple[float, float] = EVERYWHERE
+) -> Tensor:
+    """Sample t (n,) inside the phase's interval and inside `between`. The plan's `t_shift` skews it towards noise."""
+    low, high = float(shift_time(phase.low, 1 / plan.t_shift)), float(shift_time(phase.high, 1 / plan.t_shift))
+
+    def quantile(t: float) -> Tensor:
+        """Where a noise level lies in the interval, before the shift and inside the margins."""
+        position = (shift_time(t, 1 / plan.t_shift) - low) / (high - low)
+        return ((position - T_MARGIN) / (1 - 2 * T_MARGIN)).clamp(0, 1)
+
+    first, last = quantile(between[0]), quantile(between[1])
+    u = torch.rand(len(like), generator=rng, device=rng.device).to(like.device)
+    u = first + (last - first) * u
+    return shift_time(low + (high - low) * (T_MARGIN + (1 - 2 * T_MARGIN) * u), plan.t_shift)
+
+
+def draw_noise(like: Tensor, rng: torch.Generator) -> Tensor:
+    """Standard normal noise in the shape of `like`, on its device."""
+    return torch.randn(like.shape, generator=rng, device=rng.device).to(like.device)
+
+
+def draw(
+    plan: Plan,
+    phase: Phase,
+    start: Tensor,
+    cond: Cond,
+    rng: torch.Generator,
+    between: tuple[float, float] = EVERYWHERE,
+) -> Batch:
+    """A batch from these starts, with t `between` two noise levels. Cutting it into parts draws nothing new."""
+    return Batch(start, cond, draw_stop(phase, rng), draw_t(plan, phase, start, rng, between), draw_noise(start, rng))

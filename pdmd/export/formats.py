@@ -1,0 +1,124 @@
+"""Writes a student for other programs: a diffusers pipeline, LoRA files, or ONNX graphs. docs/export.md."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from importlib.util import find_spec
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pdmd.errors import UserError, check_known
+from pdmd.io.checksums import check_student, write_sums
+from pdmd.io.files import check_place, whole_folder
+from pdmd.memory.machine import GB, disk_room
+from pdmd.teachers import Compute
+from pdmd.teachers.model_files import CARD, read_student
+from pdmd.teachers.names import check_name, find_model
+
+if TYPE_CHECKING:
+    from pdmd.teachers.stored import Task
+
+FORMATS = ("diffusers", "lora", "onnx")
+
+
+def check(spec: str, to: Path, form: str) -> None:
+    """Raises UserError for an unknown model or format, and if the folder `to` exists. It does not load torch."""
+    check_name(spec)
+    check_known(f"--format {form}", form, FORMATS)
+    if form == "onnx" and not find_spec("onnxscript"):
+        raise UserError("--format onnx needs onnxscript: pip install onnxscript")
+    if to.exists():
+        raise UserError(f"{to} already exists; name a new folder")
+    check_place("DIR", to, folder=True)
+
+
+def check_result(spec: str, path: Path, measured: Mapping[str, Any]) -> None:
+    """Raises UserError if a benchmark's result, whose model is `measured`, is not that of the student."""
+    from pdmd.teachers.pipeline_folder import has_sha256
+
+    stated = measured.get("sha256")
+    if stated and not has_sha256(find_model(spec).whole(), stated):
+        raise UserError(
+            f"--result {path}: it measured another model, {measured.get('name')}, not the student in {spec}"
+        )
+
+
+def export(
+    spec: str, to: Path, form: str = "diffusers", tables: Sequence[str] = (), compute: Compute | None = None
+) -> Path:
+    """Write a run's student into the new folder `to`, and return that folder. `tables` are Markdown for the model card.
+    Adapters are merged in float32 on the device of `compute`, and the result is rounded once to its dtype. ONNX graphs
+    are float32, and a teacher can become some too. Says what a large student takes of memory and disk.
+
+    Raises UserError unless `spec` is a student of a pipeline, if LoRA files are asked of whole networks, and if they do
+    not fit on the disk."""
+    check(spec, to, form)
+    compute = compute or Compute()
+    source = find_model(spec)
+    if form == "onnx":
+        from pdmd.export import graphs
+        from pdmd.sample import Sampler, load_source
+
+        model = load_source(source, compute=replace(compute, dtype="float32"))
+        assert isinstance(model, Sampler)
+        with whole_folder(to) as folder:
+            graphs.write(model, folder)
+            write_sums(folder)
+        return to
+    if not source.student:
+        raise UserError(f"{spec} is a teacher; export takes a finished run or a student's folder")
+    if source.is_mixture:
+        raise UserError(f"{spec} is a student of mixture, which is not a pipeline: its run is all there is")
+    if source.is_unconditional and (form == "lora" or compute.dtype != "float32"):
+        raise UserError(f"{spec} is a U-Net, which is exported whole and in float32: leave out --format and --dtype")
+    if form == "lora" and not source.student.lora:
+        raise UserError(f"{spec} has whole networks, no LoRA: use --format diffusers, or train with --student lora")
+    check_student(source.whole())
+    from pdmd.teachers import stored
+
+    if source.is_unconditional:
+        task = stored.as_copy(source)
+    else:
+        task = stored.as_lora(source) if form == "lora" else stored.as_pipeline(source, compute)
+    _check_needs(task, to)
+    try:
+        with whole_folder(to) as folder:
+            task.write(folder)
+            if form == "lora":
+                _write_for_peft(folder)
+            if tables:
+                with (folder / CARD).open("a", encoding="utf-8") as card:
+                    card.write("\n".join(["\n## Measured with pdmd bench\n", *tables]))
+            write_sums(folder, CARD)
+    except OSError as error:
+        raise UserError(f"cannot write {to}: {error.strerror or error}") from None
+    return to
+
+
+def _check_needs(task: Task, to: Path) -> None:
+    """Say what a large model takes. Raises UserError if the disk is too small."""
+    memory, disk, free = (x / GB for x in (task.memory, task.disk, disk_room(to)))
+    if disk > free:
+        raise UserError(f"{to} needs {disk:.3g} GB on the disk, where {free:.3g} GB are free; make room")
+    if disk > 1:  # smaller ones take seconds
+        print(f"needs: about {memory + 1:.3g} GB of memory and {disk:.3g} GB on the disk", file=sys.stderr)
+
+
+def _write_for_peft(folder: Path) -> None:
+    """Write the adapter of each expert again, as a folder for `PeftModel.from_pretrained`."""
+    from peft import LoraConfig
+    from safetensors.torch import load_file, save_file
+
+    student = read_student(folder)
+    for name in student.lora.files if student.lora else ():
+        tensors = {key.removeprefix("transformer."): x for key, x in load_file(folder / name).items()}
+        if not all(".lora_" in key for key in tensors):
+            continue  # PEFT has no differences of whole parameters
+        to = folder / f"{Path(name).stem}_peft"
+        to.mkdir()
+        save_file({f"base_model.model.{key}": x for key, x in tensors.items()}, to / "adapter_model.safetensors")
+        rank = len(next(x for key, x in tensors.items() if ".lora_A." in key))
+        layers = sorted({key.partition(".lora_")[0] for key in tensors})
+        LoraConfig(r=rank, lora_alpha=rank, target_modules=layers).save_pretrained(str(to))

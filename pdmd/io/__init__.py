@@ -1,0 +1,9 @@
+"""Files and the terminal. Nothing here knows about diffusion.
+
+files.py      reading, and writing whole or not at all
+strict.py     JSON and TOML into dataclasses, with one-line errors
+checksums.py  hashes of files and folders
+csv_file.py   tables that spreadsheets open safely
+progress.py   progress bars
+command.py    errors and signals become exit codes
+"""

@@ -1,0 +1,118 @@
+"""Checksums of files and folders. Large files are not read again each time: a model can have 126 GB of weights."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from functools import lru_cache
+from pathlib import Path
+
+from pdmd.errors import UserError
+from pdmd.io.files import cache_folder, refuse_pointers, write_text
+
+SUMS = "SHA256SUMS"  # a folder's checksums, in the format of the program `sha256sum`
+REINSTALL = "install pdmd again"
+#: Files of fewer bytes are read each time.
+LARGE = 10**8
+
+
+def sha256(path: Path) -> str:
+    """The sha256 of a file's bytes, in hexadecimal. For a folder, it is that of the checksums of its files."""
+    if path.is_dir():
+        names = sorted(file.name for file in path.iterdir() if file.is_file())
+        return hashlib.sha256(sums(path, names).encode()).hexdigest()
+    with path.open("rb") as f:
+        return hashlib.file_digest(f, "sha256").hexdigest()
+
+
+def sums(folder: Path, names: Iterable[str]) -> str:
+    """The checksums of files in a folder, one line each, as `sha256sum` prints them."""
+    return "".join(f"{sha256(folder / name)}  {name}\n" for name in names)
+
+
+def write_sums(folder: Path, *skip: str) -> None:
+    """Write SUMS into a folder: the checksums of all files in it and below, except hidden ones and those in `skip`."""
+    paths = (path.relative_to(folder).as_posix() for path in folder.rglob("[!.]*") if path.is_file())
+    (folder / SUMS).write_text(sums(folder, sorted({*paths} - {SUMS, *skip})), encoding="utf-8")
+
+
+def changed_file(listing: Path) -> Path | None:
+    """The first file that is missing or differs from its checksum in `listing`, a file as `write_sums` writes it. None
+    if all files match. `listing` itself if it is empty or cannot be read."""
+    try:
+        lines = listing.read_text(encoding="utf-8").splitlines(keepends=True)
+    except (OSError, UnicodeDecodeError):
+        return listing
+    for line in lines:
+        name = line.rstrip("\n").partition("  ")[2]
+        try:
+            same = line == sums(listing.parent, [name])
+        except (OSError, ValueError):  # missing, a folder, or no possible name
+            same = False
+        if not same:
+            return listing.parent / name
+    return None if lines else listing
+
+
+def check_sums(listing: Path, advice: str = REINSTALL) -> None:
+    """Raises UserError, naming the file and ending in `advice`, if a file differs from its checksum in `listing`."""
+    if path := changed_file(listing):
+        refuse_pointers([path])
+        raise UserError(f"{path} is damaged: its checksum differs from the one in {listing}; {advice}")
+
+
+def check_student(folder: Path) -> None:
+    """`check_sums` for a student's folder. A folder without SUMS passes: other tools do not write it."""
+    if (folder / SUMS).is_file():
+        check_sums(
+            folder / SUMS, f"export or train the student again, or delete {SUMS} if you changed the file yourself"
+        )
+
+
+def hub_sha256(path: Path) -> str | None:
+    """The sha256 that the hub's cache names a file by: snapshots/REVISION/FILE links to blobs/SHA256. None elsewhere,
+    and for small files, which have a shorter name. Where that links to may be named by another hash."""
+    blob = path.readlink() if path.is_symlink() else path
+    return blob.name if blob.parent.name == "blobs" and re.fullmatch(r"[0-9a-f]{64}", blob.name) else None
+
+
+def known_sha256(path: Path) -> str:
+    """The sha256 of a file. That of a large one is noted in ~/.cache/pdmd until the file changes."""
+    if known := hub_sha256(path):
+        return known
+    if path.stat().st_size < LARGE:
+        return sha256(path)
+    now = " ".join(map(str, [path.resolve(), *state(path)[1:]]))
+    note = cache_folder("checksums") / hashlib.sha256(now.encode("utf-8", "surrogateescape")).hexdigest()
+    with suppress(OSError, UnicodeDecodeError):
+        if re.fullmatch(r"[0-9a-f]{64}", noted := note.read_text(encoding="utf-8")):
+            return noted
+    found = sha256(path)
+    with suppress(UserError):  # the cache cannot be written
+        write_text(note, found)
+    return found
+
+
+def json_sha256(content: object, sort_keys: bool = False) -> str:
+    """The sha256 of what JSON can hold."""
+    return hashlib.sha256(json.dumps(content, sort_keys=sort_keys).encode()).hexdigest()
+
+
+def state(path: Path) -> tuple[int, ...]:
+    """What changes when a file is written or replaced."""
+    stat = os.stat(path)
+    return stat.st_dev, stat.st_ino, stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns
+
+
+def digest(path: Path) -> str:
+    """The sha256 of a file's bytes. A process reads each file once for it, unless the file changes."""
+    return _digest(path, state(path))
+
+
+@lru_cache(maxsize=2**16)
+def _digest(path: Path, state: tuple[int, ...]) -> str:
+    return sha256(path)

@@ -1,0 +1,7 @@
+"""Prompts as people keep them. Start with prompt_file.py, which picks the reader for a file or a folder.
+
+prompt_table.py     CSV and other tables
+caption_folder.py   a caption beside each clip
+foreign_prompts.py  the files of other trainers, and formats that are refused
+prompt_summary.py   what a run says about its prompts
+"""

@@ -1,0 +1,62 @@
+"""Prompts in a folder: a caption beside each clip or image, or lists with one prompt per line."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+
+from pdmd.errors import UserError
+from pdmd.io.files import decode, is_clutter
+from pdmd.prompt_files.foreign_prompts import MEDIA
+from pdmd.prompt_files.prompt_table import Row
+
+CAPTIONS = (".txt", ".caption")  # the endings of captions beside clips or images
+#: Without clips beside them, files that all have at least this many lines are lists of prompts.
+LIST_LINES = 3
+
+
+def folder_rows(folder: Path, as_in_0_3: bool = False) -> list[Row]:
+    """The prompts in a folder and its subfolders. If some text files have a clip or an image of the same name beside
+    them, only those count. Version 0.3.0 knew neither subfolders nor lists.
+
+    Raises UserError if there is no prompt, or if a file cannot be read."""
+    files = sorted(_visible(folder, recursive=not as_in_0_3))
+    media = {path.with_suffix(""): path.absolute() for path in files if path.suffix.lower() in MEDIA}
+    text_files = [path for path in files if path.suffix.lower() in CAPTIONS]
+    beside_media = [path for path in text_files if path.with_suffix("") in media]
+    texts = {path: _read(path) for path in beside_media or text_files}
+    are_lists = not (as_in_0_3 or beside_media) and all(map(_is_list, texts.values()))
+    rows: list[Row] = []
+    for path, text in texts.items():
+        if are_lists:
+            lines = enumerate(map(str.strip, text.split("\n")), start=1)
+            rows += [(f"{path}, line {i}", {"text": line}) for i, line in lines if line and not line.startswith("#")]
+        elif text.strip():
+            clip = {"file_name": str(media[path.with_suffix("")])} if beside_media else {}
+            rows.append((str(path), {"text": " ".join(text.split())} | clip))
+    if not rows:
+        raise UserError(f"{folder} has no captions: it needs a .txt file for each clip, or name a file of prompts")
+    return rows
+
+
+def _visible(folder: Path, recursive: bool) -> Iterable[Path]:
+    for path in folder.iterdir():
+        if is_clutter(path.name):
+            continue
+        if recursive and path.is_dir() and not path.is_symlink():
+            yield from _visible(path, recursive)
+        else:
+            yield path
+
+
+def _read(path: Path) -> str:
+    try:
+        return decode(path.read_bytes())
+    except (OSError, ValueError) as error:
+        raise UserError(f"cannot read prompts {path}: {error}") from None
+
+
+def _is_list(text: str) -> bool:
+    """Whether a text has a prompt in each line. A caption of several paragraphs has blank lines between them."""
+    lines = text.strip().split("\n")
+    return len(lines) >= LIST_LINES and 2 * sum(not line.strip() for line in lines) < len(lines) - 1

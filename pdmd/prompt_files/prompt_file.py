@@ -1,0 +1,246 @@
+"""Prompts as people keep them: a file of text with one per line, JSON, JSON Lines, a table, or a folder of captions."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import UserError, first_line
+from pdmd.io.files import decode, parse_json, read_content
+from pdmd.prompt_files.caption_folder import folder_rows
+from pdmd.prompt_files.foreign_prompts import NOTE, split_name, split_prompt, split_tags
+from pdmd.prompt_files.prompt_table import PARQUET, TABLES, TEXT, Row, parquet_rows, table_rows, title_lines
+
+#: What 0.2.0 left out behind a prompt, and sometimes within it: today's rule is `foreign_prompts.OPTION`.
+EARLIER_OPTIONS = re.compile(
+    r"(?:^|\s+)(?:(?:--|—)[a-z]+[\s=]+[\d.]|--[a-z]+(?=\s*$|\s+--[a-z])|--(?:n|no|neg|i|ei|ci|cn|ctr|style|[cs]ref)\s).*",
+    re.IGNORECASE | re.DOTALL,
+)
+COMMENT = re.compile("#")  # what a comment of a text file begins with
+#: What files that are no text begin with, and what to do with them.
+BINARY = {
+    b"PK\3\4": "a workbook or an archive: save it as .csv, or unpack it",
+    b"\x1f\x8b": "compressed: unpack it with gunzip",
+    b"\x28\xb5\x2f\xfd": "compressed: unpack it with unzstd",
+    b"\xd0\xcf\x11\xe0": "a file of Excel or Word: save it as .csv or .txt",
+}
+RICH_TEXT = b"{\\rtf"
+#: Spaces that text from web pages has, and that tokenizers do not take for spaces.
+ODD_SPACES = str.maketrans({"\u00a0": " ", "\u202f": " ", "\u2007": " ", "\u200b": None})
+
+Say = Callable[[str], object]
+Filter = Callable[[list[Row], str, Say | None], list[Row]]
+
+
+def read_rows(path: Path, say: Say | None = None) -> list[Row]:
+    """`parse_rows` of a file, or the captions of a folder. Raises UserError also if it cannot be read."""
+    if path.is_dir():
+        return _prompts(folder_rows(path), str(path), say)
+    return parse_rows(prompt_content(path), str(path), say)
+
+
+def prompt_content(path: Path) -> bytes:
+    """What `parse_rows` takes: a file's content, or a folder's captions as JSON Lines. Raises UserError if it cannot be
+    read."""
+    try:
+        if path.is_dir():
+            return "".join(json.dumps(row) + "\n" for _, row in folder_rows(path)).encode()
+        return read_content(path)
+    except (OSError, ValueError) as error:  # a NUL in its name
+        raise UserError(f"cannot read prompts {path}: {getattr(error, 'strerror', None) or error}") from None
+
+
+def _earlier_rows(path: Path, lines: Filter) -> list[Row]:
+    """The rows of a file or folder as versions up to 0.3.0 found them."""
+    if path.is_dir():
+        return folder_rows(path, as_in_0_3=True)
+    return _rows(prompt_content(path), str(path), lines, titles=False)
+
+
+def _as_in_0_3(path: Path) -> list[Row]:
+    return _without_options(_earlier_rows(path, _without_notes), str(path), None)
+
+
+def _as_in_0_2(path: Path) -> list[Row]:
+    rows = _earlier_rows(path, _without_comments)
+    return [(where, {**row, "text": EARLIER_OPTIONS.sub("", row["text"])}) for where, row in rows]
+
+
+def _with_comments(path: Path) -> list[Row]:
+    return _earlier_rows(path, lambda lines, *_: lines)
+
+
+def _all_lines(path: Path) -> list[Row]:
+    lines = prompt_content(path).decode(errors="replace").replace("\r\n", "\n").replace("\r", "\n").split("\n")
+    return [("", {"text": line.strip()}) for line in lines if line.strip()]
+
+
+#: Today's reading of a file, and the earlier ones, which resumed runs may need. 0.3.0 kept LoRA tags, odd spaces and
+#: empty prompts; 0.2.0 took some sentences for options; before that, comments and options were trained on; and the
+#: first release trained on each line of a table, with its byte order mark.
+READINGS = (read_rows, _as_in_0_3, _as_in_0_2, _with_comments, _all_lines)
+
+
+def parse_rows(content: bytes, name: str, say: Say | None = None) -> list[Row]:
+    """The prompts in a file. Its ending says what it is, in any letter case; JSON Lines may have any ending but a
+    table's. A table or JSON without any sign of it has a prompt a line.
+
+    Blank lines do not count, nor in text lines that begin with #, nor what other programs write around a prompt; `say`
+    is told of these. Raises UserError, naming the file and the line, if there is no prompt or one cannot be read.
+    """
+    return _prompts(_rows(content, name, _without_notes, say), name, say)
+
+
+def _prompts(rows: Iterable[Row], name: str, say: Say | None) -> list[Row]:
+    """The rows that have a prompt, with nothing but the prompt in "text". Raises UserError if no row has one."""
+    prompts, empty, tagged = [], list[str](), list[str]()
+    for where, row in _without_options(rows, name, say):
+        text, tags = split_tags(row["text"].translate(ODD_SPACES))
+        tagged += tags[:1]
+        if text.strip():
+            prompts.append((where, {**row, "text": text}))
+        else:
+            empty.append(where)
+    if not prompts:
+        raise UserError(f"{empty[0]}: the prompt is empty, and so are all others; fill them in")
+    if say and tagged:
+        say(f"{name}: LoRA tags are left out of {count(len(tagged), 'prompt')}: {tagged[0]}")
+    if say and empty:
+        say(f"{count(len(empty), 'row')} without a prompt left out, such as {empty[0]}")
+    return prompts
+
+
+def _without_options(rows: Iterable[Row], name: str, say: Say | None) -> list[Row]:
+    prompts, left_out = [], list[str]()
+    for where, row in rows:
+        text, rest = split_prompt(row["text"])
+        if rest:
+            if not text:
+                raise UserError(f"{where}: it has options but no prompt; write the prompt before them")
+            left_out.append(rest)
+            row = {**row, "text": text}
+        prompts.append((where, row))
+    if say and left_out:
+        say(f"{name}: options of other programs are left out of {count(len(left_out), 'prompt')}: {left_out[0]}")
+    return prompts
+
+
+def count(n: int, noun: str) -> str:
+    return f"{n:,} {noun}{'s' * (n != 1)}"
+
+
+def _rows(content: bytes, name: str, lines: Filter, say: Say | None = None, titles: bool = True) -> list[Row]:
+    """The prompts in a file with all that other programs write around them. `lines` takes those of a text file. With
+    `titles`, a table may have lines above its header."""
+    ending = Path(name).suffix.lower()
+    if content.startswith(PARQUET):
+        return parquet_rows(content, name)
+    if content.startswith(RICH_TEXT):
+        raise UserError(f"cannot read prompts {name}: it is rich text (RTF); save it as plain text")
+    try:
+        text = decode(content)
+    except ValueError as error:
+        kind = next((kind for start, kind in BINARY.items() if content.startswith(start)), error)
+        raise UserError(f"cannot read prompts {name}: {kind}") from None
+    if titles and ending in TABLES and (above := title_lines(text, TABLES[ending])):
+        if say:
+            say(f"{name}: {count(above, 'line')} above the table's header left out")
+        text = "\n" * above + text.split("\n", above)[-1]  # messages keep their line numbers
+    elif ending in (*TABLES, ".json") and _is_prose(text, ending):
+        if say:
+            say(f"{name}: it holds no {'JSON' if ending == '.json' else 'table'}, so each line is a prompt")
+        ending = ""
+    if ending in TABLES:
+        rows = table_rows(text, name, TABLES[ending])
+    elif ending in (".json", ".jsonl") or re.match(r'\s*\{\s*"', text):
+        rows = [(where, _with_text(row, where)) for where, row in _json(text, name, whole=ending == ".json")]
+    else:
+        rows = lines([(where, {"text": line.strip()}) for where, line in _lines(text, name)], name, say)
+    if not rows:
+        raise UserError(f"{name} is empty; write one prompt per line")
+    return rows
+
+
+def _without_comments(rows: list[Row], name: str, say: Say | None) -> list[Row]:
+    return _without(rows, COMMENT, "comment", name, say)
+
+
+def _without_notes(rows: list[Row], name: str, say: Say | None) -> list[Row]:
+    """Also without the lines that image programs write under a prompt, and without the file names before captions."""
+    rows = _without(_without_comments(rows, name, say), NOTE, "line", name, say)
+    if not rows or not split_name(rows[0][1]["text"]):
+        return rows
+    named = [(where, split_name(row["text"])) for where, row in rows]
+    captions = [(where, {"file_name": pair[0], "text": pair[1]}) for where, pair in named if pair]
+    return captions if len(captions) == len(rows) else rows
+
+
+def _without(rows: list[Row], start: re.Pattern[str], noun: str, name: str, say: Say | None) -> list[Row]:
+    """The rows that do not begin so. Raises UserError if all of them do."""
+    left_out = [row["text"] for _, row in rows if start.match(row["text"])]
+    if not left_out:
+        return rows
+    if len(left_out) == len(rows):
+        raise UserError(f"{name} has only {noun}s such as {left_out[0][:20]!r}; put such prompts into a .csv or .jsonl")
+    if say:
+        say(f"{name}: {count(len(left_out), noun)} left out, such as: {left_out[0]}")
+    return [row for row in rows if not start.match(row[1]["text"])]
+
+
+def _is_prose(text: str, ending: str) -> bool:
+    """Whether the first line of a file that ends like a table or JSON is a prompt: some words with at most a space
+    behind what could separate cells."""
+    first = text.strip().partition("\n")[0]
+    if ending == ".json":
+        return first[:1] not in '[{"'
+    cells = re.split("[,;\t]", first)
+    return any(" " in cell.strip() for cell in cells) and not re.search(r'[,;\t](?! )|"', first)
+
+
+def _lines(text: str, name: str) -> Iterator[tuple[str, str]]:
+    for i, line in enumerate(text.split("\n"), start=1):
+        if line.strip():
+            yield f"{name}, line {i}", line
+
+
+def _json(text: str, name: str, whole: bool) -> Iterator[tuple[str, Any]]:
+    """The values of a list, or of JSON Lines; with `whole`, also one object over several lines."""
+    is_list = text.lstrip().startswith("[")
+    if whole or is_list:
+        try:
+            content = parse_json(text)
+        except ValueError as error:
+            if is_list:
+                raise UserError(f"{name}: not JSON ({first_line(error)})") from None
+        else:
+            rows = content if is_list else [content]
+            yield from ((f"{name}, prompt {i}", row) for i, row in enumerate(rows, start=1))
+            return
+    for where, line in _lines(text, name):
+        try:
+            yield where, parse_json(line)
+        except ValueError as error:
+            form = '{"text": "..."}'
+            raise UserError(f"{where}: not JSON ({first_line(error)}); write one object per line, {form}") from None
+
+
+def _with_text(row: Any, where: str) -> dict[str, Any]:
+    """The object with its prompt as "text", which counts before other names for it."""
+    if isinstance(row, str):
+        return {"text": row}
+    if not isinstance(row, dict):
+        raise UserError(f"{where}: expected an object with text, got {type(row).__name__}")
+    names = ["text"] if "text" in row else [name for name in TEXT if name in row]
+    if len(names) > 1:
+        raise UserError(f"{where}: it has {' and '.join(names)}; call the right one 'text'")
+    text = row[names[0]] if names else None
+    if names and text is None:  # a gap that a captioning model has left
+        text = ""
+    if isinstance(text, list) and len(text) == 1:  # as Open-Sora has it
+        text = text[0]
+    if not isinstance(text, str):
+        raise UserError(f"{where}: {(names or TEXT)[0]!r} is missing or not a string")
+    return {**row, "text": text}

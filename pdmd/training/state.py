@@ -1,0 +1,212 @@
+"""The state of a run in training, stage by stage. checkpoints.py saves it.
+
+Three things have experts: the student has one for each phase, the teacher may have one for each range of noise levels,
+and F can have one for each of the teacher's.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+
+import torch
+from torch import Tensor, nn
+
+from pdmd.config import Config
+from pdmd.draw import random_stream
+from pdmd.scale import networks
+from pdmd.teachers import Lora, Teacher, expert_at
+from pdmd.trainees import Networks, Trainee
+from pdmd.training.pool import Pool
+
+#: Devices on which torch runs AdamW as one operation.
+FUSED = ("cpu", "cuda", "mps", "xpu")
+#: With `lr_decay`, the student's rate rises over this many updates.
+WARM_UP = 3
+#: A network's parameters by name.
+Weights = dict[str, Tensor]
+
+
+@dataclass
+class State:
+    """What changes while a run trains.
+
+    `step` counts the updates of the student. `experts` are the student's networks; those of later phases are still
+    copies of the teacher. `expert` and `fake` are in training; plans without F have no `fake`. `average` holds the
+    expert's averaged weights by name, if the plan has any. `pools` has samples that the stage starts from, by their
+    number of frames.
+    """
+
+    step: int
+    experts: list[nn.Module]
+    expert: Trainee
+    fake: Trainee | None
+    average: dict[str, Tensor] | None
+    pools: dict[int, Pool] = field(default_factory=dict)
+
+    @property
+    def trainees(self) -> dict[str, Trainee]:
+        """What is in training, by its name in checkpoints."""
+        return {"expert": self.expert} | ({"fake": self.fake} if self.fake else {})
+
+    @property
+    def rates(self) -> str:
+        """The learning rates in force, in words."""
+        fake = f", F {self.fake.optimizer.defaults['lr']:.3g}" if self.fake else ""
+        return f"learning rates: student {self.expert.optimizer.defaults['lr']:.3g}{fake}"
+
+    def networks(self, teacher: Teacher, level: float | None = None) -> Networks:
+        """The networks of a training step. `level` is that of `Networks`; with it F has one of its own, too."""
+        fake = self.fake
+        if fake and isinstance(fake.net, nn.ModuleDict):
+            assert level is not None
+            fake = replace(fake, net=fake.net[str(expert_at(level, teacher.bounds))])
+        return Networks(teacher, self.expert, fake, level)
+
+
+def stage_of(config: Config, step: int) -> tuple[int, int]:
+    """The stage of training that a step belongs to, and the step at which it ends. Every stage has `early_steps` steps,
+    or an even share of all steps; the last stage has the rest."""
+    count, each = len(config.plan().stages), _early_steps(config)
+    stage = min(step // each, count - 1)
+    return stage, config.generator_steps if stage == count - 1 else (stage + 1) * each
+
+
+def _early_steps(config: Config) -> int:
+    """The steps of each stage but the last."""
+    return config.early_steps or max(1, config.generator_steps // len(config.plan().stages))
+
+
+def first_step(config: Config, stage: int) -> int:
+    """The step at which a stage starts."""
+    return stage * _early_steps(config)
+
+
+def share_of_start(config: Config) -> float:
+    """The share of the weights that a stage starts from in the averaged weights at its end, where it is largest."""
+    shares, start = [], 0
+    while start < config.generator_steps:
+        _, end = stage_of(config, start)
+        shares.append(config.plan().ema ** (end - start))
+        start = end
+    return max(shares)
+
+
+def begin(teacher: Teacher, config: Config, stage: int = 0, step: int = 0, start: Sequence[Weights] = ()) -> State:
+    """The state at the start of a stage. The experts are copies of the teacher, or have the weights in `start`."""
+    experts = [networks.shard(net, teacher.device, config.context) for net in first_experts(teacher, config)]
+    for net, weights in zip(experts, start, strict=False):
+        for name, parameter in net.named_parameters():
+            networks.copy_into(parameter.data, weights[name])
+    return begin_stage(teacher, config, experts, stage, step)
+
+
+def start_weights(teacher: Teacher, config: Config) -> list[Weights]:
+    """The weights that `start_from` gives each expert. Raises UserError if that student does not fit."""
+    from pdmd.teachers.warm_start import start_from  # loads diffusers
+
+    experts = first_experts(teacher, config)
+    start_from(config.start_from, teacher, experts, [config.plan().level(k) for k in range(len(experts))])
+    weights = []
+    for net in experts:
+        weights.append({name: parameter.detach().cpu() for name, parameter in net.named_parameters()})
+    return weights
+
+
+def first_experts(teacher: Teacher, config: Config) -> list[nn.Module]:
+    """The student's networks before the first step. A teacher with several networks gives each expert the one for the
+    expert's noise levels."""
+    plan = config.plan()
+    return [teacher.network(plan.level(k), student_lora(config, k)) for k in range(max(plan.experts) + 1)]
+
+
+def begin_stage(teacher: Teacher, config: Config, experts: list[nn.Module], stage: int, step: int) -> State:
+    """The state at the start of a stage: F starts anew from the teacher, and the other stages' experts are frozen."""
+    plan = config.plan()
+    index, level = plan.stages[stage][0].expert, plan.fake_level(stage)
+    for i, net in enumerate(experts):
+        net.requires_grad_(i == index).zero_grad(set_to_none=True)
+    fake = first_fake(teacher, config, stage) if plan.has_fake else None
+    trained = [net for net in (experts[index], fake) if net]
+    teacher.keep_on_device(trained, [net for i, net in enumerate(experts) if i != index], level)
+    average = {k: p.detach().clone() for k, p in experts[index].named_parameters()} if plan.ema else None
+    fake_width = config.lr_width if config.fake_lr_width is None else config.fake_lr_width
+    return State(
+        step,
+        experts,
+        Trainee(experts[index], _adamw(experts[index], config.lr, config.lr_width, config), config.context),
+        Trainee(fake, _adamw(fake, config.fake_lr, fake_width, config), config.context) if fake else None,
+        average,
+    )
+
+
+def first_fake(teacher: Teacher, config: Config, stage: int) -> nn.Module:
+    """F at the start of a stage: the teacher's network for its noise levels. Where several of the teacher's experts
+    answer there it has one for each, by the expert's number."""
+    lora, bounds = fake_lora(config, stage), teacher.bounds if config.fake_experts else ()
+    levels = config.plan().fake_levels(stage, bounds)
+    if len(levels) == 1:
+        return networks.shard(teacher.network(levels[0], lora), teacher.device, config.context)
+    return nn.ModuleDict(
+        {
+            str(expert_at(t, bounds)): networks.shard(net, teacher.device, config.context)
+            for t, net in zip(levels, teacher.networks(levels, lora), strict=True)
+        }
+    )
+
+
+def student_lora(config: Config, expert: int) -> Lora | None:
+    """The LoRA settings of one of the student's experts; None for a whole network."""
+    if config.student == "full":
+        return None
+    seed = random_stream(config.seed, 3, expert).initial_seed()
+    return Lora(f"expert_{expert}", config.student_rank, config.student_alpha, seed)
+
+
+def fake_lora(config: Config, stage: int) -> Lora | None:
+    """The LoRA settings of F in a stage; None for a whole network."""
+    if config.fake == "full":
+        return None
+    return Lora("fake", config.fake_rank, config.fake_alpha, random_stream(config.seed, 4, stage).initial_seed())
+
+
+def rate_of(net: nn.Module, lr: float, width: int) -> float:
+    """The learning rate of a network. The output of a transformer moves with the square root of its width if each of
+    its layers learns at the same rate, so adapters on transformers narrower than `width` get a higher rate."""
+    if not width:
+        return lr
+    from pdmd.teachers.lora import Adapted  # loads PEFT
+
+    widths = []
+    for part in net.values() if isinstance(net, nn.ModuleDict) else [net]:
+        if isinstance(part, Adapted):
+            widths += [down.weight.shape[1] for down, _ in part.parts().values()]
+    return lr * math.sqrt(width / min(widths)) if widths else lr
+
+
+def set_rate(state: State, config: Config) -> None:
+    """With `lr_decay`, give the student's optimiser its learning rate for the next update."""
+    if not config.lr_decay:
+        return
+    stage, end = stage_of(config, state.step)
+    start = first_step(config, stage)
+    done = state.step - start
+    share = min(1.0, (done + 1) / WARM_UP) * (1 - done / (end - start))
+    for group in state.expert.optimizer.param_groups:
+        group["lr"] = share * state.expert.optimizer.defaults["lr"]
+
+
+def _adamw(net: nn.Module, lr: float, width: int, config: Config) -> torch.optim.Optimizer:
+    lr = rate_of(net, lr, width)
+    fused = next(net.parameters()).device.type in FUSED
+    return torch.optim.AdamW(net.parameters(), lr=lr, betas=(config.beta1, config.beta2), weight_decay=0.0, fused=fused)
+
+
+def swap_average(state: State) -> None:
+    """Exchange the expert's weights and their averages, if there are any."""
+    for name, average in (state.average or {}).items():
+        weights = state.expert.net.get_parameter(name).data
+        latest = weights.clone()
+        weights.copy_(average)
+        average.copy_(latest)
