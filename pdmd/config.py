@@ -14,7 +14,7 @@ from pdmd.errors import UserError, check_choices, check_known
 from pdmd.io.files import cache_folder, parse_toml
 from pdmd.io.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
 from pdmd.plan import METHODS, FakeSamples, Interval, Plan, Target, Weight, with_options
-from pdmd.recipes import find_recipe
+from pdmd.recipes import FOR_IMAGES, find_recipe
 from pdmd.teachers import Compute, Weights, faster_dtype
 from pdmd.teachers.names import lora_paths
 
@@ -31,6 +31,12 @@ ON_RESUME = (
     *("device", "dtype", "accumulate", "context", "checkpointing", "offload", "compile", "attention", "tune"),
     *("keep_attention", "checkpoint_every", "keep", "probe_every", "stop_if_stuck", "generator_steps"),
 )
+#: Whoever sets one of these without a method means `phased`: they are about its phases or about F.
+OF_PHASED = (
+    *("phases", "boundary", "sgts", "interval", "early_steps", "pool", "pool_refresh"),
+    *("fits", "image_fits", "reuse_sample", "target", "weight", "t_shift", "fake_samples"),
+    *("fake", "fake_rank", "fake_alpha", "fake_lr", "fake_lr_width", "fake_experts"),
+)
 #: Values as Python writes them, where TOML differs.
 PYTHON_WORDS = {"True": True, "False": False, "None": None}
 
@@ -41,7 +47,7 @@ class Config:
     a heading on a line of its own, and one sentence beside each field."""
 
     # Start here
-    method: str = "phased"  # `phased`, `dmd`, `few-step`, `stepwise`, `sgts`, `tdm`, `trajectory` or `path`.
+    method: str = "phased"  # [Which there are, and each teacher's default](train.md).
     teacher: str = "sprites"  # `sprites`, `sprites-i2v`, `mixture`, a diffusers folder or a hub id.
     teacher_lora: str = ""  # A LoRA file of yours to merge into the teacher; for Wan2.2-A14B two, with a comma.
     teacher_lora_strength: float = 1.0  # The strength of that file.
@@ -177,17 +183,22 @@ def make_config(
     overrides: Sequence[str] = (),
 ) -> Config:
     """A configuration: the teacher's recipe, over it what the file `recipe` states, then the `key=value` overrides.
-    `recipe` can also name a recipe in pdmd/recipes, which replaces the teacher's.
+    `recipe` can also name a recipe in pdmd/recipes, which replaces the teacher's. Unless the user chooses a method,
+    a teacher of images gets FOR_IMAGES.
 
     Raises UserError for an unknown key, with the nearest one, for a value of the wrong type or range, and for a file of
     prompts that does not exist.
     """
     changed = check(Config, dict(map(_parse_override, overrides)), "--set")
-    found = find_recipe(recipe, changed.get("teacher") or teacher)
-    given = {key: value for key, value in (("method", method), ("teacher", teacher)) if value is not None} | changed
-    method = given.get("method") or found.stated.get("method") or found.base.get("method") or Config.method
-    own = for_method(found.stated, method, str(recipe)) | given
-    base = for_method(found.base, method, found.name)
+    teacher = changed.get("teacher") or teacher
+    layers = find_recipe(recipe, teacher)
+    options = {key: value for key, value in (("method", method), ("teacher", teacher)) if value is not None} | changed
+    method = options.get("method") or layers.stated.get("method") or layers.base.get("method") or Config.method
+    chosen = {*options, *layers.stated}
+    if layers.for_images and not chosen & {"method", "phased", *OF_PHASED}:
+        method = options["method"] = FOR_IMAGES
+    own = for_method(layers.stated, method, str(recipe)) | options
+    base = for_method(layers.base, method, layers.name)
     untuned = {"tune": False} if own.keys() & {"attention", "compile", "keep_attention"} else {}
     config = resolved(Config(**_with_rates_for(base, own) | untuned | own))
     check_files(config)

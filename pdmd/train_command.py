@@ -251,14 +251,17 @@ def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | Non
 
     from pdmd import train as trainer
     from pdmd.io.progress import add_joint_bar, progress_bars, say
-    from pdmd.recipes import earlier_ways
+    from pdmd.recipes import FOR_IMAGES, earlier_ways, find_recipe
     from pdmd.scale import processes
 
     config = task.config
     print(visible(f"training {config.method} from {config.teacher} into {run.folder}, by {settings}"))
     if not (resume or recipe):
-        for version, options in earlier_ways(config.teacher, config.guidance, config.negative_prompt).items():
+        ways = earlier_ways(config.teacher, config.guidance, config.negative_prompt, config.method == FOR_IMAGES)
+        for version, options in ways.items():
             print(f"the settings of {version}: {options}")
+    elif not resume and config.method == FOR_IMAGES and find_recipe(recipe, config.teacher).for_images:
+        print("unless your recipe names a method, versions up to 0.3.0 trained with: --method phased")
     if config.fake == "full" and config.plan().has_fake:
         print(f"the helper network F is trained whole, at a learning rate of {config.fake_lr:g}")
     with progress_bars(processes.rank() > 0, TextColumn("{task.fields[figures]}")) as progress:

@@ -214,3 +214,23 @@ def test_a_mistake_is_one_line_that_says_where(table: Any, says: str) -> None:
         read(Drawing, table, "d.json")
     assert says in str(caught.value)
     assert len(str(caught.value)) < 200
+
+
+@pytest.mark.parametrize(
+    ("teacher", "recipe", "settings", "method", "updates"),
+    [
+        ("z-image", None, (), "trajectory", 216),
+        ("Qwen/Qwen-Image", None, (), "trajectory", 216),
+        ("wan2.1-1.3b", None, (), "phased", 360),
+        ("wan2.1-1.3b", None, ("method=stepwise",), "stepwise", 180),
+        ("z-image", None, ("phases=4",), "phased", 360),
+        ("z-image", None, ("fits=5",), "phased", 360),
+        ("z-image", None, ("method=phased",), "phased", 360),
+        ("z-image", Path("paper"), (), "phased", 1000),
+        ("sprites", None, (), "phased", 320),
+    ],
+)
+def test_a_teacher_of_images_gets_a_student_with_one_network(teacher, recipe, settings, method, updates):
+    """Commands that only make sense for `phased` keep meaning it."""
+    config = make_config(None, teacher, recipe, settings)
+    assert (config.method, config.generator_steps) == (method, updates)

@@ -65,8 +65,8 @@ def constants(model: Published) -> list[str]:
 
 @cache
 def taken(name: str) -> dict[str, float]:
-    """GB of one GPU by moment, by the default recipe."""
-    moments = estimate.memory_by_stage(find_size(name), make_config(teacher=name, overrides=["device=cuda"]))
+    """GB of one GPU by moment, for `phased`, which needs more than `trajectory`."""
+    moments = estimate.memory_by_stage(find_size(name), make_config("phased", name, overrides=["device=cuda"]))
     return {moment: size / estimate.GB for moment, size in moments.items()}
 
 
@@ -83,7 +83,7 @@ def shared(name: str) -> float:
 
 def simulated(name: str) -> dict[str, float]:
     """GB by moment."""
-    return {moment: round(size / 1e9, 1) for moment, size in simulate(make_config(teacher=name)).items()}
+    return {moment: round(size / 1e9, 1) for moment, size in simulate(make_config("phased", name)).items()}
 
 
 @pytest.mark.slow

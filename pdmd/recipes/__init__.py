@@ -9,8 +9,11 @@ from typing import Any
 from pdmd.errors import UserError, first_line
 from pdmd.io.files import parse_toml, read_content, with_home
 from pdmd.teachers import EMBEDDED
-from pdmd.teachers.names import earlier_settings, is_unconditional
+from pdmd.teachers.names import earlier_settings, is_unconditional, makes_only_images
 
+#: The default method for teachers of images. There it matches `phased` with one network in place of two. On clips, each
+#: method with one network lost something (reports/lora), so teachers of clips keep `phased`.
+FOR_IMAGES = "trajectory"
 #: Earlier versions needed whole recipes: a user's file stood alone. One that still does states all of these, as far as
 #: its teacher's recipe has them.
 WHOLE = ("student", "fake", "steps", "shift", "weight", "fits", "generator_steps", "batch", "lr", "pool")
@@ -30,17 +33,19 @@ EARLIER_WAYS = {
     },
     "version 0.2.0 (commit f1897ec)": {"default": f"{SLOW_ADAPTERS} --set t_shift=1 --set pool_refresh=0"},
     "version 0.2.0": {"default": f"{SLOW_ADAPTERS} --set fake_experts=true"},
+    "version 0.3.0": {},
 }
 
 
 @dataclass(frozen=True)
 class Recipe:
     """What a run builds on: the settings `stated` in the user's file, over those of a recipe in this folder, `base`.
-    `name` says in words which they are."""
+    `name` says in words which they are. `for_images`: the default method is FOR_IMAGES."""
 
     name: str
     base: dict[str, Any]
     stated: dict[str, Any]
+    for_images: bool = False
 
 
 def recipe_of(teacher: str) -> str:
@@ -58,23 +63,28 @@ def find_recipe(recipe: Path | None, teacher: str | None) -> Recipe:
     teacher = teacher or stated.get("teacher") or "sprites"
     name = str(recipe) if str(recipe) in shipped else recipe_of(teacher)
     base = _read(shipped[name], name)
+    for_images = name == "default" and makes_only_images(teacher)
     if not stated:
-        return Recipe(f"the recipe {name}", base, {})
+        return Recipe(f"the recipe {name}", base, {}, for_images)
     if all(key in stated for key in WHOLE if key in base):
         base = EARLIER_DEFAULTS if "t_shift" in stated else EARLIER_DEFAULTS | BEFORE_T_SHIFT
         return Recipe(f"{recipe}, a whole recipe", base, stated)
-    return Recipe(f"{recipe} over the recipe {name}", base, stated)
+    return Recipe(f"{recipe} over the recipe {name}", base, stated, for_images)
 
 
-def earlier_ways(teacher: str, guidance: float | None = None, negative_prompt: str | None = None) -> dict[str, str]:
+def earlier_ways(
+    teacher: str, guidance: float | None = None, negative_prompt: str | None = None, default_method: bool = True
+) -> dict[str, str]:
     """The options that train from a teacher as earlier versions did without any, by version. Versions that trained as
-    this one are left out. `guidance` and `negative_prompt` are the user's own."""
-    recipe = recipe_of(teacher)
-    own, ways = {"guidance": guidance, "negative_prompt": negative_prompt}, {}
+    this one are left out. `guidance` and `negative_prompt` are the user's own. Without `default_method`, the user has
+    chosen the method."""
+    recipe, ways = recipe_of(teacher), {}
+    own = {"guidance": guidance, "negative_prompt": negative_prompt}
+    method = "--set method=phased" if default_method and makes_only_images(teacher) else ""
     for version, options in EARLIER_WAYS.items():
         earlier = earlier_settings(teacher, version.split()[1]).items()
         changed = [f"--set {key}={value}" for key, value in earlier if own[key] is None]
-        ways[version] = " ".join([options.get(recipe, ""), *changed]).strip()
+        ways[version] = " ".join(filter(None, [options.get(recipe, ""), *changed, method]))
     return {version: way for version, way in ways.items() if way}
 
 

@@ -79,10 +79,21 @@ def needs_few_steps(name: str) -> bool:
 
 
 def is_unconditional(name: str) -> bool:
-    """Whether a teacher's folder or hub id holds an unconditional U-Net. Fetches model_index.json from the hub, unless
-    the model is a known one. False if the file cannot be read: loading the model will say why."""
-    if name in EMBEDDED or name in PUBLISHED or name in HUB_IDS.values():
-        return False
+    """Whether a teacher's folder or hub id holds an unconditional U-Net."""
+    known = name in EMBEDDED or name in PUBLISHED or name in HUB_IDS.values()
+    return not known and _model_index(name).get("_class_name") in UNET_PIPELINES
+
+
+def makes_only_images(name: str) -> bool:
+    """Whether a teacher belongs to a published family that makes images from prompts."""
+    images = {short: model for short, model in PUBLISHED.items() if model.settings.frames == 1}
+    if name in (*EMBEDDED, *PUBLISHED, *HUB_IDS.values()):
+        return name in images or name in (HUB_IDS[short] for short in images)
+    return _model_index(name).get("_class_name") in [model.blueprint.pipeline for model in images.values()]
+
+
+def _model_index(name: str) -> dict[str, Any]:
+    """The model_index.json of a folder or a hub id. Empty if it cannot be read: loading the model will say why."""
     index = Path(name) / "model_index.json"
     try:
         if not Path(name).exists():
@@ -90,9 +101,9 @@ def is_unconditional(name: str) -> bool:
             from pdmd.teachers.pipeline_folder import find_index  # it takes a second to import
 
             index = find_index(name)
-        return parse_json(index.read_bytes())["_class_name"] in UNET_PIPELINES
-    except (UserError, OSError, ValueError, KeyError, TypeError):
-        return False
+        return dict(parse_json(index.read_bytes()))
+    except (UserError, OSError, ValueError, TypeError):
+        return {}
 
 
 def lora_paths(text: str) -> list[str]:
