@@ -1,8 +1,10 @@
 """Faults that anybody can see in a sample, such as a clip that stands still, and how their signs give them away.
 
 To add a fault, write a function that finds it and add a row to FAULTS. Reports, comparisons and gates take it from
-there. If it needs a new sign, measure that in scores/signs.py (clips) or scores/frame_signs.py (single frames),
-and raise READING in scores/cache.py. reports/viewer says where each limit comes from.
+there. If it needs a new sign, measure that in scores/signs.py (clips) or scores/frame_signs.py (single frames), and
+raise READING in scores/cache.py. Name the sign in `needs`, since older results lack it.
+
+The repository's reports/viewer/README.md says where each limit comes from.
 """
 
 from __future__ import annotations

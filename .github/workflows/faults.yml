@@ -7,12 +7,13 @@ on:
     - cron: "0 2 * * *"
   push:
     paths:
-      - "pdmd/*file*.py"
+      - "pdmd/io/**"
+      - "pdmd/prompt_files/**"
       - "pdmd/run.py"
       - "pdmd/training/checkpoints.py"
       - "pdmd/training/state.py"
       - "pdmd/step.py"
-      - "pdmd/io/strict.py"
+      - "pdmd/trainees.py"
       - "pdmd/media/**"
       - "pdmd/memory/**"
       - "pdmd/scale/**"

@@ -1,4 +1,4 @@
-"""`pdmd compare`, from two paths to an answer. The command and `pdmd.compare` both start here."""
+"""`pdmd compare`, from two paths to an answer. The command and `pdmd.compare` call it through pairs_or_sets.py."""
 
 from __future__ import annotations
 

@@ -158,11 +158,11 @@ def _record(folder: Path, suite: Suite, matched: Match) -> dict[str, Any]:
 def _once_each(samples: Sequence[Sample]) -> tuple[list[Sample], dict[str, str]]:
     """One sample for each id and seed, and those refused: if a seed comes twice, nothing says which file counts."""
     files = grouped(samples, lambda sample: (sample.id, sample.seed))
-    refused = {
-        same[0].file: f"seed {key[1]} comes {len(same)} times ({', '.join(s.file for s in same)}); keep one of them"
-        for key, same in files.items()
-        if len(same) > 1
-    }
+    refused = {}
+    for (_, seed), same in files.items():
+        if len(same) > 1:
+            names = ", ".join(sample.file for sample in same)
+            refused[same[0].file] = f"seed {seed} comes {len(same)} times ({names}); keep one of them"
     return [same[0] for same in files.values()], refused
 
 

@@ -152,7 +152,7 @@ def image_uri(path: Path) -> str:
 def draw(seen: Glimpse) -> Shown:
     """The pictures of a clip: its first frame, frames in a strip, and below each the flow to the next as colour."""
     estimator = Dis()
-    flows = [on_white(flow_colour(next(iter(estimator.pairs(step))).flow)) for step in seen.steps]
+    flows = [flow_colour(next(iter(estimator.pairs(step))).flow) for step in seen.steps]
     strip, flow = picture_uri(side_by_side(list(seen.strip))), picture_uri(side_by_side(flows))
     return Shown("", seen.width, seen.height, picture_uri(seen.first), strip=strip, flow=flow)
 
@@ -174,17 +174,15 @@ def cached_pictures(path: Path) -> Shown | None:
 
 
 def flow_colour(flow: np.ndarray) -> np.ndarray:
-    """Flow (H, W, 2), in pixels a frame, as an image, uint8 (H, W, 4).
+    """Flow (H, W, 2), in pixels a frame, as an image, uint8 (H, W, 3).
 
-    The hue is the direction: right is red, down green-yellow, left cyan, up violet. The opacity is the length, full at
-    FULL_COLOUR of the short side.
+    The hue is the direction: right is red, down green-yellow, left cyan, up violet. The saturation is the length: white
+    for no motion, and full at FULL_COLOUR of the short side.
     """
-    length = np.hypot(flow[..., 0], flow[..., 1])
-    hue = np.arctan2(flow[..., 1], flow[..., 0]) % (2 * np.pi) * 90 / np.pi % 180  # OpenCV's, in half degrees
-    full = np.full_like(hue, 255)
-    colour = cv2.cvtColor(np.stack([hue, full, full], axis=-1).astype(np.uint8), cv2.COLOR_HSV2RGB)
-    opacity = 255 * np.clip(length / (FULL_COLOUR * min(flow.shape[:2])), 0, 1)
-    return np.dstack([colour, opacity.astype(np.uint8)])
+    length, degrees = cv2.cartToPolar(*cv2.split(flow.astype(np.float32, copy=False)), angleInDegrees=True)
+    hue = (degrees / 2).astype(np.uint8)  # OpenCV's hue runs to 180
+    saturation = cv2.convertScaleAbs(length, alpha=255 / (FULL_COLOUR * min(flow.shape[:2])))
+    return cv2.cvtColor(cv2.merge([hue, saturation, np.full_like(hue, 255)]), cv2.COLOR_HSV2RGB)
 
 
 def wheel() -> str:
@@ -192,13 +190,7 @@ def wheel() -> str:
     it."""
     y, x = np.mgrid[-1 : 1 : WHEEL * 1j, -1 : 1 : WHEEL * 1j]
     flow = np.stack([x, y], axis=-1).astype(np.float32) * (np.hypot(x, y) <= 1)[..., None]
-    return picture_uri(on_white(flow_colour(flow * FULL_COLOUR * WHEEL)))
-
-
-def on_white(image: np.ndarray) -> np.ndarray:
-    """An image with opacity, uint8 (H, W, 4), on a white ground (H, W, 3)."""
-    opacity = image[..., 3:].astype(np.uint16)
-    return (255 - (255 - image[..., :3]) * opacity // 255).astype(np.uint8)
+    return picture_uri(flow_colour(flow * FULL_COLOUR * WHEEL))
 
 
 def side_by_side(images: list[np.ndarray]) -> np.ndarray:
@@ -213,7 +205,7 @@ def side_by_side(images: list[np.ndarray]) -> np.ndarray:
 def picture_uri(image: np.ndarray) -> str:
     """An image, uint8 (H, W, 3), as a data URL: a PNG if it is tiny, else a JPEG. WebP would be smaller, but encoding
     it took most of a page's time."""
-    pixels = np.ascontiguousarray(image[..., ::-1])
+    pixels = cv2.cvtColor(image, cv2.COLOR_RGB2BGR)
     if len(image) < SMALL:
         return data_uri(cv2.imencode(".png", pixels)[1].tobytes(), "image/png")
     return data_uri(cv2.imencode(".jpg", pixels, [cv2.IMWRITE_JPEG_QUALITY, QUALITY])[1].tobytes(), "image/jpeg")

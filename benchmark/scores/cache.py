@@ -89,7 +89,11 @@ class ScoreCache:
             return new
 
         places = [self.place(media, samples) for samples in groups]
-        scores = {i: _recalled(groups[i], row) for i, place in enumerate(places) if (row := read(place))}
+        scores = {}
+        for i, place in enumerate(places):
+            stored = read(place)
+            if stored:
+                scores[i] = _recalled(groups[i], stored)
         absent, known = [i for i in range(len(groups)) if i not in scores], len(scores)
         measured = in_parallel(absent, score, lambda done, total: progress(known + done, known + total), workers)
         scores |= zip(absent, measured, strict=True)

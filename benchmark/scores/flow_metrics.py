@@ -47,7 +47,7 @@ def dynamic_degree(motion: ClipMotion, clip: Item) -> float:
 
 def dynamic_details(name: str, groups: Groups) -> dict[str, Any]:
     clips = [clip for group in groups for clip in group]
-    quirks = {quirk for clip in clips if (quirk := metrics.quirk(len(clip.facts["pair_scores"]) + 1))}
+    quirks = filter(None, {metrics.quirk(len(clip.facts["pair_scores"]) + 1) for clip in clips})
     return {"kept_every": sorted({clip.facts["interval"] for clip in clips}), "quirks": sorted(quirks)}
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Any
 
 import numpy as np
@@ -82,8 +83,9 @@ class Scored:
     @property
     def problems(self) -> dict[str, dict[str, str]]:
         """What went wrong, by sample (ID-SEED) or prompt (ID), then by metric."""
-        samples = {f"{item.id}-{item.seed}": item.problems for item in self.items}
-        return {key: p for key, p in (samples | {p.id: p.problems for p in self.prompts}).items() if p}
+        problems = {f"{item.id}-{item.seed}": item.problems for item in self.items}
+        problems |= {prompt.id: prompt.problems for prompt in self.prompts}
+        return {name: reasons for name, reasons in problems.items() if reasons}
 
 
 def record(scored: Item | PromptScore, name: str, measure: Callable[[], float]) -> None:
@@ -131,8 +133,9 @@ def odd_formats(items: Sequence[Item]) -> dict[int, str]:
     }
     if not formats:
         return {}
-    usual = usual_format(own for _, own in dict.fromkeys((items[i].id, own) for i, own in formats.items()))
-    return {i: f"it is {own}, the mean is over {usual}" for i, own in formats.items() if not own.fits(usual)}
+    once_per_prompt = dict.fromkeys((items[i].id, formats[i]) for i in formats)
+    usual = usual_format(item_format for _, item_format in once_per_prompt)
+    return {i: f"it is {formats[i]}, the mean is over {usual}" for i in formats if not formats[i].fits(usual)}
 
 
 def embedded(items: Sequence[Item], file: str) -> Embeddings:
@@ -148,18 +151,21 @@ def items_csv(items: Sequence[Item]) -> str:
     """One row per sample, as CSV text."""
     head = ["id", "seed", "prompt", "file", "why", "sha256", "frames", "height", "width", "fps"]
     names = sorted({name for item in items for name in (*item.values, *item.problems)} - {NOT_AVERAGED})
-    facts = [{name: _cell(fact) for name, fact in item.facts.items()} | {**item.signs} for item in items]
-    columns = list(dict.fromkeys(name for row in facts for name in row))
-    rows = [
-        [
-            *(getattr(item, key) for key in head),
-            *(row.get(name, "") for name in columns),
-            *(item.values.get(name, "") for name in names),
-            "; ".join(f"{name}: {reason}" for name, reason in item.problems.items()),
-        ]
-        for item, row in zip(items, facts, strict=True)
-    ]
-    return spreadsheet_text([[*head, *columns, *names, "problems"], *rows])
+    all_facts = [_facts(item) for item in items]
+    columns = list(dict.fromkeys(chain.from_iterable(all_facts)))
+    rows: list[list[Any]] = [[*head, *columns, *names, "problems"]]
+    for item, facts in zip(items, all_facts, strict=True):
+        row = [getattr(item, key) for key in head]
+        row += [facts.get(name, "") for name in columns]
+        row += [item.values.get(name, "") for name in names]
+        row.append("; ".join(f"{name}: {reason}" for name, reason in item.problems.items()))
+        rows.append(row)
+    return spreadsheet_text(rows)
+
+
+def _facts(item: Item) -> dict[str, Any]:
+    """A sample's facts and signs as cells."""
+    return {name: _cell(fact) for name, fact in item.facts.items()} | dict(item.signs)
 
 
 def _cell(fact: Any) -> Any:
@@ -171,5 +177,7 @@ def _cell(fact: Any) -> Any:
 
 def prompts_csv(prompts: Sequence[PromptScore], names: Sequence[str]) -> str:
     """One row per prompt, as CSV text: its id, then a column for each of the metrics, empty where missing."""
-    rows = [[prompt.id, *(prompt.values.get(name, "") for name in names)] for prompt in prompts]
-    return spreadsheet_text([["id", *names], *rows])
+    rows: list[list[Any]] = [["id", *names]]
+    for prompt in prompts:
+        rows.append([prompt.id, *(prompt.values.get(name, "") for name in names)])
+    return spreadsheet_text(rows)

@@ -45,8 +45,13 @@ class Formula(Estimator):
 
 def metrics_for(suite: Suite, domain: str) -> list[str]:
     """The metrics that a suite names and that a domain can have."""
-    is_world = domain_of(domain).is_world
-    return [name for name in suite.metrics if METRICS[name].world is None or METRICS[name].world == is_world]
+    world, names = domain_of(domain), []
+    for name in suite.metrics:
+        metric = METRICS[name]
+        needs_other_encoder = metric.world and metric.network not in (None, world.encoder)
+        if metric.world in (None, world.is_world) and not needs_other_encoder:
+            names.append(name)
+    return names
 
 
 def sample_metrics(suite: Suite, domain: str) -> list[str]:

@@ -45,9 +45,8 @@ class Noticed:
     def __init__(self, frames: Frames, fps: Fraction | None = None) -> None:
         self.frames, length = frames, len(frames)
         self.span = min(max(1, round(SPAN * (fps or FPS))), length - 1)
-        self.places, self.close_up = (
-            np.linspace(0, last, PLACES).round().astype(int).tolist() for last in (length - 1 - self.span, length - 1)
-        )
+        self.places = np.linspace(0, length - 1 - self.span, PLACES).round().astype(int).tolist()
+        self.close_up = np.linspace(0, length - 1, PLACES).round().astype(int).tolist()
         self.seen, self.last_change = 0, 0
         self.steps, self.jumps, self.flashes = list[float](), list[float](), list[float]()
         self.tiny: list[np.ndarray] = []  # the last three pictures
@@ -92,8 +91,10 @@ class Noticed:
 
     def signs(self) -> dict[str, float | str]:
         """The signs by name. A clip of one or two frames has those of an image."""
-        signs = {name: statistics.median(close[name] for close in self.close) for name in self.close[0]}
-        signs |= {name: max(close[name] for close in self.close) for name in WORST}
+        signs = {}
+        for name in self.close[0]:
+            in_frames = [close[name] for close in self.close]
+            signs[name] = max(in_frames) if name in WORST else statistics.median(in_frames)
         if self.seen > 2:
             pairs = [(self.kept[i], self.kept[i + self.span]) for i in self.places if i + self.span in self.kept]
             plain, rest = np.sum([unexplained(*pair) for pair in pairs], axis=0)

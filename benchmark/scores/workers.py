@@ -77,7 +77,10 @@ def in_parallel(
     progress(0, len(tasks))
     with _opencv_threads(cores() // workers), ThreadPoolExecutor(workers) as pool:
         try:
-            parts = {pool.submit(measure, task, part := Part(stop)): part for task in tasks}
+            parts = {}
+            for task in tasks:
+                part = Part(stop)
+                parts[pool.submit(measure, task, part)] = part
             left = dict(parts)
             while left:
                 running = [*islice(left, workers)]  # tasks begin in order

@@ -83,8 +83,9 @@ def frechet(x: np.ndarray, y: np.ndarray) -> float:
     """
     x, y = x.astype(np.float64), y.astype(np.float64)
     means = x.mean(0) - y.mean(0)
-    a, b = ((v - v.mean(0)) / np.sqrt(len(v) - 1) for v in (x, y))
-    small_a, small_b = (np.asarray(np.linalg.qr(v, mode="r")) for v in (a, b))
+    a = (x - x.mean(0)) / np.sqrt(len(x) - 1)
+    b = (y - y.mean(0)) / np.sqrt(len(y) - 1)
+    small_a, small_b = np.asarray(np.linalg.qr(a, mode="r")), np.asarray(np.linalg.qr(b, mode="r"))
     return float(means @ means + (a**2).sum() + (b**2).sum() - 2 * np.linalg.svdvals(small_a @ small_b.T).sum())
 
 
@@ -109,7 +110,8 @@ def measure(ours: Embeddings, base: Embeddings, expected: int, model: str, estim
     if len(same) < LEAST_PROMPTS:
         reason = f"only {len(same)} prompts have the same samples from both models; it takes {LEAST_PROMPTS}"
         return Missing(NAME, reason, "none: run the suite on more prompts")
-    x, y = (np.concatenate([_parts(side[key]) for key in same]) for side in (ours, base))
+    x = np.concatenate([_parts(ours[key]) for key in same])
+    y = np.concatenate([_parts(base[key]) for key in same])
     prompt = np.repeat(np.arange(len(same)), [len(ours[key]) for key in same])
     g = min(GROUPS, len(same))
     groups = [np.flatnonzero(prompt % g == k) for k in range(g)]

@@ -3,9 +3,11 @@
 General code asks `domain_of(teacher.domain)` and never names a test world. To add one:
 
 1. Write its Domain, as sprites.py does for `pdmd/sprites/`, and list it in WORLDS below.
-2. Name it as the `domain` in its teacher's pdmd.json. To ship that teacher, add it to `teachers/names.py` and to
-   EMBEDDED, with a recipe of its name.
+2. Name it as the `domain` in its teacher's pdmd.json. To ship that teacher, add it to SHIPPED in teachers/names.py
+   and to EMBEDDED in teachers/interface.py, with a recipe of its name.
 3. Give the benchmark's suites a file of prompts for it, in benchmark/suites.py.
+
+The world then has fidelity and factor diversity. Metrics by an `encoder` of its own need rows in the table of metrics.
 """
 
 from pdmd.domains.open import Domain, Reader

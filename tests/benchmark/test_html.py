@@ -246,10 +246,10 @@ def test_flow_is_coloured_by_direction_and_length() -> None:
     flow = np.zeros((64, 64, 2), np.float32)
     flow[:32, :32, 0], flow[:32, 32:, 0], flow[32:, :32, 1] = 2, -1, 50  # right at the full, left at half, down beyond
     colour = exhibits.flow_colour(flow)
-    assert tuple(colour[0, 0]) == (255, 0, 0, 255)
-    assert np.allclose(colour[0, 40], (0, 255, 255, 127), atol=1)
-    assert colour[40, 0, 3] == 255
-    assert colour[40, 40, 3] == 0
+    assert tuple(colour[0, 0]) == (255, 0, 0)
+    assert np.allclose(colour[0, 40], (128, 255, 255), atol=1)
+    assert colour[40, 0].min() == 0
+    assert tuple(colour[40, 40]) == (255, 255, 255)
 
 
 def test_the_clips_worth_a_look_come_once_each() -> None:

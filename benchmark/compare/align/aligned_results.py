@@ -34,40 +34,44 @@ class AlignedResults:
     @cached_property
     def rows(self) -> tuple[dict[Key, Row], dict[Key, Row]]:
         """The rows of the base and of the student, by sample."""
-        base, student = ({key_of(row): row for row in side.items} for side in (self.base, self.student))
-        return base, student
+        return _by_sample(self.base), _by_sample(self.student)
 
     def in_both(self, base: Mapping[Key, T], student: Mapping[Key, T]) -> tuple[dict[Key, T], dict[Key, T]]:
         """What belongs to samples of both results. Where the noise differs, all samples count."""
         shared = base.keys() & student.keys()
-        a, b = ({k: x for k, x in side.items() if k in shared or k[0] in self.other_noise} for side in (base, student))
-        return a, b
+
+        def comparable(side: Mapping[Key, T]) -> dict[Key, T]:
+            return {key: value for key, value in side.items() if key in shared or key[0] in self.other_noise}
+
+        return comparable(base), comparable(student)
 
     @property
     def seeds_alone(self) -> list[str]:
         """How many samples of prompts on both sides have a seed that the other result lacks, in words."""
         shared = self.base.by_prompt.keys() & self.student.by_prompt.keys()
-        sides = zip(("base", "student"), self.rows, self.in_both(*self.rows), strict=True)
-        counts = [(which, sum(key[0] in shared for key in side.keys() - both.keys())) for which, side, both in sides]
-        return [f"{count} samples of the {which}" for which, count in counts if count]
+        lines = []
+        for side, rows, compared in zip(("base", "student"), self.rows, self.in_both(*self.rows), strict=True):
+            count = sum(prompt in shared for prompt, _ in rows.keys() - compared.keys())
+            if count:
+                lines.append(f"{count} samples of the {side}")
+        return lines
 
     @cached_property
     def readable(self) -> tuple[Mapping[str, list[Row]], Mapping[str, list[Row]]]:
         """The samples of the base and of the student, by prompt id, that both have and that can be read in both."""
-        read = [{key: row for key, row in side.items() if row["frames"] != "0"} for side in self.rows]
-        base, student = (grouped(side.values(), itemgetter("id")) for side in self.in_both(*read))
-        return base, student
+        base, student = self.in_both(_readable(self.rows[0]), _readable(self.rows[1]))
+        return grouped(base.values(), itemgetter("id")), grouped(student.values(), itemgetter("id"))
 
     @cached_property
     def other_format(self) -> Mapping[str, str]:
         """The prompts whose samples differ in size or frame rate, and how."""
         base, student = self.readable
-        formats = {key: (format_of(base[key][0]), format_of(student[key][0])) for key in base if key in student}
-        return {
-            key: f"{key} is {a} in the base, {b} in the student"
-            for key, (a, b) in formats.items()
-            if a and b and not a.fits(b)
-        }
+        differing = {}
+        for key in base:
+            before, after = format_of(base[key][0]), format_of(student[key][0]) if key in student else None
+            if before and after and not before.fits(after):
+                differing[key] = f"{key} is {before} in the base, {after} in the student"
+        return differing
 
     @cached_property
     def samples(self) -> tuple[Samples, Samples]:
@@ -96,6 +100,14 @@ class AlignedResults:
         columns = rows[0].keys() & rows[-1].keys() - {*HEAD, "why", "sha256", "problems"}
         same = all(base[key][name] == student[key][name] for key in base for name in columns)
         return same and self.base.prompts == self.student.prompts
+
+
+def _by_sample(saved: SavedResult) -> dict[Key, Row]:
+    return {key_of(row): row for row in saved.items}
+
+
+def _readable(rows: Mapping[Key, Row]) -> dict[Key, Row]:
+    return {key: row for key, row in rows.items() if row["frames"] != "0"}
 
 
 def _with_partners(ids: Sequence[str], samples: Mapping[str, list[Row]], others: Mapping[str, list[Row]]) -> Samples:

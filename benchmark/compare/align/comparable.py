@@ -11,7 +11,7 @@ from pdmd.errors import UserError
 
 from ...features.dis import VERSIONS
 from ...media.file_names import compact, words
-from ...media.frame_format import format_of, nearly, same_formats
+from ...media.frame_format import FrameFormat, format_of, nearly, same_formats
 from ...media.table import joint_table, paired_before
 from ...results.result import Metric, Result
 from ...results.saved import SavedResult
@@ -38,6 +38,10 @@ INCIDENTAL = ("device", "weights", "trunk_weights")
 LIBRARIES = ("opencv", "timm", "rapidocr", "package")
 
 
+#: Things that have to agree: what each is called, its value in the base, and its value in the student.
+Agreements = Iterator[tuple[str, Any, Any]]
+
+
 def with_same_ids(base: SavedResult, student: SavedResult) -> AlignedResults:
     """Two results in which samples that belong together have the same id, and seeds that can be compared."""
     if table := paired_before(base.samples, student.samples):
@@ -59,52 +63,86 @@ def check_comparable(
     formats = formats_of(base), formats_of(student)
     results = with_same_ids(base, student)
     base, student = results.base, results.student
-    settings = [*_settings(base, student, same_noise)]
-    clips = [{f for row in side.items if side.averaged(row) and (f := format_of(row))} for side in (base, student)]
-    mixed = not all(side.averaged(row) for side in (base, student) for row in side.items)
-    by_tools = base.may_lack_prompts and student.may_lack_prompts  # which lose whole clips
-    if all(clips) and not (by_prompt and (by_tools or mixed)) and not same_formats(*clips):
-        a, b = (", ".join(sorted(map(str, side))) for side in clips)
-        settings.append(("the samples' size or frame rate", a, b))
-    for what, a, b in settings:
-        if a != b:
-            a, b = (x if isinstance(x, str) else json.dumps(x, default=str) for x in (a, b))
-            advice = ""
-            if "flow" in what and (flow := base.result.provenance.get("flow", {}).get("name")) in VERSIONS:
-                advice = f"; measure {student.path.parent} again, with pdmd bench --flow {flow}"  # its clips are gone
-            raise UserError(f"not comparable: {what} differs, {a} in {base.path}, {b} in {student.path}{advice}")
+    agreements = [*_settings(base, student, same_noise), *_metrics(base, student), *_estimators(base, student)]
+    agreements += [*_prompt_texts(base, student), *_sample_formats(base, student, by_prompt)]
+    for what, in_base, in_student in agreements:
+        if in_base != in_student:
+            raise UserError(_difference(what, base, in_base, student, in_student))
     check_pairs(results.pairs, (base.path, student.path), formats, same_noise)
     return results
 
 
-def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Iterator[tuple[str, Any, Any]]:
-    """Everything that must agree, as a name and both values. The seeds are left out without `same_noise`."""
-    a, b = base.result, student.result
-    yield "suite", a.suite, b.suite
+def _difference(what: str, base: SavedResult, in_base: Any, student: SavedResult, in_student: Any) -> str:
+    def text(value: Any) -> str:
+        return value if isinstance(value, str) else json.dumps(value, default=str)
+
+    message = f"not comparable: {what} differs, {text(in_base)} in {base.path}, {text(in_student)} in {student.path}"
+    if "flow" in what:
+        flow = base.result.provenance.get("flow", {}).get("name")
+        if flow in VERSIONS:  # the student's clips are gone, or they would have been measured again
+            message += f"; measure {student.path.parent} again, with pdmd bench --flow {flow}"
+    return message
+
+
+def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agreements:
+    """How the samples were made. The seeds are left out without `same_noise`."""
+    yield "suite", base.result.suite, student.result.suite
     for what, (part, key) in SETTINGS.items():
-        before, after = (result.generation.get(part, {}).get(key) for result in (a, b))
+        before = base.result.generation.get(part, {}).get(key)
+        after = student.result.generation.get(part, {}).get(key)
         if before is None or after is None or (key == "seeds" and not same_noise):
             continue
         if key != "fps" or not nearly(before, after):  # tools that convert clips round it
             yield what, before, after
-    for metric in a.metrics:
-        if (other := b.metric(metric.name)) is not None:
-            for key in ("unit", "direction"):
-                yield f"{key} of {metric.name}", getattr(metric, key), getattr(other, key)
-            yield f"estimator of {metric.name}", _without_versions(metric, a), _without_versions(other, b)
-            before, after = (m.details.get("seeds_a_prompt") for m in (metric, other))
-            if None not in (before, after) and not (base.may_lack_prompts or student.may_lack_prompts):
-                yield f"the number of seeds a prompt of {metric.name}", before, after
-    for name, record in a.provenance.items():
-        other = b.provenance.get(name)
+
+
+def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
+    """What each metric that both results have means."""
+    for metric in base.result.metrics:
+        other = student.result.metric(metric.name)
+        if other is None:
+            continue
+        yield f"unit of {metric.name}", metric.unit, other.unit
+        yield f"direction of {metric.name}", metric.direction, other.direction
+        estimators = _without_versions(metric, base.result), _without_versions(other, student.result)
+        yield f"estimator of {metric.name}", *estimators
+        seeds = metric.details.get("seeds_a_prompt"), other.details.get("seeds_a_prompt")
+        if None not in seeds and not (base.may_lack_prompts or student.may_lack_prompts):
+            yield f"the number of seeds a prompt of {metric.name}", *seeds
+
+
+def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
+    """The networks and algorithms that measured."""
+    for name, record in base.result.provenance.items():
+        other = student.result.provenance.get(name)
         if isinstance(record, Mapping) and isinstance(other, Mapping) and "name" in record:
             for key in sorted((record.keys() | other.keys()) - {*INCIDENTAL, *LIBRARIES}):
                 yield f"{key} of the {name} estimator", record.get(key), other.get(key)
-    texts, others = base.first("prompt"), student.first("prompt")
-    for key in sorted(texts.keys() & others.keys()):
-        a_text, b_text = (compact(words(text)) for text in (texts[key], others[key]))
-        if a_text and b_text and a_text != b_text:  # the files of one side may be known by their names alone
-            yield f"the text of prompt {key}", texts[key], others[key]
+
+
+def _prompt_texts(base: SavedResult, student: SavedResult) -> Agreements:
+    """Prompts that differ in more than punctuation. The files of one side may be known by their names alone."""
+    base_texts, student_texts = base.first("prompt"), student.first("prompt")
+    for key in sorted(base_texts.keys() & student_texts.keys()):
+        before, after = compact(words(base_texts[key])), compact(words(student_texts[key]))
+        if before and after and before != after:
+            yield f"the text of prompt {key}", base_texts[key], student_texts[key]
+
+
+def _sample_formats(base: SavedResult, student: SavedResult, by_prompt: bool) -> Agreements:
+    """The sizes and frame rates behind the means, unless the samples will be compared one by one."""
+    mixed = not all(map(base.averaged, base.items)) or not all(map(student.averaged, student.items))
+    by_other_tools = base.may_lack_prompts and student.may_lack_prompts
+    if by_prompt and (mixed or by_other_tools):
+        return
+    before, after = _averaged_formats(base), _averaged_formats(student)
+    if before and after and not same_formats(before, after):
+        yield "the samples' size or frame rate", ", ".join(sorted(map(str, before))), ", ".join(sorted(map(str, after)))
+
+
+def _averaged_formats(saved: SavedResult) -> set[FrameFormat]:
+    formats = [format_of(row) for row in saved.items if saved.averaged(row)]
+    return set(filter(None, formats))
 
 
 def _without_versions(metric: Metric, of: Result) -> str:

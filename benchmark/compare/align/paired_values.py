@@ -20,7 +20,7 @@ import numpy as np
 from pdmd.errors import UserError
 
 from ... import metrics
-from ...faults import Row, looks
+from ...faults import Row, Samples
 from ...media.file_names import listed
 from ...metric_table import COMPANIONS, CONTENT, LIKENESS, PICTURES_ALIKE, SIMILARITY, STATED_BY, spec
 from ...paired_tests import PairedValues
@@ -112,13 +112,14 @@ def _lost(results: AlignedResults, saved: SavedResult, key: Key) -> int:
 def pair_alike(results: AlignedResults, metric: str) -> PairedValues:
     """`pictures_alike` among the images that both results have: in a folder with more images, the nearest is nearer."""
     paired = pair_values(results, metric)
-    base, student = (
-        prompt_means(dict(zip(map(key_of, samples.rows), metrics.nearest(looks(samples.rows)).tolist(), strict=True)))
-        for samples in results.samples
-    )
-    return replace(
-        paired, base=np.array([base[key] for key in paired.ids]), student=np.array([student[key] for key in paired.ids])
-    )
+
+    def likeness_to_nearest(samples: Samples) -> np.ndarray:
+        nearest = metrics.nearest(samples.looks).tolist()
+        means = prompt_means(dict(zip(map(key_of, samples.rows), nearest, strict=True)))
+        return np.array([means[key] for key in paired.ids])
+
+    base, student = results.samples
+    return replace(paired, base=likeness_to_nearest(base), student=likeness_to_nearest(student))
 
 
 def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]:
@@ -139,7 +140,7 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
         return np.array([metrics.pair_mean(metrics.cosines(np.stack([*seeds.values()]))) for seeds in vectors])
 
     def paired(metric: str, measure: Callable[..., np.ndarray], ids: list[str]) -> PairedValues:
-        before, after = (measure([vectors[key] for key in ids]) for vectors in (base, student))
+        before, after = measure([base[key] for key in ids]), measure([student[key] for key in ids])
         return PairedValues(metric, spec(metric).direction, before, after, tuple(ids), spec(metric).unit)
 
     comparable = []
@@ -156,15 +157,19 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
 def _of_samples(vectors: Embeddings, saved: SavedResult, readable: Mapping[str, Sequence[Row]]) -> Embeddings:
     """The embeddings without those of samples that the other result lacks, or that cannot be read there."""
     alone = {*map(key_of, saved.items)} - {key_of(row) for rows in readable.values() for row in rows}
-    left = {key: {s: v for s, v in seeds.items() if (key, str(s)) not in alone} for key, seeds in vectors.items()}
-    return {key: seeds for key, seeds in left.items() if seeds}
+    shared: Embeddings = {}
+    for prompt, seeds in vectors.items():
+        for seed, vector in seeds.items():
+            if (prompt, str(seed)) not in alone:
+                shared.setdefault(prompt, {})[seed] = vector
+    return shared
 
 
 def pair_likeness(results: AlignedResults) -> PairedValues:
     """The base's likeness to itself and the student's to the base. Raises UserError if the embeddings beside a
     result are from another run."""
     paired = pair_values(results, SIMILARITY)
-    base, student = (_embeddings(saved, LIKENESS) for saved in (results.base, results.student))
+    base, student = _embeddings(results.base, LIKENESS), _embeddings(results.student, LIKENESS)
     for saved, vectors, stated in ((results.base, base, paired.base), (results.student, student, paired.student)):
         for key, value in zip(paired.ids, stated, strict=True):
             if key not in vectors or not math.isclose(

@@ -33,11 +33,10 @@ PROMPTS = 3  # with the greatest losses of a metric, and as many with the greate
 def page(comparison: Comparison, folder: Path | None) -> str:
     """The HTML page, to be saved in `folder`; None: it can be sent to others, so it links to no clip."""
     base, student = f"base: {comparison.base.model}", f"student: {comparison.student.model}"
-    prompts = {change.metric: change.prompts for change in comparison.changes}
-    means = {
-        base: {metric: {prompt.id: prompt.base for prompt in of} for metric, of in prompts.items()},
-        student: {metric: {prompt.id: prompt.student for prompt in of} for metric, of in prompts.items()},
-    }
+    means: dict[str, dict[str, dict[str, float]]] = {base: {}, student: {}}
+    for change in comparison.changes:
+        means[base][change.metric] = {prompt.id: prompt.base for prompt in change.prompts}
+        means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
     margins = {o.metric: o.margin for o in comparison.outcomes}
     return markup.render(
         "compare/say/comparison.html.j2",

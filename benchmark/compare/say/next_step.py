@@ -20,7 +20,7 @@ OTHER_SCENE = 0.5
 MOST_SEEDS, WIDEST_MARGIN = 16, 0.5
 #: What to try, and the metrics and faults that call for it.
 REMEDIES = {
-    "the student moves too little: train with a higher guidance, or with --method phased in place of sgts": (
+    "the student moves too little: train with a higher guidance, or with --method phased if you used another": (
         "optical_flow dynamic_degree still halted dead"
     ),
     "the samples are too much alike: train with a lower guidance, or with --method phased or trajectory": (

@@ -37,7 +37,7 @@ class Answer:
 
 
 def say(comparison: Comparison) -> Comparison:
-    """The comparison with its `summary`: the headline, then one answer for each metric."""
+    """The comparison with its `summary`: the headline, then one answer for each metric. formats.py prints it."""
     first = comparison.first and say(comparison.first)
     return replace(comparison, first=first, summary=(headline(comparison), *map(str, answers(comparison))))
 
