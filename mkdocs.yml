@@ -8,8 +8,8 @@ theme:
 nav:
   - index.md
   - Train: [cifar.md, train.md, symptoms.md, teachers.md, settings.md, gpus.md, export.md]
-  - Measure: [compare.md, ci.md, measure.md, metrics.md]
-  - How it works: [method.md, findings.md, reproduce.md, new-family.md]
+  - Measure: [compare.md, ci.md, measure.md, metrics.md, results.md]
+  - How it works: [method.md, findings.md, reproduce.md, extend.md, new-family.md]
   - api.md
   - Upgrade: upgrade.md
 hooks: [docs/live/website.py]
