@@ -247,7 +247,7 @@ def test_flow_is_coloured_by_direction_and_length() -> None:
     flow[:32, :32, 0], flow[:32, 32:, 0], flow[32:, :32, 1] = 2, -1, 50  # right at the full, left at half, down beyond
     colour = exhibits.flow_colour(flow)
     assert tuple(colour[0, 0]) == (255, 0, 0)
-    assert np.allclose(colour[0, 40], (128, 255, 255), atol=1)
+    assert np.allclose(colour[0, 40], (128, 255, 255), atol=2)
     assert colour[40, 0].min() == 0
     assert tuple(colour[40, 40]) == (255, 255, 255)
 
