@@ -127,7 +127,7 @@ def fit_fake_on(nets: Networks, plan: Plan, phase: Phase, sampled: Iterable[Samp
     nets.fake.clear_gradient()
     for group, samples in sampled:
         with nets.teacher_on_device():  # F may be an adapter on the teacher's network
-            for part, share, sample in zip(group, group.shares, samples, strict=True):
+            for part, share, sample in zip(group.parts, group.shares, samples, strict=True):
                 loss, gap = fake_errors(nets, plan, phase, part, sample)
                 nets.fake.backward(share * loss)
                 gaps.append(share * gap)
@@ -141,6 +141,13 @@ def fresh_samples(
     """Samples for F to learn from, one group at a time."""
     for group in in_groups(nets, batch, parts, before_part):
         yield group, [fake_sample(nets, plan, phase, part) for part in group]
+
+
+def reused_samples(update: Update) -> Iterator[Sampled]:
+    """The samples of the student's last update, for F to learn from. The run may stop before each group."""
+    for group, samples in update.samples:
+        group.before_part()
+        yield group, samples
 
 
 @torch.no_grad()

@@ -22,7 +22,7 @@ from pdmd.io.progress import Bars, no_bars
 from pdmd.prompt_files.prompt_file import Say
 from pdmd.run import PROBE_FILE, Run
 from pdmd.scale import networks, processes
-from pdmd.step import fit_fake, fit_fake_on, update_student
+from pdmd.step import fit_fake, fit_fake_on, reused_samples, update_student
 from pdmd.teachers import Compute, Teacher
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.model_files import CARD
@@ -306,7 +306,7 @@ def train_step(task: Task, state: State, stage: int) -> dict[str, float]:
     states.set_rate(state, config)
     update = update_student(nets, plan, phase, batch, config.accumulate, before_part)
     if fresh_fits < fits:
-        gaps.append(fit_fake_on(nets, plan, phase, update.samples))
+        gaps.append(fit_fake_on(nets, plan, phase, reused_samples(update)))
     for name, average in (state.average or {}).items():
         average.lerp_(state.expert.net.get_parameter(name).data, 1 - plan.ema)
 

@@ -179,7 +179,8 @@ def flow_colour(flow: np.ndarray) -> np.ndarray:
     The hue is the direction: right is red, down green-yellow, left cyan, up violet. The saturation is the length: white
     for no motion, and full at FULL_COLOUR of the short side.
     """
-    length, degrees = cv2.cartToPolar(*cv2.split(flow.astype(np.float32, copy=False)), angleInDegrees=True)
+    right, down = cv2.split(flow.astype(np.float32, copy=False))
+    length, degrees = cv2.cartToPolar(right, down, angleInDegrees=True)
     hue = (degrees / 2).astype(np.uint8)  # OpenCV's hue runs to 180
     saturation = cv2.convertScaleAbs(length, alpha=255 / (FULL_COLOUR * min(flow.shape[:2])))
     return cv2.cvtColor(cv2.merge([hue, saturation, np.full_like(hue, 255)]), cv2.COLOR_HSV2RGB)

@@ -186,7 +186,8 @@ def _with_other_evidence(
     loss, interval = float(paired.losses.drops.mean()), paired.losses.interval(level)
     if outcome.metric.startswith("dynamic_degree"):
         flow = outcomes.get(outcome.metric.replace("dynamic_degree", "optical_flow"))
-        if flow and flow.status == PASSED and loss <= outcome.margin / 2:
+        small_loss = loss <= outcome.margin / 2 and interval is not None and interval.high < 2 * outcome.margin
+        if flow and flow.status == PASSED and small_loss:
             return replace(outcome, status=PASSED, reason=BY_FLOW, needed=None)
     if paired.base_against_itself and interval and interval.high < CONTENT_AT_CHANCE:
         return replace(outcome, status=PASSED, reason=ABOVE_CHANCE, needed=None)

@@ -82,7 +82,7 @@ def markdown(comparison: Comparison) -> str:
     lines += _folded("Gates in numbers", [gates, "", escape(words.gate_legend(comparison))])
     for change in comparison.changes:
         if rows := _changed_most(change):
-            heading = f"Prompts that changed most: {html.escape(visible(title(change.metric)))}"
+            heading = f"Prompts that changed most: {html.escape(visible(words.with_gate(change.metric)))}"
             lines += _folded(heading, [_table(["id", "prompt", "base", "student"], rows)])
     origins = [f"- {escape(f'{what}: {text}')}" for what, text in words.origins(comparison)]
     return "\n".join([*lines, *_folded("What was compared, and how", origins)]) + "\n"

@@ -271,7 +271,7 @@ def gate_rows(comparison: Comparison) -> list[list[str]]:
     for o in comparison.outcomes:
         if o.status != NOT_MEASURED:
             scale = comparison.scales.get(o.metric, "")
-            rows.append([title(o.metric), amount(o.margin, scale), loss_text(o, scale), sensitivity(o, scale)])
+            rows.append([with_gate(o.metric), amount(o.margin, scale), loss_text(o, scale), sensitivity(o, scale)])
     return rows
 
 
