@@ -42,6 +42,11 @@ def test_links_lead_to_files_and_headings(path):
     assert [f"{to}#{anchor}" for to, anchor in inside if not to.exists() or anchor not in anchors(to)] == []
 
 
+def test_pictures_in_the_manual_are_markdown():
+    """The website moves each page into a folder, and corrects paths only in Markdown's links."""
+    assert [path.name for path in ROOT.glob("docs/*.md") if "<img" in path.read_text(encoding="utf-8")] == []
+
+
 def test_commands_and_their_options_exist():
     commands = typer.main.get_command(app).commands
     wrong, seen = [], set()

@@ -546,6 +546,7 @@ def test_a_slow_slide_is_judged_against_the_first_baseline(old, tmp_path) -> Non
     assert (comparison.passed, comparison.failed) == (False, ["optical_flow_dis"])
     lost = "since the first baseline (2026-11-21): 27 % less motion (all prompts alike), more than the 20 % allowed"
     assert f"optical flow (DIS): {lost}: FAILED" in comparison.summary
+    assert json.loads(formats.as_json(comparison))["failures"] == [f"optical_flow_dis: {lost}: FAILED"]  # as in 0.3.0
     suites = ET.fromstring(formats.junit(comparison))
     assert [suite.get("failures") for suite in (suites, *suites)] == ["1", "0", "1"]
     assert suites[1].find(".//failure").get("message") == lost.partition(": ")[2]

@@ -155,8 +155,9 @@ def _xml(text: str) -> str:
 
 
 def as_json(comparison: Comparison) -> str:
-    """The whole comparison. It starts with what failed, what to do, and the names that people read."""
-    failures = [str(answer) for answer in words.answers(comparison) if answer.status == FAILED]
+    """The whole comparison. It starts with what failed, what to do, and the names that people read. Programs split
+    `failures` at the first colon, so each starts with its gate's name."""
+    failures = [answer.under(answer.metric) for answer in words.answers(comparison) if answer.status == FAILED]
     titles = {name: title(name) for name in (*comparison.scales, *comparison.statuses)}
     content = {"failures": failures, "next_step": next_step(comparison), "titles": titles, **_fields(comparison)}
     return json.dumps(content, indent=2, allow_nan=False, default=_fields) + "\n"

@@ -33,7 +33,11 @@ class Answer:
     status: str
 
     def __str__(self) -> str:
-        return f"{title(self.metric)}: {self.text}" + (f": {word(self.status)}" if self.status else "")
+        return self.under(title(self.metric))
+
+    def under(self, name: str) -> str:
+        """The answer as one line that starts with this name of its metric."""
+        return f"{name}: {self.text}" + (f": {word(self.status)}" if self.status else "")
 
 
 def say(comparison: Comparison) -> Comparison:
