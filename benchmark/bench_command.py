@@ -86,7 +86,9 @@ class Options:
     ] = None
     steps: Annotated[int | None, typer.Option(help="A teacher's sampling steps.")] = None
     guidance: Annotated[float | None, typer.Option(help="A teacher's guidance weight w.")] = None
-    negative_prompt: Annotated[str | None, typer.Option(help="A teacher's negative prompt.  [the family's own]")] = None
+    negative_prompt: Annotated[
+        str | None, typer.Option(help="A teacher's negative prompt.  [the family's default]")
+    ] = None
     batch_size: Annotated[
         int, typer.Option(help="Samples generated at once. Another size changes their last digits.")
     ] = 8
@@ -94,9 +96,9 @@ class Options:
     lossless: Annotated[bool, typer.Option("--lossless", help="Write videos without loss: FFV1 instead of H.264.")] = (
         False
     )
-    device: Annotated[str, typer.Option(help="Where networks run: cpu, cuda, cuda:1.")] = "cpu"
+    device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu"
     dtype: Annotated[
-        str | None, typer.Option(help="Their precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
+        str | None, typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
     ] = None
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress bars.")] = False
     json: Annotated[Path | None, typer.Option(help="Write the numbers as JSON to this file; - is standard output.")] = (

@@ -31,7 +31,7 @@ def report(
 
 
 def history(
-    results: Annotated[list[Path], typer.Argument(help="Results, baselines, or folders that have some at any depth.")],
+    results: Annotated[list[Path], typer.Argument(help="Results, baselines, or folders to search for them.")],
     out: Annotated[Path, typer.Option(help="The folder for history.html and history.png.")] = Path("history"),
     prompt: Annotated[
         str | None, typer.Option(help="The prompt whose samples are shown, by its id.  [the one that changed most]")

@@ -42,7 +42,7 @@ def compare(
     prompts: Annotated[
         Path | None, typer.Option(help="A file of the prompts that both show.  [the suite's, if files are named so]")
     ] = None,
-    out: Annotated[Path | None, typer.Option(help="Where folders' results go.  [bench/SUITE]")] = None,
+    out: Annotated[Path | None, typer.Option(help="The folder for the results of measuring.  [bench/SUITE]")] = None,
     device: Annotated[str, typer.Option(help="Where the metrics' networks run: cpu, cuda, cuda:1.")] = "cpu",
     weights: Annotated[
         list[str] | None,
@@ -54,7 +54,9 @@ def compare(
     fetch: Annotated[
         bool, typer.Option("--fetch", help="Download missing weights into the libraries' caches.")
     ] = False,
-    gates: Annotated[Path | None, typer.Option(help="A TOML file (docs/compare.md).  [the suite's own]")] = None,
+    gates: Annotated[
+        Path | None, typer.Option(help="A TOML file of gates (docs/compare.md).  [the suite's default gates]")
+    ] = None,
     markdown: Annotated[Path | None, typer.Option(help="Write a pull-request comment to this file.")] = None,
     html: Annotated[
         Path | None,
@@ -73,7 +75,7 @@ def compare(
         Path | None, typer.Option(help="Write everything as JSON to this file; - is standard output.")
     ] = None,
     other_noise: Annotated[
-        bool, typer.Option("--other-noise", help="Allow other seeds, but as many for each prompt.")
+        bool, typer.Option("--other-noise", help="Allow different seeds, if both have the same number per prompt.")
     ] = False,
     fail_if_undecided: Annotated[
         bool, typer.Option("--fail-if-undecided", help="Exit with code 1 if the verdict is undecided, too.")

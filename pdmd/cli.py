@@ -45,18 +45,18 @@ def sample(
     image: Annotated[Path | None, typer.Option(help="The first frame, for an image-to-video model.")] = None,
     seed: Annotated[
         list[int] | None,
-        typer.Option(metavar="N", help="Of the noise; several give a contact sheet.  [0]"),
+        typer.Option(metavar="N", help="The noise's seed; repeat it for a contact sheet.  [0]"),
     ] = None,
     out: Annotated[Path | None, typer.Option(help=".mp4, or .png for an image or a contact sheet.")] = None,
-    frames: Annotated[int | None, typer.Option(help="1 makes an image.  [the model's own]")] = None,
+    frames: Annotated[int | None, typer.Option(help="1 makes an image.  [the model's default]")] = None,
     steps: Annotated[int | None, typer.Option(help="A teacher's sampling steps.")] = None,
     guidance: Annotated[float | None, typer.Option(help="A teacher's guidance weight w.")] = None,
     negative_prompt: Annotated[
-        str | None, typer.Option(help="What guidance steers away from.  [the family's own]")
+        str | None, typer.Option(help="What guidance steers away from.  [the family's default]")
     ] = None,
-    device: Annotated[str, typer.Option(help="Where networks run, in torch's names: cpu, cuda, cuda:1.")] = "cpu",
+    device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu",
     dtype: Annotated[
-        str | None, typer.Option(help="Their precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
+        str | None, typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
     ] = None,
 ) -> None:
     """Make clips or images from a prompt.
@@ -141,7 +141,7 @@ def _output(
     from pdmd.domains import domain_of
 
     if model.first_frames != (image is not None):
-        needs = "goes on from a first frame: give --image FILE" if model.first_frames else "takes no --image"
+        needs = "needs a first frame: give --image FILE" if model.first_frames else "takes no --image"
         raise UserError(f"model {model.name} {needs}")
     domain_of(model.domain).check_prompts([prompt], "--prompt")
     what, suffix = ("an image", ".png") if samples > 1 or (frames or model.frames) == 1 else ("a clip", ".mp4")

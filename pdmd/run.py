@@ -195,7 +195,7 @@ class Run:
             try:
                 kept = [line for line in lines if line.endswith(b"\n") and json.loads(line)["step"] <= step]
             except (ValueError, KeyError, TypeError, RecursionError):
-                raise UserError(f"{path} is damaged; rename it to go on without what was logged") from None
+                raise UserError(f"{path} is damaged; rename it to resume without the logged values") from None
             write_bytes(path, b"".join(kept))
         self._board = SummaryWriter(self.folder / "tensorboard", purge_step=step + 1)
 

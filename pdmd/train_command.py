@@ -38,29 +38,34 @@ def train(
         ),
     ] = None,
     recipe: Annotated[
-        Path | None, typer.Option(help="A TOML file of settings, or paper: the paper's.  [the teacher's]")
+        Path | None, typer.Option(help="A TOML file of settings, or paper for the paper's settings.  [the teacher's]")
     ] = None,
     student: Annotated[
         str | None, typer.Option(help="full, or lora: adapters on the teacher's weights.  [the recipe's]")
     ] = None,
-    fake: Annotated[str | None, typer.Option(help="The same for the helper network F.  [the recipe's]")] = None,
-    device: Annotated[
-        str | None, typer.Option(help="Where networks run, in torch's names: cpu, cuda, cuda:1.  [cpu]")
+    fake: Annotated[
+        str | None, typer.Option(help="full or lora, for the fake-score network F.  [the recipe's]")
     ] = None,
+    device: Annotated[str | None, typer.Option(help="The torch device: cpu, cuda, cuda:1.  [cpu]")] = None,
     set_: Annotated[
         list[str] | None,
         typer.Option(
-            "--set", metavar="KEY=VALUE", help="A setting (docs/settings.md) in place of the recipe's; repeatable."
+            "--set", metavar="KEY=VALUE", help="Override a setting of the recipe (docs/settings.md); repeatable."
         ),
     ] = None,
     out: Annotated[Path | None, typer.Option(help="The run's folder.  [runs/TEACHER-METHOD]")] = None,
     resume: Annotated[
-        bool, typer.Option("--resume", help="Go on with the run in --out; a finished one with --set generator_steps=N.")
+        bool,
+        typer.Option(
+            "--resume", help="Resume the run in --out. To train a finished run longer, add --set generator_steps=N."
+        ),
     ] = False,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Only say what the run would need: memory, time, dollars.")
+        bool, typer.Option("--dry-run", help="Estimate the run's memory, time and cost without training.")
     ] = False,
-    gpus: Annotated[int, typer.Option(min=1, metavar="N", help="With --dry-run: on this many GPUs.")] = 1,
+    gpus: Annotated[
+        int, typer.Option(min=1, metavar="N", help="With --dry-run: the number of GPUs to estimate for.")
+    ] = 1,
     processes: Annotated[
         int, typer.Option(min=1, metavar="N", help="Train in N processes on this machine, each with a GPU of its own.")
     ] = 1,
@@ -87,7 +92,7 @@ def train(
     with _processes():
         if resume:
             if out is None:
-                raise UserError("--resume needs --out, the folder of the run to go on with")
+                raise UserError("--resume needs --out, the folder of the run to resume")
             if method or recipe:
                 raise UserError("--resume takes the run's own settings; leave out --method and --recipe")
             if not (out / "config.json").is_file():

@@ -67,7 +67,7 @@ BAD = {
     "train|--teacher|runs/nope": "there is no folder runs/nope; runs does not exist either",
     "train|--set|batch=0": "--set: batch = 0 is out of range: 1 to 1000000000",
     "train|--set|prompts=nope": "cannot read prompts nope: there is no such file",
-    "train|--out|there": "there already exists; use --resume to go on, or another --out",
+    "train|--out|there": "there already exists; add --resume to continue it, or choose another --out",
     "train|--set|learning_rate=1": "unknown key 'learning_rate'",
     "train|--recipe|none.toml": "cannot read recipe none.toml",
     "train|--resume|--out|there": "there is not a run folder: it has no config.json",

@@ -77,7 +77,7 @@ def test_what_a_teacher_of_first_frames_does_not_take(folder, tmp_path):
     teacher = load_teacher(str(folder))
     with pytest.raises(UserError, match="needs a first frame with every prompt"):
         teacher.encode(PROMPTS, IMAGES[:1])
-    with pytest.raises(UserError, match="frames 1: teacher i2v goes on from a first frame to 5 frames"):
+    with pytest.raises(UserError, match="frames 1: teacher i2v extends a first frame to 5 frames"):
         teacher.shape(1)
     with pytest.raises(UserError, match="4 latent channels, the transformer takes 11 and makes 4, not 12 and 4"):
         load_teacher(str(tiny_pipelines.wan_i2v(tmp_path / "odd", None, image_channels=7)))
@@ -159,7 +159,7 @@ def test_sample_takes_an_image_where_the_model_does(folder, tmp_path, cli, refus
     sample = ("sample", folder, "--prompt", "a cross", "--steps", "2", "--out", tmp_path / "clip.mp4")
     assert cli(*sample, "--image", tmp_path / "first.png") == 0
     assert read_video(tmp_path / "clip.mp4").frames.shape == (5, 32, 32, 3)
-    assert "model i2v goes on from a first frame: give --image FILE" in refused(*sample)
+    assert "model i2v needs a first frame: give --image FILE" in refused(*sample)
     assert "none.png does not exist" in refused(*sample, "--image", tmp_path / "none.png")
     mixture = ("sample", "mixture", "--prompt", "x", "--image", tmp_path / "first.png")
     assert "model mixture takes no --image" in refused(*mixture)

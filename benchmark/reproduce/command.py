@@ -21,7 +21,7 @@ KNOWN = (*IN_ALL, ALL, *(name for name, table in TABLES.items() if not table.in_
 def reproduce(
     table: Annotated[str, typer.Argument(metavar="TABLE", help=f"{', '.join(KNOWN)}.")],
     teacher: Annotated[str, typer.Option(help="sprites, or the folder of another teacher of its world.")] = "sprites",
-    i2v_teacher: Annotated[str, typer.Option(help="The same for image to video.")] = "sprites-i2v",
+    i2v_teacher: Annotated[str, typer.Option(help="The teacher for image to video.")] = "sprites-i2v",
     seeds: Annotated[
         int | None, typer.Option(help="Training seeds per student.  [the table's own number, mostly 3]")
     ] = None,
@@ -37,7 +37,7 @@ def reproduce(
 ) -> None:
     """Test the paper's claims on the built-in models.
 
-    From the saved results this takes minutes, from nothing hours. If it is stopped, the same command continues.
+    It takes minutes with saved results, and hours without. If it is interrupted, the same command resumes.
     """
     check_known(f"there is no table {table!r}", table, KNOWN)
     check_number("--seeds", seeds)

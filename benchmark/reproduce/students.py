@@ -142,7 +142,9 @@ def base_model(teacher: str) -> Guided:
     """The teacher as the base model. Raises UserError unless it is one of the embedded world."""
     model = Guided(load_teacher(teacher))
     if model.domain != "sprites":
-        raise UserError(f"teacher {teacher} is of domain {model.domain!r}; the tables need one of the embedded world")
+        raise UserError(
+            f"teacher {teacher} is of domain {model.domain!r}; the tables need a teacher of the built-in world"
+        )
     return model
 
 

@@ -143,7 +143,7 @@ def check_new(folder: Path) -> None:
     """Raises UserError if a new run cannot write into a folder, or would overwrite something there. What a killed
     process left may go."""
     if folder.exists() and (not folder.is_dir() or any(not _leftover(path) for path in folder.iterdir())):
-        raise UserError(f"{folder} already exists; use --resume to go on, or another --out")
+        raise UserError(f"{folder} already exists; add --resume to continue it, or choose another --out")
     check_place("--out", folder, folder=True)
 
 

@@ -104,7 +104,7 @@ def joined() -> Iterator[None]:
             raise
         if _speaks(store):
             lost = f"another process of this run has ended ({first_line(error)})"
-            raise UserError(f"{lost}; go on from the last checkpoint with --resume") from None
+            raise UserError(f"{lost}; resume from the last checkpoint with --resume") from None
         raise SystemExit(2) from None
     dist.destroy_process_group()
 

@@ -180,7 +180,7 @@ def find_model(name: str) -> Source:
     if has_student(folder):
         return Source(name, folder, _with_base_found(read_student(folder), folder))
     if is_run:
-        raise UserError(f"run {path} is not finished; go on with: pdmd train --resume --out {path}")
+        raise UserError(f"run {path} is not finished; resume it with: pdmd train --resume --out {path}")
     return Source(name, folder)
 
 

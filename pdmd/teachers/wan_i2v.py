@@ -86,7 +86,7 @@ class WanI2V(Wan):
 
     def shape(self, frames: int) -> tuple[int, ...]:
         if frames != self.frames:
-            raise UserError(f"frames {frames}: teacher {self.name} goes on from a first frame to {self.frames} frames")
+            raise UserError(f"frames {frames}: teacher {self.name} extends a first frame to {self.frames} frames")
         return super().shape(frames)
 
     @torch.no_grad()
