@@ -29,7 +29,7 @@ def main() -> int:
         comparison = json.loads((folder / "compare.json").read_text("utf-8"))
         lines = comparison["summary"]
         older = [line for line in lines[1:] if line.endswith(": FAILED")]  # version 0.2.0 does not list failures
-        failed = comparison.get("failures", older)
+        failed = [titled(line, comparison.get("titles", {})) for line in comparison.get("failures", older)]
         text = (folder / "comment.md").read_text("utf-8")
     else:  # the two could not be compared
         errors = (folder / "errors.txt").read_text("utf-8").strip().splitlines()
@@ -47,6 +47,12 @@ def main() -> int:
         print(f"::warning title={escaped(name, ':,')}::{escaped(lines[0])}")
     comment(f"<!-- pdmd compare: {name} -->\n{shortened(text)}")
     return code
+
+
+def titled(failure: str, titles: dict[str, str]) -> str:
+    """A failure with its metric's title in place of the gate's name, as the comment and the page have it."""
+    gate, colon, rest = failure.partition(":")
+    return titles.get(gate, gate) + colon + rest
 
 
 def write(variable: str, text: str) -> None:
