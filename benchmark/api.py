@@ -101,7 +101,7 @@ def dynamic_degree(
 
     def measure(frames: Frames, stated: Fraction | None) -> bool:
         if (rate := as_fraction(fps) if fps else stated) is None:
-            raise UserError("dynamic_degree: the clip states no frame rate; give fps=")
+            raise UserError("dynamic_degree: the clip has no frame rate; pass fps=")
         estimator = _last("raft")(device, weights, fetch)
         return clip_motion(frames, rate, estimator, kept_interval(rate)).dynamic.dynamic
 

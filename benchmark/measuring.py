@@ -83,7 +83,9 @@ def _announce(request: Request, networks: Mapping[str, Any], folders: Sequence[M
         names = make_scorer(request, networks, media.domain).names(media)
         for name in request.needed:
             if name not in names:
-                raise UserError(f"{media.folder}: nothing measures {name!r}, which has a gate; {suggest(name, names)}")
+                raise UserError(
+                    f"{media.folder}: there is a gate for {name!r}, but no such metric; {suggest(name, names)}"
+                )
     if request.reports and not request.quiet:  # a comparison has said it already
         for media in folders:
             say(f"{media.name}: {how_matched(media)}")

@@ -68,7 +68,7 @@ class Request:
         check_number("--batch-size", self.batch_size)
         check_place("--out", self.out, folder=True)
         if self.domain and not self.media:
-            raise UserError("--domain says whose prompts --media shows, but there is no --media")
+            raise UserError("--domain describes the prompts of --media; add --media, or leave out --domain")
         if self.first_frames and not self.suite.first_frames and (self.models or self.media):
             raise UserError(f"--first-frames is for suite {FIRST_FRAMES}")
         for model in self.models:

@@ -136,7 +136,7 @@ def time_grid(steps: int, shift: float = 1.0) -> tuple[float, ...]:
         raise ValueError(f"a grid needs at least one step, got {steps}")
     grid = shift_time(torch.linspace(1, 0, steps + 1, dtype=torch.float32), shift).tolist()
     if not (abs(grid[0] - 1) < 1e-3 and all(t - s > 1e-6 for t, s in pairwise(grid))):
-        raise ValueError(f"a time shift of {shift:g} leaves {steps} steps no noise levels of their own")
+        raise ValueError(f"a time shift of {shift:g} leaves {steps} steps without distinct noise levels")
     return tuple(grid)
 
 

@@ -127,7 +127,7 @@ class Run:
         return []
 
     def _check_same(self, now: dict[str, Any], path: str | None) -> None:
-        """Raises UserError if the run was begun with other prompts or another teacher. `path` is the teacher's."""
+        """Raises UserError if the run was started with other prompts or another teacher. `path` is the teacher's."""
         begun, teacher = self.begun_with, now["teacher"]
         stated = begun["teacher"].get("sha256") if isinstance(begun.get("teacher"), dict) else None
         if path and stated != teacher.get("sha256") and has_sha256(Path(path), stated):
@@ -135,8 +135,8 @@ class Run:
         for what, value in ("teacher", teacher), ("prompts", now["prompts"]):
             if begun.get(what) != value:
                 raise UserError(
-                    f"{self.folder} was begun with other {what}, by the checksum in its config.json; bring back what "
-                    "has changed, or start the run again with another --out"
+                    f"{self.folder} was not started with the same {what} (the checksum in its config.json differs); "
+                    "restore what has changed, or start the run again with another --out"
                 )
 
     def _differences(self, now: dict[str, Any]) -> list[str]:

@@ -128,9 +128,11 @@ def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> No
     for frames in lengths:
         tokens = teacher.tokens(frames)
         if tokens is None:
-            raise UserError(f"context = {config.context}: teacher {teacher.name} does not share out its tokens")
+            raise UserError(
+                f"context = {config.context}: teacher {teacher.name} cannot split its tokens over processes"
+            )
         if tokens % config.context:
-            raise UserError(f"context = {config.context} does not go into the {tokens} tokens of a sample")
+            raise UserError(f"context = {config.context} does not divide the {tokens} tokens of a sample")
 
 
 def train(

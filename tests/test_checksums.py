@@ -69,7 +69,7 @@ def test_a_run_of_an_earlier_version_goes_on_with_the_same_files(tmp_path) -> No
     run = Run.create(tmp_path / "run", make_config(teacher="mixture"))
     assert run.note_or_compare(before, "") == run.note_or_compare(now, "") == []
     (folder / "vae" / "model.safetensors").write_bytes(b"other")
-    with pytest.raises(UserError, match="begun with other teacher"):
+    with pytest.raises(UserError, match="not started with the same teacher"):
         run.note_or_compare({"path": str(folder), "sha256": folder_sha256(folder)}, "")
     run.close()
 

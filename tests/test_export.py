@@ -315,7 +315,7 @@ def test_a_student_keeps_the_precision_of_its_teachers_other_parts(wan_folder, t
         assert {name: (folder / name).read_bytes() for name in short} == short
     loaded = load_teacher(str(teacher))
     shutil.rmtree(teacher)
-    with pytest.raises(UserError, match=r"teacher is gone.*bring it back"):
+    with pytest.raises(UserError, match=r"teacher is gone.*restore it"):
         students._copy_parts(Path(loaded.pipeline.name_or_path), run, ())
 
 
@@ -365,7 +365,7 @@ def test_what_cannot_be_exported_is_one_line(wan_folder, student, tmp_path, refu
         export(str(lora), full)
     described = json.loads((lora / "student.json").read_text())
     other = tiny_pipelines.wan(tmp_path / "other", heads=3)
-    for base, message in ((str(other), "a LoRA of another base"), (str(tmp_path / "gone"), "needs its base")):
+    for base, message in ((str(other), "a LoRA for a different base"), (str(tmp_path / "gone"), "needs its base")):
         described["lora"]["base"] = base
         (lora / "student.json").write_text(json.dumps(described))
         for words in (("train", "--teacher"), ("bench", "--model"), ("sample", "--prompt", "a cross")):

@@ -293,8 +293,8 @@ BAD = {
     "no boundary": ("wan2.2", INDEX, {"boundary_ratio": None}, "together with boundary_ratio"),
     "setting": ("wan2.1", OWN, {"hight": 32}, "unknown key 'hight'; did you mean 'height'"),
     "kind": ("wan2.1", OWN, {"frames": "five"}, "frames = 'five' is not a whole number"),
-    "size": ("wan2.1", OWN, {"height": 40}, "40 x 32 pixels are no multiples of 16"),
-    "image size": ("qwen-image", OWN, {"width": 24}, "32 x 24 pixels are no multiples of 16"),
+    "size": ("wan2.1", OWN, {"height": 40}, "40 x 32 pixels are not multiples of 16"),
+    "image size": ("qwen-image", OWN, {"width": 24}, "32 x 24 pixels are not multiples of 16"),
 }
 
 

@@ -190,7 +190,7 @@ def test_a_student_of_a_fine_tune_fits_the_published_base(tiny, tmp_path):
     trained = [velocity(task.teacher, net) for net in task.teacher.experts]
     changed = load_file(files[0])
     save_file({name: 2 * x for name, x in changed.items()}, files[0])
-    with pytest.raises(UserError, match="begun with other teacher"):
+    with pytest.raises(UserError, match="not started with the same teacher"):
         Run.reopen(run.folder).note_or_compare(prepare(run.config).teacher.identity(), "")
     for file in files:
         file.unlink()

@@ -143,5 +143,5 @@ def test_time_grid_values_and_errors():
     with pytest.raises(ValueError, match="at least one step"):
         flow.time_grid(0)
     for shift in (2e7, 1e8, 1e-7, 1e-9, float("inf"), float("nan")):
-        with pytest.raises(ValueError, match="leaves 4 steps no noise levels of their own"):
+        with pytest.raises(ValueError, match="leaves 4 steps without distinct noise levels"):
             flow.time_grid(4, shift)

@@ -52,7 +52,7 @@ def test_changes_that_a_run_cannot_take_leave_it_as_it_is(cli, refused, tmp_path
     resume, settings = ("train", "--resume", "--out", "run"), (tmp_path / "run/config.json").read_text()
     assert "lr cannot change" in refused(*resume, "--set=lr=1")
     assert "has made 4 updates" in refused(*resume, "--set=generator_steps=3")
-    assert "begun with other" in refused(*resume, "--set=generator_steps=6", "--teacher", "sprites")
+    assert "not started with the same teacher" in refused(*resume, "--set=generator_steps=6", "--teacher", "sprites")
     shutil.rmtree(tmp_path / "run/checkpoints")
     assert "--set start_from=run" in refused(*resume, "--set=generator_steps=6")
     assert (tmp_path / "run/config.json").read_text() == settings

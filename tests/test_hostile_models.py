@@ -115,9 +115,9 @@ def test_code_beside_a_pipeline_is_not_run(pipeline, tmp_path, part: str, kept: 
     monkeypatch.syspath_prepend(folder)
     index = json.loads((pipeline / "model_index.json").read_text())
     replaced(folder / "model_index.json", json.dumps(index | {part: ["own", "Own"]}).encode())
-    with pytest.raises(UserError, match=f"its {part} is of no class of diffusers or transformers"):
+    with pytest.raises(UserError, match=f"its {part} is not a class of diffusers or transformers"):
         load_teacher(str(folder), embeddings=tmp_path / "kept" if kept else None).encode(["a cross"])
-    with pytest.raises(UserError, match="no model of transformers"):
+    with pytest.raises(UserError, match="not a model of transformers"):
         encoder_class(folder / "model_index.json" if part == "text_encoder" else folder / "gone.json")
     assert not marker.exists()
 

@@ -193,7 +193,7 @@ def test_a_frame_that_stays_for_hours_is_refused(tmp_path, last: int) -> None:
     if last == 40:
         assert len(media.read_video(tmp_path / "a.gif").frames) == 22
     else:
-        with pytest.raises(UserError, match="a frame stays for thousands of others"):
+        with pytest.raises(UserError, match="hold one frame thousands of times too long"):
             media.read_video(tmp_path / "a.gif")
 
 
@@ -262,5 +262,5 @@ def test_an_hdr_picture_is_refused(tmp_path) -> None:
         chunk.add(b"cICP", bytes([9, transfer, 0, 1]))
         Image.new("RGB", (16, 16)).save(tmp_path / f"{transfer}.png", pnginfo=chunk)
     assert media.read_video(tmp_path / "1.png").frames.shape == (1, 16, 16, 3)
-    with pytest.raises(UserError, match="is an HDR picture; save it with usual colours"):
+    with pytest.raises(UserError, match="is an HDR picture; save it with standard colours"):
         media.read_video(tmp_path / "16.png")

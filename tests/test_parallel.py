@@ -232,7 +232,7 @@ def test_a_damaged_checkpoint_or_one_of_another_teacher_is_one_line(folder, two_
 
 def test_a_batch_that_does_not_share_out_is_one_line(monkeypatch):
     monkeypatch.setattr(processes, "size", lambda: 2)
-    with pytest.raises(UserError, match="batch = 3 does not share out evenly over 2 processes"):
+    with pytest.raises(UserError, match="batch = 3 cannot be split evenly over 2 processes"):
         processes.check_shares(3, 1, processes.size())
 
 
@@ -244,7 +244,7 @@ def test_neighbours_that_share_tokens_have_the_same_rows(monkeypatch):
         monkeypatch.setattr(processes, "rank", lambda rank=rank: rank)
         rows.append(list(range(6))[split.own(6)])
     assert rows == [[0, 1, 2], [0, 1, 2], [3, 4, 5], [3, 4, 5]]
-    with pytest.raises(UserError, match="batch = 3 does not share out evenly over 2 groups of 2 processes"):
+    with pytest.raises(UserError, match="batch = 3 cannot be split evenly over 2 groups of 2 processes"):
         processes.check_shares(3, 2, 4)
 
 
@@ -272,11 +272,11 @@ def test_tokens_that_do_not_share_out_are_one_line(tmp_path):
         return str(caught.value)
 
     wan = str(tiny_pipelines.wan(tmp_path / "wan"))
-    assert refused(wan, "context=3") == "context = 3 does not go into the 8 tokens of a sample"
-    assert refused(wan, "context=8") == "context = 8 does not go into the 4 tokens of a sample"
+    assert refused(wan, "context=3") == "context = 3 does not divide the 8 tokens of a sample"
+    assert refused(wan, "context=8") == "context = 8 does not divide the 4 tokens of a sample"
     assert refused(wan, "context=2", "compile=true") == "context does not work with compile; leave one of them out"
-    assert "does not share out its tokens" in refused("mixture", "context=2")
-    with pytest.raises(UserError, match="context = 2 does not go into 1 processes"):
+    assert "cannot split its tokens over processes" in refused("mixture", "context=2")
+    with pytest.raises(UserError, match="context = 2 does not divide 1 processes"):
         prepare(make_config("phased", wan, None, ["context=2"]))
 
 
@@ -294,7 +294,7 @@ def test_the_command_under_torchrun(tmp_path):
     refused = train("--set", "context=2")
     assert refused.returncode != 0
     (line,) = [line for line in refused.stderr.splitlines() if line.startswith("pdmd: ")]
-    assert line == "pdmd: context = 2: teacher mixture does not share out its tokens"
+    assert line == "pdmd: context = 2: teacher mixture cannot split its tokens over processes"
     assert not run.exists()
     done = train()
     assert done.returncode == 0, done.stderr

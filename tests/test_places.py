@@ -94,5 +94,5 @@ def test_a_pointer_of_git_lfs_is_named(tmp_path, of: str) -> None:
         "teacher": lambda: find_index(tmp_path),
         "network": lambda: read(file, "dinov2"),
     }
-    with pytest.raises(UserError, match=r"transformer/model.safetensors is only a pointer of Git LFS.*git lfs pull"):
+    with pytest.raises(UserError, match=r"transformer/model.safetensors is only a Git LFS pointer.*git lfs pull"):
         check[of]()

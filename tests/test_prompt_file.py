@@ -72,7 +72,7 @@ def test_training_and_the_benchmark_read_every_kind_of_file(tmp_path: Path, name
         ("a.csv", b"prompt,caption\nA cat,A dog\n", "has prompt and caption"),
         ("a.csv", b"id,text\n1,A cat, asleep\n", "line 2: it has more cells than the first row"),
         ("a.csv", b"id,text\n1,\n", "line 2: the prompt is empty"),
-        ("a.csv", b'id,text\n1,"A cat\n', "not a whole table"),
+        ("a.csv", b'id,text\n1,"A cat\n', "not a valid table"),
         ("a.csv", b"id,text\n", "a.csv is empty"),
         ("a.json", b'[{"text": "A cat"},\n]', "a.json: not JSON"),
         ("a.json", b'{"title": "A cat"}', "prompt 1: 'text' is missing"),

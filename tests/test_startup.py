@@ -89,7 +89,7 @@ BAD = {
     "bench|--limit|0": "--limit 0: it must be at least 1",
     "bench|--batch-size|0": "--batch-size 0: it must be at least 1",
     "bench|--domain|opne": "--domain opne: did you mean 'open'",
-    "bench|--model|sprites|--domain|open": "there is no --media",
+    "bench|--model|sprites|--domain|open": "add --media",
     "bench|--clips": "--clips is for --suite diversity",
     "bench|--model|sprites|--weights|raff=x": "did you mean 'raft'",
     "bench|--model|sprites|--suite|all|--prompts|x": "--prompts belongs to one suite",

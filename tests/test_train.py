@@ -106,13 +106,13 @@ def test_a_run_goes_on_with_what_it_was_begun_with_alone(tmp_path):
         return train(Run.reopen(run.folder), prepare(run.config), True, lambda *_: None, said.append)
 
     prompts.write_text("one\nthree\n")
-    with pytest.raises(UserError, match="was begun with other prompts"):
+    with pytest.raises(UserError, match="was not started with the same prompts"):
         resume()
     prompts.write_text("one\ntwo\n")
     begun = json.loads(path.read_text())
     other = begun["made_of"] | {"teacher": begun["made_of"]["teacher"] | {"std": 0.3}}
     path.write_text(json.dumps(begun | {"made_of": other}))
-    with pytest.raises(UserError, match="was begun with other teacher"):
+    with pytest.raises(UserError, match="was not started with the same teacher"):
         resume()
     older = begun["made_of"] | {"versions": begun["made_of"]["versions"] | {"torch": "1.0"}, "threads": 99}
     path.write_text(json.dumps(begun | {"made_of": older}))

@@ -108,7 +108,7 @@ def load(path: Path) -> Result:
 
         if pointer := only_pointer(path):
             raise UserError(f"{path} {pointer}") from None
-        raise UserError(f"{path} is not whole JSON ({first_line(error)}); run the benchmark again") from None
+        raise UserError(f"{path} is not valid JSON ({first_line(error)}); run the benchmark again") from None
     return from_json(row, path)
 
 

@@ -156,7 +156,7 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
     parts = [loaded.generation.get(part, {}) for part in ("suite", "prompts", "first_frames", "media", "model")]
     parts += [loaded.provenance.get(part) or {} for part in ("git", "packages")]
     if not all(isinstance(part, Mapping) for part in parts) or not isinstance(parts[4].get("paired", []), list):
-        raise UserError(f"{file} is not a whole result; run the benchmark again")
+        raise UserError(f"{file} is not a complete result; run the benchmark again")
     plain = str((loaded.provenance.get("packages") or {}).get("pdmd")).startswith("0.1.")  # it put no apostrophes
     for name in BESIDE:
         if (beside := file.with_name(name)).is_file() and (pointer := only_pointer(beside)):

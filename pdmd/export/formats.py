@@ -70,7 +70,7 @@ def export(
     if not source.student:
         raise UserError(f"{spec} is a teacher; export takes a finished run or a student's folder")
     if source.is_mixture:
-        raise UserError(f"{spec} is a student of mixture, which is not a pipeline: its run is all there is")
+        raise UserError(f"{spec} is a student of mixture, which is not a pipeline: use its run folder")
     if source.is_unconditional and (form == "lora" or compute.dtype != "float32"):
         raise UserError(f"{spec} is a U-Net, which is exported whole and in float32: leave out --format and --dtype")
     if form == "lora" and not source.student.lora:

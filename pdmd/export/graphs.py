@@ -73,7 +73,7 @@ def write_experts(model: Sampler, folder: Path) -> None:
         nets, grid, guidance = teacher.experts, teacher.grid(model.steps), teacher.weights[0]
         expert_of_step = [0] * model.steps
     else:
-        raise UserError(f"{model.name} has several networks with a weight of guidance each: export a student of it")
+        raise UserError(f"{model.name} has several networks with separate guidance weights: export a student of it")
     x = torch.zeros(1, *teacher.shape(teacher.frames))
     prompt = teacher.encode([""])
     for k, net in enumerate(nets, start=1):

@@ -54,7 +54,7 @@ def read_csv(path: Path, needed: Sequence[str], plain: bool = False) -> list[dic
     except OSError as error:
         raise UserError(f"cannot read {path}: {error.strerror or error}; a result needs this file") from None
     except (UnicodeDecodeError, csv.Error) as error:
-        raise UserError(f"{path} is not a whole CSV file ({error}); run the benchmark again") from None
+        raise UserError(f"{path} is not a valid CSV file ({error}); run the benchmark again") from None
     if lacking := [key for key in needed if key not in names]:
         raise UserError(f"{path} has no column {lacking[0]!r}; run the benchmark again")
     if any(None in row or None in row.values() for row in rows):

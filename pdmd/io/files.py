@@ -261,7 +261,7 @@ def is_pointer(path: Path) -> bool:
 def refuse_pointers(paths: Iterable[Path]) -> None:
     """Raises UserError if one of the files `is_pointer`."""
     for path in filter(is_pointer, paths):
-        raise UserError(f"{path} is only a pointer of Git LFS; get the files with: git lfs pull")
+        raise UserError(f"{path} is only a Git LFS pointer; get the files with: git lfs pull")
 
 
 def without_path(identity: Mapping[str, Any]) -> dict[str, Any]:

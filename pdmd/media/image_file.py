@@ -39,7 +39,7 @@ def image_times(path: Path) -> Times:
     with _opened(path) as image:
         check_picture(path, *image.size)
         if image.format in ("PNG", "AVIF") and _is_hdr(path):
-            raise UserError(f"{path} is an HDR picture; save it with usual colours (sRGB)")
+            raise UserError(f"{path} is an HDR picture; save it with standard colours (sRGB)")
         if not _is_animated(image) and not image.info.get("duration"):
             return Times(1)
         unit, starts, end = UNIT[str(image.format)], list[int](), 0

@@ -91,7 +91,7 @@ def check_file(path: Path) -> None:
 
 def only_pointer(path: Path) -> str:
     """What is wrong with a file in whose place Git LFS has left a pointer; empty if it is the file."""
-    return "is only a pointer of Git LFS; get the files with: git lfs pull" * is_pointer(path)
+    return "is only a Git LFS pointer; get the files with: git lfs pull" * is_pointer(path)
 
 
 def path_inside(folder: Path, file: str) -> Path:

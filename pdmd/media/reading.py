@@ -126,7 +126,7 @@ def _clip(path: Path, times: Times) -> Clip:
         raise UserError(f"{path} has no frames")
     shown, fps = even(times, most=MAX_STAY * times.count + 1)
     if len(shown) > MAX_STAY * times.count:
-        raise UserError(f"{path} is refused: by its times, a frame stays for thousands of others; make it again")
+        raise UserError(f"{path} is refused: its timestamps hold one frame thousands of times too long; make it again")
     return Clip(path, times, shown, fps, still=times.count == 1 < len(shown))
 
 

@@ -78,7 +78,7 @@ def _cells(text: str, name: str, separator: str) -> Iterator[Row]:
             values.pop("tags", None)  # a list, which a cell cannot be
             yield where, {**values, "text": values.get(column, "")}
     except csv.Error as error:
-        raise UserError(f"{name}, line {reader.line_num}: not a whole table ({error})") from None
+        raise UserError(f"{name}, line {reader.line_num}: not a valid table ({error})") from None
 
 
 def _column(head: list[str], shown: list[str], name: str) -> str:

@@ -61,7 +61,7 @@ def _share_tokens(net: Any, device: torch.device, context: int) -> None:
     from diffusers import ContextParallelConfig, ParallelConfig
 
     if net.config.num_attention_heads % context:
-        raise UserError(f"context = {context} does not go into the {net.config.num_attention_heads} attention heads")
+        raise UserError(f"context = {context} does not divide the {net.config.num_attention_heads} attention heads")
     mesh = _context_mesh(device.type, context)
     config = ParallelConfig(context_parallel_config=ContextParallelConfig(ulysses_degree=context, mesh=mesh))
     config.setup(rank(), size(), device, mesh=mesh)

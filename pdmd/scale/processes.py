@@ -56,7 +56,7 @@ def meet(patience: timedelta = PATIENCE) -> dist.Store:
         group._get_backend(torch.device("cpu"))._set_default_timeout(patience)
     except (ValueError, RuntimeError) as error:
         raise UserError(
-            f"the processes of WORLD_SIZE do not meet ({first_line(error)}); start them by torchrun, or unset "
+            f"the processes of WORLD_SIZE cannot connect ({first_line(error)}); start them with torchrun, or unset "
             "WORLD_SIZE to use one"
         ) from None
     finally:
@@ -177,12 +177,12 @@ def check_shares(batch: int, context: int, processes: int) -> None:
     """Raises UserError unless the processes form whole groups of `context` and a batch divides evenly among them."""
     if processes % context:
         raise UserError(
-            f"context = {context} does not go into {processes} processes; start a multiple of it by torchrun"
+            f"context = {context} does not divide {processes} processes; start a multiple of it with torchrun"
         )
     groups = processes // context
     if batch % groups:
         which = f"{groups} groups of {context} processes" if context > 1 else f"{processes} processes"
-        raise UserError(f"batch = {batch} does not share out evenly over {which}; set a multiple of {groups}")
+        raise UserError(f"batch = {batch} cannot be split evenly over {which}; set a multiple of {groups}")
 
 
 @dataclass(frozen=True)

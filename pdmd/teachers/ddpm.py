@@ -192,8 +192,8 @@ def load(source: Source, compute: Compute) -> Ddpm:
     """The teacher in a folder or on the hub. Raises UserError if it cannot be loaded, and for a student."""
     if source.student:
         raise UserError(
-            f"{source.name} is a student and knows only its own steps; to train it further, name its teacher and add "
-            f"--set start_from={source.name}"
+            f"{source.name} is a student and only works at its own steps; to train it further, name its teacher and "
+            f"add --set start_from={source.name}"
         )
     check_compute(source.name, compute)
     folder = source.folder if source.folder.exists() else _download(source.name)

@@ -214,7 +214,7 @@ def encoder_class(index: Path, part: str = "text_encoder") -> Any:
     except (OSError, ValueError, KeyError, TypeError):
         kind = None
     if kind is None:
-        raise UserError(f"{index}: its {part.replace('_', ' ')} is no model of transformers")
+        raise UserError(f"{index}: its {part.replace('_', ' ')} is not a model of transformers")
     return kind
 
 

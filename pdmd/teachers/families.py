@@ -45,7 +45,7 @@ def family_of(kind: str, spec: str) -> type[PipelineTeacher]:
     """The family of the model `spec`, by its pipeline's class. Raises UserError if there is none."""
     if kind not in FAMILIES:
         raise UserError(
-            f"{spec} is a {kind}, which is not supported: known are {', '.join([*FAMILIES, *UNET_PIPELINES])}; "
+            f"{spec} is a {kind}, which is not supported; pdmd supports {', '.join([*FAMILIES, *UNET_PIPELINES])}; "
             "docs/new-family.md says how to add one"
         )
     return FAMILIES[kind]

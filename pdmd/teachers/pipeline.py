@@ -300,4 +300,4 @@ def check_size(teacher: PipelineTeacher) -> None:
     """Raises UserError unless height and width are multiples of a token's size."""
     if any(side < teacher.multiple or side % teacher.multiple for side in teacher.size):
         height, width = teacher.size
-        raise UserError(f"teacher {teacher.name}: {height} x {width} pixels are no multiples of {teacher.multiple}")
+        raise UserError(f"teacher {teacher.name}: {height} x {width} pixels are not multiples of {teacher.multiple}")

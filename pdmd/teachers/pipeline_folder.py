@@ -110,7 +110,7 @@ def part_names(index: Path) -> list[str]:
     parts = {name: named for name, named in parse_json(index.read_bytes()).items() if isinstance(named, list)}
     for part, named in parts.items():
         if len(named) != 2 or named[0] not in (None, *LIBRARIES):
-            raise UserError(f"{index}: its {part} is of no class of {' or '.join(LIBRARIES)}")
+            raise UserError(f"{index}: its {part} is not a class of {' or '.join(LIBRARIES)}")
     return [part for part, named in parts.items() if named[0]]
 
 

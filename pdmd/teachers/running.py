@@ -70,7 +70,7 @@ def moved_away(nets: Sequence[nn.Module], device: torch.device, again: bool = Fa
 
 class Runner(Teacher):
     """A teacher's transformers, its `experts`: the first for t >= bounds[0], the second for t between bounds[1] and
-    bounds[0], and so on. Each has its weight of guidance. It also runs networks that are trained in their place."""
+    bounds[0], and so on. Each has its guidance weight. It also runs networks that are trained in their place."""
 
     experts: list[nn.Module]
     bounds: list[float]

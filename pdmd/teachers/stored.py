@@ -202,10 +202,10 @@ def _read_change(file: Path, own: Mapping[str, Tensor]) -> FineTune:
         change = read_lora(file, own)
         for layer, (a, b) in change.factors.items():
             if own[f"{layer}.weight"].shape != (len(b), a.shape[1]):
-                raise ValueError(f"its layer {layer} is of another size")
+                raise ValueError(f"its layer {layer} has a different size")
         for name, x in change.others.items():
             if own[name].shape != x.shape:
-                raise ValueError(f"its {name} is of another size")
+                raise ValueError(f"its {name} has a different size")
     except KeyError as error:
         raise UserError(f"cannot load {file}: it does not fit its base, which has no {error}") from None
     except ERRORS as error:

@@ -100,7 +100,7 @@ def _copy_parts(source: Path, to: Path, own: Collection[str]) -> None:
     """Copy the parts of a pipeline's folder into another one that has model_index.json, except those in `own`.
     Raises UserError if the first one is gone."""
     if not (source / "model_index.json").is_file():
-        raise UserError(f"{source} is gone, and the student needs its other parts; bring it back, then use --resume")
+        raise UserError(f"{source} is gone, and the student needs its other parts; restore it, then use --resume")
     theirs, index = (parse_json((folder / "model_index.json").read_bytes()) for folder in (source, to))
     for part in part_names(source / "model_index.json"):
         if part not in own:
@@ -187,7 +187,7 @@ def _renamed(name: str, names: Mapping[str, str]) -> str:
 def check_base(base: PipelineTeacher, folder: Path, student: StudentFile) -> None:
     """Raises UserError if the base of the LoRA student in `folder` is not the one that it was trained on."""
     if not has_sha256(base.folder, student.teacher.get("sha256")):
-        raise UserError(f"{folder} is a LoRA of another base: the weights of {base.spec} have changed since")
+        raise UserError(f"{folder} is a LoRA for a different base: the weights of {base.spec} have changed since")
 
 
 def attach(base: PipelineTeacher, folder: Path, student: StudentFile) -> list[nn.Module]:

@@ -50,7 +50,7 @@ class Wan(PipelineTeacher):
     TI2V-5B's autoencoder a sixteenth of height and width.
 
     With two experts, `transformer` makes the velocity at t >= boundary and `transformer_2` below it,
-    each with its own weight of guidance.
+    each with its own guidance weight.
     """
 
     family = "wan"

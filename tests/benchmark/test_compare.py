@@ -324,14 +324,14 @@ def test_models_steps_guidance_and_commit_may_differ_and_a_prompt_be_unknown(old
 @pytest.mark.parametrize(
     ("spoil", "says"),
     [
-        (lambda f: (f / "result.json").write_text((f / "result.json").read_text()[:900]), "not whole JSON"),
+        (lambda f: (f / "result.json").write_text((f / "result.json").read_text()[:900]), "not valid JSON"),
         (lambda f: edit(f, put("schema_version"), 99), "upgrade pdmd"),
         (lambda f: (f / "result.json").write_text("[]"), "no schema_version"),
         (lambda f: (f / "result.json").unlink(), "cannot read the result"),
         (lambda f: (f / "items.csv").unlink(), "a result needs this file"),
         (lambda f: (f / "items.csv").write_text("id,seed\n"), "no column 'prompt'"),
         (lambda f: (f / "items.csv").write_bytes((f / "items.csv").read_bytes()[:-30]), "cut short"),
-        (lambda f: (f / "items.csv").write_bytes(b"\xff\xfe"), "not a whole CSV"),
+        (lambda f: (f / "items.csv").write_bytes(b"\xff\xfe"), "not a valid CSV"),
         (lambda f: edit(f, put("metrics", "0", "value"), 0.123), "from different runs"),
         (lambda f: edit(f, put("generation"), ["model"]), "generation = .* is not a table; run the benchmark again"),
     ],

@@ -98,7 +98,7 @@ def test_what_cannot_be_judged_is_refused_before_it_is_measured(cli, tmp_path, c
         "nosuch.toml": "cannot read the gates",
         "broken.toml": "not TOML",
         "images.toml": "are for the suite 'diversity'",
-        "lpips.toml": "nothing measures 'lpips', which has a gate",
+        "lpips.toml": "there is a gate for 'lpips', but no such metric",
     }.items():
         assert cli("compare", "base", "student", "--gates", gates) == 2
         assert said in capsys.readouterr().err

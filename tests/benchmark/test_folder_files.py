@@ -57,7 +57,7 @@ def test_what_only_looks_like_a_clip_is_named_and_never_opened(tmp_path) -> None
     assert {name: reason.split(";")[0] for name, reason in listed.left_out.items()} == {
         "a-audio.mp4": "is a.mp4 with sound",
         "a.gif": "is a.mp4 as a GIF",
-        "d.mp4": "is only a pointer of Git LFS",
+        "d.mp4": "is only a Git LFS pointer",
         "e.mp4": "is not a file but a pipe or a device",
         "f.mp4": "is a link that leads nowhere",
         "g": "cannot be read: Too many levels of symbolic links",
@@ -69,7 +69,7 @@ def test_what_only_looks_like_a_clip_is_named_and_never_opened(tmp_path) -> None
 def test_a_folder_without_a_clip_says_what_it_has(tmp_path) -> None:
     touch(tmp_path / "lfs", "a.mp4", "b.mp4", content=POINTER)
     touch(tmp_path / "hidden", ".a.mp4")
-    for folder, says in (("lfs", "a.mp4 is only a pointer of Git LFS; get the files with"), ("hidden", "hidden files")):
+    for folder, says in (("lfs", "a.mp4 is only a Git LFS pointer; get the files with"), ("hidden", "hidden files")):
         with pytest.raises(UserError, match=says):
             media_files(tmp_path / folder, images=False)
 

@@ -130,7 +130,7 @@ def count_votes(ballots: Ballots, results: AlignedResults) -> tuple[tuple[Prefer
             share = value if vote.left == student else 1 - value
             answers.setdefault(ballot.question, []).append((prompt, ballot.session, share))
     if not answers:
-        raise UserError("; ".join(["--votes: none is on the clips of these two folders", *left_out[-1:]]))
+        raise UserError("; ".join(["--votes: none of the votes is for the clips in these two folders", *left_out[-1:]]))
     preferences = (preference(question, *zip(*votes, strict=True)) for question, votes in answers.items())
     return tuple(preferences), tuple(left_out)
 
