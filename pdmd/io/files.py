@@ -27,6 +27,7 @@ LOCKED_BYTE = 2**20  # Windows locks a byte of the file for readers too; program
 WAIT = 0.2  # seconds between two tries to lock a folder
 HOME = re.compile(r"(?<![^=,])~(?=/)")
 LFS, LFS_SIZE = b"version https://git-lfs.github.com/", 1024  # how a pointer of Git LFS begins; it has fewer bytes
+LFS_PROBLEM = "is only a Git LFS pointer; get the files with: git lfs pull"
 CLUTTER = frozenset({"@eaDir", "#recycle", "#snapshot", "@Recycle", "__MACOSX", "$RECYCLE.BIN"})
 UNUSED = 30 * 24 * 3600  # seconds after which a file in a cache folder is deleted
 
@@ -261,7 +262,7 @@ def is_pointer(path: Path) -> bool:
 def refuse_pointers(paths: Iterable[Path]) -> None:
     """Raises UserError if one of the files `is_pointer`."""
     for path in filter(is_pointer, paths):
-        raise UserError(f"{path} is only a Git LFS pointer; get the files with: git lfs pull")
+        raise UserError(f"{path} {LFS_PROBLEM}")
 
 
 def without_path(identity: Mapping[str, Any]) -> dict[str, Any]:

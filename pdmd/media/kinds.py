@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 
 from pdmd.errors import UserError
-from pdmd.io.files import is_pointer, name_on_disk
+from pdmd.io.files import LFS_PROBLEM, is_pointer, name_on_disk
 
 from .image_file import is_animated, is_picture
 from .video_file import Kind, kind_by_ffmpeg
@@ -91,7 +91,7 @@ def check_file(path: Path) -> None:
 
 def only_pointer(path: Path) -> str:
     """What is wrong with a file in whose place Git LFS has left a pointer; empty if it is the file."""
-    return "is only a Git LFS pointer; get the files with: git lfs pull" * is_pointer(path)
+    return LFS_PROBLEM if is_pointer(path) else ""
 
 
 def path_inside(folder: Path, file: str) -> Path:

@@ -332,8 +332,7 @@ def _cheaper(size: Size, config: Config, processes: int, gpu: GPU, hours: float)
     def cost(config: Config) -> float:
         return estimate.step_flops(size, config) / float(getattr(gpu, config.dtype))
 
-    settings: dict[str, Any] = {"dtype": "bfloat16", "batch": max(BATCH, processes), "fits": FITS}
-    settings |= {"reuse_sample": True}
+    settings: dict[str, Any] = {"dtype": "bfloat16", "batch": max(BATCH, processes), "fits": FITS, "reuse_sample": True}
     options = {}
     for key, value in settings.items():
         if (share := cost(replace(config, **{key: value})) / cost(config)) < 1:

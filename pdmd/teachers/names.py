@@ -80,20 +80,23 @@ def needs_few_steps(name: str) -> bool:
 
 def is_unconditional(name: str) -> bool:
     """Whether a teacher's folder or hub id holds an unconditional U-Net."""
-    known = name in EMBEDDED or name in PUBLISHED or name in HUB_IDS.values()
-    return not known and _model_index(name).get("_class_name") in UNET_PIPELINES
+    return _pipeline_class(name) in UNET_PIPELINES
 
 
 def makes_only_images(name: str) -> bool:
     """Whether a teacher belongs to a published family that makes images from prompts."""
-    images = {short: model for short, model in PUBLISHED.items() if model.settings.frames == 1}
-    if name in (*EMBEDDED, *PUBLISHED, *HUB_IDS.values()):
-        return name in images or name in (HUB_IDS[short] for short in images)
-    return _model_index(name).get("_class_name") in [model.blueprint.pipeline for model in images.values()]
+    of_images = [model.blueprint.pipeline for model in PUBLISHED.values() if model.settings.frames == 1]
+    return _pipeline_class(name) in of_images
 
 
-def _model_index(name: str) -> dict[str, Any]:
-    """The model_index.json of a folder or a hub id. Empty if it cannot be read: loading the model will say why."""
+def _pipeline_class(name: str) -> str:
+    """The class of a teacher's pipeline. Only for unknown models is model_index.json read, from the folder or the hub.
+    Empty for a built-in teacher, and if the file cannot be read: loading the model will say why."""
+    if name in EMBEDDED:
+        return ""
+    for short_name, model in PUBLISHED.items():
+        if name in (short_name, HUB_IDS.get(short_name)):
+            return model.blueprint.pipeline
     index = Path(name) / "model_index.json"
     try:
         if not Path(name).exists():
@@ -101,9 +104,9 @@ def _model_index(name: str) -> dict[str, Any]:
             from pdmd.teachers.pipeline_folder import find_index  # it takes a second to import
 
             index = find_index(name)
-        return dict(parse_json(index.read_bytes()))
-    except (UserError, OSError, ValueError, TypeError):
-        return {}
+        return str(parse_json(index.read_bytes())["_class_name"])
+    except (UserError, OSError, ValueError, KeyError, TypeError):
+        return ""
 
 
 def lora_paths(text: str) -> list[str]:

@@ -68,7 +68,9 @@ class AlignedResults:
         base, student = self.readable
         differing = {}
         for key in base:
-            before, after = format_of(base[key][0]), format_of(student[key][0]) if key in student else None
+            if key not in student:
+                continue
+            before, after = format_of(base[key][0]), format_of(student[key][0])
             if before and after and not before.fits(after):
                 differing[key] = f"{key} is {before} in the base, {after} in the student"
         return differing

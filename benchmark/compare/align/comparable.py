@@ -137,7 +137,11 @@ def _sample_formats(base: SavedResult, student: SavedResult, by_prompt: bool) ->
         return
     before, after = _averaged_formats(base), _averaged_formats(student)
     if before and after and not same_formats(before, after):
-        yield "the samples' size or frame rate", ", ".join(sorted(map(str, before))), ", ".join(sorted(map(str, after)))
+        yield "the samples' size or frame rate", _in_words(before), _in_words(after)
+
+
+def _in_words(formats: set[FrameFormat]) -> str:
+    return ", ".join(sorted(map(str, formats)))
 
 
 def _averaged_formats(saved: SavedResult) -> set[FrameFormat]:

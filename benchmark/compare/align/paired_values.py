@@ -140,7 +140,8 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
         return np.array([metrics.pair_mean(metrics.cosines(np.stack([*seeds.values()]))) for seeds in vectors])
 
     def paired(metric: str, measure: Callable[..., np.ndarray], ids: list[str]) -> PairedValues:
-        before, after = measure([base[key] for key in ids]), measure([student[key] for key in ids])
+        before = measure([base[key] for key in ids])
+        after = measure([student[key] for key in ids])
         return PairedValues(metric, spec(metric).direction, before, after, tuple(ids), spec(metric).unit)
 
     comparable = []
