@@ -8,21 +8,21 @@ A number tells the prompt, unless one of these says otherwise, in this order:
 4. The names differ without it, and it looks like a counter, a process, a time or an id.
 5. It is the last number, and without it the names fall into small groups: the samples of one prompt.
 
-name_columns.py finds the numbers. table.py pairs the files by what is left of their names.
+name_columns.py finds the numbers, and name_labels.py reports the result. table.py pairs the files by what is left of
+their names.
 """
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Sequence, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import combinations, product
 
 from .file_names import Name, compact, is_number, name_of, words
 from .name_columns import INCIDENTAL, Column, FolderNames
+from .name_labels import Label, in_words, labels_of
+from .name_sides import DEPTHS, Side
 
-#: A name is compared with all its folders, with the nearest one, and alone.
-DEPTHS = (None, 1, 0)
 #: Two readings are rivals unless one pairs this many times as many names, and more than a FEW more. Some numbers agree
 #: by chance.
 CLEARLY, FEW = 1.25, 2
@@ -30,17 +30,6 @@ CLEARLY, FEW = 1.25, 2
 MOST_TRIED = 5
 #: If a few groups have more files each than this, they are categories of prompts, and not samples of one prompt.
 MOST_SAMPLES = 16
-
-
-@dataclass(frozen=True)
-class Label:
-    """What a file's name says. Files with the same `prompt` are samples of one prompt, which is then called so.
-    `keys` has the key at each of DEPTHS, and `short_keys` the same without the words that one folder adds."""
-
-    prompt: str
-    seed: int | None
-    keys: Sequence[str]
-    short_keys: Sequence[str]
 
 
 @dataclass(frozen=True)
@@ -54,45 +43,6 @@ class Reading:
     short_texts: dict[str, str]
 
 
-@dataclass
-class _Side:
-    """A folder while it is read. `known` has the ids and texts of prompts that something else than a name states.
-    `ignored` are the columns that do not tell the prompt."""
-
-    folder: FolderNames
-    known: Collection[str]
-    ignored: set[Column] = field(default_factory=set)
-    _key_sets: dict[tuple[frozenset[Column], bool], list[set[str]]] = field(default_factory=dict)
-
-    @property
-    def telling(self) -> list[Column]:
-        """The columns that still tell the prompt."""
-        return [column for column in self.folder.columns if column not in self.ignored]
-
-    def short(self, text: str) -> str:
-        return compact(word for word in words(text) if word not in self.folder.added)
-
-    def key_sets(self, without: Set[Column] = frozenset(), with_seeds: bool = False) -> list[set[str]]:
-        """All that its prompts are called, at each of DEPTHS, if these columns are ignored too. `with_seeds`: all that
-        its samples are called."""
-        request = frozenset(self.ignored | without), with_seeds
-        if request not in self._key_sets:
-            known = {self.short(text) for text in self.known}
-            self._key_sets[request] = [known | set(self.names(without, depth, with_seeds)) for depth in DEPTHS]
-        return self._key_sets[request]
-
-    def names(self, without: Set[Column], depth: int | None = None, with_seeds: bool = False) -> list[str]:
-        """The key of each file if these columns are ignored too, perhaps with its marked seed."""
-        keys, seeds = self.folder.keys(self.ignored | without, depth), self.folder.seeds
-        if with_seeds and seeds:
-            return [f"{key} {seed}" for key, seed in zip(keys, seeds.values, strict=True)]
-        return keys
-
-    def groups(self, without: Set[Column] = frozenset()) -> Counter[str]:
-        """The number of files of each prompt, if these columns are ignored too."""
-        return Counter(self.folder.keys(self.ignored | without, added=True))
-
-
 def read_names(
     folders: Sequence[Sequence[str]], known: Sequence[Collection[str]] = ((), ()), grouped: bool = False
 ) -> Reading:
@@ -101,7 +51,7 @@ def read_names(
     signed = any(_signs_matter(files) for files in folders)
     sides = []
     for files, texts in zip(folders, known, strict=False):
-        sides.append(_Side(FolderNames([name_of(file, signed) for file in files]), texts))
+        sides.append(Side(FolderNames([name_of(file, signed) for file in files]), texts))
     by_order, doubt = False, ""
     if len(sides) == 2:
         _ignore_constants(*sides)
@@ -111,9 +61,9 @@ def read_names(
         _ignore_incidental(sides)
         _find_samples(sides, grouped)
     has_samples = any(count > 1 for side in sides for count in side.groups().values())
-    labels = [_labels(side, has_samples) for side in sides]
+    labels = [labels_of(side, has_samples) for side in sides]
     short_texts = {text: side.short(text) for side in sides for text in side.known}
-    return Reading(labels, _in_words(sides, folders, has_samples, doubt), by_order, short_texts)
+    return Reading(labels, in_words(sides, folders, has_samples, doubt), by_order, short_texts)
 
 
 def _signs_matter(files: Sequence[str]) -> bool:
@@ -142,7 +92,7 @@ def shared_words(texts: Sequence[Collection[str]], other_texts: Sequence[Collect
     return shared - set(other_texts[0]).intersection(*other_texts)
 
 
-def _ignore_constants(base: _Side, student: _Side) -> None:
+def _ignore_constants(base: Side, student: Side) -> None:
     base_texts, student_texts = _texts(base), _texts(student)
     added = shared_words(base_texts, student_texts) | shared_words(student_texts, base_texts)
     for side, other in (base, student), (student, base):
@@ -152,11 +102,11 @@ def _ignore_constants(base: _Side, student: _Side) -> None:
         side.ignored = {column for column in constants if not column.distinct & vocabulary}
 
 
-def _texts(side: _Side) -> Sequence[Collection[str]]:
+def _texts(side: Side) -> Sequence[Collection[str]]:
     return [words(text) for text in side.known] or side.folder.texts
 
 
-def _vocabulary(side: _Side) -> set[str]:
+def _vocabulary(side: Side) -> set[str]:
     """All words and numbers that a side has."""
     vocabulary = {word for text in (*_texts(side), *side.folder.texts) for word in text}
     return {compact([word]) for word in vocabulary}.union(*(column.distinct for column in side.folder.columns))
@@ -165,7 +115,7 @@ def _vocabulary(side: _Side) -> set[str]:
 # Rule 3: numbers on which the folders disagree
 
 
-def _only_counted(base: _Side, student: _Side) -> bool:
+def _only_counted(base: Side, student: Side) -> bool:
     """Whether nothing but a time or ComfyUI's counter tells files apart, and the second folder has later ones. Equal
     numbers then mean nothing, and only the order is left."""
     counted = []
@@ -195,7 +145,7 @@ class _Option:
     suspects: int
 
 
-def _ignore_disagreeing(base: _Side, student: _Side) -> str:
+def _ignore_disagreeing(base: Side, student: Side) -> str:
     """Ignore the columns without which most names have a partner. Returns what is unclear about that choice."""
     options = _options(base, student)
     most = max(option.common for option in options)
@@ -210,7 +160,7 @@ def _ignore_disagreeing(base: _Side, student: _Side) -> str:
     return doubt or _unexplained(base, best.ignored[0]) or _unexplained(student, best.ignored[1])
 
 
-def _unexplained(side: _Side, ignored: Set[Column]) -> str:
+def _unexplained(side: Side, ignored: Set[Column]) -> str:
     """A doubt in words, if a number was ignored only because the folders disagree on it, and others decided instead."""
     varying = [column for column in side.folder.columns if not column.constant and column.kind not in INCIDENTAL]
     for column in varying if len(varying) > 1 else ():
@@ -225,7 +175,7 @@ def _is_close(count: int, most: int) -> bool:
     return CLEARLY * count >= most or count + FEW >= most
 
 
-def _options(base: _Side, student: _Side) -> list[_Option]:
+def _options(base: Side, student: Side) -> list[_Option]:
     """The readings that are worth a thought. The first one ignores nothing."""
     nothing = frozenset[Column]()
     options = [_option(base, student, nothing, nothing)]
@@ -245,7 +195,7 @@ def _options(base: _Side, student: _Side) -> list[_Option]:
     return options
 
 
-def _option(base: _Side, student: _Side, in_base: frozenset[Column], in_student: frozenset[Column]) -> _Option:
+def _option(base: Side, student: Side, in_base: frozenset[Column], in_student: frozenset[Column]) -> _Option:
     seeds = base.folder.seeds, student.folder.seeds
     same_seeds = bool(seeds[0] and seeds[1] and seeds[0].distinct & seeds[1].distinct)
     with_seeds = same_seeds and not (base.known or student.known)
@@ -259,7 +209,7 @@ def _option(base: _Side, student: _Side, in_base: frozenset[Column], in_student:
     return _Option((in_base, in_student), common, sum(column.follows_order for column in remaining))
 
 
-def _tried(side: _Side, other: _Side) -> list[Column]:
+def _tried(side: Side, other: Side) -> list[Column]:
     """The columns that may disagree. A number that all names of both folders have cannot."""
     constants = [column.distinct for column in other.folder.columns if column.constant]
     columns = [column for column in side.telling if column.distinct not in constants]
@@ -270,12 +220,12 @@ def _subsets(columns: Sequence[Column]) -> list[frozenset[Column]]:
     return [frozenset(some) for size in range(len(columns) + 1) for some in combinations(columns, size)]
 
 
-def _may_ignore(side: _Side, columns: Set[Column]) -> bool:
+def _may_ignore(side: Side, columns: Set[Column]) -> bool:
     same_groups = len(side.groups(columns)) == len(side.groups())
     return same_groups or _is_not_needed(side, columns) or _look_like_samples(side, columns)
 
 
-def _other_pairs(base: _Side, student: _Side, best: _Option, rival: _Option) -> str:
+def _other_pairs(base: Side, student: Side, best: _Option, rival: _Option) -> str:
     """A file that would get another partner under the `rival` reading, in words; empty if there is none."""
     partners, other_partners = _partners(base, student, best), _partners(base, student, rival)
     for row, partner in partners.items():
@@ -286,7 +236,7 @@ def _other_pairs(base: _Side, student: _Side, best: _Option, rival: _Option) -> 
     return ""
 
 
-def _partners(base: _Side, student: _Side, option: _Option) -> dict[int, set[int]]:
+def _partners(base: Side, student: Side, option: _Option) -> dict[int, set[int]]:
     """For each of the base's files that has any, the student's files with the same key."""
     rows: dict[str, set[int]] = {}
     for row, key in enumerate(student.names(option.ignored[1], with_seeds=True)):
@@ -298,7 +248,7 @@ def _partners(base: _Side, student: _Side, option: _Option) -> dict[int, set[int
 # Rules 4 and 5: numbers that are not needed, and samples of one prompt
 
 
-def _ignore_incidental(sides: Sequence[_Side]) -> None:
+def _ignore_incidental(sides: Sequence[Side]) -> None:
     for side in sides:
         suspects = [column for column in side.telling if column.kind in INCIDENTAL]
         suspects += [column for column in side.telling if column.counts_files and not column.last]
@@ -308,11 +258,11 @@ def _ignore_incidental(sides: Sequence[_Side]) -> None:
                 _ignore_unless_pairs_are_lost(sides, columns)
 
 
-def _none_needs(sides: Sequence[_Side], columns: Sequence[Set[Column]]) -> bool:
+def _none_needs(sides: Sequence[Side], columns: Sequence[Set[Column]]) -> bool:
     return all(_is_not_needed(side, own) for side, own in zip(sides, columns, strict=True))
 
 
-def _is_not_needed(side: _Side, columns: Set[Column]) -> bool:
+def _is_not_needed(side: Side, columns: Set[Column]) -> bool:
     """Whether the files still differ without these columns, in their keys or in their marked seeds."""
     groups, seeds = side.groups(columns), side.folder.seeds
     if len(groups) == len(side.groups()):
@@ -325,7 +275,7 @@ def _is_not_needed(side: _Side, columns: Set[Column]) -> bool:
     return seeds_tell_apart and (incidental or side.folder.reads_like_prompts or not seeds.unique)
 
 
-def _find_samples(sides: Sequence[_Side], grouped: bool) -> None:
+def _find_samples(sides: Sequence[Side], grouped: bool) -> None:
     for side in sides:
         varying = [column for column in side.telling if not column.constant]
         if not varying or not _may_number_samples(side, varying[-1]):
@@ -337,7 +287,7 @@ def _find_samples(sides: Sequence[_Side], grouped: bool) -> None:
             _ignore_unless_pairs_are_lost(sides, columns)
 
 
-def _may_number_samples(side: _Side, column: Column) -> bool:
+def _may_number_samples(side: Side, column: Column) -> bool:
     """Whether a column is of a kind, and in a place, where tools number the samples of a prompt."""
     if max(side.groups().values()) > 1:
         return False  # other numbers do that already
@@ -349,7 +299,7 @@ def _may_number_samples(side: _Side, column: Column) -> bool:
     return column.kind in ("plain", "counter") and in_name and (column.last or side.folder.reads_like_prompts)
 
 
-def _look_like_samples(side: _Side, columns: Set[Column]) -> bool:
+def _look_like_samples(side: Side, columns: Set[Column]) -> bool:
     """Whether the files that differ only in these columns are samples of one prompt. They are not in clip_1, clip_2,
     clip_3, nor in a few large categories, nor if the numbers run on from folder to folder."""
     processes = {column for column in side.telling if column.kind == "process"}
@@ -364,7 +314,7 @@ def _look_like_samples(side: _Side, columns: Set[Column]) -> bool:
     return not (side.folder.only_numbers and run_on)
 
 
-def _with_counterpart(sides: Sequence[_Side], side: _Side, column: Column) -> list[set[Column]]:
+def _with_counterpart(sides: Sequence[Side], side: Side, column: Column) -> list[set[Column]]:
     """For each side the columns to ignore: this one, and on the other side the one that shares most of its values."""
     columns = []
     for other in sides:
@@ -375,13 +325,13 @@ def _with_counterpart(sides: Sequence[_Side], side: _Side, column: Column) -> li
     return columns
 
 
-def _ignore_unless_pairs_are_lost(sides: Sequence[_Side], columns: Sequence[Set[Column]]) -> None:
+def _ignore_unless_pairs_are_lost(sides: Sequence[Side], columns: Sequence[Set[Column]]) -> None:
     if len(sides) == 1 or _partnered(sides, columns) >= _partnered(sides, [set(), set()]):
         for side, own in zip(sides, columns, strict=True):
             side.ignored |= own
 
 
-def _partnered(sides: Sequence[_Side], columns: Sequence[Set[Column]]) -> int:
+def _partnered(sides: Sequence[Side], columns: Sequence[Set[Column]]) -> int:
     """How many files of both sides have a key that the other side has too, if these columns are ignored."""
     count = 0
     for own, other in (0, 1), (1, 0):
@@ -389,78 +339,3 @@ def _partnered(sides: Sequence[_Side], columns: Sequence[Set[Column]]) -> int:
         keys = [sides[own].folder.keys(sides[own].ignored | columns[own], depth) for depth in DEPTHS]
         count += sum(not others.isdisjoint(of_file) for of_file in zip(*keys, strict=True))
     return count
-
-
-# The result
-
-
-def _seeds(side: _Side, has_samples: bool) -> Column | None:
-    """The column with the seeds: the marked one, or the last plain number that tells the samples of a prompt apart."""
-    marked, keys = side.folder.seeds, side.folder.keys(side.ignored, added=True)
-    plain = [column for column in side.folder.columns if column in side.ignored and column.kind == "plain"]
-    plain = [column for column in plain if has_samples and (column.last or not column.counts_files)]
-    plain.sort(key=lambda column: not column.counts_files)  # a counter tells samples apart too
-    for column in [marked] if marked else reversed(plain):
-        if len(set(zip(keys, column.values, strict=True))) == len(keys):
-            return column
-    return None
-
-
-def _labels(side: _Side, has_samples: bool) -> list[Label]:
-    folder, seeds = side.folder, _seeds(side, has_samples)
-    keys = [folder.keys(side.ignored, depth, added=True) for depth in DEPTHS]
-    short_keys = [folder.keys(side.ignored, depth) for depth in DEPTHS]
-    labels, prompts = [], dict[str, str]()
-    for row, name in enumerate(folder.names):
-        seed = int(seeds.values[row]) if seeds and is_number(seeds.values[row]) else None
-        own_keys, own_short_keys = [key[row] for key in keys], [key[row] for key in short_keys]
-        left_out = folder.indices(row, side.ignored)
-        if not own_keys[0] and seed is not None:  # the name is nothing but a seed, so the seed tells the prompt
-            own_keys = own_short_keys = [f"seed{seed}"] * len(DEPTHS)
-            left_out = set()
-        prompt = prompts.setdefault(own_keys[0], name.without(left_out)) if left_out else ""
-        labels.append(Label(prompt, seed, own_keys, own_short_keys))
-    return labels
-
-
-def _in_words(sides: Sequence[_Side], folders: Sequence[Sequence[str]], has_samples: bool, doubt: str) -> str:
-    """One line that says what each number of a name was taken for; empty if nothing had to be assumed."""
-    examples: dict[tuple[str, ...], str] = {}
-    for side, files in zip(sides, folders, strict=True):
-        roles = _roles(side, has_samples)
-        assumed = any(role != "tells the prompt" for role in roles.values()) or _could_be_seeds(side)
-        if assumed:
-            row = max(range(len(files)), key=lambda row: sum(bool(column.indices[row]) for column in roles))
-            name = side.folder.names[row]
-            parts = [f"{name.spelling(c.indices[row][-1])} {role}" for c, role in roles.items() if c.indices[row]]
-            examples.setdefault(tuple(roles.values()), f"in {files[row]}, {', '.join(parts)}")
-    if not examples:
-        return doubt
-    advice = ""
-    if has_samples and not all(side.folder.seeds for side in sides if side.folder.names):
-        advice = "if these files show different prompts, list them in a manifest.jsonl"
-    elif any(map(_could_be_seeds, sides)):
-        advice = "if it is a seed, put _seed before it"
-    return "names: " + "; ".join(filter(None, [*examples.values(), doubt or advice]))
-
-
-def _roles(side: _Side, has_samples: bool) -> dict[Column, str]:
-    """What each column that varies was taken for."""
-    seeds, roles = _seeds(side, has_samples), {}
-    for column in [*side.folder.columns, side.folder.seeds]:
-        if column is None or column.constant:
-            continue
-        if column is seeds:
-            roles[column] = "is the seed"
-        elif column in side.telling:
-            roles[column] = "tells the prompt"
-        else:
-            roles[column] = "only numbers the samples" if has_samples and not seeds else "does not count"
-    return roles
-
-
-def _could_be_seeds(side: _Side) -> bool:
-    """Whether files were taken for different prompts that differ only in a plain last number after some words."""
-    last = [column for column in side.telling if column.last and column.kind in ("plain", "counter")]
-    groups = side.groups(set(last))
-    return side.folder.seeds is None and "" not in groups and len(groups) < len(side.groups())

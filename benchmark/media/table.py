@@ -14,7 +14,9 @@ from dataclasses import dataclass, replace
 
 from .file_names import compact, listed, name_of, words
 from .manifest import MANIFEST, NAME, NO_SEED, PAIRED, Sample, grouped
-from .name_rule import DEPTHS, Label, Reading, read_names
+from .name_labels import Label
+from .name_rule import Reading, read_names
+from .name_sides import DEPTHS
 from .text_index import TextIndex
 
 #: What two units may have in common, the surest first. A name counts with all its folders, with one, and with none.
