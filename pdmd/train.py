@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import json
-import shutil
 import time
 from collections.abc import Callable, Iterable
 from contextlib import closing
-from dataclasses import dataclass, field, replace
-from functools import partial
+from dataclasses import replace
 from pathlib import Path
 
 import torch
@@ -16,24 +13,22 @@ import torch
 from pdmd.config import Config
 from pdmd.draw import random_stream
 from pdmd.errors import UserError, during
-from pdmd.io.checksums import write_sums
-from pdmd.io.files import whole_folder
 from pdmd.io.progress import Bars, no_bars
 from pdmd.prompt_files.prompt_file import Say
-from pdmd.run import PROBE_FILE, Run
+from pdmd.run import Run
 from pdmd.scale import networks, processes
 from pdmd.step import fit_fake, fit_fake_on, reused_samples, update_student
-from pdmd.teachers import Compute, Teacher
-from pdmd.teachers.load import load_teacher, save_student
-from pdmd.teachers.model_files import CARD
-from pdmd.trainees import NotFinite, finite
+from pdmd.teachers import Teacher
+from pdmd.trainees import NotFinite
 from pdmd.training import checkpoints
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
-from pdmd.training.health import LEAST_DIVERSITY, MOST_SATURATED, FakeWatch, Figures, fake_lag
-from pdmd.training.probe import FIRST_LOOK, Headway, Probe
+from pdmd.training.health import Figures
+from pdmd.training.probe import Probe
 from pdmd.training.signals import Signals
-from pdmd.training.state import State, first_step, stage_of
+from pdmd.training.state import State, stage_of
+from pdmd.training.task import Task, teacher_of, write_student
+from pdmd.training.watch import StageWatch
 
 #: (step, total, stage, figures of the step); called after every generator step.
 Report = Callable[[int, int, int, dict[str, float]], None]
@@ -44,10 +39,6 @@ CHECKPOINT_SECONDS = 30 * 60
 #: a health check, and the last checkpoint counts: a step of a large model takes an hour, and clusters kill a process
 #: soon after the signal.
 GRACE = 15.0
-#: An earlier student counts as better than the last one if its gap (`Figures.gap`) is smaller by this much.
-MARGIN = 0.1
-#: A run whose student will hardly learn stops if its remaining steps would take longer than this. Others only warn.
-STUCK_SECONDS = 30 * 60
 
 
 class Interrupted(Exception):  # noqa: N818 - a stop that was asked for
@@ -56,17 +47,6 @@ class Interrupted(Exception):  # noqa: N818 - a stop that was asked for
 
 class Diverged(UserError):  # noqa: N818 - says what happened
     """A run ended at a number that is not finite."""
-
-
-@dataclass(frozen=True)
-class Task:
-    """What a configuration asks for, loaded and ready to train. `start` has the weights of `start_from` until the
-    experts have taken them."""
-
-    config: Config
-    teacher: Teacher
-    batches: Batches
-    start: list[states.Weights] = field(default_factory=list)
 
 
 def prepare(
@@ -113,14 +93,6 @@ def _tuned(config: Config, teacher: Teacher, batches: Batches, tell: Say) -> Con
     return replace(config, attention=fastest.attention, compile=fastest.compile)
 
 
-def teacher_of(config: Config, compute: Compute) -> Teacher:
-    """The configuration's teacher."""
-    own = config.lora_files, config.teacher_lora_strength
-    return load_teacher(
-        config.teacher, config.guidance_weights, config.embeddings_folder, compute, config.negative_prompt, *own
-    )
-
-
 def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> None:
     """Raises UserError if `context` processes cannot share the tokens of clips of these lengths, in frames."""
     if config.compile:
@@ -163,7 +135,7 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bar
     with signals:
         while state.step < config.generator_steps:
             stage, end = stage_of(config, state.step)
-            watch = watch or _StageWatch(run, task, state, stage, probe, say)
+            watch = watch or StageWatch(run, task, state, stage, probe, say)
 
             # Train, and look at the result.
             step = state.step + 1
@@ -233,48 +205,6 @@ def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, Probe
     return state, probe
 
 
-class _StageWatch:
-    """Watches one stage of a run, and warns. `stuck` is the reason to stop the run, once there is one."""
-
-    def __init__(self, run: Run, task: Task, state: State, stage: int, probe: Probe | None, say: Say) -> None:
-        self.run, self.task, self.state, self.stage, self.probe, self.say = run, task, state, stage, probe, say
-        self.start, self.end = first_step(task.config, stage), stage_of(task.config, state.step)[1]
-        self.fake = FakeWatch()
-        self.headway = Headway(probe, task.config.plan(), state, stage) if probe and task.teacher.experts else None
-        self.stuck = ""
-
-    def look(self, row: dict[str, float]) -> dict[str, float]:
-        """Look at the step that was just made, whose figures are in `row`. Returns further figures to log."""
-        step, figures = self.state.step, {}
-        if "fake_loss" in row and self.fake.diverges(row["fake_loss"]):
-            self.say(f"step {step}: F diverges: its loss grew {self.fake.growth:.0f} times; lower fake_lr")
-        if self.probe is None:
-            return {}
-        due = step % self.task.config.probe_every == 0 or step == self.end
-        first_look = step - self.start == FIRST_LOOK
-        if self.headway and (due or first_look):
-            figures["moved"] = self.headway.measure()
-        if self.headway and first_look:
-            self._warn_or_stop(self.headway.warning(figures["moved"], self.end - step), row["seconds"])
-        if due:
-            with during("a health check"):
-                figures |= _lag(self.task, self.state, self.stage)  # F knows the latest weights, not their average
-                states.swap_average(self.state)
-                figures |= _health(self.run, self.task, self.state, self.stage, self.probe, self.say)
-                states.swap_average(self.state)
-        return figures
-
-    def _warn_or_stop(self, warning: str, step_seconds: float) -> None:
-        if not warning:
-            return
-        config = self.task.config
-        seconds_left = step_seconds * (config.generator_steps - self.state.step)
-        if config.stop_if_stuck and processes.anywhere(seconds_left > STUCK_SECONDS):
-            self.stuck = warning
-        else:
-            self.say(f"step {self.state.step}: {warning}")
-
-
 def _load_state(run: Run, task: Task) -> State:
     """The state in the newest checkpoint."""
     checkpoint = checkpoints.newest(run.checkpoints)
@@ -326,77 +256,3 @@ def _not_finite(run: Run, step: int, stage: int, name: NotFinite) -> Diverged:
     saved = checkpoints.list_checkpoints(run.checkpoints)
     back = f"the last good checkpoint is {saved[-1]}" if saved else "there is no checkpoint yet"
     return Diverged(f"{name} is not finite at step {step}, phase {stage + 1}; {back}; lower lr or fake_lr")
-
-
-def _health(run: Run, task: Task, state: State, stage: int, probe: Probe, say: Say) -> dict[str, float]:
-    """The probe's figures after a step. Warns if the student loses its diversity or over-saturates, and keeps the best
-    student of the last stage."""
-    plan = task.config.plan()
-    latents = finite("the probe's sample", probe.sample(plan, state, stage))
-    figures = probe.measure(latents, partial(run.preview, f"step-{state.step:06d}"))
-    finished = stage == len(plan.stages) - 1
-    if finished:
-        figures = replace(figures, following=processes.agreed(probe.wide_following(latents, plan, state)))
-    if figures.distance < LEAST_DIVERSITY * probe.reference.distance:
-        share = figures.distance / probe.reference.distance
-        say(f"step {state.step}: the probe's diversity is {share:.0%} of the teacher's; the student may be collapsing")
-    if (times := figures.saturation(probe.reference)) > MOST_SATURATED:
-        say(f"step {state.step}: colour or contrast is {times:.1f} times the teacher's; the student may over-saturate")
-    if figures.ignores_prompts(probe.reference):
-        say(f"step {state.step}: the student follows its prompts less than half as well as the teacher")
-    if finished:
-        _keep_best(run, task, state, figures.gap(probe.reference), say)
-    return figures.flat("probe")
-
-
-def _lag(task: Task, state: State, stage: int) -> dict[str, float]:
-    """How far F lags behind the student, if there is an F."""
-    if not state.fake:
-        return {}
-    plan, batches, key = task.config.plan(), task.batches, (stage, state.step)
-    phase = plan.stages[stage][0]
-    level = batches.level(phase, *key)
-    batch = batches.draw(state, phase, task.teacher.frames, random_stream(task.config.seed, 2, *key), level)
-    nets, before_part = state.networks(task.teacher, level), batches.split.before_part
-    return {"fake_lag": fake_lag(nets, plan, phase, batch, task.config.accumulate, before_part)}
-
-
-def _keep_best(run: Run, task: Task, state: State, gap: float, say: Say) -> None:
-    """Keep the student if it is the best so far; at the end, only if it is better than the last one. A long run can get
-    worse: its samples lose their diversity, or over-saturate."""
-    best, gap = processes.agreed((run.best(), gap))  # processes that decide differently wait for each other
-    if state.step < task.config.generator_steps:
-        if best and gap >= best[1]:
-            return
-        write_student(task, state, run.folder / f"best-{state.step:06d}", gap)
-        if best and processes.rank() == 0:
-            shutil.rmtree(best[0])
-    elif best and gap - best[1] > MARGIN:
-        say(f"the student in {best[0]} may be better than the last one: its samples were closer to the teacher's")
-    else:
-        run.forget_best()
-
-
-def write_student(task: Task, state: State, to: Path, gap: float | None = None) -> None:
-    """Write the student into the new folder `to` with its checksums, whole or not at all; also its `gap` if given."""
-    config, teacher, experts = task.config, task.teacher, state.experts
-    plan = config.plan()
-    if processes.size() > 1:
-        weights = [networks.weights_of(net) for net in experts]
-        if processes.rank() > 0:
-            processes.wait()  # it can take longer than GPUs wait for an exchange
-            return
-        teacher = teacher_of(config, replace(config.compute, device="cpu"))
-        experts = states.first_experts(teacher, config)
-        for net, trained in zip(experts, weights, strict=True):
-            net.load_state_dict(trained)
-    try:
-        with whole_folder(to) as temporary:
-            save_student(teacher, experts, plan.grid, plan.experts, temporary)
-            if gap is not None:
-                (temporary / PROBE_FILE).write_text(json.dumps({"step": state.step, "gap": gap}))
-            write_sums(temporary, CARD)
-    except OSError as error:
-        advice = "move it away" if isinstance(error, FileExistsError) else "make room"
-        raise UserError(f"cannot write {to}: {error.strerror}; {advice} and use --resume") from None
-    processes.wait()

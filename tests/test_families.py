@@ -28,8 +28,9 @@ from pdmd.teachers import Compute
 from pdmd.teachers.families import FAMILIES
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.model_files import StudentFile
-from pdmd.train import prepare, teacher_of, train
+from pdmd.train import prepare, train
 from pdmd.training import state as states
+from pdmd.training.task import teacher_of
 
 PROMPTS = ["a red circle", "two small blue squares moving left"]
 IMAGES = tiny_pipelines.images(PROMPTS)

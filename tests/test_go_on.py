@@ -12,7 +12,6 @@ import pytest
 import torch
 from safetensors.torch import save_file
 
-from pdmd import train as trainer
 from pdmd.sample import load_model
 from pdmd.teachers import load_teacher
 from pdmd.training.checkpoints import last_step
@@ -101,8 +100,8 @@ def test_a_new_run_starts_from_lora_files_of_other_programs(cli, refused, tmp_pa
 
 
 def test_a_long_run_that_will_not_arrive_stops_and_can_go_on(cli, tmp_path, wan_folder, monkeypatch, capfd):
-    monkeypatch.setattr(trainer, "FIRST_LOOK", 1)
-    monkeypatch.setattr(trainer, "STUCK_SECONDS", 0)
+    monkeypatch.setattr("pdmd.training.watch.FIRST_LOOK", 1)
+    monkeypatch.setattr("pdmd.training.watch.STUCK_SECONDS", 0)
     monkeypatch.setattr(Probe, "measure", lambda *_: Figures(1.0, 0.5, 0.3, 0.2, None))
     monkeypatch.setattr(Headway, "warning", lambda *_: "it will hardly learn")
     options = "train", "--teacher", wan_folder, "--method=dmd", *TINY_OPTIONS, "--set=probe_every=9"

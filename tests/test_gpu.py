@@ -70,7 +70,7 @@ def test_a_resumed_run_does_not_measure_the_teacher_again(tmp_path, monkeypatch)
         ("pdmd.train.teacher_of", "loading the teacher; --set dtype=bfloat16"),
         ("pdmd.teachers.mixture.Mixture.encode", "encoding the prompts; the text encoder needs the GPU for itself"),
         ("pdmd.train.train_step", "a training step; --set accumulate=N"),
-        ("pdmd.train._health", "a health check; --set probe_every=0"),
+        ("pdmd.training.watch._health", "a health check; --set probe_every=0"),
         ("pdmd.training.checkpoints.save", "saving; make room in the CPU's memory"),
     ],
 )

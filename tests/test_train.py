@@ -252,7 +252,7 @@ def test_interrupt_saves_and_exits_130(tmp_path, number, monkeypatch, cli, capsy
         ("training.batches.simulate", 6),
         ("training.probe.simulate", 4),
         ("training.probe.guided_flow", 4),
-        ("train.fake_lag", 4),
+        ("training.watch.fake_lag", 4),
     ],
 )
 def test_samples_for_the_next_phase_and_health_checks_are_given_up(tmp_path, monkeypatch, name, saved):

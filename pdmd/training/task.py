@@ -1,0 +1,64 @@
+"""What a run trains on, and how its student is written."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from pdmd.config import Config
+from pdmd.errors import UserError
+from pdmd.io.checksums import write_sums
+from pdmd.io.files import whole_folder
+from pdmd.run import PROBE_FILE
+from pdmd.scale import networks, processes
+from pdmd.teachers import Compute, Teacher
+from pdmd.teachers.load import load_teacher, save_student
+from pdmd.teachers.model_files import CARD
+from pdmd.training import state as states
+from pdmd.training.batches import Batches
+from pdmd.training.state import State
+
+
+@dataclass(frozen=True)
+class Task:
+    """What a configuration asks for, loaded and ready to train. `start` has the weights of `start_from` until the
+    experts have taken them."""
+
+    config: Config
+    teacher: Teacher
+    batches: Batches
+    start: list[states.Weights] = field(default_factory=list)
+
+
+def teacher_of(config: Config, compute: Compute) -> Teacher:
+    """The configuration's teacher."""
+    own = config.lora_files, config.teacher_lora_strength
+    return load_teacher(
+        config.teacher, config.guidance_weights, config.embeddings_folder, compute, config.negative_prompt, *own
+    )
+
+
+def write_student(task: Task, state: State, to: Path, gap: float | None = None) -> None:
+    """Write the student into the new folder `to` with its checksums, whole or not at all; also its `gap` if given."""
+    config, teacher, experts = task.config, task.teacher, state.experts
+    plan = config.plan()
+    if processes.size() > 1:
+        weights = [networks.weights_of(net) for net in experts]
+        if processes.rank() > 0:
+            processes.wait()  # it can take longer than GPUs wait for an exchange
+            return
+        teacher = teacher_of(config, replace(config.compute, device="cpu"))
+        experts = states.first_experts(teacher, config)
+        for net, trained in zip(experts, weights, strict=True):
+            net.load_state_dict(trained)
+    try:
+        with whole_folder(to) as temporary:
+            save_student(teacher, experts, plan.grid, plan.experts, temporary)
+            if gap is not None:
+                (temporary / PROBE_FILE).write_text(json.dumps({"step": state.step, "gap": gap}))
+            write_sums(temporary, CARD)
+    except OSError as error:
+        advice = "move it away" if isinstance(error, FileExistsError) else "make room"
+        raise UserError(f"cannot write {to}: {error.strerror}; {advice} and use --resume") from None
+    processes.wait()
