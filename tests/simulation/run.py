@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from itertools import islice, pairwise
 
+import numpy as np
 import torch
 from torch import Tensor
 
@@ -37,6 +38,7 @@ from pdmd.memory.sizes import build_encoder
 from pdmd.plan import Phase
 from pdmd.scale import networks
 from pdmd.step import Batch, Trainee
+from pdmd.teachers.interface import Prompts
 from pdmd.teachers.names import SHIPPED
 from pdmd.teachers.pipeline_folder import read_blueprint
 from pdmd.teachers.published import Blueprint
@@ -101,6 +103,9 @@ def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Pie
     stage = len(plan.stages) - 1
     with fake_gpu(meter):
         teacher = blank_teacher(spec, blueprint, config.compute)
+        if teacher.first_frames:  # a published teacher has no first frames of its own to train on
+            black = np.zeros((*teacher.size, 3), np.uint8)
+            teacher.training_prompts = lambda *_: Prompts(["a prompt"], [black])
         batches = _Batches(teacher, config)
         if config.context > 1:
             train.check_tokens(teacher, config, [teacher.frames])
