@@ -1,10 +1,11 @@
 """The project's commands, each with its own environment under .nox/ and all its set-up.
 
 pip install nox
-nox -s demo             distil the embedded teacher, measure the student's motion against it, write a report
+nox -s demo             distil the built-in teacher with Phased DMD, measure the student against it, write the reports
 nox -s tests            the tests, without the minutes-long ones; `nox -s tests -- -k flow` passes on to pytest
 nox -s faults           those of kills, damaged files and simulated GPUs, which CI runs at night
 nox -s slow             the minutes-long ones
+nox -s weights          download the makers' weights for the paper's four metrics, and test the metrics with them
 nox -s lowest           tests with the lowest versions that pyproject.toml allows
 nox -s newest           the same tests with the newest versions that there are
 nox -s lint             ruff, mypy, layers of imports, workflows
@@ -21,6 +22,7 @@ Without a GPU, set PIP_EXTRA_INDEX_URL as README.md says: the package index's ow
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
@@ -41,8 +43,10 @@ ENV = {"HF_HUB_OFFLINE": "1"}
 #: What a comparison is written as, and its file's ending.
 REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
 
-#: So many of the motion suite's 220 prompts take a minute.
-DEMO_PROMPTS = 60
+#: The demo takes so many of the motion suite's 220 prompts: seven batches. It takes all of the diversity suite.
+DEMO_PROMPTS = 56
+#: RAFT takes seconds for a clip on a CPU, so the regression session measures so many with it.
+RAFT_PROMPTS = 64
 
 #: What `nox -s torture` runs.
 TORTURE = [f"tests/test_{name}.py" for name in ("rot", "numbers", "hostile", "hostile_models", "long")]
@@ -105,10 +109,15 @@ def fetch_weights(session: nox.Session) -> None:
     session.run("hf", "download", "google/ddpm-cifar10-32", *files, success_codes=[0, 1])
 
 
+def install_vbench(session: nox.Session) -> None:
+    """VBench, the reference for the dynamic degree, without its own requirements: they conflict with pdmd's."""
+    session.install("--no-deps", "-c", "constraints.txt", "vbench", "decord", "easydict")
+
+
 def run_tests(session: nox.Session, which: str) -> None:
     """The tests with these marks, on every core, each with one thread."""
     install(session)
-    session.install("--no-deps", "-c", "constraints.txt", "vbench", "decord", "easydict")  # for tests/benchmark
+    install_vbench(session)
     fetch_weights(session)
     cores = ["--numprocesses", "auto", "--maxprocesses", "4", "--dist", "worksteal"]  # a process takes up to 4.5 GB
     session.run("pytest", "-m", which, *cores, *session.posargs, env=ENV | {"OMP_NUM_THREADS": "1"})
@@ -132,6 +141,19 @@ def slow(session: nox.Session) -> None:
     install(session)
     fetch_weights(session)
     session.run("pytest", "-m", "slow", *session.posargs, env=ENV)
+
+
+@nox.session
+def weights(session: nox.Session) -> None:
+    """Download the makers' own weights of RAFT, AlexNet and DINOv3 (1.5 GB), and run the tests with trained weights.
+
+    The tests of a network that cannot be fetched are skipped. The session fails if none can be fetched.
+    """
+    install(session)
+    install_vbench(session)
+    folder = Path(session.create_tmp()).resolve() / "weights"
+    session.run("python", "tests/benchmark/trained_weights.py", str(folder))
+    session.run("pytest", "-m", "trained_weights", *session.posargs, env=ENV | {"PDMD_TEST_WEIGHTS": str(folder)})
 
 
 def try_versions(session: nox.Session, versions: list[str]) -> None:
@@ -226,12 +248,28 @@ def site(session: nox.Session) -> None:
 
 @nox.session
 def demo(session: nox.Session) -> None:
-    """Distil the embedded teacher with Phased DMD, then measure student and teacher on prompts of the motion suite."""
-    session.log("on two cores: 3 minutes to install, 5 to train a student, 1 to compare it with its teacher")
+    """Distil the built-in teacher with Phased DMD, measure both on two suites, and judge the student as CI would.
+
+    Further arguments go to `pdmd bench`: `nox -s demo -- --fetch` downloads the weights of the paper's metrics.
+    """
+    session.log("on two cores: 2 minutes to install, 5 to train a student, 2 to compare it with its teacher")
     install(session, "")
-    train(session, Path("runs/demo"), "bench/demo")
-    bench = ["pdmd", "bench", "--suite", "motion", "--limit", str(DEMO_PROMPTS), "--out", "bench/demo"]
-    session.run(*bench, "--model", "runs/demo", "--model", "sprites", env=ENV)
+    run, out = Path("runs/demo"), Path("bench/demo")
+    train(session, run, str(out), "sprites", "phased", "--set=probe_every=0")  # the benchmark validates it
+    folders = {"motion": out, "diversity": out / "diversity"}
+    env = {} if "--fetch" in session.posargs else ENV
+    for suite, folder in folders.items():
+        options = [f"--suite={suite}", f"--model={run}", "--with-teacher", f"--limit={DEMO_PROMPTS}", f"--out={folder}"]
+        session.run("pdmd", "bench", *options, *session.posargs, env=env)
+    lines = []
+    for suite, folder in folders.items():
+        files = [f"--{kind}={folder / 'regression'}.{end}" for kind, end in REPORTS.items()]
+        sides = str(folder / "sprites"), str(folder / run.name)
+        session.run("pdmd", "compare", *sides, *files, env=ENV, success_codes=[0, 1], silent=True)
+        comparison = json.loads((folder / "regression.json").read_text(encoding="utf-8"))
+        lines.append(f"{suite}: {comparison['answer']}")
+        lines.append(f"  gates: {comparison['verdict']}, in {folder / 'regression.html'}")
+    print("", "The 4-step student against its teacher", *lines, f"Open {out / 'report.html'}", sep="\n", flush=True)
 
 
 @nox.session
@@ -249,12 +287,24 @@ def gpu(session: nox.Session) -> None:
     session.run("python", "-m", "pdmd.benchmark.studies.gpu", *session.posargs)
 
 
+def measure_paper_metrics(session: nox.Session, run: Path, out: Path) -> None:
+    """A student beside its teacher by the paper's four metrics, if their weights can be fetched. No gate judges these:
+    the baselines are by metrics that need no download."""
+    for suite in "motion", "diversity":
+        options = [f"--suite={suite}", f"--model={run}", f"--limit={RAFT_PROMPTS}", f"--out={out / suite}"]
+        try:
+            session.run("pdmd", "bench", *options, "--with-teacher", "--fetch", "--quiet")
+        except CommandFailed:
+            session.warn(f"going on without the paper's metrics of {suite}")
+
+
 @nox.session
 def regression(session: nox.Session) -> None:
     """Train the default phased students, run their suites, compare each with its baseline; a failed gate fails it.
 
-    Everything lands under bench/regression/: a Markdown, an HTML and a JUnit file a suite. It begins anew, since what
-    another state of the code has left there would be judged in place of this one; `-- --resume` goes on.
+    Everything lands under bench/regression/: a Markdown, an HTML and a JUnit file a suite, and in paper/ the paper's
+    four metrics. It begins anew, since what another state of the code has left there would be judged in place of this
+    one; `-- --resume` goes on.
     """
     install(session)
     out = Path("bench/regression")
@@ -264,7 +314,10 @@ def regression(session: nox.Session) -> None:
     for teacher in "sprites", "sprites-i2v":
         run = Path("runs/regression") / teacher
         train(session, run, str(out), teacher)
-        session.run("pdmd", "bench", "--suite", "all", "--model", str(run), "--out", str(out), "--quiet", env=ENV)
+        session.run(
+            "pdmd", "bench", "--suite=all", f"--model={run}", f"--out={out}", "--flow=dis-1", "--quiet", env=ENV
+        )
+    measure_paper_metrics(session, Path("runs/regression/sprites"), out / "paper")
     failed = []
     for baseline in (Path("reports/baselines") / suite for suite in ("diversity", "motion", "motion-i2v")):
         (new,) = (path.parent for path in (out / baseline.name).glob("*/result.json"))

@@ -2,6 +2,7 @@
 
 api, *_command, commands   what people call
 request, run, measuring    one measurement, from prompts or a folder to result.json
+models, speed              a student with its own teacher; what a sample costs
 suites, media/             prompts and seeds; which file belongs to which prompt
 features/, scores/         what a network or optical flow sees; the numbers of a clip, a prompt and a suite
 metrics, metric_table      the formulas; every metric with its unit, its direction and what it needs

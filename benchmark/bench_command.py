@@ -23,7 +23,10 @@ if TYPE_CHECKING:
     from .request import Request
 
 #: The options that students of the teacher mixture use, and the options that only make sense with prompts.
-OF_MIXTURES, FOR_PROMPTS = ("model", "steps", "out", "quiet", "json"), ("action", "suite", "media", "prompts")
+OF_MIXTURES, FOR_PROMPTS = (
+    ("model", "steps", "out", "quiet", "json", "with_teacher"),
+    ("action", "suite", "media", "prompts"),
+)
 #: The options that unconditional models use.
 OF_UNCONDITIONAL = (*OF_MIXTURES, "limit", "batch_size", "weights", "fetch", "device", "dtype")
 
@@ -46,6 +49,12 @@ class Options:
         list[str] | None,
         typer.Option(metavar="<str>", help="A run, a student's folder or a teacher; repeatable.  [the newest run]"),
     ] = None
+    with_teacher: Annotated[
+        bool,
+        typer.Option(
+            "--with-teacher", help="Measure the student's own teacher too, with the same fine-tune, guidance and size."
+        ),
+    ] = False
     media: Annotated[
         list[Path] | None,
         typer.Option(
@@ -66,7 +75,9 @@ class Options:
             help="raft, dinov2, dinov3, lpips_trunk, musiq or qwen_vl; repeatable.  [libraries' caches]",
         ),
     ] = None
-    fetch: Annotated[bool, typer.Option("--fetch", help="Download missing weights into the libraries' caches.")] = False
+    fetch: Annotated[
+        bool, typer.Option("--fetch", help="Download missing weights. It first says which, and how large they are.")
+    ] = False
     prompts: Annotated[
         Path | None, typer.Option(help="A file of prompts to use instead of the suite's: text, JSON or a table.")
     ] = None
@@ -144,6 +155,8 @@ def _bench(options: Options) -> dict[str, Any]:
         options, command = replace(options, model=[name]), provenance.command("--model", name)
     names = options.model or []
     sources = [find_model(name) for name in names]
+    if options.with_teacher and not any(source.student for source in sources):
+        raise UserError("--with-teacher needs a student: name a run or a student's folder with --model")
     if mixtures := [source.name for source in sources if source.is_mixture]:
         return _bench_mixtures(options, mixtures)
     if unconditional := [source for source in sources if source.is_unconditional]:
@@ -153,10 +166,10 @@ def _bench(options: Options) -> dict[str, Any]:
         print(f"loading {visible(', '.join(names))}")  # it takes a while
     models: list[Model] = []
     if names:  # folders of media need no torch
-        from pdmd.sample import load_model
+        from .models import Sampling, load_models
 
-        settings = options.steps, options.guidance, compute, options.negative_prompt
-        models = [load_model(name, *settings) for name in names]
+        sampling = Sampling(compute, options.steps, options.guidance, options.negative_prompt)
+        models = load_models(sources, sampling, options.with_teacher)
     if options.action:
         _prepare_i2v(models[0], requests[0], options.out or Path("bench/first-frames"))
         return {}
@@ -165,7 +178,11 @@ def _bench(options: Options) -> dict[str, Any]:
         fitting = suites_for([model.domain for model in models], models[0].first_frames, clips)
         requests = [request for request in requests if request.suite in fitting]
     checked = [replace(request, models=models) for request in requests]  # all, before the first runs
-    return {str(path): parse_json(path.read_bytes()) for request in checked for path in _run(request)}
+    measured = {}
+    for request in checked:
+        for path in _run(request, sources):
+            measured[str(path)] = parse_json(path.read_bytes())
+    return measured
 
 
 def _check(options: Options) -> list[Suite]:
@@ -179,6 +196,8 @@ def _check(options: Options) -> list[Suite]:
         raise UserError(
             f"pdmd bench {options.action}: the only action is prepare-i2v, with one --model and without --media"
         )
+    if options.action and options.with_teacher:
+        raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out --with-teacher")
     if options.suite == ALL and (prompts or media):
         raise UserError(f"{'--prompts' if prompts else '--media'} belongs to one suite; name it instead of --suite all")
     if media and (options.steps, options.guidance, options.negative_prompt) != (None, None, None):
@@ -237,19 +256,31 @@ def _requests(options: Options, suites: Sequence[Suite], command: str) -> list[R
     return [Request(**given | {"suite": suite, "out": place}) for suite, place in zip(suites, places, strict=True)]
 
 
-def _run(request: Request) -> list[Path]:
-    """Run one suite, and print its numbers and where the reports are. Returns the paths of the results."""
-    from .report.terminal import show
+def _run(request: Request, sources: Sequence[Source]) -> list[Path]:
+    """Run one suite. Print the answer, the numbers, what is missing, and where the reports are. Returns the paths of
+    the results."""
+    from .models import how_to_compare
+    from .report.answer import summary
+    from .report.paper import not_run
+    from .report.terminal import show, show_answers, show_note
     from .results.result import load
-    from .run import run_suite
+    from .run import run_and_compare
 
-    results = run_suite(request)
-    for path in results:
-        show(load(path), path)
+    paths, differences = run_and_compare(request)
+    if not paths:  # another process measures
+        return []
+    results = [load(path) for path in paths]
+    answers = [f"{difference.heading}: {difference.answer}" for difference in differences]
+    show_answers(answers or [f"{result.model}: {summary(result)}" for result in results])
+    for result, path in zip(results, paths, strict=True):
+        show(result, path)
         print(f"report: {visible(path.with_name('report.md'))} and report.html")
-    if len(results) > 1 and (request.out / "report.md").is_file():
+        print()
+    for note in filter(None, [not_run(results[0]), how_to_compare(request, sources, results)]):
+        show_note(note)
+    if differences:
         print(f"report: {visible(request.out / 'report.md')} and report.html")
-    return results
+    return paths
 
 
 def _prepare_i2v(model: Model, request: Request, out: Path) -> None:
@@ -317,7 +348,9 @@ def _bench_mixtures(options: Options, names: Sequence[str]) -> dict[str, Any]:
     from pdmd.sample import load_model
 
     _check_without_prompts(options, names, "of the teacher mixture", OF_MIXTURES)
-    models = [load_model(name, options.steps) for name in names]
+    models = [load_model(name, None if options.with_teacher else options.steps) for name in names]
+    if options.with_teacher and "mixture" not in names:
+        models.append(load_model("mixture", options.steps))
     measured = [(model.name, modes.measure(model)) for model in models]
     width = max(len(name) for name, _ in measured)
     for name, spread in measured:

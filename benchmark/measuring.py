@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, nullcontext
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -15,11 +15,12 @@ from pdmd.io.progress import Update, add_bar, add_joint_bar, no_progress, progre
 
 from .features import load, load_shipped
 from .features.dis import dis_version
-from .features.weights import SOURCES, absence, can_run, fetch_command
+from .features.weights import SOURCES, absence, can_run, fetch_command, fetch_missing
 from .media.first_frames import with_first_frames
-from .media.generate import Generation, generate
+from .media.generate import Generation
 from .media.matching import how_matched
 from .media.sample_folder import Media, read_media
+from .media.timed import generate_and_time
 from .metric_table import METRICS, spec
 from .report.markdown import markdown
 from .report.pictures import draw
@@ -36,6 +37,7 @@ from .scores.images import Images
 from .scores.items import Scored, embedded, items_csv, prompts_csv
 from .scores.motion import Motion
 from .scores.scorer import GPU_BYTES, metrics_for, sample_metrics
+from .speed import SPEED, Speed
 from .suites import OF_SEVERAL, load_prompts
 
 
@@ -60,13 +62,15 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
                 stack.enter_context(claim(out / name))
         bars = stack.enter_context(progress_bars(request.quiet or shard.rank > 0))
         share = f", process 1 of {shard.count}" if shard.count > 1 else ""
+        speeds = {}
         for generation in generations:
             name = generation.model.name
-            generate(generation, out / name, add_bar(bars, f"{name}: samples{share}"), shard)
+            bar = add_bar(bars, f"{name}: samples{share}")
+            speeds[name] = generate_and_time(generation, out / name, bar, shard, _earlier_speed(out / name))
         if shard.rank > 0:
             return []
         base = request.base or _teacher_of_a_world(request)
-        generated = [read_media(out / model.name, suite.name) for model in request.models]
+        generated = [replace(read_media(out / name, suite.name), speed=speed) for name, speed in speeds.items()]
         everything = [*sorted(generated, key=lambda media: media.name != base), *folders]
         what = f"measuring {'images' if suite.frames == 1 else 'clips'} of {', '.join(m.name for m in everything)}"
         sizes = [len(media.samples) for media in everything]
@@ -75,6 +79,14 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
             with claim(out / media.name, say) if media in shared else nullcontext():
                 measure(media, scorer, out / media.name, out / base if base else None, bar, request.reports)
     return [out / name / "result.json" for name in request.names]
+
+
+def _earlier_speed(folder: Path) -> Speed | None:
+    """The speed in the result that a folder holds, if it holds one."""
+    try:
+        return result.load(folder / "result.json").speed
+    except UserError:
+        return None
 
 
 def _announce(request: Request, networks: Mapping[str, Any], folders: Sequence[Media]) -> None:
@@ -123,7 +135,10 @@ def load_networks(request: Request, matched: Sequence[Media]) -> dict[str, Any]:
     needed = {METRICS[name].network for name in metrics} - ({"raft"} if request.flow else set())
     if "qwen_vl" not in weights and not has_room(device):
         needed.discard("qwen_vl")
-    networks = {name: load(name, weights, device, request.fetch) for name in SOURCES if name in needed}
+    names = [name for name in SOURCES if name in needed]
+    if request.fetch:
+        weights = {**weights, **fetch_missing(names, weights)}
+    networks = {name: load(name, weights, device) for name in names}
     if request.dynamic_degree == "vbench" and "raft" in needed:
         if networks["raft"] is None:
             raise UserError(f"--dynamic-degree vbench: {absence('raft')}; get them with: {fetch_command('raft')}")
@@ -185,12 +200,13 @@ def measure(
         distance = world.against_base(scored, media, encoder, base, scorer.command)
         scored = replace(scored, outcomes=[*scored.outcomes, distance])
     left_out = {**media.left_out, **({"prompts": media.lacking} if media.lacking else {})}
+    speed = {SPEED: asdict(media.speed)} if media.speed else {}
     measured = Result(
         schema_version=result.SCHEMA_VERSION,
         suite=media.suite,
         model=media.name,
         generation=media.record,
-        provenance=provenance.record() | {"command": scorer.command} | estimators,
+        provenance=provenance.record() | {"command": scorer.command} | speed | estimators,
         expected=media.prompts,
         metrics=scored.metrics,
         missing=scored.missing,

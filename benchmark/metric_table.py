@@ -138,7 +138,7 @@ METRICS = {
         network="ocr", everywhere=False, needs_prompt=True,
         of_sample=lambda sample: sample.network.words_right(sample.prompt, next(iter(sample.frames)), sample.facts)),
     "optical_flow": MetricSpec(
-        "pixels a frame", "higher", "more motion", "less motion", bounded(0, math.inf), "ratio", "raft"),
+        "pixels a frame", "higher", "more motion", "less motion", bounded(0, math.inf), "ratio", "raft", version=2),
     "dynamic_degree": MetricSpec(
         "share of videos", "higher", "more motion", "less motion", yes_or_no, "share", "raft"),
     "steadiness": MetricSpec(

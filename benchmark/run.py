@@ -7,8 +7,9 @@ from typing import Any
 
 from pdmd.errors import UserError
 
-from .compare.joint_report import joint_report
+from .compare.joint_report import against_base, base_first, write_joint_report
 from .measuring import delete_reports, run_matched
+from .report.markdown import Difference
 from .report.terminal import say
 from .request import Request, as_request
 from .suites import Suite
@@ -27,11 +28,21 @@ def run_suite(request: Request | Suite, *arguments: Any, **settings: Any) -> lis
     """
     if isinstance(request, Suite):
         request = as_request(request, *arguments, **settings)
-    paths = run_matched(request, request.match_media())
-    if len(paths) > 1 and request.reports:
-        delete_reports(request.out)  # of other results, perhaps
-        try:
-            joint_report(paths, request.out)
-        except UserError as error:
-            say(f"no joint report: {error}")
+    paths, _ = run_and_compare(request)
     return paths
+
+
+def run_and_compare(request: Request) -> tuple[list[Path], list[Difference]]:
+    """`run_suite`. Also returns how the results differ from their base, if there are several that can be compared."""
+    paths = run_matched(request, request.match_media())
+    if len(paths) < 2 or not request.reports:
+        return paths, []
+    delete_reports(request.out)  # of other results, perhaps
+    try:
+        saved = base_first(paths)
+        differences = against_base(saved)
+        write_joint_report(saved, differences, request.out)
+    except UserError as error:
+        say(f"no joint report: {error}")
+        return paths, []
+    return paths, differences

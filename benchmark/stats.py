@@ -74,6 +74,15 @@ def t_interval(values: ArrayLike, level: float = LEVEL) -> Interval | None:
     return Interval(float(x.mean() - half), float(x.mean() + half), level, "t over prompts")
 
 
+def ratio_interval(numerators: np.ndarray, denominators: np.ndarray, level: float = LEVEL) -> Interval:
+    """The interval of the ratio of two means over the same prompts, by the delta method. It needs two prompts or more,
+    values that are not negative, and a mean of the denominators above 0."""
+    ratio = float(numerators.mean() / denominators.mean())
+    error = t_interval((numerators - ratio * denominators) / denominators.mean(), level)
+    assert error is not None
+    return Interval(max(0.0, ratio + error.low), ratio + error.high, level, "delta method over prompts")
+
+
 def hall_interval(values: ArrayLike, level: float = LEVEL) -> Interval | None:
     """Student's interval of a mean over prompts, corrected for skewness; None for fewer than two.
 

@@ -82,27 +82,7 @@ class Run:
     def reopen(cls, folder: Path) -> Run:
         """An existing folder. Half-written files of a killed process are removed. Raises UserError if the folder holds
         no run, or if it is damaged, in use, or of another version."""
-        path = folder / "config.json"
-        try:
-            content = parse_json(path.read_bytes())
-            values, made_by, newer = content["config"], str(content.get("pdmd")), content["version"] > VERSION
-        except OSError:
-            raise UserError(f"{folder} is not a run folder: it has no readable config.json") from None
-        except (ValueError, KeyError, TypeError, AttributeError):
-            raise UserError(f"{path} is damaged; start the run again with another --out") from None
-        try:
-            config = from_dict(EARLIER | values if isinstance(values, dict) else values, str(path))
-            config = _found_from(Path(str(content.get("started_in", ""))), folder, config)
-            earlier = earlier_settings(config.teacher, made_by)
-            config = dataclasses.replace(config, **{k: v for k, v in earlier.items() if getattr(config, k) is None})
-            config.plan()
-        except UserError:
-            if not (newer or is_newer(made_by)):
-                raise
-            newer = True
-        if newer:
-            raise UserError(f"{folder} was made by a newer pdmd; upgrade pdmd")
-        return cls(folder, config, content)
+        return cls(folder, *read_config(folder))
 
     @property
     def begun_with(self) -> dict[str, Any]:
@@ -242,6 +222,32 @@ class Run:
             self._board = None
         if self._claim is not None:
             self._claim.close()
+
+
+def read_config(folder: Path) -> tuple[Config, dict[str, Any]]:
+    """A run's settings, with paths that work from here, and all that its config.json holds. Raises UserError if the
+    folder holds no run, or if it is damaged or of a newer version."""
+    path = folder / "config.json"
+    try:
+        content = parse_json(path.read_bytes())
+        values, made_by, newer = content["config"], str(content.get("pdmd")), content["version"] > VERSION
+    except OSError:
+        raise UserError(f"{folder} is not a run folder: it has no readable config.json") from None
+    except (ValueError, KeyError, TypeError, AttributeError):
+        raise UserError(f"{path} is damaged; start the run again with another --out") from None
+    try:
+        config = from_dict(EARLIER | values if isinstance(values, dict) else values, str(path))
+        config = _found_from(Path(str(content.get("started_in", ""))), folder, config)
+        earlier = earlier_settings(config.teacher, made_by)
+        config = dataclasses.replace(config, **{k: v for k, v in earlier.items() if getattr(config, k) is None})
+        config.plan()
+    except UserError:
+        if not (newer or is_newer(made_by)):
+            raise
+        newer = True
+    if newer:
+        raise UserError(f"{folder} was made by a newer pdmd; upgrade pdmd")
+    return config, content
 
 
 def _found_from(started_in: Path, folder: Path, config: Config) -> Config:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from itertools import pairwise
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
@@ -15,11 +16,14 @@ from torch import Tensor, nn
 from pdmd.errors import UserError, during
 from pdmd.flow import euler
 from pdmd.io.progress import Update
+from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import Compute, Cond, Teacher
 from pdmd.teachers.load import load_student, load_teacher
 from pdmd.teachers.names import Source, find_model
 
 T = TypeVar("T")
+#: A teacher warms up with this many steps: all of them could take minutes.
+WARM_UP_STEPS = 2
 
 
 class Model(Protocol):
@@ -107,18 +111,53 @@ def check_finite(x: Tensor, name: str, seeds: Sequence[int]) -> None:
 
 class Sampler(ABC):
     """What the guided teacher and its students have in common: from prompts and seeds to pixels. `progress` is told of
-    each sampling step."""
+    each sampling step. A `stopwatch` times the parts of `generate`."""
 
     progress: Update | None = None
+    stopwatch: Stopwatch | None = None
 
     def __init__(self, teacher: Teacher, name: str) -> None:
         self.teacher, self.name = teacher, name
         self.domain, self.first_frames = teacher.domain, teacher.first_frames
         self.fps, self.frames = teacher.fps, teacher.frames
 
+    @property
+    @abstractmethod
+    def identity(self) -> dict[str, Any]:
+        """What identifies the weights and the way of sampling."""
+
     @abstractmethod
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         """Latents (n, ...) from noise x (n, ...)."""
+
+    @property
+    @abstractmethod
+    def network_calls(self) -> int:
+        """How many network calls one sample takes."""
+
+    def short_flow(self, x: Tensor, cond: Cond) -> Tensor:
+        """Like `flow`, but with no more steps than a warm-up needs."""
+        return self.flow(x, cond)
+
+    def warm_up(
+        self,
+        prompts: Sequence[str],
+        seeds: Sequence[int],
+        frames: int | None = None,
+        images: Sequence[np.ndarray] | None = None,
+    ) -> None:
+        """Run every network on this batch without timing it. The first call of a network is slower than later ones."""
+        x = noise(self.teacher, seeds, frames or self.teacher.frames)
+        with during("encoding the prompts"):
+            cond = self.teacher.encode(prompts, images)
+        with during("sampling"):
+            x = self.short_flow(x, cond.to(self.teacher.device))
+        check_finite(x, self.name, seeds)
+        with during("decoding"):
+            self.teacher.decode(x[:1])
+
+    def _timing(self, part: str, samples: int) -> AbstractContextManager[None]:
+        return self.stopwatch.timing(part, samples) if self.stopwatch else nullcontext()
 
     def latents(
         self,
@@ -128,15 +167,15 @@ class Sampler(ABC):
         images: Sequence[np.ndarray] | None = None,
     ) -> Tensor:
         x = noise(self.teacher, seeds, frames or self.teacher.frames)
-        with during("encoding the prompts"):
+        with during("encoding the prompts"), self._timing(TEXT_ENCODER, len(x)):
             cond = self.teacher.encode(prompts, images)
-        with during("sampling"):
+        with during("sampling"), self._timing(DENOISING, len(x)):
             return self.flow(x, cond.to(self.teacher.device))
 
     def encode_ahead(self, batches: Sequence[Sequence[str]]) -> None:
         """Encode the prompts of several calls of `generate` together, in place of those before: a text encoder can fill
         a GPU, so it should not come for each call."""
-        with during("encoding the prompts"):
+        with during("encoding the prompts"), self._timing(TEXT_ENCODER, 0):  # `generate` counts the samples
             self.teacher.encode_ahead(batches)
 
     def generate(
@@ -149,7 +188,7 @@ class Sampler(ABC):
         """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if a sample is not finite."""
         x = self.latents(prompts, seeds, frames, images)
         check_finite(x, self.name, seeds)
-        with during("decoding"):
+        with during("decoding"), self._timing(DECODER, len(x)):
             return self.teacher.decode(x)
 
 
@@ -169,6 +208,13 @@ class Guided(Sampler):
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         return guided_flow(self.teacher, x, cond, self.teacher.grid(self.steps), True, self.progress)
+
+    def short_flow(self, x: Tensor, cond: Cond) -> Tensor:
+        return guided_flow(self.teacher, x, cond, self.teacher.grid(min(WARM_UP_STEPS, self.steps)), True)
+
+    @property
+    def network_calls(self) -> int:
+        return self.teacher.network_calls(self.steps)
 
 
 class Student(Sampler):
@@ -194,6 +240,10 @@ class Student(Sampler):
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         x = self.teacher.from_noise(x, self.grid[0])
         return expert_flow(self.teacher, self.experts, self.expert_of_step, x, cond, self.grid, self.progress)
+
+    @property
+    def network_calls(self) -> int:
+        return len(self.expert_of_step)
 
 
 def load_model(

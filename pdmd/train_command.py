@@ -256,19 +256,12 @@ def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | Non
 
     from pdmd import train as trainer
     from pdmd.io.progress import add_joint_bar, progress_bars, say
-    from pdmd.recipes import FOR_IMAGES, earlier_ways, find_recipe
     from pdmd.scale import processes
 
     config = task.config
     print(visible(f"training {config.method} from {config.teacher} into {run.folder}, by {settings}"))
-    if not (resume or recipe):
-        ways = earlier_ways(config.teacher, config.guidance, config.negative_prompt, config.method == FOR_IMAGES)
-        for version, options in ways.items():
-            print(f"the settings of {version}: {options}")
-    elif not resume and config.method == FOR_IMAGES and find_recipe(recipe, config.teacher).for_images:
-        print("unless your recipe names a method, versions up to 0.3.0 trained with: --method phased")
     if config.fake == "full" and config.plan().has_fake:
-        print(f"the helper network F is trained whole, at a learning rate of {config.fake_lr:g}")
+        print(f"the critic F is trained in full, at a learning rate of {config.fake_lr:g}")
     with progress_bars(processes.rank() > 0, TextColumn("{task.fields[figures]}")) as progress:
         bar, moved = progress.add_task("starting", total=config.generator_steps, figures=""), ""
 
@@ -302,18 +295,18 @@ def _say_what_next(run: Run, teacher: Teacher, recipe: Path | None) -> None:
 
     print(f"student: {visible(run.student)}")
     sample = f'pdmd sample {run.folder} --prompt "..."'
+    models = f"--model {run.folder} --with-teacher"
     if teacher.domain == "mixture":
         from pdmd import modes
 
         print(f"samples: {modes.draw_run(run.folder)}")
         commands = modes.next_commands(run.folder, run.config.method, recipe)
     elif teacher.domain == UNCONDITIONAL:
-        models = f"--model {run.folder} --model {run.config.teacher}"
         commands = [f"pdmd sample {run.folder} --out sheet.png", f"pdmd bench {models}"]
     elif teacher.first_frames:
         frames = "" if domain_of(teacher.domain).renderer else " --first-frames DIR"
-        commands = [f"{sample} --image FILE", f"pdmd bench --suite motion-i2v --model {run.folder}{frames}"]
+        commands = [f"{sample} --image FILE", f"pdmd bench --suite motion-i2v {models}{frames}"]
     else:
         suite = "motion" if teacher.frames > 1 else "diversity"
-        commands = [sample, f"pdmd bench --suite {suite} --model {run.folder}"]
+        commands = [sample, f"pdmd bench --suite {suite} {models}"]
     print("next:   ", "\n         ".join(map(visible, commands)))

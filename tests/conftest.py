@@ -56,6 +56,16 @@ def pytest_sessionfinish(session):
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
 
+def pytest_terminal_summary(terminalreporter):
+    """Say which tests with trained weights ran: a log should show that they were not skipped."""
+    for outcome in "passed", "skipped":
+        reports = [report for report in terminalreporter.stats.get(outcome, []) if "trained_weights" in report.keywords]
+        if reports:
+            terminalreporter.write_line(f"tests with trained weights, {len(reports)} {outcome}:")
+        for name in sorted(report.nodeid.partition("::")[2] for report in reports):
+            terminalreporter.write_line(f"  {name}")
+
+
 @pytest.fixture(scope="session")
 def tiny(tmp_path_factory) -> Callable[[str], Path]:
     """A function that returns the folder of a tiny pipeline by its name in `tiny_pipelines.MODELS`, and builds it only

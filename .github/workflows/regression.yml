@@ -1,5 +1,6 @@
 name: regression
 # Trains the default students from fixed seeds, runs the suites, and compares with reports/baselines/.
+# If it can fetch their weights, it also measures the paper's four metrics, of the student and of its teacher.
 on:
   workflow_dispatch:
   schedule:
@@ -18,7 +19,7 @@ concurrency:
 jobs:
   regression:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 90
     env:
       PIP_EXTRA_INDEX_URL: https://download.pytorch.org/whl/cpu
     steps:
@@ -29,6 +30,8 @@ jobs:
           cache: pip
           cache-dependency-path: constraints.txt
       - run: pip install -c constraints.txt nox && nox -s regression
+      - run: cat bench/regression/paper/*/report.md >> "$GITHUB_STEP_SUMMARY" || true
+        if: always()
       - run: echo "$PWD/.nox/regression/bin" >> "$GITHUB_PATH"
         if: always()
       - uses: ./.github/actions/compare
@@ -58,4 +61,5 @@ jobs:
           name: regression
           path: |
             bench/regression/*/*/
+            bench/regression/paper/
             runs/regression/*/metrics.jsonl

@@ -1,6 +1,6 @@
 name: versions
 # Once a week: does pdmd work with the lowest versions that pyproject.toml allows, and with the newest that there are?
-# And do the slow tests pass, with the tested versions?
+# And do the slow tests pass, and those of the paper's metrics with the makers' own weights?
 on:
   workflow_dispatch:
   schedule:
@@ -18,6 +18,8 @@ jobs:
           - session: lowest
             python: "3.11"
           - session: slow
+            python: "3.11"
+          - session: weights
             python: "3.11"
           - session: newest
             python: "3.14"  # onnxruntime has no build for 3.15

@@ -11,7 +11,7 @@ from typing import Annotated, Final, Literal
 
 from pdmd.errors import UserError, check_known, first_line, visible
 from pdmd.io.files import parse_toml
-from pdmd.io.strict import Range, read
+from pdmd.io.strict import Positive, Range, read
 
 from .. import stats
 from ..metric_table import COMPANIONS, CONTENT, STATED_BY
@@ -44,7 +44,8 @@ class Gate:
 class Gates:
     """A gates file. `level` is the confidence of all gates together, those against the first baseline included: these
     here may use up `share` of the chance of a false alarm. The counts of faults have as much again. Those that the
-    file has to `allow` never fail; without such a list, as in files that are older than the counts, none does."""
+    file has to `allow` never fail; without such a list, as in files that are older than the counts, none does.
+    `min_speedup` is how many times as fast as the base the student has to denoise; None: time is not judged."""
 
     source: str
     gates: tuple[Gate, ...]
@@ -52,6 +53,7 @@ class Gates:
     suite: str | None = None
     share: float = 1.0
     allow: tuple[str, ...] | None = None
+    min_speedup: Positive | None = None
 
 
 def read_gates(path: Path) -> Gates:
@@ -87,6 +89,7 @@ class _File:
     suite: str | None = None
     without_fidelity: bool | None = None
     allow: tuple[str, ...] | None = None
+    min_speedup: Positive | None = None
 
 
 def parse_gates(text: str | bytes, where: str) -> Gates:
@@ -97,12 +100,12 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
         raise UserError(f"gates {where}: not TOML ({first_line(error)})") from None
     if file.without_fidelity is not None:
         print(f"gates {visible(where)}: without_fidelity {UNNEEDED}", file=sys.stderr)
-    if not file.gate:
+    if not file.gate and file.min_speedup is None:
         raise UserError(f"gates {where}: there is no gate; write [gate.METRIC] and a margin")
     companions = [Gate(name, COMPANION_MARGIN, optional=name != "fidelity") for name in COMPANIONS]
     gates = [gate for gate in companions if gate.metric not in file.gate]
     gates += [Gate(name, **vars(row)) for name, row in file.gate.items()]
-    return Gates(where, tuple(gates), file.level, file.suite, allow=file.allow)
+    return Gates(where, tuple(gates), file.level, file.suite, allow=file.allow, min_speedup=file.min_speedup)
 
 
 def check_suite(gates: Gates, suite: str) -> None:

@@ -5,23 +5,23 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-import numpy as np
-
 from pdmd.errors import UserError
 from pdmd.io.files import write_text
 
 from ..metric_table import LIKENESS, title
-from ..report.markdown import is_teacher, joint
+from ..report.markdown import Difference, is_teacher, joint
 from ..report.results_page import labelled, results_page
-from ..results.saved import read_saved
-from ..stats import LEVEL
-from .align.aligned_results import AlignedResults
+from ..results.saved import SavedResult, read_saved
 from .align.comparable import check_comparable
-from .align.paired_values import pair_all
-from .judge.changes import change_of
+from .align.values import align_saved
+from .gate_files import Gates
+from .judge.comparison import Comparison
+from .judge.verdict import judge
 from .say import words
+from .say.answer import gained_and_kept
 
 PROMPTS = 3  # that a line names
+NO_GATES = Gates("none", ())
 
 
 def joint_report(paths: Sequence[Path], out: Path) -> list[Path]:
@@ -30,32 +30,50 @@ def joint_report(paths: Sequence[Path], out: Path) -> list[Path]:
 
     Returns the paths of both. Raises UserError if `out` is a file, if a result comes twice, or if they do not compare.
     """
-    base, *others = saved = sorted(map(read_saved, paths), key=lambda entry: not is_teacher(entry.result))
-    changes = {}
+    saved = base_first(paths)
+    return write_joint_report(saved, against_base(saved), out)
+
+
+def base_first(paths: Sequence[Path]) -> list[SavedResult]:
+    """The results at these paths, those of teachers first."""
+    return sorted(map(read_saved, paths), key=lambda entry: not is_teacher(entry.result))
+
+
+def against_base(saved: Sequence[SavedResult]) -> list[Difference]:
+    """How each further result differs from the first one. Raises UserError if they do not compare."""
+    base, *others = saved
+    compared = []
     for entry in others:
-        results = check_comparable(base, entry, same_noise=False, by_prompt=False)
-        changes[f"{entry.name} against {base.name}"] = differences(results)
+        check_comparable(base, entry, same_noise=False, by_prompt=False)  # their means will stand in one table
+        comparison = judge(align_saved(base, entry, same_noise=False), NO_GATES)
+        heading = f"{entry.name} against {base.name}"
+        compared.append(Difference(heading, gained_and_kept(comparison), differences(comparison)))
+    return compared
+
+
+def write_joint_report(saved: Sequence[SavedResult], compared: Sequence[Difference], out: Path) -> list[Path]:
+    """Write both reports, and return their paths."""
     if out.exists() and not out.is_dir():
         raise UserError(f"--out {out} is a file; reports need a folder")
     by_label = labelled(saved)
     reports = {
-        out / "report.md": joint(by_label, out, changes),
-        out / "report.html": results_page(by_label, out, changes),
+        out / "report.md": joint(by_label, out, compared),
+        out / "report.html": results_page(by_label, out, compared),
     }
     for path, text in reports.items():
         write_text(path, text)
     return list(reports)
 
 
-def differences(results: AlignedResults) -> list[str]:
+def differences(comparison: Comparison) -> list[str]:
     """How each metric differs between two results, a line each."""
     lines = []
-    for values in pair_all(results):
-        change = change_of(values, LEVEL, None)
-        if change.judged.interval:
-            lines.append(f"{title(change.metric)}: {words.change_words(change)}")
-            if change.metric == LIKENESS:  # the page has no values of this metric, since it belongs to two results
-                losses = values.losses.drops
-                lost = [values.ids[i] for i in np.argsort(-losses, kind="stable")[:PROMPTS] if losses[i] > 0]
-                lines[-1] += f"; least in {', '.join(lost)}" if lost else ""
+    for change in comparison.changes:
+        if not (change.judged.interval or change.judged.stopped > 0):
+            continue
+        line = f"{title(change.metric)}: {words.change_words(change)}"
+        lost = [prompt.id for prompt in change.prompts[:PROMPTS] if prompt.loss > 0]
+        if change.metric == LIKENESS and lost:  # the page has no values of this metric, since it belongs to two results
+            line += f"; least in {', '.join(lost)}"
+        lines.append(line)
     return lines

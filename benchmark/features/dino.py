@@ -130,9 +130,6 @@ class Dinov3(Network):
         name = f"vit_{self.size}_patch16_dinov3"
         return self.record(name, timm=version("timm"), preprocessing=PREPROCESSING.format(SIDE3))
 
-    def comparable(self) -> bool:
-        return self._released() and self.size == "large"
-
     def _released(self) -> bool:
         return RELEASED.get(self.digest[:8]) == self.size
 

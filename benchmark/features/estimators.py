@@ -22,6 +22,9 @@ MIN_SIDE = 128
 class Estimator(Protocol):
     """Anything that a metric is computed with. Its label and provenance identify a result."""
 
+    #: Of an estimator of optical flow: whether it reports motion where there is nothing to see.
+    guesses_on_blank_frames: bool = False
+
     def label(self, height: int, width: int) -> str:
         """Its full name for frames of this size: architecture, weights, preprocessing."""
 
@@ -31,10 +34,6 @@ class Estimator(Protocol):
     def load(self) -> None:
         """Load the network, if it waits until it is needed. Raises UserError if its files do not hold it."""
         return
-
-    def comparable(self) -> bool:
-        """Whether it is the paper's estimator, with weights known by their hash."""
-        return False
 
 
 class Network(Estimator):

@@ -65,9 +65,6 @@ class Lpips(Network):
         record["trunk_weights"] = record.pop("weights")
         return record
 
-    def comparable(self) -> bool:
-        return self._released() and self.trunk == "alex"
-
     def _released(self) -> bool:
         return RELEASED.get(self.digest[:8]) == self.trunk
 

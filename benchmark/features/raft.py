@@ -132,6 +132,7 @@ class Raft(Network):
     """The estimator behind `optical_flow` and `dynamic_degree`."""
 
     suffix = ""
+    guesses_on_blank_frames = True
 
     def __init__(self, weights: Path, device: str = "cpu") -> None:
         file, self.training = load_weights(weights)
@@ -144,14 +145,11 @@ class Raft(Network):
         self.grus = [Gru.of(gru) for gru in (block.convgru1, block.convgru2)]
 
     def label(self, height: int, width: int) -> str:
-        name = "C_T_V1" if self.comparable() else f"weights {self.digest[:8]}"
+        name = "C_T_V1" if self.training == "C_T_V1" else f"weights {self.digest[:8]}"
         return upscale_label(f"RAFT-large {name}, {ITERATIONS} iterations", height, width)
 
     def provenance(self) -> dict[str, Any]:
         return self.record("raft_large", training=self.training, iterations=ITERATIONS)
-
-    def comparable(self) -> bool:
-        return self.training == "C_T_V1"
 
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1) -> Iterator[PairFlow]:
         """See FlowEstimator. Pairs come in the order of their later frame, then of their earlier one, in batches of

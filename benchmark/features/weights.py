@@ -11,7 +11,7 @@ import os
 import re
 import shlex
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from importlib.util import find_spec
@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from pdmd.errors import UserError, first_line, suggest
+from pdmd.errors import UserError, first_line, suggest, visible
 from pdmd.io.checksums import hub_sha256, sha256
 from pdmd.io.files import parse_json, refuse_pointers
 
@@ -38,6 +38,8 @@ class Source:
 
     name, what     what errors call it, and its default size
     network        its class, in a module of this folder (estimators.py says what it needs)
+    size           of the download, in words
+    required       whether a run with --fetch ends if it cannot be downloaded: the paper's metrics need it
     accepted       the files that can be used
     torch_file     the weights in torch hub's cache, from torch's server
     url            where they come from instead
@@ -53,6 +55,8 @@ class Source:
     url: str | None = None
     repositories: tuple[str, ...] = ()
     whole: bool = False
+    size: str = "size unknown"
+    required: bool = False
 
 
 #: By the name that `--weights` uses.
@@ -63,6 +67,8 @@ SOURCES = {
         network="raft:Raft",
         accepted="torchvision's raft_large_C_T_V1-22a6c225.pth or VBench's raft-things.pth",
         torch_file="raft_large_C_T_V1-22a6c225.pth",
+        size="21 MB",
+        required=True,
     ),
     "dinov3": Source(
         name="DINOv3",
@@ -70,6 +76,8 @@ SOURCES = {
         network="dino:Dinov3",
         accepted="a ViT-S, B or L of DINOv3 as timm, transformers or Meta save it, file or folder",
         repositories=("timm/vit_large_patch16_dinov3.lvd1689m", "facebook/dinov3-vitl16-pretrain-lvd1689m"),
+        size="1.2 GB",
+        required=True,
     ),
     "dinov2": Source(
         name="DINOv2",
@@ -77,6 +85,7 @@ SOURCES = {
         network="dino:Dinov2",
         accepted="model.safetensors of facebook/dinov2-small, file or folder",
         repositories=("facebook/dinov2-small",),
+        size="88 MB",
     ),
     "lpips_trunk": Source(
         name="LPIPS trunk",
@@ -84,6 +93,8 @@ SOURCES = {
         network="lpips:Lpips",
         accepted="torchvision's alexnet-owt-7be5be79.pth, or vgg16-397923af.pth for LPIPS on VGG",
         torch_file="alexnet-owt-7be5be79.pth",
+        size="244 MB",
+        required=True,
     ),
     "qwen_vl": Source(
         name="Qwen-VL",
@@ -92,6 +103,7 @@ SOURCES = {
         accepted="the folder of Qwen2.5-VL-7B-Instruct or Qwen3-VL-4B-Instruct, with all its files",
         repositories=("Qwen/Qwen2.5-VL-7B-Instruct", "Qwen/Qwen3-VL-4B-Instruct"),
         whole=True,
+        size="17 GB",
     ),
     "musiq": Source(
         name="MUSIQ",
@@ -99,6 +111,7 @@ SOURCES = {
         network="musiq:Musiq",
         accepted="google-research's spaq_ckpt.npz",
         url="https://storage.googleapis.com/gresearch/musiq/spaq_ckpt.npz",
+        size="109 MB of weights",
     ),
 }
 HUB_FILE = "model.safetensors"
@@ -129,7 +142,48 @@ def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | No
     """A network's weights: the user's own from `paths`, else those in the caches. If there are none, None; with
     `fetch`, they are downloaded."""
     path = paths.get(name) or _cached(SOURCES[name])
-    return download(name) if fetch and path is None else path
+    if fetch and path is None:
+        _announce([name])
+        return download(name)
+    return path
+
+
+def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str, Path]:
+    """Download those of the networks whose weights are neither in `paths` nor cached, and return where they are now.
+    It first says which these are, and how large.
+
+    Raises UserError if a required network cannot be fetched. For any other it warns, and goes on."""
+    missing = [name for name in names if find(name, paths) is None]
+    missing.sort(key=lambda name: not SOURCES[name].required)  # so that a failure comes before gigabytes
+    if missing:
+        _announce(missing)
+    fetched = {}
+    for name in missing:
+        try:
+            fetched[name] = download(name)
+        except UserError as error:
+            if SOURCES[name].required:
+                raise
+            reason = visible(first_line(error.__context__ or error)[:200])
+            lacking = f"going on without {_metrics_of(name)}"
+            print(f"warning: cannot fetch {SOURCES[name].what} ({reason}); {lacking}", file=sys.stderr)
+    return fetched
+
+
+def with_size(name: str) -> str:
+    """A network's name and the size of its download, such as "RAFT-large (21 MB)"."""
+    return f"{SOURCES[name].what} ({SOURCES[name].size})"
+
+
+def _announce(names: Collection[str]) -> None:
+    for name in names:
+        print(f"downloading {with_size(name)}, for {_metrics_of(name)}", file=sys.stderr, flush=True)
+
+
+def _metrics_of(name: str) -> str:
+    """The metrics that need a network, in words."""
+    metrics = ", ".join(metric for metric, row in METRICS.items() if row.network == name)
+    return " and ".join(metrics.rsplit(", ", 1))
 
 
 def fetch_command(name: str) -> str:
@@ -196,9 +250,7 @@ def overview() -> list[str]:
     lines = []
     for name, source in SOURCES.items():
         path = find(name, {})
-        needing = ", ".join(metric for metric, row in METRICS.items() if row.network == name)
-        needing = " and ".join(needing.rsplit(", ", 1))
-        lines.append(f"{'ok  ' if path else 'none'}  {name:12} {source.what}, for {needing}")
+        lines.append(f"{'ok  ' if path else 'none'}  {name:12} {source.what}, for {_metrics_of(name)}")
         lines.append(f"{'':18} {path or fetch_command(name)}")
     return lines
 

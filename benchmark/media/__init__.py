@@ -3,6 +3,7 @@
 sample_folder.py a folder of samples with what made them; scoring reads nothing else
 manifest.py      its list of samples
 generate.py      prompts and seeds -> such a folder
+timed.py         how long that takes
 first_frames.py  the images that clips start from
 matching.py      a folder of any tool -> its samples, by the suite's prompts
 folder_files.py  which of its files are images or videos

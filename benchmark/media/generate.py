@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from inspect import signature
@@ -87,6 +87,10 @@ class Generation:
     batch_size: int = BATCH_SIZE
     codec: Codec = CODEC
 
+    def samples(self) -> list[tuple[Prompt, int]]:
+        """The prompt and the seed of each sample, in order."""
+        return [(prompt, seed) for prompt in self.prompts.prompts for seed in self.suite.seeds_of(prompt)]
+
     def identity(self, prompt: Prompt, seed: int) -> str:
         """The hash of everything that determines a sample."""
         asked = [prompt.id, prompt.text, seed, self.suite.frames, self.batch_size, codec_record(self.codec)]
@@ -131,11 +135,7 @@ def generate(
     Raises UserError if the disk refuses.
     """
     model, size = generation.model, generation.batch_size
-    wanted = {
-        generation.identity(prompt, seed): (prompt, seed)
-        for prompt in generation.prompts.prompts
-        for seed in generation.suite.seeds_of(prompt)
-    }
+    wanted = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
     if shard.rank == 0:
         write_text(out / "generation.json", json.dumps(generation.record(), indent=2) + "\n")
         for half_written in (out / "media").glob(PART):
@@ -153,13 +153,10 @@ def generate(
 
         if text := outlook(model, size * len(mine), generation.suite.frames):
             print(text)
-    encode = getattr(model, "encode_ahead", None)  # pdmd's own models have it
-    filled = [[wanted[key] for key in batch + batch[-1:] * (size - len(batch))] for batch in mine]
-    for number, (batch, rows) in enumerate(zip(mine, filled, strict=True)):
-        if encode and number % ENCODED == 0:
-            encode([[prompt.text for prompt, _ in rows] for rows in filled[number : number + ENCODED]])
-        videos = _pixels(generation, rows)
-        for key, (prompt, seed), video in zip(batch, rows, videos, strict=False):  # the last batch may be short
+    to_generate = [[wanted[key] for key in batch] for batch in mine]
+    for batch, videos in zip(mine, generate_batches(generation, to_generate), strict=True):
+        for key, video in zip(batch, videos, strict=True):
+            prompt, seed = wanted[key]
             if key not in samples:
                 file = f"media/{prompt.id}-{seed}{'.png' if len(video) == 1 else generation.codec.suffix}"
                 if len(video) == 1:
@@ -177,20 +174,31 @@ def generate(
     return [samples[key] for key in wanted if key in samples]
 
 
-def _pixels(generation: Generation, rows: Sequence[tuple[Prompt, int]]) -> np.ndarray:
-    """What the model makes of these prompts and seeds, uint8 (n, frames, H, W, 3)."""
-    model = generation.model
+def generate_batches(generation: Generation, batches: Sequence[Sequence[tuple[Prompt, int]]]) -> Iterator[np.ndarray]:
+    """The pixels of each batch of prompts and seeds, uint8 (n, frames, H, W, 3). A short batch is filled up for the
+    model. A model that is being timed warms up first."""
+    model: Any = generation.model
+    filled = [[*batch, *[batch[-1]] * (generation.batch_size - len(batch))] for batch in batches]
+    if filled and getattr(model, "stopwatch", None):
+        _call(model.warm_up, generation, filled[0])
+    for number, (batch, rows) in enumerate(zip(batches, filled, strict=True)):
+        if number % ENCODED == 0 and hasattr(model, "encode_ahead"):  # pdmd's own models have it
+            model.encode_ahead([[prompt.text for prompt, _ in rows] for rows in filled[number : number + ENCODED]])
+        videos = _call(model.generate, generation, rows)
+        if videos.ndim != 5 or videos.dtype != np.uint8 or len(videos) != len(rows):
+            raise ValueError(f"{model.name} returned {videos.dtype} {videos.shape} for {len(rows)} prompts")
+        yield videos[: len(batch)]
+
+
+def _call(method: Callable[..., Any], generation: Generation, rows: Sequence[tuple[Prompt, int]]) -> Any:
+    """Call a method with the arguments of `Model.generate` for these prompts and seeds."""
     texts, seeds = [prompt.text for prompt, _ in rows], [seed for _, seed in rows]
     images = [read_video(prompt.first_frame.path).frames[0] for prompt, _ in rows if prompt.first_frame]
-    more = {}
-    if images and "images" in signature(model.generate).parameters:
-        more = {"images": images}
-    elif images:  # a model that was written for version 0.1.0
+    if images and "images" in signature(method).parameters:
+        return method(texts, seeds, generation.suite.frames, images=images)
+    if images:  # a model that was written for version 0.1.0
         texts = list(map(Pictured, texts, images))
-    videos = model.generate(texts, seeds, generation.suite.frames, **more)
-    if videos.ndim != 5 or videos.dtype != np.uint8 or len(videos) != len(rows):
-        raise ValueError(f"{model.name} returned {videos.dtype} {videos.shape} for {len(rows)} prompts")
-    return videos
+    return method(texts, seeds, generation.suite.frames)
 
 
 def _gather(

@@ -15,6 +15,7 @@ from pdmd.io.checksums import digest
 from pdmd.io.files import parse_json
 from pdmd.media import Video, path_inside, read_through, read_video
 
+from ..speed import Speed
 from ..suites import NO_PROMPTS
 from .manifest import Sample, read_manifest
 
@@ -47,7 +48,7 @@ class Media:
     how many samples each needs; 0 if any number will do. `clips`: the diversity suite gets clips instead of
     images. `record` says how the samples were made; it becomes the result's `generation`. `refused` says, by
     file name, why a sample counts as missing; `left_out` why a file is not a sample; `lacking`, which prompts
-    have no sample.
+    have no sample. `speed` is the model's, if it was timed while it made them.
     """
 
     folder: Path
@@ -62,11 +63,7 @@ class Media:
     refused: Mapping[str, str] = field(default_factory=dict)
     left_out: Mapping[str, str] = field(default_factory=dict)
     lacking: str = ""
-
-    @property
-    def as_in_paper(self) -> bool:
-        """Whether it shows the suite's own prompts, not the embedded world's or the user's."""
-        return self.domain == "open" and bool(self.record.get("prompts", {}).get("version"))
+    speed: Speed | None = None
 
     @property
     def has_seeds(self) -> bool:

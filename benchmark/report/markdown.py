@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from pdmd.errors import visible
@@ -13,7 +14,9 @@ from pdmd.io.files import relative_path, without_path
 from ..metric_table import spec
 from ..results.result import Metric, Result
 from ..results.saved import SavedResult
+from .answer import blank_note, summary
 from .markup import relative_url
+from .paper import not_run
 
 #: What a reader has to know about a suite's numbers.
 NOTES = {
@@ -28,6 +31,15 @@ NOTES = {
 
 #: Before what GitHub turns into a link, and into a notification: @name, mail, www. and other addresses, issues.
 LIVE = re.compile(r"@(?=\S)|www(?=\.)|:(?=//)|#(?=\d)|GH-(?=\d)", re.IGNORECASE)
+
+
+@dataclass(frozen=True)
+class Difference:
+    """How a result differs from its base: who is compared, the answer in one sentence, and a line for each metric."""
+
+    heading: str
+    answer: str
+    changes: Sequence[str]
 
 
 def escape(text: str) -> str:
@@ -49,7 +61,8 @@ def number(metric: Metric | None) -> str:
     if metric is None:
         return "–"
     interval = metric.interval
-    return f"{metric.value:.4g}" + (f" ({interval.low:.4g} to {interval.high:.4g})" if interval else "")
+    value = f"{metric.value:.4g}" + (f" ({interval.low:.4g} to {interval.high:.4g})" if interval else "")
+    return "; ".join(filter(None, [value, escape(blank_note(metric))]))
 
 
 def table(results: Sequence[Result], labels: Sequence[str] = ()) -> str:
@@ -77,8 +90,8 @@ def grid(head: Sequence[object], rows: Iterable[Sequence[object]]) -> str:
 def markdown(result: Result, picture: Sequence[str], folder: Path) -> str:
     """The report of one result. `picture` has the lines that show one."""
     flags = [escape(quirk) for metric in result.metrics for quirk in metric.details.get("quirks", [])]
-    lines = [f"# {escape(result.suite)}: {escape(result.model)}", "", table([result]), ""]
-    lines += [f"Brackets: 95 % confidence intervals over prompts. {note(result.suite)}", ""]
+    lines = [f"# {escape(result.suite)}: {escape(result.model)}", "", f"**{escape(summary(result))}**", ""]
+    lines += [table([result]), "", *_below_table([result])]
     lines += [f"> {flag}" for flag in flags] + [""] * bool(flags)
     lines += [*picture, "## The metrics", "", *map(about, result.metrics)]
     if result.missing:
@@ -93,9 +106,17 @@ def markdown(result: Result, picture: Sequence[str], folder: Path) -> str:
     return "\n".join(lines) + "\n"
 
 
+def _below_table(results: Sequence[Result]) -> list[str]:
+    """How to read the table of these results, which metrics it lacks, and each model's speed."""
+    lines = [f"Brackets: 95 % confidence intervals over prompts. {note(results[0].suite)}", ""]
+    if lacking := not_run(results[0]):
+        lines += [escape(lacking), ""]
+    speeds = [f"- {escape(f'{result.model}: {result.speed.in_detail()}')}" for result in results if result.speed]
+    return lines + speeds + [""] * bool(speeds)
+
+
 def about(metric: Metric) -> str:
     """What a reader may want to know about one metric, as a list item."""
-    comparable = "Comparable" if metric.comparable_with_paper else "Not comparable"
     interval = metric.interval.method if metric.interval else "none, too few samples"
     details = [
         f"{key.replace('_', ' ')}: " + (f"({_plain(value)})" if isinstance(value, dict) else _plain(value))
@@ -107,21 +128,20 @@ def about(metric: Metric) -> str:
         f"n = {metric.n}, {metric.missing} missing",
         f"Estimator: {metric.estimator}",
         f"Interval: {interval}",
-        f"{comparable} with the paper",
         *([f"Details: {'; '.join(details)}"] if details else []),
     ]
     return f"- **{escape(metric.name)}**: {escape('. '.join(sentences))}."
 
 
-def joint(saved: Mapping[str, SavedResult], folder: Path, differences: Mapping[str, Sequence[str]]) -> str:
-    """The report of several results, by label: `differences` (lines by heading), one table, and links to their own
+def joint(saved: Mapping[str, SavedResult], folder: Path, differences: Sequence[Difference]) -> str:
+    """The report of several results, by label: their `differences`, one table, and links to their own
     reports. It goes into `folder`."""
     results = [entry.result for entry in saved.values()]
     lines = [f"# {escape(results[0].suite)}", ""]
-    for heading, changes in differences.items():
-        lines += [f"{escape(heading)}:", "", *(f"- {escape(change)}" for change in changes), ""]
-    lines += [table(results, list(saved)), ""]
-    lines += [f"Brackets: 95 % confidence intervals over prompts. {note(results[0].suite)}", ""]
+    for difference in differences:
+        lines += [f"**{escape(f'{difference.heading}: {difference.answer}')}**", ""]
+        lines += [*(f"- {escape(change)}" for change in difference.changes), ""]
+    lines += [table(results, list(saved)), "", *_below_table(results)]
     for label, entry in saved.items():
         lines.append(f"- [{escape(label)}]({relative_url(entry.path.with_name('report.md'), folder)})")
     command = next_command(results, [entry.path.parent for entry in saved.values()], folder)

@@ -1,9 +1,13 @@
-"""The paper's numbers, which pages show beside a result."""
+"""The paper's four metrics: its numbers, how ours differ, and what stands in for a metric that did not run."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+
+from ..features.weights import absence, can_run, with_size
+from ..metric_table import DIS, spec, title
+from ..results.result import Result
 
 CITATION = "Phased DMD, arXiv 2510.27684"
 SGTS, PHASED = "DMD with SGTS", "Phased DMD"
@@ -51,9 +55,52 @@ PAPER: dict[str, tuple[PaperRow, ...]] = {
         ("Wan2.2 image to video", PHASED, 9.84, 0.8364),
     ),
 }
-#: How the paper measured.
+#: What is the same as in the paper, and what is not.
 PAPER_NOTES = {
-    "diversity": "The paper used 21 prompts of its own, with 8 seeds each.",
-    "motion": "The paper used 220 prompts of its own, with one seed each, and measured flow with UniMatch. Here "
-    "RAFT does, so compare flow with care.",
+    "diversity": "The metrics and the numbers of prompts and seeds are the paper's. The prompts are pdmd's own, and "
+    "they change the values, so compare a student with its teacher and not with the paper's rows.",
+    "motion": "The rule of the dynamic degree and the number of prompts are the paper's. The prompts are pdmd's own, "
+    "and the paper measured optical flow with UniMatch, so compare a student with its teacher and not with the paper's "
+    "rows.",
 }
+#: The paper's metrics, and what stands in for each if it did not run: the first of these that a result has.
+STAND_INS = {
+    "optical_flow": (f"optical_flow{DIS}",),
+    "dynamic_degree": (f"dynamic_degree{DIS}",),
+    "dinov3_similarity": ("sprites_similarity", "pictures_alike"),
+    "lpips": ("sprites_distance", "pictures_alike"),
+}
+
+
+def paper_rows(result: Result) -> tuple[PaperRow, ...]:
+    """The paper's rows for a result that has one of its metrics, on the suite's prompts for published models."""
+    prompts = result.generation.get("prompts", {})
+    on_suite_prompts = prompts.get("domain") == "open" and prompts.get("version")
+    return PAPER.get(result.suite, ()) if on_suite_prompts and any(map(result.metric, STAND_INS)) else ()
+
+
+def not_run(result: Result) -> str:
+    """Which of the paper's metrics did not run for lack of weights, what stands in for them, and how to get them. Empty
+    if all of the suite's ran."""
+    reasons = {missing.metric: missing.reason for missing in result.missing}
+    lacking = []
+    for name in STAND_INS:
+        if result.metric(name + DIS) or reasons.get(name) == absence(str(spec(name).network)):
+            lacking.append(name)
+    if not lacking:
+        return ""
+    networks = dict.fromkeys(str(spec(name).network) for name in lacking)
+    by_raft = " by RAFT" if "raft" in networks else ""
+    sentence = f"The paper's {' and '.join(map(title, lacking))}{by_raft} did not run"
+    stand_ins = dict.fromkeys(filter(None, (_stand_in(result, name) for name in lacking)))
+    if stand_ins:
+        sentence += f"; {' and '.join(stand_ins)} stand{'s' * (len(stand_ins) == 1)} in"
+    if by_raft and " --flow" in str(result.provenance.get("command")):
+        return f"{sentence}. Leave out --flow, and add --fetch."
+    add = "Add" if can_run() else "Install torch, and add"
+    return f"{sentence}. {add} --fetch to download {' and '.join(map(with_size, networks))}."
+
+
+def _stand_in(result: Result, name: str) -> str:
+    """The title of the metric that a result has in place of one of the paper's; empty if it has none."""
+    return next((title(other) for other in STAND_INS[name] if result.metric(other)), "")

@@ -18,10 +18,11 @@ from ..metric_table import METRICS, spec, title
 from ..results.saved import SavedResult
 from ..results.values import values
 from . import charts, markup
+from .answer import blank_note, summary
 from .charts import answer
 from .exhibits import page_media, wheel
-from .markdown import facts, next_command, note
-from .paper import CITATION, PAPER, PAPER_NOTES
+from .markdown import Difference, facts, next_command, note
+from .paper import CITATION, PAPER_NOTES, not_run, paper_rows
 from .plain_faults import fault_lines, faulty_rows
 
 PICKED = 4  # clips under each heading
@@ -50,13 +51,12 @@ def labelled(saved: Sequence[SavedResult]) -> dict[str, SavedResult]:
     return by_label
 
 
-def results_page(
-    saved: Mapping[str, SavedResult], folder: Path, differences: Mapping[str, Sequence[str]] | None = None
-) -> str:
-    """The page of results on the same prompts, by the label that each gets. It goes into `folder`. `differences` are
-    lines by heading."""
+def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Sequence[Difference] = ()) -> str:
+    """The page of results on the same prompts, by the label that each gets. It goes into `folder`, and begins with
+    their `differences`."""
     results = {label: entry.result for label, entry in saved.items()}
-    suite = next(iter(results.values())).suite
+    first = next(iter(results.values()))
+    suite, paper = first.suite, paper_rows(first)
     metrics = [metric for result in results.values() for metric in result.metrics]
     names = sorted(dict.fromkeys(metric.name for metric in metrics), key=lambda name: name != "fidelity")
     read = {label: {name: values(entry, name) for name in names} for label, entry in saved.items()}
@@ -68,21 +68,23 @@ def results_page(
         for fault, rows in faulty_rows(entry).items():
             faults[fault] += [row["id"] for row in rows]
     groups = by_diversity(by_label, texts) if still(saved) else by_motion(by_label, texts, faults)
-    published = [name for row in PAPER.get(suite, ()) for name in row.values]
+    published = [name for row in paper for name in row.values]
     return markup.render(
         "report/results.html.j2",
         title=f"{suite}: {', '.join(results)}",
         suite=suite,
-        differences=differences or {},
+        differences=differences,
+        summary=summary(first),
+        not_run=not_run(first),
+        blank_note=blank_note,
         faults={label: lines for label, entry in saved.items() if (lines := fault_lines(entry))},
         next=next_command([*results.values()], [entry.path.parent for entry in saved.values()], folder),
         results=results,
         names=names,
         kinds={name: spec(name) for name in ("fidelity", *published)}
         | {m.name: replace(spec(m.name), unit=m.unit, direction=m.direction) for m in metrics},
-        paper=PAPER.get(suite, ()),
+        paper=paper,
         paper_columns=list(dict.fromkeys(published)),
-        comparable=any(metric.comparable_with_paper for metric in metrics),
         citation=CITATION,
         paper_note=PAPER_NOTES.get(suite.split("-")[0], ""),
         note=note(suite),

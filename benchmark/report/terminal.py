@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from rich import box
@@ -14,6 +14,7 @@ from pdmd.errors import visible
 
 from ..results.result import NOT_AVERAGED, Result
 from ..results.saved import with_rows
+from .answer import blank_note
 from .charts import figure
 from .plain_faults import fault_lines
 
@@ -39,6 +40,15 @@ def put(content: RenderableType, console: Console | None = None) -> None:
         print(line.rstrip(), file=console.file)
 
 
+def show_answers(answers: Sequence[str]) -> None:
+    """Print the sentences that the output of a suite begins with."""
+    put(Group(*(Text(visible(answer), "bold") for answer in answers), Text()))
+
+
+def show_note(note: str) -> None:
+    put(Text(visible(note)))
+
+
 def show(result: Result, path: Path) -> None:
     """Print a result; `path` is its result.json."""
     table = Table(box=box.SIMPLE, padding=(0, 1, 0, 0), title_justify="left")
@@ -50,8 +60,12 @@ def show(result: Result, path: Path) -> None:
             low, high = (figure(end, metric.unit) for end in (metric.interval.low, metric.interval.high))
             interval = f"{low} to {high}"
         table.add_row(metric.name, figure(metric.value, metric.unit), interval, str(metric.n))
+        if note := blank_note(metric):
+            table.add_row(Text(f"  {visible(note)}", "red"))
     lines = [Text(visible(line), "red") for line in fault_lines(with_rows(path, result))]
     lines += [Text(visible(line)) for line in left_out(result, path)]
+    if result.speed:
+        lines.append(Text(visible(result.speed.in_detail())))
     put(Group(Text(f"{result.suite}: {visible(result.model)}", "bold"), table, *lines))
 
 

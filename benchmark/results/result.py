@@ -14,6 +14,7 @@ from pdmd.io.strict import CountOr0, read
 
 from .. import stats
 from ..metric_table import Direction, spec
+from ..speed import SPEED, Speed, read_speed
 from .provenance import without_folders
 
 SCHEMA_VERSION = 1
@@ -28,6 +29,7 @@ class Metric:
     samples it has.
 
     `direction` says which values are better: "higher" or "lower". `interval` is None if n is too small.
+    `comparable_with_paper` is false in every new result, since the paper's prompts are not ours; the format needs it.
     """
 
     name: str
@@ -68,6 +70,11 @@ class Result:
     metrics: tuple[Metric, ...]
     missing: tuple[Missing, ...]
     problems: Mapping[str, Mapping[str, str]]
+
+    @property
+    def speed(self) -> Speed | None:
+        """What one sample cost; None if the model was not timed."""
+        return read_speed(self.provenance.get(SPEED))
 
     def metric(self, name: str) -> Metric | None:
         """A metric by name; None if the result lacks it."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -20,6 +20,9 @@ if TYPE_CHECKING:
     import pandas as pd
 
 AS_TEXT = (*HEAD, "why", "sha256", "fps", "pair_scores", "problems", "read", "look")  # whatever they look like
+#: The columns with RAFT's metrics if blank frames count as still (scores/blank_frames.py).
+WITHOUT_BLANK = {"optical_flow": "optical_flow_without_blank", "dynamic_degree": "dynamic_degree_without_blank"}
+CELL_ROUNDING = 1e-4  # relative: these columns have six digits
 SAME_MEAN = 1e-6  # relative: summing in another order changes a mean by less
 
 
@@ -74,6 +77,29 @@ def values(saved: SavedResult, metric: str) -> Values:
     torn = {prompt for prompt, _ in missing}
     means = {prompt: mean for prompt, mean in prompt_means(samples).items() if prompt not in torn}
     return Values(samples, missing, problems, means, {key: mean for key, mean in means.items() if key not in odd})
+
+
+def without_blank(saved: SavedResult, metric: str) -> Values:
+    """`values`, but the motion that RAFT sees in blank frames counts as none. Comparisons use these."""
+    stated = values(saved, metric)
+    corrected = corrected_for_blank(saved, metric)
+    return replace(stated, samples={key: corrected.get(key, value) for key, value in stated.samples.items()})
+
+
+def corrected_for_blank(saved: SavedResult, metric: str) -> dict[Key, float]:
+    """The samples whose value is lower if blank frames count as still, with that value."""
+    corrected = {key_of(row): without_blank_frames(row, metric) for row in saved.items}
+    return {key: value for key, value in corrected.items() if value is not None}
+
+
+def without_blank_frames(row: Mapping[str, str], metric: str) -> float | None:
+    """A sample's value if blank frames count as still; None if that changes nothing. A result without the column for it
+    only has a thumbnail of each clip, which is all zeros if the clip shows nothing."""
+    if metric not in WITHOUT_BLANK:
+        return None
+    by_thumbnail = "0" if set(row.get("look", "")) == {"0"} else ""
+    value, stated = _number(row.get(WITHOUT_BLANK[metric], by_thumbnail)), _number(row.get(metric, ""))
+    return value if 0 <= value < stated * (1 - CELL_ROUNDING) else None
 
 
 def prompt_means(samples: Mapping[Key, float]) -> dict[str, float]:

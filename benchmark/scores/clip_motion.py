@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from fractions import Fraction
 
 import cv2
@@ -16,6 +16,7 @@ import numpy as np
 from .. import metrics
 from ..features.estimators import FlowEstimator, with_size
 from ..metrics import ONE_FRAME, magnitude
+from .blank_frames import BlankPairs
 
 #: Of steadiness.
 WINDOW, LEAST_PAIRS = 0.25, 4  # seconds that a point is followed, and frame pairs: the median of fewer shows no jump
@@ -38,13 +39,16 @@ SLIGHT = 0.02  # of the short side, over the whole clip: less motion hardly coun
 
 @dataclass(frozen=True)
 class ClipMotion:
-    """What a clip's optical flow says. `fps` is the file's, `lengths` has the mean flow of each frame pair."""
+    """What a clip's optical flow says. `fps` is the file's, `lengths` has the mean flow of each frame pair.
+    `without_blank` is the same if frame pairs with nothing to follow count as still; None for an estimator that finds
+    no flow there anyway."""
 
     fps: Fraction | None
     lengths: Sequence[float]
     dynamic: metrics.Dynamic
     steadiness: Steadiness
     camera: CameraPath
+    without_blank: ClipMotion | None = None
 
     @property
     def flow(self) -> float:
@@ -74,7 +78,8 @@ def clip_motion(
     height, width, frames = with_size(frames)
     steadiness, camera = Steadiness(height, width, float(fps or 0)), CameraPath(height, width)
     lengths, scores = list[float](), list[float]()
-    for pair in estimator.pairs(frames, interval):
+    blank = BlankPairs(interval) if estimator.guesses_on_blank_frames else None
+    for pair in estimator.pairs(blank.watch(frames) if blank else frames, interval):
         if pair.stride == 1:
             lengths.append(metrics.mean_magnitude(pair.flow))
             steadiness.add(pair.flow)
@@ -82,7 +87,13 @@ def clip_motion(
                 camera.add(pair.flow)
         if pair.stride == interval:
             scores.append(metrics.pair_score(pair.padded))
-    return ClipMotion(fps, lengths, metrics.dynamic(scores, height, width), steadiness, camera)
+    motion = ClipMotion(fps, lengths, metrics.dynamic(scores, height, width), steadiness, camera)
+    if blank is None:
+        return motion
+    lengths = np.where(blank.by_stride[1], 0.0, lengths).tolist()
+    scores = np.where(blank.by_stride[interval], 0.0, scores).tolist()
+    without_blank = replace(motion, lengths=lengths, dynamic=metrics.dynamic(scores, height, width))
+    return replace(motion, without_blank=without_blank)
 
 
 @dataclass

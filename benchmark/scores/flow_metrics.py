@@ -9,6 +9,7 @@ from typing import Any
 
 from .. import metrics
 from ..media.manifest import grouped
+from ..results.values import WITHOUT_BLANK
 from .clip_motion import ClipMotion, stated_move
 from .items import Item
 
@@ -32,6 +33,13 @@ def mean(groups: Groups, value: Callable[[Item], float]) -> float:
     return metrics.mean(metrics.mean(map(value, group)) for group in groups)
 
 
+def optical_flow(motion: ClipMotion, clip: Item) -> float:
+    flow = motion.flow
+    if motion.without_blank:
+        clip.facts[WITHOUT_BLANK["optical_flow"]] = motion.without_blank.flow
+    return flow
+
+
 def flow_details(name: str, groups: Groups) -> dict[str, Any]:
     median = statistics.median(metrics.mean(clip.values[name] for clip in group) for group in groups)
     share = mean(groups, lambda clip: clip.values[name] / min(clip.height, clip.width))
@@ -42,13 +50,24 @@ def dynamic_degree(motion: ClipMotion, clip: Item) -> float:
     clip.facts["pair_scores"] = motion.dynamic.scores
     if not motion.fps and clip.frames > 1:
         raise ValueError(NO_RATE)
+    if motion.without_blank:
+        still_dynamic = motion.without_blank.dynamic.dynamic and any(motion.without_blank.lengths)
+        clip.facts[WITHOUT_BLANK["dynamic_degree"]] = float(motion.dynamic.dynamic and still_dynamic)
     return float(motion.dynamic.dynamic)
 
 
 def dynamic_details(name: str, groups: Groups) -> dict[str, Any]:
     clips = [clip for group in groups for clip in group]
     quirks = filter(None, {metrics.quirk(len(clip.facts["pair_scores"]) + 1) for clip in clips})
-    return {"kept_every": sorted({clip.facts["interval"] for clip in clips}), "quirks": sorted(quirks)}
+    details: dict[str, Any] = {
+        "kept_every": sorted({clip.facts["interval"] for clip in clips}),
+        "quirks": sorted(quirks),
+    }
+    dynamic = [clip for clip in clips if clip.values[name]]
+    blank = [clip for clip in dynamic if clip.facts.get(WITHOUT_BLANK["dynamic_degree"]) == 0]
+    if blank:
+        details |= {"dynamic_clips": len(dynamic), "blank_dynamic_clips": len(blank)}
+    return details
 
 
 def steadiness(motion: ClipMotion, clip: Item) -> float:
@@ -75,7 +94,7 @@ def camera_details(name: str, groups: Groups) -> dict[str, Any]:
 
 
 FROM_FLOW = {
-    "optical_flow": FlowMetric(lambda motion, _: motion.flow, flow_details),
+    "optical_flow": FlowMetric(optical_flow, flow_details),
     "dynamic_degree": FlowMetric(dynamic_degree, dynamic_details),
     "steadiness": FlowMetric(steadiness, steadiness_details),
     "camera_followed": FlowMetric(camera_followed, camera_details),

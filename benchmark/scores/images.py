@@ -124,9 +124,8 @@ class Images(Scorer):
                 details = world.entropy_details(reader, prompts, seeds)
             elif name == "words_right":
                 details = facts | _word_accuracy(prompts)
-            comparable = media.as_in_paper and estimator.comparable()
             label = estimator.label(height, width)
-            outcomes.append(outcome(name, prompts, media.prompts, label, details, comparable))
+            outcomes.append(outcome(name, prompts, media.prompts, label, details))
         return outcomes + self.absent(media)
 
 

@@ -102,7 +102,6 @@ def outcome(
     expected: int,
     estimator: str,
     details: Mapping[str, Any],
-    comparable: bool = False,
     what: str = "prompt",
 ) -> Metric | Missing:
     """A metric over the prompts that have it. If none has it, the first reason why; `what` could not be scored."""
@@ -120,7 +119,7 @@ def outcome(
         missing=expected - len(values),
         interval=row.interval(values),
         estimator=estimator,
-        comparable_with_paper=comparable,
+        comparable_with_paper=False,
         details=details,
     )
 

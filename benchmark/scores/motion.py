@@ -107,7 +107,6 @@ class Motion(Scorer):
         wanted = {name: metric.value for name, metric in FROM_FLOW.items() if name in names}
         interval = kept_interval(video.fps)
         if "vbench" in self.networks:
-            interval = 1
             wanted["dynamic_degree"] = partial(self._by_vbench, video.path)
         try:
             motion = clip_motion(frames, video.fps, self.flow, interval, "camera_followed" in names)
@@ -134,9 +133,7 @@ class Motion(Scorer):
             "size": sorted({f"{width}x{height}" for height, width in sizes}),
         }
 
-        def averaged(
-            name: str, estimator: str, details: Details | None = None, comparable: bool = False
-        ) -> Metric | Missing:
+        def averaged(name: str, estimator: str, details: Details | None = None) -> Metric | Missing:
             for prompt in prompts:
                 record(prompt, name, partial(_mean_of_scored, prompt.items, name))
             groups = [_scored(prompt.items, name) for prompt in prompts if _scored(prompt.items, name)]
@@ -144,15 +141,14 @@ class Motion(Scorer):
             facts: dict[str, Any] = {"samples": samples} if samples > len(groups) else {}
             facts |= details(name, groups) if details and groups else {}
             facts |= formats if name != "fidelity" else {}
-            return outcome(name, prompts, media.prompts, estimator, facts, comparable, "sample")
+            return outcome(name, prompts, media.prompts, estimator, facts, "sample")
 
         reader = domain_of(media.domain).reader
         outcomes = [averaged("fidelity", reader.name, _all_right)] if reader else []
         for name in [name for name in self.suite.metrics if name in FROM_FLOW]:
             by_vbench = name == "dynamic_degree" and "vbench" in self.networks
             label = self.networks["vbench"].label() if by_vbench else flow_label
-            comparable = name == "dynamic_degree" and media.as_in_paper and self.flow.comparable()
-            outcomes.append(averaged(name + self.flow.suffix, label, FROM_FLOW[name].details, comparable))
+            outcomes.append(averaged(name + self.flow.suffix, label, FROM_FLOW[name].details))
         for name, network in self.sample_estimators(media).items():
             outcomes.append(averaged(name, network.label(0, 0)))
         return outcomes + self.absent(media)

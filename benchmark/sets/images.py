@@ -19,9 +19,11 @@ from pdmd.io.progress import Update
 from pdmd.media import path_inside, read_video
 
 from ..features.dino import PREPROCESSING, Dinov2
+from ..media.timed import speed_of, timing
+from ..speed import Speed
 
 if TYPE_CHECKING:
-    from pdmd.sample import Model
+    from pdmd.sample import Model, Sampler
 
 #: How many images of a set a report shows.
 SHOWN = 64
@@ -55,6 +57,20 @@ def generated(model: Model, name: str, seeds: range, encoder: Dinov2, batch_size
         shown += list(pixels[: SHOWN - len(shown)])
     progress(len(seeds), len(seeds))
     return ImageSet(name, np.concatenate(embeddings), shown)
+
+
+def generated_and_timed(
+    model: Sampler, name: str, seeds: range, encoder: Dinov2, batch_size: int, progress: Update
+) -> tuple[ImageSet, Speed]:
+    """`generated`, and the model's speed. If all images are in the cache, one batch is generated again to time it."""
+    first_batch = seeds[:batch_size]
+    with timing(model) as stopwatch:
+        model.warm_up([""] * len(first_batch), first_batch)
+        images = generated(model, name, seeds, encoder, batch_size, progress)
+        if not stopwatch.samples:
+            model.generate([""] * len(first_batch), first_batch)
+    first_sample = json_sha256([without_path(model.identity), seeds[0]], sort_keys=True)
+    return images, speed_of(model, stopwatch, batch_size, first_sample)
 
 
 def _generate(model: Model, seeds: range, encoder: Dinov2, batch_size: int) -> tuple[np.ndarray, np.ndarray]:

@@ -12,15 +12,16 @@ from dataclasses import asdict, dataclass
 from itertools import pairwise
 from pathlib import Path
 
-from pdmd.errors import UserError
 from pdmd.io.files import without_path
 from pdmd.io.progress import add_bar, progress_bars
-from pdmd.sample import Guided, Model, load_source
+from pdmd.origin import origin_of
+from pdmd.sample import Guided, Model, Sampler, load_source
 from pdmd.teachers import Compute
-from pdmd.teachers.names import HUB_ID, Source, find_model
+from pdmd.teachers.names import Source, find_model
 
 from ..features.dino import Dinov2
-from .images import ImageSet, generated
+from ..speed import Speed, speedup
+from .images import ImageSet, generated, generated_and_timed
 from .result import Row, SetComparison, measure
 
 RUNGS = (4, 8, 12, 20)
@@ -72,15 +73,10 @@ def in_words(name: str, place: Standing, fewest: int) -> str:
 
 
 def teacher_among(sources: Sequence[Source]) -> Source:
-    """The first teacher among the models, or else the first student's teacher on the hub. Raises UserError if that
-    teacher is a local folder: a student does not say where."""
-    if teacher := next((source for source in sources if not source.student), None):
-        return teacher
-    student = sources[0].student
-    name = str(student.teacher.get("name")) if student else ""
-    if not HUB_ID.fullmatch(name):
-        raise UserError(f"{sources[0].name} is measured against its teacher {name}: add --model with that folder")
-    return find_model(name)
+    """The first teacher among the models, or else the first student's own teacher. Raises UserError if that teacher is
+    a local folder that cannot be found."""
+    teacher = next((source for source in sources if not source.student), None)
+    return teacher or find_model(origin_of(sources[0]).teacher)
 
 
 def bench(
@@ -106,13 +102,18 @@ def bench(
         def draw(model: Model, name: str, seeds: range = second) -> ImageSet:
             return generated(model, name, seeds, encoder, batch_size, add_bar(bars, name))
 
-        identities, drawn = {}, []
+        def draw_and_time(model: Model, name: str) -> tuple[ImageSet, Speed]:
+            assert isinstance(model, Sampler)
+            return generated_and_timed(model, name, second, encoder, batch_size, add_bar(bars, name))
+
+        identities, speeds, drawn = {}, {}, []
         for name, other in zip(names, others, strict=True):  # first, so that a damaged model is found at once
             model = load_source(other, compute=compute)
             identities[name] = without_path(model.identity)
-            drawn.append(draw(model, name))
+            image_set, speeds[name] = draw_and_time(model, name)
+            drawn.append(image_set)
         rung_sets = {rung: draw(Guided(teacher.teacher, rung, compute), f"teacher, {rung} steps") for rung in rungs}
-        rung_sets[teacher.steps] = draw(teacher, "teacher, second draw")
+        rung_sets[teacher.steps], teacher_speed = draw_and_time(teacher, "teacher, second draw")
         reference = draw(teacher, f"teacher, {teacher.steps} steps", range(images))
     ladder = {rung: measure(reference.embeddings, drawn_set) for rung, drawn_set in rung_sets.items()}
     rows = [measure(reference.embeddings, drawn_set) for drawn_set in drawn]
@@ -121,9 +122,13 @@ def bench(
     for name, other in zip(names, others, strict=True):
         if other.student and other.student.teacher.get("sha256") != teacher.identity["sha256"]:
             notes.append(f"{name} was distilled from another teacher.")
+    notes += [f"{name}: {speed.in_detail()}." for name, speed in {**speeds, "teacher": teacher_speed}.items()]
+    summary = []
+    for name, place in places.items():
+        summary.append(f"{in_words(name, place, min(ladder))}; {speedup(teacher_speed, speeds[name])}")
     return SetComparison(
         title=f"{images} images of each model against {teacher.name}",
-        summary=[in_words(name, place, min(ladder)) for name, place in places.items()],
+        summary=summary,
         reference=reference,
         rows=[*rows, *ladder.values()],
         notes=notes,
@@ -131,6 +136,8 @@ def bench(
             "teacher": without_path(teacher.identity),
             "models": identities,
             "standings": {name: asdict(place) for name, place in places.items()},
+            "teacher_speed": asdict(teacher_speed),
+            "speeds": {name: asdict(speed) for name, speed in speeds.items()},
             "first_seeds": {"reference": 0, "others": SECOND_DRAW},
             "encoder": encoder.provenance(),
         },

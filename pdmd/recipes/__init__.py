@@ -9,7 +9,7 @@ from typing import Any
 from pdmd.errors import UserError, first_line
 from pdmd.io.files import parse_toml, read_content, with_home
 from pdmd.teachers import EMBEDDED
-from pdmd.teachers.names import earlier_settings, is_unconditional, makes_only_images
+from pdmd.teachers.names import is_unconditional, makes_only_images
 
 #: The default method for teachers of images. There it matches `phased` with one network in place of two. On clips, each
 #: method with one network lost something (reports/lora), so teachers of clips keep `phased`.
@@ -21,20 +21,6 @@ WHOLE = ("student", "fake", "steps", "shift", "weight", "fits", "generator_steps
 PATHS = ("teacher", "teacher_lora", "start_from", "prompts", "embeddings")
 #: What a whole recipe leaves to the defaults of its time. F has several experts since recipes state `t_shift`.
 EARLIER_DEFAULTS, BEFORE_T_SHIFT = {"pool_refresh": 0}, {"fake_experts": False}
-#: The rates and strengths of adapters until version 0.2.0.
-SLOW_ADAPTERS = "--set student_alpha=8 --set fake_alpha=8 --set lr=5e-5 --set fake_lr=1e-4"
-#: The options that train as earlier versions did without any, by version and recipe. Whoever changes a recipe states
-#: them here; tests/released/test_stored.py compares them with what those versions took.
-EARLIER_WAYS = {
-    "version 0.1.0": {
-        "default": "--recipe paper --set t_shift=1 --set pool_refresh=0 --set prompt_count=2048",
-        "sprites": "--recipe sprites-paper",
-        "mixture": "--recipe mixture-paper",
-    },
-    "version 0.2.0 (commit f1897ec)": {"default": f"{SLOW_ADAPTERS} --set t_shift=1 --set pool_refresh=0"},
-    "version 0.2.0": {"default": f"{SLOW_ADAPTERS} --set fake_experts=true"},
-    "version 0.3.0": {},
-}
 
 
 @dataclass(frozen=True)
@@ -70,22 +56,6 @@ def find_recipe(recipe: Path | None, teacher: str | None) -> Recipe:
         base = EARLIER_DEFAULTS if "t_shift" in stated else EARLIER_DEFAULTS | BEFORE_T_SHIFT
         return Recipe(f"{recipe}, a whole recipe", base, stated)
     return Recipe(f"{recipe} over the recipe {name}", base, stated, for_images)
-
-
-def earlier_ways(
-    teacher: str, guidance: float | None = None, negative_prompt: str | None = None, default_method: bool = True
-) -> dict[str, str]:
-    """The options that train from a teacher as earlier versions did without any, by version. Versions that trained as
-    this one are left out. `guidance` and `negative_prompt` are the user's own. Without `default_method`, the user has
-    chosen the method."""
-    recipe, ways = recipe_of(teacher), {}
-    own = {"guidance": guidance, "negative_prompt": negative_prompt}
-    method = "--set method=phased" if default_method and makes_only_images(teacher) else ""
-    for version, options in EARLIER_WAYS.items():
-        earlier = earlier_settings(teacher, version.split()[1]).items()
-        changed = [f"--set {key}={value}" for key, value in earlier if own[key] is None]
-        ways[version] = " ".join(filter(None, [options.get(recipe, ""), *changed, method]))
-    return {version: way for version, way in ways.items() if way}
 
 
 def _read(path: Path, name: str) -> dict[str, Any]:

@@ -223,6 +223,10 @@ class Teacher(Protocol):
     def guided(self, x: Tensor, t: Tensor, cond: Any) -> Tensor:
         """The teacher's own velocity with guidance, float32, without gradient."""
 
+    def calls_at(self, t: float) -> int:
+        """How many network calls `guided` makes for one sample at noise level t: two with guidance, otherwise one."""
+        return 1
+
     def set_negative_prompt(self, prompt: str) -> None:
         """Use this negative prompt. Raises UserError if the family takes none."""
         raise UserError(f"teacher {self.name} has no conditions and takes no negative prompt")
@@ -251,6 +255,10 @@ class Teacher(Protocol):
     @abstractmethod
     def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
         """n default prompts for training; with `image` for single images. Raises UserError if the family has none."""
+
+    def network_calls(self, steps: int) -> int:
+        """How many network calls one sample takes with this many steps."""
+        return sum(self.calls_at(t) for t in self.grid(steps)[:-1])
 
     @abstractmethod
     def identity(self) -> dict[str, Any]:

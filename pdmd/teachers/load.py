@@ -121,5 +121,6 @@ def save_student(
         ddpm_students.save(teacher, experts, grid, steps, to)
         return
     assert isinstance(teacher, PipelineTeacher)
-    identity = distilled_from or teacher.identity() | {"name": public_name(teacher.spec)}
+    sampling = {"guidance": teacher.guidance, "network_calls": teacher.network_calls(teacher.steps)}
+    identity = distilled_from or teacher.identity() | {"name": public_name(teacher.spec)} | sampling
     students.save(teacher, experts, StudentFile(list(grid), list(steps), identity), to)

@@ -41,7 +41,8 @@ class LoraFiles:
 @dataclass(frozen=True)
 class StudentFile:
     """`grid` has the N + 1 noise levels of the student's N steps, from 1 down to 0; `experts` has the number of the
-    expert that makes each step; `teacher` is the teacher's identity. `pdmd` is the version that wrote the file."""
+    expert that makes each step; `teacher` is the teacher's identity, with its guidance in training and the network
+    calls of one of its samples. `pdmd` is the version that wrote the file."""
 
     grid: list[float]
     experts: list[CountOr0]

@@ -101,6 +101,8 @@ class PipelineTeacher(Runner):
         #: The files merged into its weights, for its identity; and what they changed, for each transformer.
         self.fine_tune: dict[str, Any] | None = None
         self.merged: list[FineTune] = []
+        #: What `resize` changed, for its identity.
+        self.resized: dict[str, int] = {}
         #: Tokens that the text encoder reads of a prompt.
         self.length = min(pipeline.tokenizer.model_max_length, LONGEST_PROMPT)
         self.domain, self.frames, self.fps = settings.domain, settings.frames, settings.fps
@@ -118,6 +120,14 @@ class PipelineTeacher(Runner):
     def set_negative_prompt(self, prompt: str) -> None:
         self.settings = replace(self.settings, negative_prompt=prompt)
         self.__dict__.pop("_no_prompt", None)
+
+    def resize(self, like: PipelineTeacher) -> None:
+        """Make samples of the same size, length and frame rate as another model."""
+        for key in "height", "width", "frames", "fps":
+            if getattr(self.settings, key) != getattr(like.settings, key):
+                self.resized[key] = getattr(like.settings, key)
+        self.settings = replace(self.settings, **self.resized)  # type: ignore[arg-type]
+        self.size, self.frames, self.fps = like.size, like.frames, like.fps
 
     def run_as(self, compute: Compute) -> None:
         """Run the teacher's networks, and all networks that `network` returns from now on, as `compute` says."""
@@ -280,7 +290,7 @@ class PipelineTeacher(Runner):
     def identity(self) -> dict[str, Any]:
         own = self.no_prompt == self.unstated_prompt
         made: dict[str, Any] = {"kind": "teacher", "family": self.family, "path": str(self.folder)}
-        made |= {"sha256": self._sha256} | ({"fine_tune": self.fine_tune} if self.fine_tune else {})
+        made |= {"sha256": self._sha256} | ({"fine_tune": self.fine_tune} if self.fine_tune else {}) | self.resized
         return made if own else made | {"negative_prompt": self.no_prompt}
 
     def scheduler(self, grid: Sequence[float]) -> Any:

@@ -91,6 +91,9 @@ class Runner(Teacher):
     def owner(self, t: float) -> nn.Module:
         return self.experts[expert_at(t, self.bounds)]
 
+    def calls_at(self, t: float) -> int:
+        return 1 if self.weights[expert_at(t, self.bounds)] == 1 else 2
+
     def waits(self, t: float) -> bool:
         return place(self.owner(t)) != self.device
 

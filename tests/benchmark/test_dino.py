@@ -107,7 +107,6 @@ def test_only_known_weights_carry_their_name(encoder, monkeypatch) -> None:
     assert "LVD-1689M" not in encoder.label(64, 64)
     monkeypatch.setitem(dino.RELEASED, encoder.digest[:8], "small")
     assert "ViT-S/16 LVD-1689M" in encoder.label(64, 64)
-    assert not encoder.comparable()  # ViT-L is the metric's default
 
 
 @pytest.mark.parametrize(

@@ -40,9 +40,6 @@ class Pixels:
     def provenance(self) -> dict[str, str]:
         return {"name": "pixels"}
 
-    def comparable(self) -> bool:
-        return True
-
     def embed(self, images: np.ndarray) -> np.ndarray:
         flat = images.reshape(len(images), -1).astype(np.float32)
         return flat / np.linalg.norm(flat, axis=1, keepdims=True)
@@ -171,8 +168,5 @@ def test_images_of_anything_else_are_scored_from_their_manifest(copy) -> None:
     rewrite_manifest(copy, lambda rows: [row | {"prompt": "a city at night"} for row in rows if row["seed"] % 8 < 3])
     made = scored(copy, seeds=3)
     assert [m.name for m in made.metrics] == ["dinov3_similarity", "pictures_alike"]
-    assert not made.metrics[0].comparable_with_paper  # other prompts
-    shown = replace(read_media(copy, "diversity"), seeds=3, record={"prompts": {"version": 2}})
-    assert SCORER.score(shown).metrics[0].comparable_with_paper  # the suite's, and an encoder that says it is
     assert made.metrics[0].details["seeds_a_prompt"] == 3
     assert {m.metric for m in made.missing} == {"fidelity", "lpips", "prompt_match", "imaging_quality", "content"}

@@ -109,7 +109,6 @@ def test_raft_on_small_frames_is_raft_on_upscaled_ones(weights, monkeypatch) -> 
     np.testing.assert_array_equal(small.flow * 2, large.flow)
     assert "upscaled x2" in raft.label(64, 64)
     assert "upscaled" not in raft.label(128, 256)
-    assert not raft.comparable()
     assert "C_T_V1" not in raft.label(64, 64)
 
 

@@ -15,7 +15,6 @@ import pdmd
 from pdmd.benchmark import measuring, metrics
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.compare.accept import accept
-from pdmd.benchmark.compare.align.comparable import with_same_ids
 from pdmd.benchmark.compare.joint_report import differences
 from pdmd.benchmark.compare.judge.comparison import Comparison
 from pdmd.benchmark.compare.judge.gates import FAILED, NOT_MEASURED, PASSED, UNDECIDED
@@ -197,7 +196,7 @@ def test_the_base_s_own_value_is_its_similarity(results) -> None:
 
 
 def test_reports_of_several_models_have_it(results) -> None:
-    lines = differences(with_same_ids(read_saved(results["base"]), read_saved(results["astray"])))
+    lines = differences(compare(results["base"], results["astray"]))
     (line,) = [line for line in lines if line.startswith("DINOv3 likeness: ")]
     assert "less like the base" in line
     prompts = next(c for c in compare(results["base"], results["astray"]).changes if "likeness" in c.metric).prompts

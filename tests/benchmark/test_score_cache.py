@@ -124,9 +124,6 @@ class Cheap:
     def provenance(self) -> dict[str, str]:
         return {"name": "cheap"}
 
-    def comparable(self) -> bool:
-        return True
-
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1) -> Iterator[PairFlow]:
         self.clips += 1
         for number, frame in enumerate(frames):
@@ -203,8 +200,7 @@ def test_a_clip_that_is_too_short_for_a_metric_is_read_and_measured_once(tmp_pat
     assert (scored[0].outcomes, scored[0].problems) == (scored[1].outcomes, scored[1].problems)
     assert "too few for steadiness" in scored[0].items[0].problems["steadiness"]
     assert (estimator.clips, len(hashed)) == (1, 1)
-    comparable = {metric.name for metric in scored[0].metrics if metric.comparable_with_paper}
-    assert comparable == {"dynamic_degree"}  # the paper measured flow with another network (docs/metrics.md)
+    assert not any(metric.comparable_with_paper for metric in scored[0].metrics)  # the prompts are not the paper's
 
 
 @pytest.mark.parametrize("suite", BEFORE)

@@ -109,8 +109,11 @@ def test_bench_measures_a_student_beside_the_ladder_and_caches_its_samples(cli, 
     assert first["sets"]["teacher, second draw"]["frechet_distance"]["value"] > 0  # other seeds than the reference
     assert first["summary"][1] in capfd.readouterr().out
     assert "<b>run" not in (tmp_path / "bench/unconditional/report.html").read_text()
-    monkeypatch.setattr(Sampler, "generate", None)
-    assert cli(*command) == 0
+    assert "2.2 times fewer calls" in first["summary"][1]
+    generate, batches = Sampler.generate, []
+    monkeypatch.setattr(Sampler, "generate", lambda *arguments: batches.append(generate(*arguments)))
+    assert cli(*command[:3], "--with-teacher", *command[5:]) == 0
+    assert len(batches) == 2  # to time the student and the teacher
     assert json.loads((tmp_path / "bench/unconditional/sets.json").read_text())["sets"] == first["sets"]
 
 

@@ -198,3 +198,24 @@ def test_a_bad_file_is_one_clear_line(load, network: str, file: str, random_weig
     assert "unknown tensor" in says("more.pth", whole | {f"{last}.more": torch.zeros(3)})
     assert "has shape" in says("shape.pth", whole | {last: torch.zeros(3, 1, 1, 1, 1)})
     assert "is damaged" in says("vit-00000000.pth", whole)
+
+
+def test_fetch_names_all_sizes_first_and_only_needs_the_papers_networks(released, monkeypatch, capsys) -> None:
+    announced, download = [], weights.download
+
+    def noting(name: str) -> Path:
+        announced.append(capsys.readouterr().err)
+        return download(name)
+
+    monkeypatch.setattr(weights, "download", noting)
+    assert list(weights.fetch_missing(["qwen_vl", "lpips_trunk"], {})) == ["lpips_trunk"]
+    assert announced[0].splitlines() == [
+        "downloading AlexNet (244 MB), for lpips",
+        "downloading Qwen2.5-VL-7B (17 GB), for prompt_match",
+    ]
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert warning.startswith("warning: cannot fetch Qwen2.5-VL-7B")
+    assert warning.endswith("going on without prompt_match")
+    assert weights.fetch_missing(["lpips_trunk"], {}) == {}
+    with pytest.raises(UserError, match="cannot fetch the RAFT-large weights"):
+        weights.fetch_missing(["raft"], {})

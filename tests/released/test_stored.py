@@ -9,6 +9,7 @@ import csv
 import dataclasses
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -27,7 +28,6 @@ from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.suites import SUITES, load_prompts
 from pdmd.config import make_config
 from pdmd.media import read_video
-from pdmd.recipes import earlier_ways
 
 HERE = Path(__file__).parent
 SAFELY = {"filter": "data"} if hasattr(tarfile, "data_filter") else {}  # Python has it from 3.11.4 on
@@ -86,15 +86,18 @@ def test_a_recipe_means_the_same(stored, monkeypatch):
     assert {key: config[key] for key in then} == then
 
 
-def test_a_run_says_how_to_train_as_earlier_versions_did(stored, monkeypatch):
+def test_the_manual_says_how_to_train_as_earlier_versions_did(stored, monkeypatch):
+    page = (HERE.parents[1] / "docs" / "upgrade.md").read_text(encoding="utf-8")
+    rows = re.findall(r"^\| (\d[^|]*) \| `?([^|`]+)`? \| `(.*)` \|$", page.replace("your own", "teacher"), re.MULTILINE)
+    options = {(f"version {version}", teacher): words for version, teacher, words in rows}
     monkeypatch.chdir(stored)
     for version, defaults in content(Path("defaults.json")).items():
         for teacher, then in defaults.items():
-            words = earlier_ways(teacher, None).get(version, "").split()
+            words = options.get((version, teacher), "").split()
             recipe = Path(words.pop(1)) if "--recipe" in words else None
             config = make_config(None, teacher, recipe, [word for word in words if "=" in word])
             now = {key: value for key, value in dataclasses.asdict(config).items() if key in then}
-            assert now == then | {key: now[key] for key in COMPUTED}, f"EARLIER_WAYS for {version}, {teacher}"
+            assert now == then | {key: now[key] for key in COMPUTED}, f"docs/upgrade.md for {version}, {teacher}"
 
 
 def test_a_comparison_comes_to_the_same_numbers(stored, cli):

@@ -22,6 +22,7 @@ from ...faults import Row
 from ...features.dis import VERSIONS, halved
 from ...features.estimators import FlowEstimator
 from ...paired_tests import PairedValues
+from ...results.values import without_blank_frames
 from ...scores import cache
 from ...scores.clip_motion import optical_flow
 from ...scores.workers import Part, in_parallel
@@ -77,7 +78,9 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
             if row["id"] not in places or not (row[paired.metric] and partner[paired.metric]):
                 continue
             seeds[1 - side, row["id"]] += 1
-            if noise > less + HEARD:
+            if noise > less + HEARD and not (
+                _mostly_blank(row, paired.metric) or _mostly_blank(partner, paired.metric)
+            ):
                 quiet.append(Quiet(side, partner, row, float(np.sqrt(noise**2 - less**2))))
     if not quiet or paired.same:
         return paired, []
@@ -107,6 +110,12 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     note = f"noise counts as motion: for {again} of the pairs, noise was made equal before the flow was compared"
     note += f", and {len(left) - len(ids)} were left out" if len(ids) < len(left) else ""
     return replace(paired, ids=ids, base=flows[0][left], student=flows[1][left]), [note]
+
+
+def _mostly_blank(row: Row, metric: str) -> bool:
+    """Whether most of a clip's flow is RAFT's guess on blank frames. Noise cannot excuse that, so the pair stays in."""
+    corrected = without_blank_frames(row, metric)
+    return corrected is not None and corrected < float(row[metric]) / 2
 
 
 def _flow(path: Path, noise: float, estimator: FlowEstimator) -> float:

@@ -27,7 +27,7 @@ from ...paired_tests import PairedValues
 from ...results import embeddings
 from ...results.embeddings import Embeddings
 from ...results.saved import Key, SavedResult, key_of
-from ...results.values import prompt_means, values
+from ...results.values import prompt_means, without_blank
 from .aligned_results import AlignedResults
 
 ROUNDING = 1e-4  # by which the same mean may differ
@@ -62,7 +62,7 @@ def pair_values(results: AlignedResults, metric: str) -> PairedValues:
     only if pdmd made the samples (`may_lack_prompts`). Samples that the student lacks are no loss of this metric
     (missing_samples.py). Others without a value are a problem, unless they are FEW or have fewer seeds.
     """
-    base, student = values(results.base, metric), values(results.student, metric)
+    base, student = without_blank(results.base, metric), without_blank(results.student, metric)
     before, after = map(prompt_means, results.in_both(base.samples, student.samples))
     shared = [key for key in before if key in after]
     ids = tuple(key for key in shared if key not in results.other_format)

@@ -16,6 +16,7 @@ from ...media.file_names import listed
 from ...media.frame_format import nearly
 from ...paired_tests import PairedValues
 from ...results.saved import FIRST, SavedResult, locate, read_saved
+from ...results.values import corrected_for_blank
 from ...suites import NO_PROMPTS
 from .aligned_results import AlignedResults
 from .comparable import check_comparable, other_libraries
@@ -67,7 +68,18 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool) -> Al
             values, noise_notes = under_equal_noise(values, results)
         all_values.append(values)
     notes = [*_left_out(all_values), *_pairing(results), *results.pairs.readings, *other_libraries(base, student)]
+    notes += _blank_frames(results)
     return Aligned(results, all_values, noise_notes, notes)
+
+
+def _blank_frames(results: AlignedResults) -> Iterator[str]:
+    """A line about the clips whose flow is compared without that of their blank frames."""
+    base, student = (len(corrected_for_blank(side, FLOW)) for side in (results.base, results.student))
+    if base or student:
+        yield (
+            f"RAFT sees motion in blank frames: they count as still in {student} of the student's clips and in {base} "
+            "of the base's"
+        )
 
 
 def _left_out(all_values: Sequence[PairedValues]) -> Iterator[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from operator import attrgetter
 
+from ...speed import Speedup
 from ...stats import Interval, PValue
 from ..align.aligned_results import AlignedResults
 from ..voting.votes import Preference
@@ -107,6 +108,7 @@ class Comparison:
     faults: tuple[FaultCount, ...] = ()
     people: tuple[Preference, ...] = ()  # what they prefer, by question
     coverage: Coverage | None = None  # no gate judges it
+    speedup: Speedup | None = None  # if both models were timed
 
     def __str__(self) -> str:
         return "\n".join(self.summary)

@@ -22,6 +22,7 @@ from typing import Any
 from ... import stats
 from ...metric_table import spec, title
 from ...paired_tests import FEWEST, POWER, UNDECIDED, PairedValues
+from ...speed import SPEED, Speedup
 from ...stats import Step
 from ..gate_files import NOT_WORSE, Gate, Gates
 
@@ -105,6 +106,20 @@ def decide(
         if outcome.status == PASSED:
             in_order[i] = _doubted(outcome, paired[outcome.metric], gates.level, doubts)
     return tuple(in_order)
+
+
+def decide_speed(gates: Gates, speedup: Speedup | None) -> tuple[Outcome, ...]:
+    """The outcome of the gate on speed, if the gates have one. It fails if the two times cannot be compared."""
+    if gates.min_speedup is None:
+        return ()
+    if speedup is None:
+        status, reason = FAILED, "cannot be judged: only samples that pdmd bench makes are timed"
+    elif speedup.denoising is None:
+        status, reason = FAILED, f"cannot be judged: {speedup.problem}"
+    else:
+        status = PASSED if speedup.denoising >= gates.min_speedup else FAILED
+        reason = f"{speedup}, where {gates.min_speedup:g} times as fast is required"
+    return (Outcome(SPEED, gates.min_speedup, "min_speedup", status, reason),)
 
 
 def _settled(gate: Gate, paired: PairedValues | None, absent: str | None) -> Outcome | None:

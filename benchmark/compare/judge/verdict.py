@@ -9,6 +9,7 @@ from pdmd.errors import UserError, suggest
 from ...metric_table import COMPANIONS, CONTENT, STATED_BY, spec, title
 from ...paired_tests import BETTER, UNDECIDED
 from ...results.saved import SavedResult
+from ...speed import speedup
 from ..align.aligned_results import AlignedResults
 from ..align.paired_values import has
 from ..align.values import Aligned
@@ -18,7 +19,7 @@ from .changes import by_loss, change_of
 from .comparison import SCHEMA_VERSION, Change, Comparison, Source
 from .coverage import coverage_of
 from .fault_counts import count_faults
-from .gates import FAILED, Outcome, decide
+from .gates import FAILED, Outcome, decide, decide_speed
 from .missing_samples import count_missing
 
 
@@ -48,6 +49,7 @@ def _judged(aligned: Aligned, gates: Gates) -> Comparison:
     by_metric = {values.metric: values for values in aligned.values}
     outcomes = decide(gates, by_metric, _absent(gates, results), failed_counts)
     changes, doubts = _changes(aligned, outcomes, gates.level)
+    faster = speedup(results.base.result.speed, results.student.result.speed)
     return Comparison(
         schema_version=SCHEMA_VERSION,
         suite=results.base.result.suite,
@@ -56,12 +58,13 @@ def _judged(aligned: Aligned, gates: Gates) -> Comparison:
         gates=gates.source,
         level=gates.level,
         changes=tuple(changes),
-        outcomes=outcomes,
+        outcomes=(*outcomes, *decide_speed(gates, faster)),
         notes=(*aligned.noise_notes, *doubts, *aligned.notes),
         same_files=results.same_files,
         faults=faults,
         results=results,
         coverage=coverage_of(results),
+        speedup=faster,
     )
 
 
@@ -83,7 +86,8 @@ def _with_first(comparison: Comparison, first: Aligned | str, gates: Gates) -> C
     """Add the judgement against the first baseline, where a gate fails only if a loss is shown. If that baseline cannot
     be compared, a note says why."""
     if isinstance(first, Aligned):
-        lenient = replace(gates, gates=tuple(replace(gate, require=NOT_WORSE) for gate in gates.gates))
+        not_worse = tuple(replace(gate, require=NOT_WORSE) for gate in gates.gates)
+        lenient = replace(gates, gates=not_worse, min_speedup=None)  # the first one may be from another machine
         try:
             since = _judged(first, lenient)
         except UserError as error:

@@ -22,6 +22,7 @@ from ..align.aligned_results import AlignedResults
 from ..judge.comparison import EARLIER, Change, Comparison, PromptChange
 from ..judge.gates import FAILED, NOT_MEASURED, PASSED, UNDECIDED
 from . import words
+from .answer import gained_and_kept
 from .next_step import next_step
 
 PROMPTS = 5  # with the greatest losses, and as many with the greatest gains, for each metric in Markdown
@@ -159,7 +160,8 @@ def as_json(comparison: Comparison) -> str:
     `failures` at the first colon, so each starts with its gate's name."""
     failures = [answer.under(answer.metric) for answer in words.answers(comparison) if answer.status == FAILED]
     titles = {name: title(name) for name in (*comparison.scales, *comparison.statuses)}
-    content = {"failures": failures, "next_step": next_step(comparison), "titles": titles, **_fields(comparison)}
+    content: dict[str, object] = {"failures": failures, "next_step": next_step(comparison), "titles": titles}
+    content |= {"answer": gained_and_kept(comparison), **_fields(comparison)}
     return json.dumps(content, indent=2, allow_nan=False, default=_fields) + "\n"
 
 

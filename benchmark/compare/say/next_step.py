@@ -10,6 +10,7 @@ import numpy as np
 from ...faults import looks
 from ...metric_table import DIS
 from ...paired_tests import FEWEST
+from ...speed import SPEED
 from ..judge.comparison import Comparison
 from ..judge.gates import FAILED, UNDECIDED, Outcome
 from .words import advice
@@ -50,6 +51,8 @@ def next_step(comparison: Comparison) -> str:
         return ""
     faults = [count.name for count in comparison.faults if count.status == FAILED]
     unjudged = {outcome.metric for outcome in comparison.outcomes if outcome.bound is None}
+    if comparison.failed == [SPEED]:
+        return "time both in one run, with pdmd bench --with-teacher on an idle device; or lower min_speedup"
     for name in *faults, *(metric for metric in comparison.failed if metric not in unjudged):
         for remedy, symptoms in REMEDIES.items():
             if name.removesuffix(DIS) in symptoms.split():

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from ...features.weights import SOURCES, can_run, fetch_command
 from ...metric_table import COMPANIONS, DIS, STATED_BY, spec, title
 from ...paired_tests import FLOW_FLOOR, UNDECIDED, Ratio, Share
+from ...speed import SPEED
 from ...stats import Interval
 from ...suites import OF_SEVERAL
 from ..gate_files import NON_INFERIOR
@@ -98,7 +99,12 @@ def own_answers(comparison: Comparison) -> list[Answer]:
     """The answers without those about the first baseline."""
     outcomes = {o.metric: o for o in comparison.outcomes if o.status != NOT_MEASURED}
     changes = {c.metric: c for c in comparison.changes}
-    said = [answer(changes.get(metric), outcome) for metric, outcome in outcomes.items()]
+    said = []
+    if speed_gate := outcomes.pop(SPEED, None):
+        said.append(Answer(SPEED, speed_gate.reason, speed_gate.status))
+    elif comparison.speedup:
+        said.append(Answer(SPEED, str(comparison.speedup), ""))
+    said += [answer(changes.get(metric), outcome) for metric, outcome in outcomes.items()]
     said += [answer(change, None) for metric, change in changes.items() if metric not in outcomes]
     for count in comparison.faults:
         if count.student > count.base:
@@ -273,7 +279,7 @@ def gate_rows(comparison: Comparison) -> list[list[str]]:
     """The rows of the table of gates (see GATE_HEAD). Gates without a measurement are left out."""
     rows = []
     for o in comparison.outcomes:
-        if o.status != NOT_MEASURED:
+        if o.status != NOT_MEASURED and o.metric != SPEED:  # that one has no loss, and its answer says all
             scale = comparison.scales.get(o.metric, "")
             rows.append([with_gate(o.metric), amount(o.margin, scale), loss_text(o, scale), sensitivity(o, scale)])
     return rows

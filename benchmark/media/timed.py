@@ -1,0 +1,79 @@
+"""Times a model while it generates a suite's samples. Samples that are already there are never timed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pdmd.io.progress import Update
+
+from ..speed import Speed
+from .generate import COMPUTED, Generation, Shard, generate, generate_batches
+
+if TYPE_CHECKING:
+    from pdmd.sample import Sampler
+    from pdmd.stopwatch import Stopwatch
+
+#: If all samples are there, one batch is generated again to time it, unless that is known to take longer than this.
+LONGEST_RETIMING_SECONDS = 60
+
+
+def generate_and_time(
+    generation: Generation, out: Path, progress: Update, shard: Shard, earlier: Speed | None = None
+) -> Speed | None:
+    """`generate`, and the model's speed. `earlier` is the speed in the folder's last result.
+
+    Returns None for a model that is not pdmd's own, whose parts cannot be told apart, and in all processes but the
+    first."""
+    from pdmd.sample import Sampler  # imports torch
+    from pdmd.stopwatch import hardware
+
+    model = generation.model
+    if not isinstance(model, Sampler) or shard.rank > 0:
+        generate(generation, out, progress, shard)
+        return None
+    first_batch = generation.samples()[: generation.batch_size]
+    first_sample, device = generation.identity(*first_batch[0]), hardware(model.teacher.device)
+    with timing(model) as stopwatch:
+        generate(generation, out, progress, shard)
+        if not stopwatch.samples:
+            still_holds = earlier and (earlier.first_sample, earlier.hardware) == (first_sample, device)
+            if earlier and still_holds and earlier.seconds * earlier.batch_size > LONGEST_RETIMING_SECONDS:
+                return earlier
+            next(generate_batches(generation, [first_batch]))
+    return speed_of(model, stopwatch, generation.batch_size, first_sample)
+
+
+@contextmanager
+def timing(model: Sampler) -> Iterator[Stopwatch]:
+    """Inside, the stopwatch times everything that the model generates."""
+    from pdmd.stopwatch import Stopwatch
+
+    model.stopwatch = Stopwatch(model.teacher.device)
+    try:
+        yield model.stopwatch
+    finally:
+        model.stopwatch = None
+
+
+def speed_of(model: Sampler, stopwatch: Stopwatch, batch_size: int, first_sample: str) -> Speed:
+    """The speed of a model, by a stopwatch that has timed at least one batch."""
+    from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, hardware
+
+    seconds = stopwatch.seconds_a_sample()
+    identity = model.identity
+    return Speed(
+        network_calls=model.network_calls,
+        denoising_seconds=seconds[DENOISING],
+        text_encoder_seconds=seconds[TEXT_ENCODER],
+        decoder_seconds=seconds[DECODER],
+        samples=stopwatch.samples[DENOISING],
+        batch_size=batch_size,
+        hardware=hardware(stopwatch.device),
+        dtype=identity.get("dtype", COMPUTED["dtype"]),
+        measured=datetime.now(UTC).isoformat(timespec="seconds"),
+        first_sample=first_sample,
+    )

@@ -1,0 +1,120 @@
+"""The models of `pdmd bench`: those that the user names, and with --with-teacher the students' own teacher."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from pdmd.errors import UserError
+from pdmd.io.checksums import json_sha256
+from pdmd.io.files import without_path
+from pdmd.memory.machine import duration
+from pdmd.teachers import Compute
+from pdmd.teachers.names import Source
+
+from .report.markdown import is_teacher
+from .report.terminal import say
+from .request import Request
+from .results.result import Result
+
+if TYPE_CHECKING:  # folders of media need no torch
+    from pdmd.origin import Origin
+    from pdmd.sample import Model
+
+#: Network calls of a teacher's sample, if its student does not record them: 40 steps with guidance.
+USUAL_CALLS = 80
+
+
+@dataclass(frozen=True)
+class Sampling:
+    """How models run. The other fields replace a teacher's own, unless they are None."""
+
+    compute: Compute
+    steps: int | None = None
+    guidance: float | None = None
+    negative_prompt: str | None = None
+
+
+def load_models(sources: Sequence[Source], sampling: Sampling, with_teacher: bool) -> list[Model]:
+    """The models, in order. `with_teacher` adds the students' teacher at the end, unless it is among them.
+
+    Raises UserError if a model cannot be loaded, and if the students' teacher is gone or not the same for all."""
+    from pdmd.sample import load_source
+
+    students = [source for source in sources if source.student]
+    origin = _common_origin(students, sampling) if with_teacher else None  # before minutes of loading
+    models = []
+    for source in sources:
+        if with_teacher and source.student:
+            models.append(load_source(source, compute=sampling.compute))
+        else:
+            models.append(
+                load_source(source, sampling.steps, sampling.guidance, sampling.compute, sampling.negative_prompt)
+            )
+    if origin is None:
+        return models
+    teacher = _load_teacher(origin, students[0], models[sources.index(students[0])], sampling)
+    if any(_same(teacher, model) for model in models):
+        return models
+    if teacher.name in [model.name for model in models]:
+        teacher.name += "-teacher"
+    return [*models, teacher]
+
+
+def _common_origin(students: Sequence[Source], sampling: Sampling) -> Origin:
+    from pdmd.origin import origin_of
+
+    replaced = {"guidance": sampling.guidance, "negative_prompt": sampling.negative_prompt}
+    replaced = {key: value for key, value in replaced.items() if value is not None}
+    origins = [origin_of(student) for student in students]
+    for student, origin in zip(students, origins, strict=True):
+        if _setup(student, origin, replaced) != _setup(students[0], origins[0], replaced):
+            raise UserError(
+                f"{students[0].name} and {student.name} differ in their teacher, its fine-tune or its guidance; "
+                "measure one at a time, or name a teacher with --model in place of --with-teacher"
+            )
+    return replace(origins[0], **replaced)  # type: ignore[arg-type]
+
+
+def _setup(student: Source, origin: Origin, replaced: Mapping[str, object]) -> dict[str, object]:
+    """What tells teachers apart, wherever their files are."""
+    assert student.student
+    recorded = student.student.teacher
+    setup = {key: recorded.get(key) for key in ("sha256", "fine_tune", "negative_prompt")}
+    return {**setup, "guidance": origin.guidance, **replaced}
+
+
+def _load_teacher(origin: Origin, source: Source, student: Model, sampling: Sampling) -> Model:
+    """The student's teacher, set to the student's size."""
+    from pdmd.origin import load_origin
+    from pdmd.sample import Guided, Sampler
+    from pdmd.teachers.pipeline import PipelineTeacher
+
+    teacher = load_origin(origin, source, sampling.compute)
+    assert isinstance(student, Sampler)
+    if isinstance(teacher, PipelineTeacher) and isinstance(student.teacher, PipelineTeacher):
+        teacher.resize(student.teacher)
+    if origin.guidance is None and not origin.from_run:
+        say(f"{source.name} does not record its teacher's guidance: using {teacher.guidance}, or add --guidance W")
+    return Guided(teacher, sampling.steps, sampling.compute)
+
+
+def _same(first: Model, second: Model) -> bool:
+    """Whether two models make the same samples."""
+    return json_sha256(without_path(first.identity), True) == json_sha256(without_path(second.identity), True)
+
+
+def how_to_compare(request: Request, sources: Sequence[Source], results: Sequence[Result]) -> str:
+    """If students were measured without a teacher: how to get the comparison, and about how long that takes."""
+    if request.media or not sources or any(map(is_teacher, results)) or not sources[0].student:
+        return ""
+    advice = "To see what the student gains and keeps against its teacher, add --with-teacher"
+    speed, calls = results[0].speed, sources[0].student.teacher.get("network_calls")
+    if speed is None:
+        return f"{advice}."
+    if not isinstance(calls, int) or not 0 < calls < 10**6:
+        calls = USUAL_CALLS
+    seconds = speed.seconds + speed.denoising_seconds * (calls / speed.network_calls - 1)
+    samples = results[0].expected * len(request.suite.seeds) / request.shard.count
+    return f"{advice}: its samples take about {duration(samples * seconds)}."

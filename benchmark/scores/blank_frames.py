@@ -1,0 +1,96 @@
+"""Frames in which there is nothing to follow.
+
+RAFT has no way to say "I do not know". On a plain grey clip with a little grain it reports tens of pixels a frame, and
+a failed training often ends in such clips. The metrics stay RAFT's and VBench's. But each clip also gets the values
+that it has if these frame pairs count as standing still, and comparisons use those.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from functools import lru_cache
+
+import cv2
+import numpy as np
+
+from ..features.estimators import MIN_SIDE
+
+#: Frames are blurred over about this many pixels a side, which removes most grain. Small frames get half.
+BLUR = 8
+#: A gradient or a vignette is no structure: a polynomial of this degree in x and y is subtracted.
+DEGREE = 4
+#: A place stands out if it differs by these grey levels, plus this many standard deviations of the blurred grain.
+CONTRAST, DEVIATIONS = 4.0, 5.0
+#: Standard deviations of a normal distribution in its median absolute deviation.
+MAD = 1.4826
+#: More grain than this, in grey levels, may be a fine texture.
+MOST_GRAIN = 12.0
+#: In a frame that is almost blank, this share of the places differs from its neighbours by less than so many grey
+#: levels, besides grain. The rest may be black bars, a watermark or a horizon.
+FLAT_SHARE, FLAT_STEP = 0.7, 0.5
+
+
+@dataclass(frozen=True)
+class Structure:
+    """What a frame shows besides a smooth background: `detail` (h, w, 3) in grey levels. Differences below `tolerance`
+    may be grain. `flat_share` of the frame has no edge."""
+
+    detail: np.ndarray
+    tolerance: float
+    flat_share: float
+
+    @property
+    def blank(self) -> bool:
+        return bool(np.abs(self.detail).max() < self.tolerance)
+
+
+def structure(frame: np.ndarray) -> Structure:
+    """The structure of a frame, uint8 (H, W, 3)."""
+    width = BLUR if min(frame.shape[:2]) >= MIN_SIDE else BLUR // 2
+    every = np.s_[width // 4 :: width // 2, width // 4 :: width // 2]
+    sigma = width / (2 * np.sqrt(np.pi))  # leaves as much noise as the mean of a square of that width
+    blurred = cv2.GaussianBlur(frame.astype(np.float32), (0, 0), sigma)[every]
+    grain = MAD * float(np.median(np.abs(frame[every] - blurred)))
+    by_grain = DEVIATIONS * min(grain, MOST_GRAIN) / width
+
+    rows, columns = blurred.shape[:2]
+    background = np.einsum("ij,jkc,kl->ilc", _smoothing(rows), blurred, _smoothing(columns), optimize=True)
+    across, down = np.abs(np.diff(blurred, axis=1))[1:], np.abs(np.diff(blurred, axis=0))[:, 1:]
+    flat = np.maximum(across, down).max(axis=-1) < FLAT_STEP + by_grain / 2
+    return Structure(blurred - background, CONTRAST + by_grain, float(flat.mean()) if flat.size else 1.0)
+
+
+@lru_cache(4)
+def _smoothing(n: int) -> np.ndarray:
+    """The matrix (n, n) that projects n values onto polynomials of DEGREE, or of a lower one if they are few."""
+    basis, _ = np.linalg.qr(np.vander(np.linspace(-1, 1, n), min(DEGREE, n // 4) + 1))
+    return (basis @ basis.T).astype(np.float32)
+
+
+def nothing_to_follow(before: Structure, after: Structure) -> bool:
+    """Whether no motion can be seen between two frames: one of them is blank, or they are almost blank and equal."""
+    if before.blank or after.blank:
+        return True
+    unchanged = np.abs(after.detail - before.detail).max() < max(before.tolerance, after.tolerance)
+    return bool(unchanged) and before.flat_share >= FLAT_SHARE
+
+
+class BlankPairs:
+    """Looks at a clip's frames while they are read. `by_stride` then says of each frame pair whether it has
+    `nothing_to_follow`: for neighbouring frames, and for every `interval`-th frame."""
+
+    def __init__(self, interval: int) -> None:
+        self.by_stride: dict[int, list[bool]] = {1: [], interval: []}
+
+    def watch(self, frames: Iterable[np.ndarray]) -> Iterator[np.ndarray]:
+        """The same frames."""
+        last: dict[int, Structure] = {}
+        for number, frame in enumerate(frames):
+            current = structure(frame)
+            for stride, pairs in self.by_stride.items():
+                if number % stride == 0:
+                    if stride in last:
+                        pairs.append(nothing_to_follow(last[stride], current))
+                    last[stride] = current
+            yield frame

@@ -1,0 +1,139 @@
+"""A student's own teacher, as it was in training: the same weights, fine-tune, guidance and negative prompt.
+
+A run's config.json says where all of these are. A student that has left its run has only names and checksums, so its
+teacher is looked for on the hub, in the working folder, and beside the student.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import UserError
+from pdmd.io.checksums import sha256
+from pdmd.run import read_config
+from pdmd.teachers import EMBEDDED, Compute, Teacher, Weights
+from pdmd.teachers.load import load_teacher
+from pdmd.teachers.model_files import STUDENT_FILE
+from pdmd.teachers.names import HUB_ID, Source
+from pdmd.teachers.pipeline_folder import has_sha256
+
+
+@dataclass(frozen=True)
+class Origin:
+    """What `load_teacher` needs for a student's teacher. None is the teacher's own default. `from_run`: a run's
+    settings say so, which are complete."""
+
+    teacher: str
+    guidance: Weights | None = None
+    negative_prompt: str | None = None
+    lora: Sequence[str] = ()
+    strength: float = 1.0
+    from_run: bool = False
+
+
+def origin_of(source: Source) -> Origin:
+    """Where a student's teacher is, and how it was set up. Raises UserError if its folder or a LoRA file is gone."""
+    assert source.student
+    recorded, run = source.student.teacher, source.folder.parent
+    try:
+        guidance = _guidance(recorded.get("guidance"))
+        if (run / "config.json").is_file() and (run / "metrics.jsonl").is_file():
+            return _origin_of_run(run, guidance)
+        fine_tune, negative_prompt = recorded.get("fine_tune") or {}, recorded.get("negative_prompt")
+        files = fine_tune.get("files", {})
+        return Origin(
+            teacher=_find_teacher(source),
+            guidance=guidance,
+            negative_prompt=None if negative_prompt is None else str(negative_prompt),
+            lora=tuple(_find_lora(name, checksum, source) for name, checksum in files.items()),
+            strength=float(fine_tune.get("strength", 1.0)),
+        )
+    except (AttributeError, TypeError, ValueError):
+        raise UserError(f"{source.folder / STUDENT_FILE} is damaged; export or train the student again") from None
+
+
+def _origin_of_run(run: Path, guidance: Weights | None) -> Origin:
+    config, _ = read_config(run)
+    return Origin(
+        teacher=config.teacher,
+        guidance=config.guidance_weights if guidance is None else guidance,
+        negative_prompt=config.negative_prompt,
+        lora=tuple(config.lora_files),
+        strength=config.teacher_lora_strength,
+        from_run=True,
+    )
+
+
+def load_origin(origin: Origin, source: Source, compute: Compute) -> Teacher:
+    """The teacher of the student `source`. Raises UserError if it cannot be loaded, or if it has changed since the
+    student was trained."""
+    try:
+        teacher = load_teacher(
+            origin.teacher, origin.guidance, None, compute, origin.negative_prompt, origin.lora, origin.strength
+        )
+    except UserError as error:
+        raise UserError(f"cannot load the teacher of {source.name}: {error}") from None
+    _check_unchanged(teacher, origin, source)
+    return teacher
+
+
+def _check_unchanged(teacher: Teacher, origin: Origin, source: Source) -> None:
+    assert source.student
+    recorded, identity = source.student.teacher, teacher.identity()
+    checksum = recorded.get("sha256")
+    if checksum != identity["sha256"] and not has_sha256(Path(identity["path"]), checksum):
+        changed = origin.teacher
+    elif _lora_checksums(recorded) != _lora_checksums(identity):
+        changed = ", ".join(origin.lora) or "the fine-tune"
+    else:
+        return
+    raise UserError(
+        f"{changed} is not what {source.name} was distilled from (its checksum differs); restore it, or name a "
+        "teacher with --model in place of --with-teacher"
+    )
+
+
+def _lora_checksums(identity: dict[str, Any]) -> list[str]:
+    return list((identity.get("fine_tune") or {}).get("files", {}).values())
+
+
+def _guidance(recorded: Any) -> Weights | None:
+    if recorded is None:
+        return None
+    return tuple(map(float, recorded)) if isinstance(recorded, list) else float(recorded)
+
+
+def _places(name: str, source: Source) -> list[Path]:
+    """Where a file or folder of this name may be: in the working folder, or beside the student."""
+    return [folder / Path(name).name for folder in (Path(), source.folder.parent)]
+
+
+def _find_teacher(source: Source) -> str:
+    from pdmd.teachers.card import stated_name  # loads diffusers
+
+    assert source.student
+    if source.student.lora:
+        return source.student.lora.base
+    name = stated_name(source.student.teacher)
+    if name in EMBEDDED or HUB_ID.fullmatch(name):
+        return name
+    for folder in _places(name, source):
+        if folder.is_dir() and folder.resolve() != source.folder.resolve():
+            return str(folder)
+    raise UserError(
+        f"cannot find the folder {name}, the teacher of {source.name}: give the student's run, or add --model with "
+        "that folder and leave out --with-teacher"
+    )
+
+
+def _find_lora(name: str, checksum: str, source: Source) -> str:
+    for file in _places(name, source):
+        if file.is_file() and sha256(file) == checksum:
+            return str(file)
+    raise UserError(
+        f"cannot find {name}, the fine-tune that {source.name} was distilled from: give the student's run, or put "
+        "that file beside the student's folder"
+    )

@@ -1,0 +1,62 @@
+"""Times the three parts of sampling: the text encoder, the denoising steps and the decoder."""
+
+from __future__ import annotations
+
+import platform
+import re
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import torch
+
+TEXT_ENCODER, DENOISING, DECODER = PARTS = ("text_encoder", "denoising", "decoder")
+
+
+class Stopwatch:
+    """Adds up the seconds of each part, and the samples that went through it."""
+
+    def __init__(self, device: torch.device) -> None:
+        self.device = device
+        self.seconds: defaultdict[str, float] = defaultdict(float)
+        self.samples: Counter[str] = Counter()
+
+    @contextmanager
+    def timing(self, part: str, samples: int) -> Iterator[None]:
+        """Count the time inside for a part. A GPU works asynchronously, so the clock waits for it at both ends."""
+        self._synchronize()
+        start = time.perf_counter()
+        yield
+        self._synchronize()
+        self.seconds[part] += time.perf_counter() - start
+        self.samples[part] += samples
+
+    def seconds_a_sample(self) -> dict[str, float]:
+        """The mean seconds of one sample in each part. At least one batch must have been timed."""
+        return {part: self.seconds[part] / self.samples[part] for part in PARTS}
+
+    def _synchronize(self) -> None:
+        accelerator = torch.accelerator.current_accelerator(check_available=True)
+        if accelerator and accelerator.type == self.device.type:
+            torch.accelerator.synchronize(self.device)
+
+
+def hardware(device: torch.device) -> str:
+    """What a device is, such as "NVIDIA H100 80GB HBM3" or "AMD EPYC, 2 threads". Times on the same hardware can be
+    compared."""
+    if device.type == "cuda":
+        return torch.cuda.get_device_name(device)
+    if device.type != "cpu":
+        return f"{device.type} of {_processor()}"
+    threads = torch.get_num_threads()
+    return f"{_processor()}, {threads} thread{'s' * (threads > 1)}"
+
+
+def _processor() -> str:
+    with suppress(OSError):
+        match = re.search(r"^model name\s*: (.+)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+        if match:
+            return match[1].strip()
+    return platform.processor() or platform.machine()

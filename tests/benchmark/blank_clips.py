@@ -1,0 +1,31 @@
+"""Clips that show nothing, as failed trainings make them. Each is a function of frames, height, width and a seed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import numpy as np
+
+
+def with_grain(picture: Callable[..., np.ndarray | float], grain: float = 2.0) -> Callable[..., np.ndarray]:
+    """`picture` gives grey levels from the frame's number, and x and y between -1 and 1."""
+
+    def clip(frames: int, height: int, width: int, seed: int = 0) -> np.ndarray:
+        number, y, x = np.meshgrid(range(frames), np.linspace(-1, 1, height), np.linspace(-1, 1, width), indexing="ij")
+        grey = picture(number, x, y) + np.random.default_rng(seed).normal(0, grain, x.shape)
+        return grey.clip(0, 255).astype(np.uint8)[..., None].repeat(3, axis=-1)
+
+    return clip
+
+
+BLANK_CLIPS = {
+    "grey": with_grain(lambda number, x, y: 128),
+    "grey without grain": with_grain(lambda number, x, y: 128, 0),
+    "grey with heavy grain": with_grain(lambda number, x, y: 128, 8),
+    "black": with_grain(lambda number, x, y: 4),
+    "a gradient": with_grain(lambda number, x, y: 128 + 60 * x),
+    "a vignette": with_grain(lambda number, x, y: 180 * np.cos(np.hypot(x, y) / 2) ** 4),
+    "flicker": with_grain(lambda number, x, y: 100 + 40 * (number % 2)),
+    "black bars": with_grain(lambda number, x, y: 128 * (abs(y) < 0.75)),
+    "a logo": with_grain(lambda number, x, y: 128 + 100 * ((x > 0.7) & (y > 0.8))),
+}

@@ -1,0 +1,77 @@
+"""RAFT reports motion in blank frames. They have to be found, and frames with real motion must not be."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from pathlib import Path
+
+import numpy as np
+import pytest
+from blank_clips import BLANK_CLIPS
+
+from pdmd.benchmark.features.estimators import Estimator, PairFlow
+from pdmd.benchmark.results.values import without_blank_frames
+from pdmd.benchmark.scores.blank_frames import nothing_to_follow, structure
+from pdmd.benchmark.scores.clip_motion import clip_motion
+from pdmd.media import read_video, write_video
+
+FILM = Path(__file__).parents[2] / "examples" / "base"
+
+
+def blank_pairs(frames: np.ndarray) -> list[bool]:
+    return [nothing_to_follow(*pair) for pair in pairwise(map(structure, frames))]
+
+
+@pytest.mark.parametrize("size", [(64, 64), (144, 256), (480, 832)])
+@pytest.mark.parametrize("kind", BLANK_CLIPS)
+def test_blank_clips_are_found_after_compression(kind, size, tmp_path) -> None:
+    write_video(tmp_path / "clip.mp4", BLANK_CLIPS[kind](3, *size), 8)
+    assert all(blank_pairs(read_video(tmp_path / "clip.mp4").frames))
+
+
+@pytest.mark.parametrize("file", sorted(FILM.iterdir()), ids=lambda file: file.stem)
+def test_a_film_is_not_blank_even_if_it_is_dim(file) -> None:
+    frames = read_video(file).frames[:4]
+    assert not any(blank_pairs(frames))
+    assert not any(blank_pairs(frames // 4))
+
+
+def test_a_small_bird_in_a_clear_sky_moves() -> None:
+    frames = BLANK_CLIPS["a gradient"](4, 480, 832)
+    for number, frame in enumerate(frames):
+        frame[200:206, 300 + 2 * number : 306 + 2 * number] = 20
+    assert not any(blank_pairs(frames))
+
+
+def test_the_built_in_world_moves(renderer) -> None:
+    clips = renderer.generate(["a small yellow circle moving left slowly on sand"] * 4, range(4), 5)
+    assert not any(any(blank_pairs(clip)) for clip in clips)
+
+
+class SeesMotionEverywhere(Estimator):
+    guesses_on_blank_frames = True
+
+    def pairs(self, frames, interval=1):
+        for number, frame in enumerate(frames):
+            flow = np.full((*frame.shape[:2], 2), (10, 0), np.float32)
+            if number:
+                yield PairFlow(flow, flow)
+            if number and number % interval == 0:
+                yield PairFlow(flow, flow, interval)
+
+
+def test_a_clip_that_turns_blank_keeps_the_motion_of_its_start() -> None:
+    """A student of image to video often shows its first frame, and then nothing."""
+    start = read_video(next(FILM.iterdir())).frames[:2]
+    frames = np.concatenate([start, BLANK_CLIPS["grey"](9, *start.shape[1:3])])
+    motion = clip_motion(frames, 16, SeesMotionEverywhere(), interval=2)
+    assert (motion.flow, motion.dynamic.dynamic) == (10, True)
+    assert (motion.without_blank.flow, motion.without_blank.dynamic.dynamic) == (1, False)
+
+
+def test_a_stored_result_without_the_columns_is_corrected_by_its_thumbnails() -> None:
+    row = {"optical_flow": "10.5", "optical_flow_dis": "0.2", "look": "0" * 64}
+    assert without_blank_frames(row, "optical_flow") == 0
+    assert without_blank_frames(row, "optical_flow_dis") is None
+    assert without_blank_frames(row | {"look": "0f" * 32}, "optical_flow") is None
+    assert without_blank_frames(row | {"optical_flow_without_blank": "10.5"}, "optical_flow") is None
