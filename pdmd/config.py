@@ -13,7 +13,7 @@ from typing import Annotated, Any, Literal
 from pdmd.errors import UserError, check_choices, check_known
 from pdmd.io.files import cache_folder, parse_toml
 from pdmd.io.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
-from pdmd.plan import METHODS, FakeSamples, Interval, Plan, Target, Weight, with_options
+from pdmd.plan import METHODS, FakeSamples, Interval, Plan, Regression, Target, WarmStart, Weight, with_options
 from pdmd.recipes import FOR_IMAGES, find_recipe
 from pdmd.teachers import Compute, Weights, faster_dtype
 from pdmd.teachers.names import lora_paths
@@ -33,7 +33,8 @@ ON_RESUME = (
 )
 #: Whoever sets one of these without a method means `phased`: they are about its phases or about F.
 OF_PHASED = (
-    *("phases", "boundary", "sgts", "interval", "early_steps", "pool", "pool_refresh"),
+    *("phases", "boundary", "sgts", "interval", "early_steps", "phase_steps", "pool", "pool_refresh"),
+    *("warm_start", "warm_start_method", "warm_start_lr"),
     *("fits", "image_fits", "reuse_sample", "target", "weight", "t_shift", "fake_samples"),
     *("fake", "fake_rank", "fake_alpha", "fake_lr", "fake_lr_width", "fake_experts"),
 )
@@ -77,11 +78,16 @@ class Config:
     fake_alpha: Positive = 8.0  # Alpha of F's adapters.
     fake_experts: bool = True  # F has an expert for each of the teacher's, as Wan2.2-A14B has two; false: only one.
     # Length and batch
-    generator_steps: Count = 400  # Updates of the student in total.
+    generator_steps: Count = 400  # Updates of the student in total, those of the warm start included.
     early_steps: CountOr0 = 0  # Updates in each phase but the last; 0 splits them evenly.
+    phase_steps: tuple[CountOr0, ...] = ()  # The same with a number for each of these phases, such as `[0]` for none.
     batch: Count = 16  # Samples per update, over all processes.
     accumulate: Count = 1  # Compute a batch in this many parts, to save memory.
     context: Count = 1  # This many processes share the tokens of one sample.
+    # Warm start
+    warm_start: CountOr0 = 0  # Updates by regression before the phases of a method with F: [why](train.md#warm-start).
+    warm_start_method: Regression = "path"  # The method of these updates: `path` or `trajectory`.
+    warm_start_lr: Positive | None = None  # Their learning rate, which falls to zero; by default `lr`.
     # Speed and memory
     dtype: Precision = "float32"  # Precision of matrix products and frozen weights; `auto` takes the faster one.
     checkpointing: bool = False  # Recompute activations in the backward pass: less memory, more time.
@@ -138,12 +144,40 @@ class Config:
             plan = make(**options)
         except ValueError as error:
             raise UserError(f"method {self.method}: {error}") from None
-        if self.generator_steps < len(plan.stages):
-            raise UserError(f"generator_steps {self.generator_steps} are fewer than the phases, {len(plan.stages)}")
-        if self.early_steps * (len(plan.stages) - 1) >= self.generator_steps:
-            raise UserError(f"early_steps {self.early_steps} leave none of {self.generator_steps} for the last phase")
+        if self.warm_start:
+            if not plan.has_fake:
+                raise UserError(f"method {self.method} is a regression already and takes no warm_start")
+            plan = replace(plan, warm_start=WarmStart(self.warm_start, self.warm_start_method))
+        self._check_lengths(len(plan.stages))
         names = "target", "weight", "fits", "ema", "t_shift", "fake_samples", "reuse_sample"
         return with_options(plan, **{name: getattr(self, name) for name in names})
+
+    def _check_lengths(self, stages: int) -> None:
+        """Raises UserError unless the updates can be shared among the warm start and so many stages."""
+        left = self.generator_steps - self.warm_start
+        total = f"generator_steps {self.generator_steps}"
+        total += f", less warm_start {self.warm_start}," if self.warm_start else ""
+        if not self.phase_steps:
+            if left < stages:
+                raise UserError(f"{total} are fewer than the phases, {stages}")
+            if self.early_steps * (stages - 1) >= left:
+                raise UserError(f"early_steps {self.early_steps} leave none of {left} for the last phase")
+        elif self.early_steps:
+            raise UserError("phase_steps and early_steps both set the updates of the early phases; leave one out")
+        elif len(self.phase_steps) != stages - 1:
+            raise UserError(
+                f"phase_steps takes a number for each phase but the last, which gets the rest: {stages - 1} for method "
+                f"{self.method}, not {len(self.phase_steps)}"
+            )
+        elif sum(self.phase_steps) > left:
+            raise UserError(f"{total} are fewer than phase_steps, {sum(self.phase_steps)}")
+
+    @property
+    def stage_lengths(self) -> tuple[int, ...]:
+        """The updates of each of the plan's stages. The last one has what the others and the warm start leave."""
+        stages, left = len(self.plan().stages), self.generator_steps - self.warm_start
+        early = self.phase_steps or (self.early_steps or left // stages,) * (stages - 1)
+        return (*early, left - sum(early))
 
     @property
     def guidance_weights(self) -> Weights | None:
@@ -200,7 +234,7 @@ def make_config(
     own = for_method(layers.stated, method, str(recipe)) | options
     base = for_method(layers.base, method, layers.name)
     untuned = {"tune": False} if own.keys() & {"attention", "compile", "keep_attention"} else {}
-    config = resolved(Config(**_with_rates_for(base, own) | untuned | own))
+    config = resolved(Config(**_with_lengths_for(_with_rates_for(base, own), own) | untuned | own))
     check_files(config)
     config.plan()
     return config
@@ -220,6 +254,22 @@ def _with_rates_for(recipe: Mapping[str, Any], own: Mapping[str, Any]) -> dict[s
             recipe["fake_lr_width"] = 0 if "fake_lr" in own else recipe["lr_width"]
         if "lr" in own:
             recipe["lr_width"] = 0
+    return recipe
+
+
+def _with_lengths_for(recipe: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
+    """The recipe, with a warm start that fits the user's `own` settings. It keeps its share of a shorter or longer run.
+    A run that starts from a student needs none, and `early_steps` shares out all updates. Without a warm start, every
+    phase has to be trained."""
+    recipe = dict(recipe)
+    if "warm_start" not in recipe:
+        return recipe
+    total = own.get("generator_steps", recipe["generator_steps"])
+    recipe["warm_start"] = recipe["warm_start"] * total // recipe["generator_steps"]
+    if own.get("start_from") or own.get("early_steps"):
+        recipe["warm_start"] = 0
+    if own.keys() & {"early_steps", "phases"} or not own.get("warm_start", recipe["warm_start"]):
+        recipe.pop("phase_steps", None)
     return recipe
 
 

@@ -2,7 +2,8 @@
 
 A student makes a sample in N steps. A phase is a stretch of these steps with a network of its own, the phase's expert.
 It goes from the noise level `start` down to s. Training has a stage for each phase, or one for all of them together. A
-training step computes its batch in parts, to save memory.
+training step computes its batch in parts, to save memory. A method with F can have a warm start: a first stage in which
+the student learns by regression, as in `path`. CausVid (arXiv 2412.07772) starts from regression, too.
 
 | method   | steps | phases | gradient through                 | t drawn from            | F's target |
 |----------|-------|--------|----------------------------------|-------------------------|------------|
@@ -25,7 +26,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from itertools import pairwise
+from itertools import groupby, pairwise
 from typing import Literal, get_args
 
 from pdmd.errors import check_choices, check_known
@@ -35,6 +36,7 @@ Target = Literal["exact", "naive", "x0"]
 Weight = Literal["paper", "normalised"]
 FakeSamples = Literal["stopped", "finished"]
 Along = Literal["line", "path"]
+Regression = Literal["path", "trajectory"]
 
 
 @dataclass(frozen=True)
@@ -71,6 +73,14 @@ class Phase:
 
 
 @dataclass(frozen=True)
+class WarmStart:
+    """So many `updates` by the `method` without F come before a plan's phases, and every expert starts from them."""
+
+    updates: int
+    method: Regression = "path"
+
+
+@dataclass(frozen=True)
 class Plan:
     """A method: its phases, F's target and the weight of the student's gradient.
 
@@ -97,6 +107,7 @@ class Plan:
     along: Along = "line"
     unit_gradients: bool = False
     reuse_sample: bool = False
+    warm_start: WarmStart | None = None
 
     def __post_init__(self) -> None:
         check_choices(self)
@@ -254,6 +265,20 @@ METHODS: dict[str, Callable[..., Plan]] = {
     "trajectory": trajectory,
     "path": path,
 }
+
+
+def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:
+    """The plan of a warm start. One network learns all steps, and the plan's experts then start from it. If the teacher
+    has several networks, whose noise levels end at `bounds`, the same holds for the experts that start as each of them.
+
+    A phase's `expert` is the first of the experts that it stands for."""
+    assert plan.warm_start
+    phases = []
+    for _, group in groupby(plan.phases, lambda phase: sum(plan.level(phase.expert) < bound for bound in bounds)):
+        first, *others = group
+        times = first.times + tuple(t for phase in others for t in phase.times[1:])
+        phases.append(Phase(times, times[-1], 1.0, first.expert, each_step=True))
+    return replace(METHODS[plan.warm_start.method](), phases=tuple(phases), interleaved=True)
 
 
 def with_options(plan: Plan, **options: object) -> Plan:

@@ -11,7 +11,6 @@ from pdmd.errors import UserError
 from pdmd.run import Run
 from pdmd.teachers.model_files import has_student
 from pdmd.training.checkpoints import last_step
-from pdmd.training.state import first_step
 
 
 def amended(run: Run, changes: Mapping[str, Any]) -> Config:
@@ -22,8 +21,8 @@ def amended(run: Run, changes: Mapping[str, Any]) -> Config:
     total = changes.get("generator_steps", config.generator_steps)
     if total != config.generator_steps:
         _check_length(run, total)
-        if len(config.plan().stages) > 1:
-            config = replace(config, early_steps=first_step(config, 1))
+        if len(config.plan().stages) > 1 and not config.phase_steps:
+            config = replace(config, early_steps=config.stage_lengths[0])
     config = resolved(replace(config, **changes))
     if changes.keys() & {"prompts", "teacher_lora"}:
         check_files(config)

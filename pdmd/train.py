@@ -14,19 +14,21 @@ from pdmd.config import Config
 from pdmd.draw import random_stream
 from pdmd.errors import UserError, during
 from pdmd.io.progress import Bars, no_bars
+from pdmd.plan import warm_start_plan
 from pdmd.prompt_files.prompt_file import Say
 from pdmd.run import Run
 from pdmd.scale import networks, processes
 from pdmd.step import fit_fake, fit_fake_on, reused_samples, update_student
 from pdmd.teachers import Teacher
-from pdmd.trainees import NotFinite
+from pdmd.trainees import Networks, NotFinite
 from pdmd.training import checkpoints
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
 from pdmd.training.health import Figures
 from pdmd.training.probe import Probe
+from pdmd.training.schedule import WARM_START, stage_name, stage_of
 from pdmd.training.signals import Signals
-from pdmd.training.state import State, stage_of
+from pdmd.training.state import State
 from pdmd.training.task import Task, teacher_of, write_student
 from pdmd.training.watch import StageWatch
 
@@ -150,12 +152,14 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bar
             report(step, config.generator_steps, stage, row)
             stuck = watch.stuck
 
-            # At the end of a stage its averaged weights count, and the next stage begins.
+            # At the end of a stage, the next one that has steps begins.
             if step == end:
                 watch = None
-                states.swap_average(state)
+                states.end_stage(task.teacher, config, state, stage)
                 if step < config.generator_steps:
-                    state = states.begin_stage(task.teacher, config, state.experts, stage + 1, step)
+                    state = _next_stage(task, state)
+                    if stage == WARM_START:
+                        tell(state.rates)
 
             # Save, and stop if there is a reason.
             stop = signals.waiting()
@@ -171,6 +175,12 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bar
                 raise UserError(f"stopped and saved at step {step}: {stuck}; {resume_anyway}")
     checkpoints.prune(run.checkpoints, config.keep)  # a run killed while it saved its last checkpoint saves no more
     return state
+
+
+def _next_stage(task: Task, state: State) -> State:
+    """The state at the start of the stage that the next step belongs to."""
+    stage, _ = stage_of(task.config, state.step)
+    return states.begin_stage(task.teacher, task.config, state.experts, stage, state.step)
 
 
 def _let_signals_stop(run: Run, task: Task, signals: Signals) -> None:
@@ -200,7 +210,8 @@ def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, Probe
             probe = Probe(teacher, batches.banks[teacher.frames].prompts, batches.split, reference, bars)
         if not (saved or reference):  # log them at once: for a large teacher they took hours
             run.log(0, **probe.reference.flat("teacher"))
-    state = _load_state(run, task) if saved else states.begin(teacher, config, start=task.start)
+    first_stage, _ = stage_of(config, 0)
+    state = _load_state(run, task) if saved else states.begin(teacher, config, first_stage, start=task.start)
     task.start.clear()
     return state, probe
 
@@ -209,16 +220,21 @@ def _load_state(run: Run, task: Task) -> State:
     """The state in the newest checkpoint."""
     checkpoint = checkpoints.newest(run.checkpoints)
     step = checkpoints.step_of(checkpoint)
-    stage, _ = stage_of(task.config, min(step, task.config.generator_steps - 1))
+    extended = step == run.finished_at  # then the checkpoint has the stage of the last step, not that of the next one
+    stage, _ = stage_of(task.config, step - 1 if extended else step)
     state = states.begin(task.teacher, task.config, stage, step)
     checkpoints.load(state, checkpoint)
-    if step == run.finished_at:  # a run ends with the averaged weights in place of the latest ones
+    if extended and stage != stage_of(task.config, step)[0]:
+        return _next_stage(task, state)
+    if extended:  # a run ends with the averaged weights in place of the latest ones
         states.swap_average(state)
     return state
 
 
 def train_step(task: Task, state: State, stage: int) -> dict[str, float]:
     """One training step: a few updates of F, if there is one, then one of the student. Returns what is logged."""
+    if stage == WARM_START:
+        return warm_start_step(task, state)
     start, config, plan, batches = time.perf_counter(), task.config, task.config.plan(), task.batches
     rng = random_stream(config.seed, 0, stage, state.step)
     phase = plan.stages[stage][int(torch.randint(len(plan.stages[stage]), (), generator=rng))]
@@ -251,8 +267,26 @@ def train_step(task: Task, state: State, stage: int) -> dict[str, float]:
     return row | {"seconds": time.perf_counter() - start}
 
 
+def warm_start_step(task: Task, state: State) -> dict[str, float]:
+    """One step of the warm start: each of the student's sampling steps learns by regression. Returns what is logged."""
+    start, config, batches = time.perf_counter(), task.config, task.batches
+    plan = warm_start_plan(config.plan(), task.teacher.bounds)
+    rng, frames = random_stream(config.seed, 6, state.step), batches.frames(state.step)
+    states.set_rate(state, config)
+    errors, norms = [], []
+    for phase in plan.phases:
+        nets = Networks(task.teacher, replace(state.expert, net=state.experts[phase.expert]), None)
+        batch = batches.draw_fresh(state, plan, phase, frames, rng)
+        with task.teacher.hold(nets.student.net):
+            update = update_student(nets, plan, phase, batch, config.accumulate, batches.split.before_part)
+        errors.append(float(processes.mean(update.gradient)))
+        norms.append(float(update.norm))
+    return {"gradient": sum(errors) / len(errors), "gradient_norm": max(norms), "seconds": time.perf_counter() - start}
+
+
 def _not_finite(run: Run, step: int, stage: int, name: NotFinite) -> Diverged:
     """Says which tensor is not finite, in which step and phase, and what to go back to."""
     saved = checkpoints.list_checkpoints(run.checkpoints)
     back = f"the last good checkpoint is {saved[-1]}" if saved else "there is no checkpoint yet"
-    return Diverged(f"{name} is not finite at step {step}, phase {stage + 1}; {back}; lower lr or fake_lr")
+    rates = "warm_start_lr" if stage == WARM_START else "lr or fake_lr"
+    return Diverged(f"{name} is not finite at step {step}, {stage_name(stage)}; {back}; lower {rates}")

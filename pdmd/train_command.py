@@ -210,7 +210,7 @@ def _load(config: Config, begun: str = "", folder: Path | None = None, checkpoin
     from pdmd.teachers import check_device
     from pdmd.teachers.names import needs_few_steps
     from pdmd.train import prepare
-    from pdmd.training.state import share_of_start
+    from pdmd.training.schedule import share_of_start
 
     def warn(text: str) -> None:
         print(f"warning: {visible(text)}")
@@ -257,6 +257,7 @@ def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | Non
     from pdmd import train as trainer
     from pdmd.io.progress import add_joint_bar, progress_bars, say
     from pdmd.scale import processes
+    from pdmd.training.schedule import stage_name
 
     config = task.config
     print(visible(f"training {config.method} from {config.teacher} into {run.folder}, by {settings}"))
@@ -272,7 +273,7 @@ def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | Non
             figures = f"{name} {loss:.3f}  |g| {row['gradient_norm']:.3f}{moved}"
             if "probe/fidelity" in row:
                 figures += f"  fidelity {row['probe/fidelity']:.2f}  distance {row['probe/distance']:.2f}"
-            progress.update(bar, completed=step, total=total, description=f"phase {stage + 1}, step", figures=figures)
+            progress.update(bar, completed=step, total=total, description=f"{stage_name(stage)}, step", figures=figures)
 
         def warn(text: str) -> None:
             say(progress, f"warning: {text}")

@@ -57,7 +57,7 @@ def page() -> str:
 
 def _cell(value: object) -> str:
     """A default as one would write it after `--set key=`."""
-    if value is None or value == "":
+    if value in (None, "", ()):
         return "–"
     return str(value).lower() if isinstance(value, bool) else f"{value:g}" if isinstance(value, float) else str(value)
 

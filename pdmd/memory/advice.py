@@ -21,6 +21,7 @@ from pdmd.errors import UserError, visible
 from pdmd.io.files import relative_path
 from pdmd.memory import estimate
 from pdmd.memory.machine import FEW, GB, GPU, GPUS, HOUR, disk_room, duration, read_gpus, room, speed
+from pdmd.memory.passes import updates_in_words
 from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_summary import summary
 from pdmd.teachers.names import HUB_ID
@@ -254,6 +255,7 @@ def dry_run(size: Size, config: Config, processes: int) -> str:
     updates = (
         f"{plan.fits} updates of F (fits={plan.fits}) and one of the student, each" if plan.has_fake else "one update"
     )
+    shares = updates_in_words(config)
     lines = [f"{f'GB of memory on {each}, at most':56}{most / GB:7.1f}"]
     for moment, taken in _largest_first(needed["moments"]):
         lines.append(f"  {moment:54}{taken / GB:7.1f}")
@@ -264,6 +266,7 @@ def dry_run(size: Size, config: Config, processes: int) -> str:
         f"{'GB on the disk':56}{needed['disk_bytes'] / GB:7.1f}",
         "",
         f"A training step has {updates} on {config.batch} samples (batch={config.batch}): {flops / 1e12:,.0f} TFLOP",
+        *([f"That is the mean over the updates: {shares}"] if shares else []),
         "",
         f"{'':9}{'enough memory':>15}{'a step':>10}{f'{config.generator_steps:,} steps':>14}"
         f"{'GPU hours':>12}{'dollars':>10}",

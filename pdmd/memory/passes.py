@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
+
+import numpy as np
 
 from pdmd.config import Config
+from pdmd.plan import Phase, Plan, warm_start_plan
 from pdmd.training.pool import has_pool
+from pdmd.training.schedule import stage_name
 
 #: A backward pass through a whole network costs this many forward passes.
 BACKWARD = 2
@@ -13,7 +17,7 @@ BACKWARD = 2
 
 @dataclass(frozen=True)
 class Passes:
-    """Passes for each sample of a training step, on average over the phases."""
+    """Passes for each sample of a training step, on average over a run's steps."""
 
     forward: float
     student_backward: float
@@ -23,30 +27,52 @@ class Passes:
 def passes(config: Config, guided: bool = True) -> Passes:
     """A `guided` teacher takes two forward passes for each answer."""
     plan, teacher = config.plan(), 2 if guided else 1
-    forward = student_backward = 0.0
-    for phase in plan.phases:
-        before = sum(earlier.steps for earlier in plan.before(phase))
-        if has_pool(config, phase):
-            forward += before * (config.pool_refresh is None)  # then each step adds a batch to the pool
-            before = 0
-        if plan.has_fake:
-            fresh_rollouts = plan.fits - plan.reuses_sample(phase)
-            forward += plan.fits + fresh_rollouts * (before + plan.rollout_steps(phase, of_fake=True))
-            forward += before + plan.rollout_steps(phase) + teacher + 1
-        else:
-            forward += before + phase.steps * (1 + teacher * plan.points)
-        student_backward += phase.steps if phase.full_graph or phase.each_step else 1
-    phases = len(plan.phases)
-    return Passes(forward / phases, student_backward / phases, plan.fits if plan.has_fake else 0)
+    by_phase = []  # the number of updates, and the passes of each
+    if plan.warm_start:
+        regression = warm_start_plan(plan)
+        by_phase.append((float(plan.warm_start.updates), _passes_of(regression, regression.phases[0], teacher)))
+    for phases, updates in zip(plan.stages, config.stage_lengths, strict=True):
+        for phase in phases:
+            pool = config if has_pool(config, phase) else None
+            by_phase.append((updates / len(phases), _passes_of(plan, phase, teacher, pool)))
+    means = np.average([astuple(each) for _, each in by_phase], axis=0, weights=[updates for updates, _ in by_phase])
+    return Passes(*means.tolist())
+
+
+def _passes_of(plan: Plan, phase: Phase, teacher: int, with_pool: Config | None = None) -> Passes:
+    """The passes of one update in a phase. An answer of the `teacher` takes so many. If the phase starts from a pool,
+    `with_pool` has its settings."""
+    forward, before = 0.0, sum(earlier.steps for earlier in plan.before(phase))
+    if with_pool:
+        forward += before * (with_pool.pool_refresh is None)  # then each step adds a batch to the pool
+        before = 0
+    if plan.has_fake:
+        fresh_rollouts = plan.fits - plan.reuses_sample(phase)
+        forward += plan.fits + fresh_rollouts * (before + plan.rollout_steps(phase, of_fake=True))
+        forward += before + plan.rollout_steps(phase) + teacher + 1
+    else:
+        forward += before + phase.steps * (1 + teacher * plan.points)
+    student_backward = phase.steps if phase.full_graph or phase.each_step else 1
+    return Passes(forward, student_backward, plan.fits if plan.has_fake else 0)
 
 
 def first_pools(config: Config) -> int:
     """The forward passes that fill each later phase's pool before its first step."""
     plan, total = config.plan(), 0
-    for phase in plan.phases:
-        if has_pool(config, phase):
+    for (phase, *_), updates in zip(plan.stages, config.stage_lengths, strict=True):
+        if updates and has_pool(config, phase):
             total += config.pool * sum(earlier.steps for earlier in plan.before(phase))
     return total
+
+
+def updates_in_words(config: Config) -> str:
+    """How a run's updates are shared, such as "32 in the warm start, 0 in phase 1, 166 in phase 2". Empty if
+    there is no warm start, and the phases share them evenly."""
+    if not (config.warm_start or config.phase_steps):
+        return ""
+    shares = [f"{config.warm_start:,} in the warm start"] if config.warm_start else []
+    shares += [f"{updates:,} in {stage_name(stage)}" for stage, updates in enumerate(config.stage_lengths)]
+    return ", ".join(shares)
 
 
 def network_calls(config: Config) -> int:

@@ -14,7 +14,7 @@ from torch.autograd.graph import saved_tensors_hooks
 from pdmd.config import Config
 from pdmd.memory.estimate import TRAINED, bytes_per_weight
 from pdmd.memory.machine import GB, duration
-from pdmd.memory.passes import first_pools, network_calls, passes
+from pdmd.memory.passes import first_pools, network_calls, passes, updates_in_words
 from pdmd.teachers import ddpm
 from pdmd.training.probe import PROMPTS, SEEDS
 
@@ -44,7 +44,7 @@ def figures(config: Config) -> dict[str, Any]:
     forward = _seconds(lambda: teacher.guided(x, t, None)) / rows
     backward = _seconds(train) / rows - forward
     step = config.batch * (each.forward * forward + (each.student_backward + each.fake_backward) * backward)
-    checks = config.generator_steps // config.probe_every + 1 if config.probe_every else 0
+    checks = sum(config.stage_lengths) // config.probe_every + 1 if config.probe_every else 0
     health = PROMPTS * SEEDS * (teacher.steps + checks * config.steps) if checks else 0
 
     parameters, experts = sum(p.numel() for p in net.parameters()), max(plan.experts) + 1
@@ -91,9 +91,11 @@ def _activations(net: nn.Module, run: Callable[[], Tensor]) -> int:
 def dry_run(config: Config, needs: dict[str, Any]) -> str:
     """What `pdmd train --dry-run` prints. `needs` are the run's `figures`."""
     where = f"{torch.get_num_threads()} CPU threads" if config.device == "cpu" else config.device
+    shares = updates_in_words(config)
     return "\n".join(
         [
             f"trains: a {config.method} student, in {config.generator_steps:,} updates of {config.batch} samples",
+            *([f"        {shares}"] if shares else []),
             f"costs:  {needs['network_calls']:,} network calls",
             f"takes:  about {duration(needs['seconds'])} on {where} in {config.dtype}, timed just now",
             f"needs:  about {needs['memory_bytes'] / GB:.1f} GB of memory, {needs['disk_bytes'] / GB:.1f} GB of disk",

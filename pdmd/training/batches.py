@@ -13,7 +13,7 @@ from pdmd.config import Config
 from pdmd.draw import EVERYWHERE, Batch, draw, draw_t, random_stream
 from pdmd.errors import during
 from pdmd.io.progress import Bars, no_bars
-from pdmd.plan import Phase
+from pdmd.plan import Phase, Plan
 from pdmd.prompt_files.prompt_file import Say
 from pdmd.rollout import simulate
 from pdmd.scale import processes
@@ -62,9 +62,20 @@ class Batches:
     def draw(self, state: State, phase: Phase, frames: int, rng: torch.Generator, level: float | None = None) -> Batch:
         """This process's rows of a batch. With `level` all t belong to the same expert of the teacher."""
         start, rows = self._starts(state, phase, frames, rng)
-        own = self.split.own(len(start))
-        batch = draw(self.plan, phase, start, rows, rng, answered(self.teacher.bounds, level))[own]
-        return replace(batch, cond=self.banks[frames].read(rows[own]))  # of 8 to 13 MB each for FLUX.2-klein
+        return self._own_rows(
+            draw(self.plan, phase, start, rows, rng, answered(self.teacher.bounds, level)), rows, frames
+        )
+
+    def draw_fresh(self, state: State, plan: Plan, phase: Phase, frames: int, rng: torch.Generator) -> Batch:
+        """`draw` for a phase of another plan, such as the warm start's. It never starts from a pool."""
+        z, rows = self._noise(self.config.batch, frames, rng)
+        start = self._simulate(state, plan.before(phase), z, rows, frames, len(z))
+        return self._own_rows(draw(plan, phase, start, rows, rng), rows, frames)
+
+    def _own_rows(self, batch: Batch, rows: Tensor, frames: int) -> Batch:
+        """This process's rows of a whole batch, with the conditions of their prompts."""
+        own = self.split.own(len(rows))
+        return replace(batch[own], cond=self.banks[frames].read(rows[own]))  # of 8 to 13 MB each for FLUX.2-klein
 
     def _starts(self, state: State, phase: Phase, frames: int, rng: torch.Generator) -> tuple[Tensor, Tensor]:
         """Samples (batch, ...) at the phase's start, and the number of each one's prompt."""

@@ -15,15 +15,19 @@ from torch import Tensor, nn
 
 from pdmd.config import Config
 from pdmd.draw import random_stream
+from pdmd.plan import warm_start_plan
 from pdmd.scale import networks
 from pdmd.teachers import Lora, Teacher, expert_at
 from pdmd.trainees import Networks, Trainee
 from pdmd.training.pool import Pool
+from pdmd.training.schedule import WARM_START, first_step, stage_of
 
 #: Devices on which torch runs AdamW as one operation.
 FUSED = ("cpu", "cuda", "mps", "xpu")
 #: With `lr_decay`, the student's rate rises over this many updates.
 WARM_UP = 3
+#: Adam's momentum in a warm start. Regression has no F that could fall behind.
+WARM_START_BETA1 = 0.9
 #: A network's parameters by name.
 Weights = dict[str, Tensor]
 
@@ -35,7 +39,7 @@ class State:
     `step` counts the updates of the student. `experts` are the student's networks; those of later phases are still
     copies of the teacher. `expert` and `fake` are in training; plans without F have no `fake`. `average` holds the
     expert's averaged weights by name, if the plan has any. `pools` has samples that the stage starts from, by their
-    number of frames.
+    number of frames. In a warm start, `expert` holds all networks that learn in it, by their numbers.
     """
 
     step: int
@@ -65,34 +69,6 @@ class State:
         return Networks(teacher, self.expert, fake, level)
 
 
-def stage_of(config: Config, step: int) -> tuple[int, int]:
-    """The stage of training that a step belongs to, and the step at which it ends. Every stage has `early_steps` steps,
-    or an even share of all steps; the last stage has the rest."""
-    count, each = len(config.plan().stages), _early_steps(config)
-    stage = min(step // each, count - 1)
-    return stage, config.generator_steps if stage == count - 1 else (stage + 1) * each
-
-
-def _early_steps(config: Config) -> int:
-    """The steps of each stage but the last."""
-    return config.early_steps or max(1, config.generator_steps // len(config.plan().stages))
-
-
-def first_step(config: Config, stage: int) -> int:
-    """The step at which a stage starts."""
-    return stage * _early_steps(config)
-
-
-def share_of_start(config: Config) -> float:
-    """The share of the weights that a stage starts from in the averaged weights at its end, where it is largest."""
-    shares, start = [], 0
-    while start < config.generator_steps:
-        _, end = stage_of(config, start)
-        shares.append(config.plan().ema ** (end - start))
-        start = end
-    return max(shares)
-
-
 def begin(teacher: Teacher, config: Config, stage: int = 0, step: int = 0, start: Sequence[Weights] = ()) -> State:
     """The state at the start of a stage. The experts are copies of the teacher, or have the weights in `start`."""
     experts = [networks.shard(net, teacher.device, config.context) for net in first_experts(teacher, config)]
@@ -104,7 +80,7 @@ def begin(teacher: Teacher, config: Config, stage: int = 0, step: int = 0, start
 
 def start_weights(teacher: Teacher, config: Config) -> list[Weights]:
     """The weights that `start_from` gives each expert. Raises UserError if that student does not fit."""
-    from pdmd.teachers.warm_start import start_from  # loads diffusers
+    from pdmd.teachers.start_from import start_from  # loads diffusers
 
     experts = first_experts(teacher, config)
     start_from(config.start_from, teacher, experts, [config.plan().level(k) for k in range(len(experts))])
@@ -123,6 +99,8 @@ def first_experts(teacher: Teacher, config: Config) -> list[nn.Module]:
 
 def begin_stage(teacher: Teacher, config: Config, experts: list[nn.Module], stage: int, step: int) -> State:
     """The state at the start of a stage: F starts anew from the teacher, and the other stages' experts are frozen."""
+    if stage == WARM_START:
+        return _begin_warm_start(teacher, config, experts, step)
     plan = config.plan()
     index, level = plan.stages[stage][0].expert, plan.fake_level(stage)
     for i, net in enumerate(experts):
@@ -139,6 +117,31 @@ def begin_stage(teacher: Teacher, config: Config, experts: list[nn.Module], stag
         Trainee(fake, _adamw(fake, config.fake_lr, fake_width, config), config.context) if fake else None,
         average,
     )
+
+
+def _begin_warm_start(teacher: Teacher, config: Config, experts: list[nn.Module], step: int) -> State:
+    """The state at the start of a warm start, which has no F and no EMA."""
+    regression = warm_start_plan(config.plan(), teacher.bounds)
+    trained = nn.ModuleDict({str(phase.expert): experts[phase.expert] for phase in regression.phases})
+    for k, net in enumerate(experts):
+        net.requires_grad_(str(k) in trained)
+    teacher.keep_on_device([trained], [net for k, net in enumerate(experts) if str(k) not in trained], 1.0)
+    with_momentum = replace(config, beta1=WARM_START_BETA1)
+    optimizer = _adamw(trained, config.warm_start_lr or config.lr, config.lr_width, with_momentum)
+    return State(step, experts, Trainee(trained, optimizer, config.context), None, None)
+
+
+def end_stage(teacher: Teacher, config: Config, state: State, stage: int) -> None:
+    """After a stage its EMA counts. After a warm start, every expert gets the weights of the network that learned its
+    steps."""
+    swap_average(state)
+    if stage != WARM_START:
+        return
+    plan = config.plan()
+    learned_by = dict(zip(plan.experts, warm_start_plan(plan, teacher.bounds).experts, strict=True))
+    for expert, source in learned_by.items():
+        for own, learned in zip(state.experts[expert].parameters(), state.experts[source].parameters(), strict=True):
+            own.data.copy_(learned.data)
 
 
 def first_fake(teacher: Teacher, config: Config, stage: int) -> nn.Module:
@@ -186,10 +189,10 @@ def rate_of(net: nn.Module, lr: float, width: int) -> float:
 
 
 def set_rate(state: State, config: Config) -> None:
-    """With `lr_decay`, give the student's optimiser its learning rate for the next update."""
-    if not config.lr_decay:
-        return
+    """With `lr_decay`, and in a warm start, give the student's optimiser its learning rate for the next update."""
     stage, end = stage_of(config, state.step)
+    if not (config.lr_decay or stage == WARM_START):
+        return
     start = first_step(config, stage)
     done = state.step - start
     share = min(1.0, (done + 1) / WARM_UP) * (1 - done / (end - start))

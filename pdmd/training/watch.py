@@ -15,7 +15,8 @@ from pdmd.trainees import finite
 from pdmd.training import state as states
 from pdmd.training.health import LEAST_DIVERSITY, MOST_SATURATED, FakeWatch, fake_lag
 from pdmd.training.probe import FIRST_LOOK, Headway, Probe
-from pdmd.training.state import State, first_step, stage_of
+from pdmd.training.schedule import WARM_START, first_step, stage_of
+from pdmd.training.state import State
 from pdmd.training.task import Task, write_student
 
 #: An earlier student counts as better than the last one if its gap (`Figures.gap`) is smaller by this much.
@@ -25,9 +26,11 @@ STUCK_SECONDS = 30 * 60
 
 
 class StageWatch:
-    """Watches one stage of a run, and warns. `stuck` is the reason to stop the run, once there is one."""
+    """Watches one stage of a run, and warns. `stuck` is the reason to stop the run, once there is one. A warm start
+    has no health checks: its experts only get their weights at its end."""
 
     def __init__(self, run: Run, task: Task, state: State, stage: int, probe: Probe | None, say: Say) -> None:
+        probe = None if stage == WARM_START else probe
         self.run, self.task, self.state, self.stage, self.probe, self.say = run, task, state, stage, probe, say
         self.start, self.end = first_step(task.config, stage), stage_of(task.config, state.step)[1]
         self.fake = FakeWatch()
