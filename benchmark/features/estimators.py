@@ -120,7 +120,8 @@ def upscale_label(name: str, height: int, width: int) -> str:
 def warp(image: np.ndarray, flow: np.ndarray, interpolation: int) -> np.ndarray:
     """Image (H, W) or (H, W, C) sampled at x + u. Outside the frame its border is repeated."""
     ends = flow + places(*flow.shape[:2])
-    return cv2.remap(image, ends, np.empty(0), interpolation, borderMode=cv2.BORDER_REPLICATE)
+    # The second map has to be None. OpenCV 5 reads from an empty array, unless the image has two channels.
+    return cv2.remap(image, ends, None, interpolation, borderMode=cv2.BORDER_REPLICATE)  # type: ignore[call-overload]
 
 
 @lru_cache(4)

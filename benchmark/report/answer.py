@@ -31,7 +31,7 @@ def summary(result: Result) -> str:
 def blank_note(metric: Metric) -> str:
     """How many of the clips that a dynamic degree counts are blank; empty if none is."""
     blank, dynamic = metric.details.get("blank_dynamic_clips"), metric.details.get("dynamic_clips")
-    return f"{blank} of {dynamic} dynamic clips are blank" if blank else ""
+    return f"{blank} of {dynamic} dynamic clips are blank or noise" if blank else ""
 
 
 def _in_words(metric: Metric) -> str:

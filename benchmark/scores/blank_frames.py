@@ -1,4 +1,4 @@
-"""Frames in which there is nothing to follow.
+"""Frames in which there is nothing to follow: blank ones, and noise that is new in every frame.
 
 RAFT has no way to say "I do not know". On a plain grey clip with a little grain it reports tens of pixels a frame, and
 a failed training often ends in such clips. The metrics stay RAFT's and VBench's. But each clip also gets the values
@@ -7,6 +7,7 @@ that it has if these frame pairs count as standing still, and comparisons use th
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import lru_cache
@@ -14,7 +15,8 @@ from functools import lru_cache
 import cv2
 import numpy as np
 
-from ..features.estimators import MIN_SIDE
+from ..features.estimators import MIN_SIDE, PairFlow, places, warp
+from ..metrics import magnitude
 
 #: Frames are blurred over about this many pixels a side, which removes most grain. Small frames get half.
 BLUR = 8
@@ -29,16 +31,20 @@ MOST_GRAIN = 12.0
 #: In a frame that is almost blank, this share of the places differs from its neighbours by less than so many grey
 #: levels, besides grain. The rest may be black bars, a watermark or a horizon.
 FLAT_SHARE, FLAT_STEP = 0.7, 0.5
+#: A large flow has a mean of at least so many pixels, and at least this share of the short side. It is a guess if more
+#: than UNEXPLAINED of the change between the frames is left once it is undone.
+LARGE_PIXELS, LARGE_SHARE, UNEXPLAINED = 1.5, 0.01, 0.8
 
 
 @dataclass(frozen=True)
 class Structure:
     """What a frame shows besides a smooth background: `detail` (h, w, 3) in grey levels. Differences below `tolerance`
-    may be grain. `flat_share` of the frame has no edge."""
+    may be grain. `flat_share` of the frame has no edge. Neighbouring places lie `spacing` pixels apart."""
 
     detail: np.ndarray
     tolerance: float
     flat_share: float
+    spacing: int
 
     @property
     def blank(self) -> bool:
@@ -58,7 +64,8 @@ def structure(frame: np.ndarray) -> Structure:
     background = np.einsum("ij,jkc,kl->ilc", _smoothing(rows), blurred, _smoothing(columns), optimize=True)
     across, down = np.abs(np.diff(blurred, axis=1))[1:], np.abs(np.diff(blurred, axis=0))[:, 1:]
     flat = np.maximum(across, down).max(axis=-1) < FLAT_STEP + by_grain / 2
-    return Structure(blurred - background, CONTRAST + by_grain, float(flat.mean()) if flat.size else 1.0)
+    flat_share = float(flat.mean()) if flat.size else 1.0
+    return Structure(np.ascontiguousarray(blurred - background), CONTRAST + by_grain, flat_share, width // 2)
 
 
 @lru_cache(4)
@@ -76,21 +83,39 @@ def nothing_to_follow(before: Structure, after: Structure) -> bool:
     return bool(unchanged) and before.flat_share >= FLAT_SHARE
 
 
+def explains_nothing(flow: np.ndarray, before: Structure, after: Structure) -> bool:
+    """Whether a flow (H', W', 2) in pixels is large, although moving by it does not turn one frame into the other."""
+    rows, columns = before.detail.shape[:2]
+    flow = cv2.resize(flow, (columns, rows), interpolation=cv2.INTER_AREA)
+    lengths = magnitude(flow)
+    if lengths.mean() < max(LARGE_PIXELS, LARGE_SHARE * before.spacing * min(rows, columns)):
+        return False
+    steps = flow / before.spacing
+    ends = steps + places(rows, columns)
+    inside = ((ends >= 0) & (ends <= (columns - 1, rows - 1))).all(axis=-1)
+    change = ((after.detail - before.detail) ** 2).sum(axis=-1)
+    left = ((warp(after.detail, steps, cv2.INTER_LINEAR) - before.detail) ** 2).sum(axis=-1)
+    return bool((lengths * np.where(inside, left, change)).sum() > UNEXPLAINED * (lengths * change).sum())
+
+
 class BlankPairs:
-    """Looks at a clip's frames while they are read. `by_stride` then says of each frame pair whether it has
-    `nothing_to_follow`: for neighbouring frames, and for every `interval`-th frame."""
+    """Looks at a clip's frames while an estimator reads them, and then judges each of the estimator's pairs: those of
+    neighbouring frames, and those of every `interval`-th frame."""
 
     def __init__(self, interval: int) -> None:
-        self.by_stride: dict[int, list[bool]] = {1: [], interval: []}
+        self.waiting: dict[int, deque[Structure]] = {1: deque(), interval: deque()}
 
     def watch(self, frames: Iterable[np.ndarray]) -> Iterator[np.ndarray]:
         """The same frames."""
-        last: dict[int, Structure] = {}
         for number, frame in enumerate(frames):
             current = structure(frame)
-            for stride, pairs in self.by_stride.items():
+            for stride, waiting in self.waiting.items():
                 if number % stride == 0:
-                    if stride in last:
-                        pairs.append(nothing_to_follow(last[stride], current))
-                    last[stride] = current
+                    waiting.append(current)
             yield frame
+
+    def is_blank(self, pair: PairFlow) -> bool:
+        """Whether the flow of the next pair is only a guess. The pairs of each stride must come in order."""
+        waiting = self.waiting[pair.stride]
+        before, after = waiting.popleft(), waiting[0]
+        return nothing_to_follow(before, after) or explains_nothing(pair.flow, before, after)

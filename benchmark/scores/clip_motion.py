@@ -79,7 +79,10 @@ def clip_motion(
     steadiness, camera = Steadiness(height, width, float(fps or 0)), CameraPath(height, width)
     lengths, scores = list[float](), list[float]()
     blank = BlankPairs(interval) if estimator.guesses_on_blank_frames else None
+    is_blank: dict[int, list[bool]] = {1: [], interval: []}
     for pair in estimator.pairs(blank.watch(frames) if blank else frames, interval):
+        if blank:
+            is_blank[pair.stride].append(blank.is_blank(pair))
         if pair.stride == 1:
             lengths.append(metrics.mean_magnitude(pair.flow))
             steadiness.add(pair.flow)
@@ -90,8 +93,8 @@ def clip_motion(
     motion = ClipMotion(fps, lengths, metrics.dynamic(scores, height, width), steadiness, camera)
     if blank is None:
         return motion
-    lengths = np.where(blank.by_stride[1], 0.0, lengths).tolist()
-    scores = np.where(blank.by_stride[interval], 0.0, scores).tolist()
+    lengths = np.where(is_blank[1], 0.0, lengths).tolist()
+    scores = np.where(is_blank[interval], 0.0, scores).tolist()
     without_blank = replace(motion, lengths=lengths, dynamic=metrics.dynamic(scores, height, width))
     return replace(motion, without_blank=without_blank)
 

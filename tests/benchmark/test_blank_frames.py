@@ -5,13 +5,14 @@ from __future__ import annotations
 from itertools import pairwise
 from pathlib import Path
 
+import cv2
 import numpy as np
 import pytest
 from blank_clips import BLANK_CLIPS
 
 from pdmd.benchmark.features.estimators import Estimator, PairFlow
 from pdmd.benchmark.results.values import without_blank_frames
-from pdmd.benchmark.scores.blank_frames import nothing_to_follow, structure
+from pdmd.benchmark.scores.blank_frames import explains_nothing, nothing_to_follow, structure
 from pdmd.benchmark.scores.clip_motion import clip_motion
 from pdmd.media import read_video, write_video
 
@@ -48,6 +49,19 @@ def test_the_built_in_world_moves(renderer) -> None:
     assert not any(any(blank_pairs(clip)) for clip in clips)
 
 
+@pytest.mark.parametrize("bars", [0, 40])
+def test_a_large_flow_counts_if_it_explains_the_next_frame(bars) -> None:
+    """Latents that are still noise decode to new blobs in every frame, in which RAFT sees more than in a fast pan."""
+    blobs = cv2.resize(np.random.default_rng(0).integers(0, 256, (36, 36, 3), np.uint8), (288, 288))
+    first, panned, new = (
+        np.pad(x, ((bars, bars), (0, 0), (0, 0))) for x in (blobs[:144, 20:], blobs[:144, :-20], blobs[144:, 20:])
+    )
+    flow = np.full((*first.shape[:2], 2), (20, 0), np.float32)
+    assert not explains_nothing(flow, structure(first), structure(panned))
+    assert explains_nothing(flow, structure(first), structure(new))
+    assert not explains_nothing(flow / 100, structure(first), structure(new))  # too small to tell
+
+
 class SeesMotionEverywhere(Estimator):
     guesses_on_blank_frames = True
 
@@ -62,7 +76,8 @@ class SeesMotionEverywhere(Estimator):
 
 def test_a_clip_that_turns_blank_keeps_the_motion_of_its_start() -> None:
     """A student of image to video often shows its first frame, and then nothing."""
-    start = read_video(next(FILM.iterdir())).frames[:2]
+    picture = read_video(FILM / "a_brook_runs_through_a_meadow.mp4").frames[0]
+    start = np.stack([picture[:, 10:], picture[:, :-10]])
     frames = np.concatenate([start, BLANK_CLIPS["grey"](9, *start.shape[1:3])])
     motion = clip_motion(frames, 16, SeesMotionEverywhere(), interval=2)
     assert (motion.flow, motion.dynamic.dynamic) == (10, True)

@@ -77,8 +77,8 @@ def _blank_frames(results: AlignedResults) -> Iterator[str]:
     base, student = (len(corrected_for_blank(side, FLOW)) for side in (results.base, results.student))
     if base or student:
         yield (
-            f"RAFT sees motion in blank frames: they count as still in {student} of the student's clips and in {base} "
-            "of the base's"
+            f"RAFT sees motion in blank frames and noise: such frames count as still in {student} of the student's "
+            f"clips and in {base} of the base's"
         )
 
 
