@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -258,17 +259,19 @@ def _with_rates_for(recipe: Mapping[str, Any], own: Mapping[str, Any]) -> dict[s
 
 
 def _with_lengths_for(recipe: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
-    """The recipe, with a warm start that fits the user's `own` settings. It keeps its share of a shorter or longer run.
-    A run that starts from a student needs none, and `early_steps` shares out all updates. Without a warm start, every
-    phase has to be trained."""
+    """The recipe, with a warm start that fits the user's `own` settings. It keeps its share of a shorter or longer run,
+    as far as the phases leave room. A run that starts from a student needs none, and then every phase is trained."""
     recipe = dict(recipe)
     if "warm_start" not in recipe:
         return recipe
-    total = own.get("generator_steps", recipe["generator_steps"])
-    recipe["warm_start"] = recipe["warm_start"] * total // recipe["generator_steps"]
-    if own.get("start_from") or own.get("early_steps"):
-        recipe["warm_start"] = 0
-    if own.keys() & {"early_steps", "phases"} or not own.get("warm_start", recipe["warm_start"]):
+    total = own.get("generator_steps", recipe.get("generator_steps", Config.generator_steps))
+    share = math.ceil(recipe["warm_start"] * total / recipe.get("generator_steps", Config.generator_steps))
+    if own.keys() & {"early_steps", "phases"}:
+        recipe.pop("phase_steps", None)
+    early_phases = (own.get("phases") or 2) - 1
+    early = own.get("phase_steps") or recipe.get("phase_steps") or [own.get("early_steps") or 1] * early_phases
+    recipe["warm_start"] = 0 if own.get("start_from") else max(0, min(share, total - sum(early) - 1))
+    if not own.get("warm_start", recipe["warm_start"]):
         recipe.pop("phase_steps", None)
     return recipe
 

@@ -129,6 +129,20 @@ def test_from_the_teacher_to_a_sheet_and_an_export(cli, tmp_path, teacher_folder
     assert not any(str(teacher_folder.parent) in text for text in texts)
 
 
+def test_the_card_samples_a_student_of_two_experts_in_plain_diffusers(cli, tmp_path, teacher_folder):
+    settings = "generator_steps=4", "batch=2", "pool=2", "probe_every=0", "lr=1e-3", "ema=0", "dtype=float32"
+    options = [f"--set={setting}" for setting in settings]
+    assert cli("train", "--teacher", teacher_folder, "--method", "phased", *options, "--out", "run") == 0
+    folder = tmp_path / "run" / "student"
+    code = [line[4:] for line in (folder / "README.md").read_text().splitlines() if line.startswith("    ")]
+    assert len(code) <= 10
+    names = {"FOLDER": folder}
+    with torch.random.fork_rng():
+        exec("\n".join(code).replace("x = torch.randn", "torch.manual_seed(3); x = torch.randn"), names)
+    ours = load_model(str(folder)).latents([""], [3])
+    assert torch.allclose((ours / 2 + 0.5).clamp(0, 1), names["image"], atol=1e-4)
+
+
 def test_a_resumed_run_ends_with_the_same_weights(cli, tmp_path, teacher_folder, monkeypatch):
     """In bfloat16 the weights have their channels last, and the rate depends on the step."""
     options = "--teacher", teacher_folder, *SHORT, "--set=dtype=bfloat16", "--set=generator_steps=4"

@@ -69,12 +69,13 @@ def test_a_recipes_warm_start_gives_way_to_the_users_settings(tmp_path):
     warm, first, second = lengths()
     assert warm > 0 == first
     assert lengths(f"generator_steps={2 * (warm + second)}") == (2 * warm, 0, 2 * second)
-    assert lengths("generator_steps=2") == (0, 1, 1)
+    assert lengths("generator_steps=2") == (1, 0, 1)
     assert (
         lengths("generator_steps=10", "start_from=warm") == lengths("generator_steps=10", "warm_start=0") == (0, 5, 5)
     )
     assert lengths("generator_steps=10", "early_steps=9") == (0, 9, 1)
     assert min(lengths("phases=4")) > 0
+    assert lengths("phases=4", "generator_steps=4") == (0, 1, 1, 1, 1)
 
 
 @pytest.mark.parametrize("method", WITH_F)

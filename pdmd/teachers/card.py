@@ -98,11 +98,19 @@ ONE_UNET = """FOLDER is this folder. The student works with exactly {steps} step
     pipe = DDIMPipeline.from_pretrained(FOLDER)
     pipe(num_inference_steps={steps}).images[0].save("image.png")
 """
-SEVERAL_UNETS = """The student has several U-Nets. diffusers loads only the first and makes wrong samples with it.
-pdmd routes each step to its U-Net. FOLDER is this folder.
+SEVERAL_UNETS = """The student has several U-Nets, and each makes some of its steps. diffusers' pipeline loads only the
+first and makes wrong samples with it, so run the steps yourself. FOLDER is this folder.
 
-    from pdmd.sample import load_model
-    pixels = load_model(FOLDER).generate([""], seeds=[0])  # uint8 (n, 1, H, W, 3)
+    import torch
+    from diffusers import DDIMScheduler, UNet2DModel
+    scheduler = DDIMScheduler.from_pretrained(FOLDER, subfolder="scheduler")
+    scheduler.set_timesteps({steps})
+    unets = [UNet2DModel.from_pretrained(FOLDER, subfolder=name) for name in {folders}]
+    x = torch.randn({shape})
+    with torch.no_grad():
+        for t, expert in zip(scheduler.timesteps, {experts}):
+            x = scheduler.step(unets[expert](x, t).sample, t, x).prev_sample
+    image = (x / 2 + 0.5).clamp(0, 1)
 """
 #: What LoRA files need, if their base is on the hub, ships with pdmd, or neither.
 ON_HUB = "These LoRA files fit `{}` on the hub, and no other model."
@@ -195,9 +203,11 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
     return (HEAD + {"pipeline": PIPELINE, "beside": BESIDE, "lora": LORA}[kind]).format(**values)
 
 
-def unconditional_card(student: StudentFile, shape: Sequence[int]) -> str:
-    """The model card for the student of an unconditional U-Net. `shape` is (channels, height, width)."""
+def unconditional_card(student: StudentFile, shape: Sequence[int], folders: Sequence[str]) -> str:
+    """The model card for the student of an unconditional U-Net. `shape` is (channels, height, width), and `folders`
+    hold its experts."""
     name, steps = stated_name(student.teacher), len(student.experts)
+    usage = ONE_UNET if student.expert_count == 1 else SEVERAL_UNETS
     return UNCONDITIONAL.format(
         base=f'base_model: "{name}"\n' if HUB_ID.fullmatch(name) else "",
         name=name,
@@ -205,5 +215,5 @@ def unconditional_card(student: StudentFile, shape: Sequence[int]) -> str:
         height=shape[1],
         width=shape[2],
         grid=", ".join(f"{t:.4g}" for t in student.grid),
-        usage=ONE_UNET.format(steps=steps) if student.expert_count == 1 else SEVERAL_UNETS,
+        usage=usage.format(steps=steps, shape=(1, *shape), folders=json.dumps(folders), experts=student.experts),
     )

@@ -63,7 +63,8 @@ def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], ste
     identity = without_path(teacher.identity()) | {"name": public_name(teacher.spec)}
     student = StudentFile([*levels.tolist(), 0.0], list(steps), identity)
     student.write(to)
-    (to / CARD).write_text(unconditional_card(student, teacher.shape(1)), encoding="utf-8")
+    card = unconditional_card(student, teacher.shape(1), expert_names(len(experts)))
+    (to / CARD).write_text(card, encoding="utf-8")
 
 
 def load_experts(source: Source, compute: Compute) -> tuple[Ddpm, list[nn.Module]]:
