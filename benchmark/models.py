@@ -40,18 +40,14 @@ def load_models(sources: Sequence[Source], sampling: Sampling, with_teacher: boo
     """The models, in order. `with_teacher` adds the students' teacher at the end, unless it is among them.
 
     Raises UserError if a model cannot be loaded, and if the students' teacher is gone or not the same for all."""
-    from pdmd.sample import load_source
+    from pdmd.sample import load_model
 
     students = [source for source in sources if source.student]
     origin = _common_origin(students, sampling) if with_teacher else None  # before minutes of loading
     models = []
     for source in sources:
-        if with_teacher and source.student:
-            models.append(load_source(source, compute=sampling.compute))
-        else:
-            models.append(
-                load_source(source, sampling.steps, sampling.guidance, sampling.compute, sampling.negative_prompt)
-            )
+        own = Sampling(sampling.compute) if with_teacher and source.student else sampling  # the rest is the teacher's
+        models.append(load_model(source.name, own.steps, own.guidance, own.compute, own.negative_prompt))
     if origin is None:
         return models
     teacher = _load_teacher(origin, students[0], models[sources.index(students[0])], sampling)

@@ -132,7 +132,7 @@ def test_a_run_says_what_it_builds_on_and_how_fast_a_whole_f_learns(tmp_path, cl
     said, progress = capsys.readouterr()
     assert "learning rates: student 0.0005, F 0.001\n" in progress
     assert f"into {out}, by {file} over the recipe mixture\n" in said
-    assert "F is trained whole, at a learning rate of 0.001\n" in said
+    assert "F is trained in full, at a learning rate of 0.001\n" in said
     assert find_recipe(None, "mixture").name == "the recipe mixture"
 
 

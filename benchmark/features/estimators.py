@@ -22,9 +22,6 @@ MIN_SIDE = 128
 class Estimator(Protocol):
     """Anything that a metric is computed with. Its label and provenance identify a result."""
 
-    #: Of an estimator of optical flow: whether it reports motion where there is nothing to see.
-    guesses_on_blank_frames: bool = False
-
     def label(self, height: int, width: int) -> str:
         """Its full name for frames of this size: architecture, weights, preprocessing."""
 
@@ -75,7 +72,8 @@ class PairFlow:
 
 
 class FlowEstimator(Estimator, Protocol):
-    """An optical-flow estimator. `suffix` is appended to the names of the metrics that use it."""
+    """An optical-flow estimator. `suffix` is appended to the names of the metrics that use it. One that reports
+    motion where there is nothing to see sets `guesses_on_blank_frames`: see scores/blank_frames.py."""
 
     @property
     def suffix(self) -> str: ...

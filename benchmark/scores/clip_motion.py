@@ -78,7 +78,7 @@ def clip_motion(
     height, width, frames = with_size(frames)
     steadiness, camera = Steadiness(height, width, float(fps or 0)), CameraPath(height, width)
     lengths, scores = list[float](), list[float]()
-    blank = BlankPairs(interval) if estimator.guesses_on_blank_frames else None
+    blank = BlankPairs(interval) if getattr(estimator, "guesses_on_blank_frames", False) else None
     is_blank: dict[int, list[bool]] = {1: [], interval: []}
     for pair in estimator.pairs(blank.watch(frames) if blank else frames, interval):
         if blank:

@@ -287,7 +287,9 @@ def test_several_results_share_a_table_and_a_page(images, tmp_path, cli) -> None
     assert (tmp_path / "both" / link).resolve() == images / "one" / "report.md"
     found = checked(tmp_path / "both" / "report.html")
     assert sum(tag == "img" for tag, _ in found.tags) == 2 * 3 * 8
-    assert "two against one fidelity: 1 worse" in " ".join(found.text.split())
+    assert re.search(
+        r"two against one: keeps .* 0 % of the fidelity .* fidelity: 1 worse", " ".join(found.text.split())
+    )
     assert "0.708" not in found.text  # the paper's: these numbers cannot stand beside it
     checked(images / "report.html")
 

@@ -148,7 +148,7 @@ def test_weights_that_are_nowhere_are_fetched_where_asked_for(renderer, tmp_path
 def test_only_networks_that_a_metric_uses_are_fetched(suite, domain, seeds, expected, tmp_path, monkeypatch) -> None:
     fetched = set()
     monkeypatch.setattr(measuring, "has_room", lambda device: True)
-    monkeypatch.setattr(measuring, "load", lambda name, weights, device, fetch: fetched.add(name))
+    monkeypatch.setattr(measuring, "fetch_missing", lambda names, paths: fetched.update(names) or {})
     media = Media(tmp_path, suite, "m", domain, (), seeds=seeds)
     measuring.load_networks(
         Request(get_suite(suite), [], tmp_path / "out", media=[tmp_path / "clips"], fetch=True), [media]

@@ -90,7 +90,7 @@ def test_a_file_that_changed_while_it_was_measured_has_no_stored_score(one_clip,
 
 #: What a small clip has, and the version of what measures it.
 NUMBERS = {
-    "optical_flow": (1, 2.4916),
+    "optical_flow": (2, 2.4916),
     "dynamic_degree": (1, 2.5743),  # of the fastest pixels
     "steadiness": (1, 0.99924),
     "camera_followed": (1, 0.12500),  # the camera's way to the right
