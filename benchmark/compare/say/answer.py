@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 import numpy as np
 
 from ... import stats
@@ -50,4 +52,5 @@ def _share_kept(change: Change, noun: str) -> str:
         share, low, high = change.student / change.base, interval.low, interval.high
     else:
         return ""
-    return f"{100 * share:.0f} % of the {noun} ({100 * low:.0f} to {100 * high:.0f})"
+    ends = "all prompts alike" if math.isclose(low, high) else f"{100 * low:.0f} to {100 * high:.0f}"
+    return f"{100 * share:.0f} % of the {noun} ({ends})"
