@@ -43,8 +43,9 @@ ENV = {"HF_HUB_OFFLINE": "1"}
 #: What a comparison is written as, and its file's ending.
 REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
 
-#: The demo takes so many of the motion suite's 220 prompts: seven batches. It takes all of the diversity suite.
-DEMO_PROMPTS = 56
+#: The demo takes so many of the motion suite's 220 prompts, and all of the diversity suite. The built-in model is
+#: faster in large batches, and this size divides both numbers of samples.
+DEMO_PROMPTS, DEMO_BATCH = 48, 24
 #: RAFT takes seconds for a clip on a CPU, so the regression session measures so many with it.
 RAFT_PROMPTS = 64
 
@@ -252,14 +253,15 @@ def demo(session: nox.Session) -> None:
 
     Further arguments go to `pdmd bench`: `nox -s demo -- --fetch` downloads the weights of the paper's metrics.
     """
-    session.log("on two cores: 2 minutes to install, 5 to train a student, 2 to compare it with its teacher")
+    session.log("on one core: 2 minutes to install, 8 to train a student, 2 to compare it with its teacher")
     install(session, "")
     run, out = Path("runs/demo"), Path("bench/demo")
     train(session, run, str(out), "sprites", "phased", "--set=probe_every=0")  # the benchmark validates it
     folders = {"motion": out, "diversity": out / "diversity"}
     env = {} if "--fetch" in session.posargs else ENV
     for suite, folder in folders.items():
-        options = [f"--suite={suite}", f"--model={run}", "--with-teacher", f"--limit={DEMO_PROMPTS}", f"--out={folder}"]
+        options = [f"--suite={suite}", f"--model={run}", "--with-teacher", f"--out={folder}"]
+        options += [f"--limit={DEMO_PROMPTS}", f"--batch-size={DEMO_BATCH}"]
         session.run("pdmd", "bench", *options, *session.posargs, env=env)
     lines = []
     for suite, folder in folders.items():
@@ -268,7 +270,8 @@ def demo(session: nox.Session) -> None:
         session.run("pdmd", "compare", *sides, *files, env=ENV, success_codes=[0, 1], silent=True)
         comparison = json.loads((folder / "regression.json").read_text(encoding="utf-8"))
         lines.append(f"{suite}: {comparison['answer']}")
-        lines.append(f"  gates: {comparison['verdict']}, in {folder / 'regression.html'}")
+        verdict = comparison["summary"][0].partition(" against sprites: ")[2]
+        lines.append(f"  regression report: {verdict} ({folder / 'regression.html'})")
     print("", "The 4-step student against its teacher", *lines, f"Open {out / 'report.html'}", sep="\n", flush=True)
 
 
