@@ -154,7 +154,7 @@ class Sampler(ABC):
             x = self.short_flow(x, cond.to(self.teacher.device))
         check_finite(x, self.name, seeds)
         with during("decoding"):
-            self.teacher.decode(x[:1])
+            self.teacher.decode(x)
 
     def _timing(self, part: str, samples: int) -> AbstractContextManager[None]:
         return self.stopwatch.timing(part, samples) if self.stopwatch else nullcontext()

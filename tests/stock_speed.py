@@ -10,8 +10,6 @@ from __future__ import annotations
 import sys
 import time
 
-from diffusers import DDIMPipeline, DDIMScheduler, UNet2DModel, WanPipeline
-
 from pdmd.benchmark.media.timed import speed_of, timing
 from pdmd.benchmark.speed import Speed, speedup
 from pdmd.sample import Sampler, load_model
@@ -20,18 +18,23 @@ from pdmd.teachers.ddpm import part_folder
 from pdmd.teachers.names import find_model
 
 BATCH = 8
+#: Batches are repeated for at least this long, since a short one is easily disturbed.
+SECONDS = 4
 PROMPTS = ["two small red circles moving left quickly on sand"] * BATCH
 
 
 def by_pdmd(model: Sampler) -> Speed:
     with timing(model) as stopwatch:
         model.warm_up(PROMPTS, range(BATCH))
-        model.generate(PROMPTS, range(BATCH))
+        while sum(stopwatch.seconds.values()) < SECONDS:
+            model.generate(PROMPTS, range(BATCH))
     return speed_of(model, stopwatch, BATCH, "")
 
 
 def by_diffusers(model: Sampler, name: str) -> float:
-    """The seconds of one sample in one call of the stock pipeline, after a call that warms it up."""
+    """The seconds of one sample in calls of the stock pipeline, after a call that warms it up."""
+    from diffusers import DDIMPipeline, DDIMScheduler, UNet2DModel, WanPipeline  # after pdmd, which torchvision needs
+
     teacher, steps = model.teacher, model.identity["steps"]
     if teacher.domain == UNCONDITIONAL:
         unet = UNet2DModel.from_pretrained(part_folder(teacher.folder, "unet"))
@@ -42,9 +45,11 @@ def by_diffusers(model: Sampler, name: str) -> float:
         arguments = teacher.stock_arguments | {"prompt": PROMPTS, "guidance_scale": model.identity["guidance"]}
     pipeline.set_progress_bar_config(disable=True)
     pipeline(num_inference_steps=2, output_type="np", **arguments)
-    start = time.perf_counter()
-    pipeline(num_inference_steps=steps, output_type="np", **arguments)
-    return (time.perf_counter() - start) / BATCH
+    start, samples = time.perf_counter(), 0
+    while time.perf_counter() - start < SECONDS:
+        pipeline(num_inference_steps=steps, output_type="np", **arguments)
+        samples += BATCH
+    return (time.perf_counter() - start) / samples
 
 
 def main(*names: str) -> None:

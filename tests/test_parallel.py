@@ -49,6 +49,7 @@ RUNS = {
         "wan",
         (*SMALL, *LORA, "fake=lora", "fake_rank=2", "pool=5", "checkpointing=true", "accumulate=2", "context={size}"),
     ),
+    "warm": ("phased", "wan", (*SMALL, *LORA, "fake=lora", "fake_rank=2", "pool=4", "phases=3", "warm_start=1")),
     "judged": ("phased", "mixture", (*SMALL, "batch=16", "pool=16", "probe_every=1")),
     "paper": ("phased", "wan", (*SMALL, *LORA, "fake=full", "pool=0", "accumulate=2", "checkpointing=true")),
 }
@@ -152,8 +153,8 @@ def folder(tmp_path_factory) -> Path:
 
 @pytest.fixture(scope="module")
 def two_processes(folder) -> tuple[str, list[str]]:
-    """Two processes train three runs, go on with the stopped one, and are stopped and killed themselves."""
-    return two_train(folder, "mixture", "half", disagree, faults)
+    """Two processes train four runs, go on with the stopped one, and are stopped and killed themselves."""
+    return two_train(folder, "mixture", "half", "warm", disagree, faults)
 
 
 def same_student(a: Path, b: Path) -> None:
@@ -170,6 +171,13 @@ def test_two_processes_exchange_weights_in_bfloat16(folder, two_processes):
     """As they do by the default recipe. One and two processes round in another order."""
     finish(start(folder, "one-half", "half"))
     same_losses(folder / "two-half", folder / "one-half", within=0.02)
+
+
+def test_two_processes_share_a_warm_start(folder, two_processes):
+    """Three experts start as the teacher's two networks, so one of them is copied from another's shards."""
+    finish(start(folder, "one-warm", "warm"))
+    same_losses(folder / "two-warm", folder / "one-warm", within=1e-3)
+    same_student(folder / "two-warm", folder / "one-warm")
 
 
 def test_processes_that_disagree_about_the_best_student_do_not_wait_for_each_other(folder, two_processes):
