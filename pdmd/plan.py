@@ -74,10 +74,11 @@ class Phase:
 
 @dataclass(frozen=True)
 class WarmStart:
-    """So many `updates` by the `method` without F come before a plan's phases, and every expert starts from them."""
+    """So many `updates` by a `method` without F come before a plan's phases, and every expert starts from them.
+    The method's own phases do not count: see `warm_start_plan`."""
 
     updates: int
-    method: Regression = "path"
+    method: Plan
 
 
 @dataclass(frozen=True)
@@ -278,7 +279,7 @@ def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:
         first, *others = group
         times = first.times + tuple(t for phase in others for t in phase.times[1:])
         phases.append(Phase(times, times[-1], 1.0, first.expert, each_step=True))
-    return replace(METHODS[plan.warm_start.method](), phases=tuple(phases), interleaved=True)
+    return replace(plan.warm_start.method, phases=tuple(phases), interleaved=True)
 
 
 def with_options(plan: Plan, **options: object) -> Plan:

@@ -12,6 +12,7 @@ from simulation.processes import fake_processes
 from simulation.run import Piece, measure, with_blocks
 from transformers import AutoTokenizer
 
+from pdmd import train
 from pdmd.benchmark.studies.gpu.blank import blank_teacher
 from pdmd.config import make_config
 from pdmd.memory import estimate, sizes
@@ -21,6 +22,9 @@ from pdmd.teachers.embeddings import Embeddings
 from pdmd.teachers.pipeline_folder import read_blueprint
 from pdmd.teachers.published import PUBLISHED, Blueprint
 from pdmd.teachers.wan import Wan
+from pdmd.training import state as states
+from pdmd.training.batches import Batches
+from pdmd.training.schedule import WARM_START
 
 pytestmark = pytest.mark.fault("a GPU that is not there")
 
@@ -156,3 +160,19 @@ def test_a_tensor_on_the_wrong_device_raises(tiny, monkeypatch):
     monkeypatch.setattr(Wan, "velocity", lambda self, net, x, t, cond: velocity(self, net, x, t, cond).cpu())
     with pytest.raises(RuntimeError, match="on the same device, but found at least two devices, cuda:0 and cpu"):
         one_block(tiny("wan2.1"))
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("family", ["wan2.1", "wan2.2"])
+def test_a_warm_start_goes_through_while_other_networks_wait_on_the_cpu(tiny, family, kind):
+    folder = str(tiny(family))
+    lengths = "warm_start=1", "generator_steps=3", "batch=2", "accumulate=2", "image_every=0", "prompt_count=1"
+    config = make_config("phased", folder, None, (*SETTINGS, *KINDS[kind], *lengths, "device=cuda"))
+    with fake_gpu(Meter()):
+        teacher = blank_teacher(folder, with_blocks(read_blueprint(folder), 1), config.compute)
+        state = states.begin(teacher, config, WARM_START)
+        train.train_step(train.Task(config, teacher, Batches(teacher, config)), state, WARM_START)
+        moments = [moment["exp_avg"] for moment in state.expert.optimizer.state.values()]
+        assert {moment.device.type for moment in moments} == {"cuda"}
+        states.end_stage(teacher, config, state, WARM_START)
+        assert states.begin_stage(teacher, config, state.experts, 0, 1).fake

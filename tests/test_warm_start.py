@@ -12,7 +12,7 @@ from pdmd import train as trainer
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.memory.passes import network_calls
-from pdmd.plan import METHODS, WarmStart, phased, warm_start_plan
+from pdmd.plan import METHODS, WarmStart, path, phased, warm_start_plan
 from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.teachers.mixture import Mixture
@@ -28,7 +28,7 @@ def logged(run) -> list[dict]:
 
 
 def test_one_network_learns_all_steps_unless_the_teacher_has_several():
-    plan = replace(phased(phases=4), warm_start=WarmStart(10))
+    plan = replace(phased(phases=4), warm_start=WarmStart(10, path()))
     (whole,) = warm_start_plan(plan).phases
     assert (whole.times, whole.expert) == (plan.grid, 0)
     regression = warm_start_plan(plan, bounds=[plan.grid[2]])

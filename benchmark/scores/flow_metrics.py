@@ -51,7 +51,8 @@ def dynamic_degree(motion: ClipMotion, clip: Item) -> float:
     if not motion.fps and clip.frames > 1:
         raise ValueError(NO_RATE)
     if motion.without_blank:
-        still_dynamic = motion.without_blank.dynamic.dynamic and any(motion.without_blank.lengths)
+        moves_at_all = any(motion.without_blank.lengths)  # VBench calls every clip of two frames dynamic
+        still_dynamic = moves_at_all and motion.without_blank.dynamic.dynamic
         clip.facts[WITHOUT_BLANK["dynamic_degree"]] = float(motion.dynamic.dynamic and still_dynamic)
     return float(motion.dynamic.dynamic)
 

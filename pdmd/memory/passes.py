@@ -30,21 +30,20 @@ def passes(config: Config, guided: bool = True) -> Passes:
     by_phase = []  # the number of updates, and the passes of each
     if plan.warm_start:
         regression = warm_start_plan(plan)
-        by_phase.append((float(plan.warm_start.updates), _passes_of(regression, regression.phases[0], teacher)))
+        by_phase.append((float(plan.warm_start.updates), _passes_of(config, regression, regression.phases[0], teacher)))
     for phases, updates in zip(plan.stages, config.stage_lengths, strict=True):
         for phase in phases:
-            pool = config if has_pool(config, phase) else None
-            by_phase.append((updates / len(phases), _passes_of(plan, phase, teacher, pool)))
+            by_phase.append((updates / len(phases), _passes_of(config, plan, phase, teacher)))
     means = np.average([astuple(each) for _, each in by_phase], axis=0, weights=[updates for updates, _ in by_phase])
     return Passes(*means.tolist())
 
 
-def _passes_of(plan: Plan, phase: Phase, teacher: int, with_pool: Config | None = None) -> Passes:
-    """The passes of one update in a phase. An answer of the `teacher` takes so many. If the phase starts from a pool,
-    `with_pool` has its settings."""
+def _passes_of(config: Config, plan: Plan, phase: Phase, teacher: int) -> Passes:
+    """The passes of one update in a phase of the run's plan or of its warm start. An answer of the `teacher` takes so
+    many."""
     forward, before = 0.0, sum(earlier.steps for earlier in plan.before(phase))
-    if with_pool:
-        forward += before * (with_pool.pool_refresh is None)  # then each step adds a batch to the pool
+    if before and has_pool(config, phase):
+        forward += before * (config.pool_refresh is None)  # then each step adds a batch to the pool
         before = 0
     if plan.has_fake:
         fresh_rollouts = plan.fits - plan.reuses_sample(phase)
