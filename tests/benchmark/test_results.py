@@ -141,6 +141,7 @@ def test_a_checkout_is_changed_by_its_code_and_not_by_what_reports_say(tmp_path,
 def test_a_result_does_not_name_the_home(cli, tmp_path, monkeypatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.delenv("TORCH_HOME")
+    monkeypatch.delenv("XDG_CACHE_HOME", raising=False)
     images = tmp_path / "images"
     for name in "abc":
         write_png(images / f"{name}.png", np.random.default_rng(ord(name)).integers(0, 255, (32, 32, 3), np.uint8))
