@@ -43,10 +43,10 @@ ENV = {"HF_HUB_OFFLINE": "1"}
 #: What a comparison is written as, and its file's ending.
 REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
 
-#: The demo takes so many of the motion suite's 220 prompts, and all of the diversity suite. The built-in model is
-#: faster in large batches, and this size divides both numbers of samples.
+#: The demo uses DEMO_PROMPTS of the motion suite's 220 prompts, and the whole diversity suite. Large batches are faster
+#: for the built-in model, and DEMO_BATCH divides the number of samples in both suites.
 DEMO_PROMPTS, DEMO_BATCH = 48, 24
-#: RAFT takes seconds for a clip on a CPU, so the regression session measures so many with it.
+#: RAFT takes seconds for a clip on a CPU, so the regression session limits it to this number of prompts.
 RAFT_PROMPTS = 64
 
 #: What `nox -s torture` runs.

@@ -22,6 +22,7 @@ PAIRS = 2**22  # of vectors that are compared at once
 OTHERS = 1000  # prompts that each one is told apart from, at most: so the time does not grow with their square
 SAME = 5e-7  # cosines that differ by less are equal
 LENGTH_TOLERANCE = 1e-3  # for an embedding, which should have length 1
+MAD = 1.4826  # turns a median absolute deviation into the standard deviation of a normal distribution
 ONE_FRAME = "a clip of one frame has no flow"
 QUOTED = re.compile(r'"([^"]*)"|“([^”]*)”')
 

@@ -1,4 +1,4 @@
-"""The models of `pdmd bench`: those that the user names, and with --with-teacher the students' own teacher."""
+"""Loads the models that `pdmd bench` measures. With --with-teacher it adds the students' own teacher."""
 
 from __future__ import annotations
 

@@ -154,7 +154,7 @@ class Config:
         return with_options(plan, **{name: getattr(self, name) for name in names})
 
     def _check_lengths(self, stages: int) -> None:
-        """Raises UserError unless the updates can be shared among the warm start and so many stages."""
+        """Raises UserError unless the updates can be shared between the warm start and the stages."""
         left = self.generator_steps - self.warm_start
         total = f"generator_steps {self.generator_steps}"
         total += f", less warm_start {self.warm_start}," if self.warm_start else ""

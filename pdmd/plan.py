@@ -274,10 +274,16 @@ def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:
 
     A phase's `expert` is the first of the experts that it stands for."""
     assert plan.warm_start
+
+    def teacher_network(phase: Phase) -> int:
+        return sum(plan.level(phase.expert) < bound for bound in bounds)
+
     phases = []
-    for _, group in groupby(plan.phases, lambda phase: sum(plan.level(phase.expert) < bound for bound in bounds)):
+    for _, group in groupby(plan.phases, teacher_network):
         first, *others = group
-        times = first.times + tuple(t for phase in others for t in phase.times[1:])
+        times = first.times
+        for phase in others:
+            times += phase.times[1:]
         phases.append(Phase(times, times[-1], 1.0, first.expert, each_step=True))
     return replace(plan.warm_start.method, phases=tuple(phases), interleaved=True)
 

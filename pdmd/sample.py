@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from itertools import pairwise
 from pathlib import Path
@@ -147,14 +147,11 @@ class Sampler(ABC):
         images: Sequence[np.ndarray] | None = None,
     ) -> None:
         """Run every network on this batch without timing it. The first call of a network is slower than later ones."""
-        x = noise(self.teacher, seeds, frames or self.teacher.frames)
-        with during("encoding the prompts"):
-            cond = self.teacher.encode(prompts, images)
-        with during("sampling"):
-            x = self.short_flow(x, cond.to(self.teacher.device))
-        check_finite(x, self.name, seeds)
-        with during("decoding"):
-            self.teacher.decode(x)
+        stopwatch, self.stopwatch = self.stopwatch, None
+        try:
+            self._decode(self._denoise(self.short_flow, prompts, seeds, frames, images), seeds)
+        finally:
+            self.stopwatch = stopwatch
 
     def _timing(self, part: str, samples: int) -> AbstractContextManager[None]:
         return self.stopwatch.timing(part, samples) if self.stopwatch else nullcontext()
@@ -166,11 +163,21 @@ class Sampler(ABC):
         frames: int | None = None,
         images: Sequence[np.ndarray] | None = None,
     ) -> Tensor:
+        return self._denoise(self.flow, prompts, seeds, frames, images)
+
+    def _denoise(
+        self,
+        flow: Callable[[Tensor, Cond], Tensor],
+        prompts: Sequence[str],
+        seeds: Sequence[int],
+        frames: int | None,
+        images: Sequence[np.ndarray] | None,
+    ) -> Tensor:
         x = noise(self.teacher, seeds, frames or self.teacher.frames)
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, len(x)):
             cond = self.teacher.encode(prompts, images)
         with during("sampling"), self._timing(DENOISING, len(x)):
-            return self.flow(x, cond.to(self.teacher.device))
+            return flow(x, cond.to(self.teacher.device))
 
     def encode_ahead(self, batches: Sequence[Sequence[str]]) -> None:
         """Encode the prompts of several calls of `generate` together, in place of those before: a text encoder can fill
@@ -186,7 +193,9 @@ class Sampler(ABC):
         images: Sequence[np.ndarray] | None = None,
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if a sample is not finite."""
-        x = self.latents(prompts, seeds, frames, images)
+        return self._decode(self.latents(prompts, seeds, frames, images), seeds)
+
+    def _decode(self, x: Tensor, seeds: Sequence[int]) -> np.ndarray:
         check_finite(x, self.name, seeds)
         with during("decoding"), self._timing(DECODER, len(x)):
             return self.teacher.decode(x)

@@ -89,7 +89,10 @@ class Generation:
 
     def samples(self) -> list[tuple[Prompt, int]]:
         """The prompt and the seed of each sample, in order."""
-        return [(prompt, seed) for prompt in self.prompts.prompts for seed in self.suite.seeds_of(prompt)]
+        samples = []
+        for prompt in self.prompts.prompts:
+            samples += [(prompt, seed) for seed in self.suite.seeds_of(prompt)]
+        return samples
 
     def identity(self, prompt: Prompt, seed: int) -> str:
         """The hash of everything that determines a sample."""
@@ -153,7 +156,9 @@ def generate(
 
         if text := outlook(model, size * len(mine), generation.suite.frames):
             print(text)
-    to_generate = [[wanted[key] for key in batch] for batch in mine]
+    to_generate = []
+    for batch in mine:
+        to_generate.append([wanted[key] for key in batch])
     for batch, videos in zip(mine, generate_batches(generation, to_generate), strict=True):
         for key, video in zip(batch, videos, strict=True):
             prompt, seed = wanted[key]
@@ -183,16 +188,21 @@ def generate_batches(generation: Generation, batches: Sequence[Sequence[tuple[Pr
         _call(model.warm_up, generation, filled[0])
     for number, (batch, rows) in enumerate(zip(batches, filled, strict=True)):
         if number % ENCODED == 0 and hasattr(model, "encode_ahead"):  # pdmd's own models have it
-            model.encode_ahead([[prompt.text for prompt, _ in rows] for rows in filled[number : number + ENCODED]])
+            upcoming = filled[number : number + ENCODED]
+            model.encode_ahead([_texts(rows) for rows in upcoming])
         videos = _call(model.generate, generation, rows)
         if videos.ndim != 5 or videos.dtype != np.uint8 or len(videos) != len(rows):
             raise ValueError(f"{model.name} returned {videos.dtype} {videos.shape} for {len(rows)} prompts")
         yield videos[: len(batch)]
 
 
+def _texts(rows: Sequence[tuple[Prompt, int]]) -> list[str]:
+    return [prompt.text for prompt, _ in rows]
+
+
 def _call(method: Callable[..., Any], generation: Generation, rows: Sequence[tuple[Prompt, int]]) -> Any:
     """Call a method with the arguments of `Model.generate` for these prompts and seeds."""
-    texts, seeds = [prompt.text for prompt, _ in rows], [seed for _, seed in rows]
+    texts, seeds = _texts(rows), [seed for _, seed in rows]
     images = [read_video(prompt.first_frame.path).frames[0] for prompt, _ in rows if prompt.first_frame]
     if images and "images" in signature(method).parameters:
         return method(texts, seeds, generation.suite.frames, images=images)

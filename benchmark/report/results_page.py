@@ -68,7 +68,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Se
         for fault, rows in faulty_rows(entry).items():
             faults[fault] += [row["id"] for row in rows]
     groups = by_diversity(by_label, texts) if still(saved) else by_motion(by_label, texts, faults)
-    published = [name for row in paper for name in row.values]
+    published = list(paper[0].values) if paper else []  # all rows of a suite have the same metrics
     return markup.render(
         "report/results.html.j2",
         title=f"{suite}: {', '.join(results)}",
@@ -84,7 +84,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Se
         kinds={name: spec(name) for name in ("fidelity", *published)}
         | {m.name: replace(spec(m.name), unit=m.unit, direction=m.direction) for m in metrics},
         paper=paper,
-        paper_columns=list(dict.fromkeys(published)),
+        paper_columns=published,
         citation=CITATION,
         paper_note=PAPER_NOTES.get(suite.split("-")[0], ""),
         note=note(suite),

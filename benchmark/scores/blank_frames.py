@@ -16,23 +16,21 @@ import cv2
 import numpy as np
 
 from ..features.estimators import MIN_SIDE, PairFlow, places, warp
-from ..metrics import magnitude
+from ..metrics import MAD, magnitude
 
 #: Frames are blurred over about this many pixels a side, which removes most grain. Small frames get half.
 BLUR = 8
-#: A gradient or a vignette is no structure: a polynomial of this degree in x and y is subtracted.
+#: The degree of the polynomial that is subtracted from a frame, to remove gradients and vignettes.
 DEGREE = 4
 #: A place stands out if it differs by these grey levels, plus this many standard deviations of the blurred grain.
 CONTRAST, DEVIATIONS = 4.0, 5.0
-#: Standard deviations of a normal distribution in its median absolute deviation.
-MAD = 1.4826
 #: More grain than this, in grey levels, may be a fine texture.
 MOST_GRAIN = 12.0
-#: In a frame that is almost blank, this share of the places differs from its neighbours by less than so many grey
-#: levels, besides grain. The rest may be black bars, a watermark or a horizon.
+#: A frame is almost blank if FLAT_SHARE of it is flat; the rest may be black bars, a watermark or a horizon. Flat means
+#: that neighbouring places differ by less than FLAT_STEP grey levels, apart from grain.
 FLAT_SHARE, FLAT_STEP = 0.7, 0.5
-#: A large flow has a mean of at least so many pixels, and at least this share of the short side. It is a guess if more
-#: than UNEXPLAINED of the change between the frames is left once it is undone.
+#: A flow is large if its mean length is at least LARGE_PIXELS and at least LARGE_SHARE of the short side. A large flow
+#: is a guess if warping by it leaves more than UNEXPLAINED of the difference between the frames.
 LARGE_PIXELS, LARGE_SHARE, UNEXPLAINED = 1.5, 0.01, 0.8
 
 

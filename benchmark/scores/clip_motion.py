@@ -15,7 +15,7 @@ import numpy as np
 
 from .. import metrics
 from ..features.estimators import FlowEstimator, with_size
-from ..metrics import ONE_FRAME, magnitude
+from ..metrics import MAD, ONE_FRAME, magnitude
 from .blank_frames import BlankPairs
 
 #: Of steadiness.
@@ -32,7 +32,6 @@ SPACING = 12  # pixels between the points of the fit; small frames use more poin
 ROWS = 40
 ROUNDS = 20
 TUKEY = 4.685  # deviations: points further off do not count
-MAD = 1.4826  # deviations, of a normal distribution, in its median absolute one
 EXACT = 1e-7  # of the short side: the least deviation, for flow that the fit explains fully
 SLIGHT = 0.02  # of the short side, over the whole clip: less motion hardly counts
 

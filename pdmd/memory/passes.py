@@ -27,14 +27,17 @@ class Passes:
 def passes(config: Config, guided: bool = True) -> Passes:
     """A `guided` teacher takes two forward passes for each answer."""
     plan, teacher = config.plan(), 2 if guided else 1
-    by_phase = []  # the number of updates, and the passes of each
+    updates: list[float] = []
+    passes_per_update = []
     if plan.warm_start:
         regression = warm_start_plan(plan)
-        by_phase.append((float(plan.warm_start.updates), _passes_of(config, regression, regression.phases[0], teacher)))
-    for phases, updates in zip(plan.stages, config.stage_lengths, strict=True):
+        updates.append(plan.warm_start.updates)
+        passes_per_update.append(astuple(_passes_of(config, regression, regression.phases[0], teacher)))
+    for phases, length in zip(plan.stages, config.stage_lengths, strict=True):
         for phase in phases:
-            by_phase.append((updates / len(phases), _passes_of(config, plan, phase, teacher)))
-    means = np.average([astuple(each) for _, each in by_phase], axis=0, weights=[updates for updates, _ in by_phase])
+            updates.append(length / len(phases))
+            passes_per_update.append(astuple(_passes_of(config, plan, phase, teacher)))
+    means = np.average(passes_per_update, axis=0, weights=updates)
     return Passes(*means.tolist())
 
 

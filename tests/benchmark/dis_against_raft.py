@@ -31,7 +31,7 @@ CUTS = {"base": (0, 4), "one-frame-later": (1, 4), "three-quarters-as-fast": (0,
 SHOT = 4 * FRAMES
 #: A shot has a cut if two frames differ by this many grey levels.
 CUT = 20
-#: Each student is judged this often, on so many of the prompts.
+#: Each student is judged DRAWS times, each time on DRAWN random prompts.
 DRAWS, DRAWN = 100, 20
 GATES = "optical_flow", "dynamic_degree", "steadiness"
 

@@ -23,7 +23,7 @@ from pdmd.media import read_video, write_png, write_video
 pytestmark = [pytest.mark.trained_weights, pytest.mark.filterwarnings("ignore")]  # VBench calls PyTorch in old ways
 
 FILM = Path(__file__).parents[2] / "examples" / "base"
-SIDE = 128  # the smallest frames that RAFT takes as they are
+SIDE = 128  # pixels; smaller frames are upscaled for RAFT
 
 
 def film(name: str) -> np.ndarray:

@@ -13,7 +13,7 @@ from ...report.answer import TOPICS
 from ..judge.comparison import Change, Comparison
 from . import words
 
-#: The topics of which one can say how much is kept, with what the answer calls them.
+#: The topics that the answer reports as a percentage of the base, and the word that it uses for each.
 KEPT = {"motion": "motion", "diversity": "diversity", "text": "readable words", "fidelity": "fidelity"}
 
 
