@@ -260,7 +260,8 @@ def _with_rates_for(recipe: Mapping[str, Any], own: Mapping[str, Any]) -> dict[s
 
 def _with_lengths_for(recipe: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
     """The recipe, with a warm start that fits the user's `own` settings. It keeps its share of a shorter or longer run,
-    as far as the phases leave room. A run that starts from a student needs none, and then every phase is trained."""
+    as far as the phases leave room. A run that starts from a student needs none, and then every phase is trained.
+    The recipe's boundary between the phases holds only for its own numbers of steps and phases."""
     recipe = dict(recipe)
     if "warm_start" not in recipe:
         return recipe
@@ -268,6 +269,8 @@ def _with_lengths_for(recipe: Mapping[str, Any], own: Mapping[str, Any]) -> dict
     share = math.ceil(recipe["warm_start"] * total / recipe.get("generator_steps", Config.generator_steps))
     if own.keys() & {"early_steps", "phases"}:
         recipe.pop("phase_steps", None)
+    if own.keys() & {"steps", "phases"}:
+        recipe.pop("boundary", None)
     early_phases = (own.get("phases") or 2) - 1
     early = own.get("phase_steps") or recipe.get("phase_steps") or [own.get("early_steps") or 1] * early_phases
     recipe["warm_start"] = 0 if own.get("start_from") else max(0, min(share, total - sum(early) - 1))
