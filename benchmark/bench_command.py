@@ -95,7 +95,9 @@ class Options:
     flow: Annotated[
         str | None, typer.Option(help="dis-1 or dis-2, which need no weights.  [RAFT if its weights are there]")
     ] = None
-    steps: Annotated[int | None, typer.Option(help="A teacher's sampling steps.")] = None
+    steps: Annotated[int | None, typer.Option(help="A teacher's sampling steps; without prompts, the reference's.")] = (
+        None
+    )
     guidance: Annotated[float | None, typer.Option(help="A teacher's guidance weight w.")] = None
     negative_prompt: Annotated[
         str | None, typer.Option(help="A teacher's negative prompt.  [the family's default]")
@@ -329,12 +331,13 @@ def _bench_unconditional(options: Options, sources: Sequence[Source]) -> dict[st
         raise UserError(f"{out} holds the result of a suite; give another --out")
     if own_shard().rank > 0:
         return {}
-    from .sets import ladder, report
+    from .sets import report, unconditional
 
     encoder = features.load("dinov2", weights, options.device, fetch=True)  # nothing can be measured without it
     compute = compute_in(options.device, options.dtype or faster_dtype(options.device))
-    images = options.limit or ladder.IMAGES
-    comparison = ladder.bench(sources, encoder, compute, images, options.steps, options.batch_size, options.quiet)
+    images = options.limit or unconditional.IMAGES
+    steps, batch_size = options.steps, options.batch_size
+    comparison = unconditional.bench(sources, encoder, compute, images, steps, batch_size, options.quiet)
     report.write(comparison, out)
     report.show(comparison)
     print(f"report: {visible(out / 'report.md')} and report.html")

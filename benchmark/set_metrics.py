@@ -1,11 +1,12 @@
 """How close one set of embeddings is to a reference set. docs/metrics.md defines the metrics.
 
-Embeddings are rows of length 1. Intervals come from the delete-a-group jackknife over both sets, so they include the
-luck of the reference's draw.
+Embeddings are rows of length 1. Intervals come from a jackknife over both sets, so they include the luck of the
+reference's draw.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
@@ -16,6 +17,8 @@ from .stats import LEVEL
 
 NEIGHBOURS = 5  # as Naeem et al. recommend for coverage (arXiv 2002.09797)
 GROUPS = 20  # of the jackknife
+SUBSETS = 40  # random choices of groups, where the jackknife leaves out several
+QUANTILE = float(special.stdtrit(GROUPS - 1, (1 + LEVEL) / 2))
 #: A set needs an image in each group. Above MOST, comparing all pairs would take longer than embedding them.
 FEWEST, MOST = GROUPS, 10_000
 ROWS = 1024  # of a matrix of all pairs that are in memory at once
@@ -55,6 +58,16 @@ def kernel_distance(reference: np.ndarray, samples: np.ndarray) -> float:
     expected value is 0 for two draws of one distribution, whatever their sizes."""
     across = _kernel_sum(reference, samples) / (len(reference) * len(samples))
     return 1000 * (_kernel_mean_within(reference) + _kernel_mean_within(samples) - 2 * across)
+
+
+def paired_kernel_distance(twins: np.ndarray, samples: np.ndarray) -> float:
+    """`kernel_distance` for two sets whose rows come from the same noises, in the same order.
+
+    It leaves out the kernel between each sample and its twin, which makes it unbiased (Gretton et al., JMLR 2012,
+    lemma 6). The luck of the noises then cancels as far as the samples resemble their twins."""
+    between_twins = ((1 + (twins * samples).sum(1, dtype=np.float64)) ** 3).sum()
+    across = float(_kernel_sum(twins, samples) - between_twins) / (len(samples) * (len(samples) - 1))
+    return 1000 * (_kernel_mean_within(twins) + _kernel_mean_within(samples) - 2 * across)
 
 
 def frechet_distance(reference: np.ndarray, samples: np.ndarray) -> float:
@@ -101,16 +114,55 @@ def precision(reference: np.ndarray, samples: np.ndarray) -> float:
 SetMetric = Callable[[np.ndarray, np.ndarray], float]
 
 
-def replicates(metric: SetMetric, reference: np.ndarray, samples: np.ndarray) -> np.ndarray:
-    """The metric (GROUPS,) without each group of both sets in turn. Row i belongs to group i mod GROUPS, so two sets
-    from the same seeds lose the same seeds, and the difference of their replicates is paired."""
-    reference_groups, sample_groups = np.arange(len(reference)) % GROUPS, np.arange(len(samples)) % GROUPS
-    values = [metric(reference[reference_groups != group], samples[sample_groups != group]) for group in range(GROUPS)]
-    return np.array(values)
+@dataclass(frozen=True)
+class Jackknife:
+    """Estimates a metric's error by computing it again without `left_out` of the GROUPS groups of both sets.
+
+    Row i belongs to group i mod GROUPS. So two sets from the same seeds lose the same seeds, and the difference of
+    their replicates is paired."""
+
+    left_out: int
+
+    def kept_groups(self) -> np.ndarray:
+        """For each replicate, which groups it keeps: bool (replicates, GROUPS)."""
+        if self.left_out == 1:
+            return ~np.eye(GROUPS, dtype=bool)
+        rng = np.random.default_rng(0)
+        return np.array([rng.permutation(GROUPS) >= self.left_out for _ in range(SUBSETS)])
+
+    def replicates(self, metric: SetMetric, reference: np.ndarray, samples: np.ndarray) -> np.ndarray:
+        """The metric (replicates,) on each choice of groups."""
+        reference_groups, sample_groups = np.arange(len(reference)) % GROUPS, np.arange(len(samples)) % GROUPS
+        values = []
+        for kept in self.kept_groups():
+            values.append(metric(reference[kept[reference_groups]], samples[kept[sample_groups]]))
+        return np.array(values)
+
+    def variance(self, replicates: np.ndarray) -> float:
+        """The variance of the metric on the whole sets (Shao and Wu, Annals of Statistics, 1989)."""
+        return float((GROUPS - self.left_out) / self.left_out * replicates.var())
+
+    def interval(self, value: float, replicates: np.ndarray, low: float = -np.inf) -> Estimate:
+        """A value with its symmetric interval, cut at the metric's lower limit."""
+        margin = QUANTILE * math.sqrt(self.variance(replicates))
+        return Estimate(value, max(low, value - margin), value + margin)
+
+    def share_interval(self, share: float, replicates: np.ndarray, rows: int) -> Estimate:
+        """A share of so many rows with its interval. Near 0 and 1 the replicates hardly vary, so the interval is
+        widened to hold Wilson's for independent rows."""
+        symmetric, wilson = self.interval(share, replicates), _wilson(share, rows)
+        return Estimate(share, max(0.0, min(symmetric.low, wilson.low)), min(1.0, max(symmetric.high, wilson.high)))
 
 
-def with_interval(value: float, without_group: np.ndarray, low: float = -np.inf, high: float = np.inf) -> Estimate:
-    """A value with the jackknife interval from its `replicates`, cut at the metric's limits."""
-    error = np.sqrt((GROUPS - 1) * without_group.var())
-    half = float(special.stdtrit(GROUPS - 1, (1 + LEVEL) / 2) * error)
-    return Estimate(value, max(low, value - half), min(high, value + half))
+def _wilson(share: float, rows: int) -> Estimate:
+    """Wilson's interval for a share of independent rows. scipy.stats has it too, but is slow to import."""
+    pull = float(special.ndtri((1 + LEVEL) / 2)) ** 2 / rows
+    centre = (share + pull / 2) / (1 + pull)
+    margin = math.sqrt(pull * share * (1 - share) + pull**2 / 4) / (1 + pull)
+    return Estimate(share, centre - margin, centre + margin)
+
+
+#: For the distances, which change smoothly with each row.
+SMOOTH = Jackknife(left_out=1)
+#: For metrics that count nearest neighbours. Leaving out one group overstates their error by up to a factor of two.
+COUNTING = Jackknife(left_out=8)

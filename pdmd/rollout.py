@@ -89,14 +89,16 @@ def along_line(teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: 
 
 
 @torch.no_grad()
-def along_path(teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int) -> Tensor:
+def along_path(
+    teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int, shrink: float = SHRINK
+) -> Tensor:
     """The guided teacher's mean velocity (n, ...) on its own path from x at noise level t down to s, in `points` small
-    steps. The student's velocity v plays no part.
+    steps. The student's velocity v plays no part. On the way to s = 0 the steps shrink with the power `shrink`.
 
     The steps are of second order at one call each: the Adams-Bashforth rule predicts a step, and the velocity at its
     end first corrects that step by the trapezoidal rule and then predicts the next one.
     """
-    power = SHRINK if s == 0 else 1.0
+    power = shrink if s == 0 else 1.0
     levels = [s + (t - s) * (1 - k / points) ** power for k in range(points + 1)]
     x_u, v_u = x, teacher.guided(x, x.new_full((len(x),), t), cond)
     predicted = euler(x_u, v_u, t, levels[1])

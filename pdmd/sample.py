@@ -16,6 +16,7 @@ from torch import Tensor, nn
 from pdmd.errors import UserError, during
 from pdmd.flow import euler
 from pdmd.io.progress import Update
+from pdmd.rollout import SHRINK, along_path
 from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import Compute, Cond, Teacher
 from pdmd.teachers.load import load_student, load_teacher
@@ -224,6 +225,21 @@ class Guided(Sampler):
     @property
     def network_calls(self) -> int:
         return self.teacher.network_calls(self.steps)
+
+
+class PredictorCorrector(Guided):
+    """The guided teacher by the second-order rule of `along_path`, which takes one velocity for each step."""
+
+    def __init__(self, teacher: Teacher, steps: int, compute: Compute | None = None, shrink: float = SHRINK) -> None:
+        super().__init__(teacher, steps, compute)
+        self.shrink = shrink
+
+    @property
+    def identity(self) -> dict[str, Any]:
+        return super().identity | {"sampler": "predictor-corrector", "shrink": self.shrink}
+
+    def flow(self, x: Tensor, cond: Cond) -> Tensor:
+        return euler(x, along_path(self.teacher, x, x, cond, 1.0, 0.0, self.steps, self.shrink), 1.0, 0.0)
 
 
 class Student(Sampler):

@@ -4,10 +4,8 @@ import json
 from itertools import pairwise
 from pathlib import Path
 
-import numpy as np
 import pytest
 import torch
-from converged_teacher import REFERENCE
 from diffusers import DDIMPipeline, DDIMScheduler, DDPMScheduler
 from huggingface_hub import try_to_load_from_cache
 from safetensors.torch import load_file
@@ -15,9 +13,6 @@ from tiny_pipelines import unconditional
 
 from pdmd import train as trainer
 from pdmd.benchmark.features import weights
-from pdmd.benchmark.features.dino import Dinov2
-from pdmd.benchmark.set_metrics import kernel_distance
-from pdmd.benchmark.sets.ladder import SECOND_DRAW
 from pdmd.config import make_config
 from pdmd.flow import euler, time_grid
 from pdmd.media import read_video
@@ -262,9 +257,8 @@ def test_the_recipe_brings_the_published_model_close_to_its_own_50_steps(cli, tm
 @published
 @pytest.mark.skipif(DINOV2 is None, reason="facebook/dinov2-small is not in the cache")
 def test_the_recipe_of_phased_dmd_comes_close_to_the_converged_teacher(cli, tmp_path):
-    """The whole run. The student of reports/race has a kernel distance of 52 on these seeds."""
-    assert cli("train", "--teacher", Path(PUBLISHED).parent, "--method", "phased", "--out", "run") == 0
-    student, encoder = load_model(str(tmp_path / "run")), Dinov2(DINOV2)
-    seeds = np.arange(SECOND_DRAW, SECOND_DRAW + 256).reshape(-1, 8).tolist()
-    embeddings = np.concatenate([encoder.embed(student.generate([""] * 8, batch)[:, 0]) for batch in seeds])
-    assert kernel_distance(np.load(REFERENCE)["embeddings"].astype(np.float32), embeddings) < 90
+    """The whole run, and its benchmark. The limit leaves room for the three students of reports/race."""
+    teacher = Path(PUBLISHED).parent
+    assert cli("train", "--teacher", teacher, "--method", "phased", "--out", "run") == 0
+    assert cli("bench", "--model", "run", "--model", teacher, "--weights", f"dinov2={DINOV2}", "--json", "a.json") == 0
+    assert json.loads((tmp_path / "a.json").read_text())["sets"]["run"]["paired_kernel_distance"]["value"] < 50

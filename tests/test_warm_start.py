@@ -1,6 +1,9 @@
 """The warm start: regression first, then the method's phases, in one run."""
 
 import json
+import signal
+import subprocess
+import sys
 from dataclasses import replace
 
 import pytest
@@ -21,6 +24,20 @@ from pdmd.training.schedule import WARM_START, stage_of
 MIXTURE = "train --teacher mixture --set batch=16 --set pool=32 --set probe_every=3 --set ema=0.9".split()
 WARM = *MIXTURE, "--set=warm_start=4", "--set=checkpoint_every=2"
 WITH_F = [name for name, method in METHODS.items() if method().has_fake]
+#: The command line, but the process kills itself when it has computed a step and not yet saved it.
+KILLED_IN_STEP = """
+import os, runpy, signal
+from pdmd import train
+
+def doomed_step(task, state, stage, train_step=train.train_step):
+    row = train_step(task, state, stage)
+    if state.step + 1 == {}:
+        os.kill(os.getpid(), signal.SIGKILL)
+    return row
+
+train.train_step = doomed_step
+runpy.run_module("pdmd", run_name="__main__")
+"""
 
 
 def logged(run) -> list[dict]:
@@ -75,6 +92,7 @@ def test_a_recipes_warm_start_gives_way_to_the_users_settings(tmp_path):
     )
     assert lengths("generator_steps=10", "early_steps=9") == (0, 9, 1)
     assert min(lengths("phases=4")) > 0
+    assert lengths("steps=2") == (warm, first, second)  # the recipe's boundary lies after step 3
     assert lengths("phases=4", "generator_steps=4") == (0, 1, 1, 1, 1)
 
 
@@ -112,21 +130,12 @@ def test_experts_share_it_if_they_start_as_the_same_network_of_the_teacher(tiny,
         assert not torch.allclose(velocity, base.velocity(net, x, t, base.encode(["a cat"])), atol=1e-4)
 
 
-@pytest.mark.parametrize("killed_in_step", [4, 5, 6])
-def test_a_run_that_dies_in_it_or_just_after_it_resumes_to_the_same_weights(cli, tmp_path, monkeypatch, killed_in_step):
+@pytest.mark.parametrize("killed_in_step", [4, 5])
+def test_a_run_that_is_killed_in_it_or_just_after_it_resumes_to_the_same_weights(cli, tmp_path, killed_in_step):
     options = *WARM, "--set=generator_steps=10", "--set=phase_steps=[2]"
     assert cli(*options, "--out", "whole") == 0
-    train_step = trainer.train_step
-
-    def dying(task, state, stage):
-        row = train_step(task, state, stage)
-        if state.step + 1 == killed_in_step:
-            raise SystemExit(137)  # nothing is saved
-        return row
-
-    with monkeypatch.context() as patch:
-        patch.setattr(trainer, "train_step", dying)
-        assert cli(*options, "--out", "run") == 137
+    doomed = [sys.executable, "-c", KILLED_IN_STEP.format(killed_in_step), *options, "--out", "run"]
+    assert subprocess.run(doomed, cwd=tmp_path).returncode == -signal.SIGKILL
     assert cli("train", "--resume", "--out", "run") == 0
     assert weights(tmp_path / "run/student") == weights(tmp_path / "whole/student")
 

@@ -8,7 +8,7 @@ import zipfile
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
@@ -21,6 +21,7 @@ from pdmd.media import path_inside, read_video
 from ..features.dino import PREPROCESSING, Dinov2
 from ..media.timed import speed_of, timing
 from ..speed import Speed
+from . import shipped
 
 if TYPE_CHECKING:
     from pdmd.sample import Model, Sampler
@@ -33,30 +34,29 @@ CHUNK = 16
 
 @dataclass(frozen=True)
 class ImageSet:
-    """`embeddings` (n, d) have length 1. `shown` are the first images, uint8 (H, W, 3)."""
+    """`embeddings` (n, d) have length 1. `shown` are the first images, uint8 (H, W, 3). `shipped` is the provenance of
+    the embeddings that came with pdmd, if any did."""
 
     name: str
     embeddings: np.ndarray
     shown: Sequence[np.ndarray]
+    shipped: dict[str, Any] | None = None
 
 
 def generated(model: Model, name: str, seeds: range, encoder: Dinov2, batch_size: int, progress: Update) -> ImageSet:
-    """One image of an unconditional model for each seed. Images that are in the cache are not generated again."""
-    embeddings, shown = [], list[np.ndarray]()
-    for start in range(0, len(seeds), CHUNK):
-        chunk = seeds[start : start + CHUNK]
-        key = json_sha256([without_path(model.identity), list(chunk), encoder.digest, PREPROCESSING], sort_keys=True)
-        path = cache_folder("samples") / f"{key}.npz"
-        cached = _read(path)
-        if cached is None:
-            progress(start, len(seeds))
-            cached = _generate(model, chunk, encoder, batch_size)
-            _write(path, *cached)
-        pixels, vectors = cached
+    """One image of an unconditional model for each seed. Only those that neither come with pdmd nor are in the cache
+    are generated."""
+    ready = shipped.find(shipped.recipe(model.identity, encoder.digest, seeds[0]))
+    embeddings = [ready.embeddings[: len(seeds)]] if ready else []
+    shown = list(ready.pixels[: len(seeds)]) if ready else []
+    for start in range(len(ready.embeddings) if ready else 0, len(seeds), CHUNK):
+        progress(start, len(seeds))
+        pixels, vectors = _cached_or_new(model, seeds[start : start + CHUNK], encoder, batch_size)
         embeddings.append(vectors)
-        shown += list(pixels[: SHOWN - len(shown)])
+        if len(shown) == start:
+            shown += list(pixels[: SHOWN - len(shown)])
     progress(len(seeds), len(seeds))
-    return ImageSet(name, np.concatenate(embeddings), shown)
+    return ImageSet(name, np.concatenate(embeddings), shown, ready.provenance if ready else None)
 
 
 def generated_and_timed(
@@ -71,6 +71,17 @@ def generated_and_timed(
             model.generate([""] * len(first_batch), first_batch)
     first_sample = json_sha256([without_path(model.identity), seeds[0]], sort_keys=True)
     return images, speed_of(model, stopwatch, batch_size, first_sample)
+
+
+def _cached_or_new(model: Model, seeds: range, encoder: Dinov2, batch_size: int) -> tuple[np.ndarray, np.ndarray]:
+    """The images for these seeds and their embeddings."""
+    key = json_sha256([without_path(model.identity), list(seeds), encoder.digest, PREPROCESSING], sort_keys=True)
+    path = cache_folder("samples") / f"{key}.npz"
+    if cached := _read(path):
+        return cached
+    pixels, embeddings = _generate(model, seeds, encoder, batch_size)
+    _write(path, pixels, embeddings)
+    return pixels, embeddings
 
 
 def _generate(model: Model, seeds: range, encoder: Dinov2, batch_size: int) -> tuple[np.ndarray, np.ndarray]:

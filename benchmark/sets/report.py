@@ -26,15 +26,20 @@ from ..results import provenance
 from .images import ImageSet
 from .result import COLUMNS, LEGEND, SCHEMA_VERSION, Row, SetComparison
 
-HEAD = ("", *(column.title for column in COLUMNS.values()))
 #: The side of a tile in a sheet of samples, in pixels.
 TILE = 64
+
+
+def head(comparison: SetComparison) -> list[str]:
+    """The titles of the table's columns; the first column has the names of the sets."""
+    return ["", *(COLUMNS[name].title for name in comparison.rows[0].shown)]
 
 
 def cells(row: Row) -> list[tuple[str, str]]:
     """Each metric's value and interval, as text."""
     texts = []
-    for name, estimate in row.metrics.items():
+    for name in row.shown:
+        estimate = row.metrics[name]
         value, low, high = (format(x, "z" + COLUMNS[name].style) for x in (estimate.value, estimate.low, estimate.high))
         texts.append((value, f"{low} to {high}"))
     return texts
@@ -43,7 +48,7 @@ def cells(row: Row) -> list[tuple[str, str]]:
 def show(comparison: SetComparison) -> None:
     """Print the answer and the table. Intervals stand below their values, so that it fits 80 columns."""
     table = Table(box=box.SIMPLE, padding=(0, 1, 0, 0))
-    for title in HEAD:
+    for title in head(comparison):
         table.add_column(title.replace(" ", "\n"), overflow="fold", justify="right" if title else "left")
     for row in comparison.rows:
         values = [Text.assemble(value, "\n", (interval, "dim")) for value, interval in cells(row)]
@@ -59,7 +64,10 @@ def markdown(comparison: SetComparison) -> str:
         rows.append([escape(row.images.name), *(f"{value} ({interval})" for value, interval in cells(row))])
     answers = "\n".join(f"- {escape(line)}" for line in comparison.summary)
     notes = [escape(note) for note in (LEGEND, *comparison.notes)]
-    return "\n\n".join(filter(None, [f"## {escape(comparison.title)}", answers, grid(HEAD, rows), *notes])) + "\n"
+    return (
+        "\n\n".join(filter(None, [f"## {escape(comparison.title)}", answers, grid(head(comparison), rows), *notes]))
+        + "\n"
+    )
 
 
 def record(comparison: SetComparison) -> dict[str, Any]:
@@ -113,7 +121,7 @@ def page(comparison: SetComparison) -> str:
     table = [(row.images.name, cells(row)) for row in comparison.rows]
     context: dict[str, Any] = {
         "comparison": comparison,
-        "head": HEAD,
+        "head": head(comparison),
         "table": table,
         "legend": LEGEND,
         "sheets": sheets,

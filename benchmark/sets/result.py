@@ -10,29 +10,45 @@ from typing import Any
 import numpy as np
 
 from .. import set_metrics
-from ..set_metrics import Estimate, SetMetric, replicates, with_interval
+from ..set_metrics import COUNTING, SMOOTH, Estimate, Jackknife, SetMetric
 from .images import ImageSet
 
 SCHEMA_VERSION = 1
-KERNEL = "kernel_distance"
+KERNEL, PAIRED_KERNEL = "kernel_distance", "paired_kernel_distance"
 
 
 @dataclass(frozen=True)
 class Column:
-    """A metric of sets: its name for people, its formula, the range of its values, and how to print them."""
+    """A metric of sets: its name for people, its formula, and the format of its values. A `share` lies between 0 and 1;
+    any other metric is at least `low`."""
 
     title: str
     formula: SetMetric
-    low: float
-    high: float
     style: str
+    low: float = -math.inf
+    share: bool = False
+
+    @property
+    def jackknife(self) -> Jackknife:
+        return COUNTING if self.share else SMOOTH
+
+    def estimate(self, reference: np.ndarray, samples: np.ndarray) -> tuple[Estimate, np.ndarray]:
+        """The metric with its interval, and its jackknife replicates."""
+        value, replicates = (
+            self.formula(reference, samples),
+            self.jackknife.replicates(self.formula, reference, samples),
+        )
+        if self.share:
+            return self.jackknife.share_interval(value, replicates, min(len(reference), len(samples))), replicates
+        return self.jackknife.interval(value, replicates, self.low), replicates
 
 
 COLUMNS = {
-    KERNEL: Column("kernel distance", set_metrics.kernel_distance, -math.inf, math.inf, ".0f"),
-    "frechet_distance": Column("Fréchet distance", set_metrics.frechet_distance, 0, math.inf, ".3f"),
-    "precision": Column("precision", set_metrics.precision, 0, 1, ".2f"),
-    "coverage": Column("coverage", set_metrics.coverage, 0, 1, ".2f"),
+    PAIRED_KERNEL: Column("kernel distance", set_metrics.paired_kernel_distance, ".1f"),
+    KERNEL: Column("kernel distance", set_metrics.kernel_distance, ".0f"),
+    "frechet_distance": Column("Fréchet distance", set_metrics.frechet_distance, ".3f", low=0),
+    "precision": Column("precision", set_metrics.precision, ".2f", share=True),
+    "coverage": Column("coverage", set_metrics.coverage, ".2f", share=True),
 }
 LEGEND = (
     "In DINOv2's embeddings, with 95 % intervals. Lower distances are better. Precision is the share of images that "
@@ -42,29 +58,42 @@ LEGEND = (
 
 @dataclass(frozen=True)
 class Row:
-    """One set against the reference. `without_group` has the jackknife replicates of its kernel distance."""
+    """One set against the reference: each metric's estimate and its jackknife replicates."""
 
     images: ImageSet
     metrics: dict[str, Estimate]
-    without_group: np.ndarray
+    replicates: dict[str, np.ndarray]
+
+    @property
+    def kernel(self) -> str:
+        """The name of the more precise of the row's kernel distances."""
+        return PAIRED_KERNEL if PAIRED_KERNEL in self.metrics else KERNEL
 
     @property
     def distance(self) -> float:
-        return self.metrics[KERNEL].value
+        return self.metrics[self.kernel].value
 
-    def minus(self, other: Row) -> Estimate:
-        """How much larger this kernel distance is than that of another set from the same seeds."""
-        return with_interval(self.distance - other.distance, self.without_group - other.without_group)
+    @property
+    def shown(self) -> list[str]:
+        """The metrics for a table. Two estimates of the kernel distance would only confuse."""
+        return [name for name in self.metrics if name != KERNEL or name == self.kernel]
+
+    def minus(self, other: Row, metric: str | None = None) -> Estimate:
+        """How much larger a metric, by default the kernel distance, is than that of another set from the same seeds."""
+        name = metric or self.kernel
+        difference = self.metrics[name].value - other.metrics[name].value
+        return COLUMNS[name].jackknife.interval(difference, self.replicates[name] - other.replicates[name])
 
 
-def measure(reference: np.ndarray, images: ImageSet) -> Row:
-    """All metrics of a set against the reference's embeddings."""
-    metrics, without_group = {}, {}
+def measure(reference: np.ndarray, images: ImageSet, twins: np.ndarray | None = None) -> Row:
+    """All metrics of a set against the reference's embeddings. The paired kernel distance needs `twins`: the embeddings
+    of what the reference's model makes of the set's own noises."""
+    metrics, replicates = {}, {}
     for name, column in COLUMNS.items():
-        without_group[name] = replicates(column.formula, reference, images.embeddings)
-        value = column.formula(reference, images.embeddings)
-        metrics[name] = with_interval(value, without_group[name], column.low, column.high)
-    return Row(images, metrics, without_group[KERNEL])
+        against = twins if name == PAIRED_KERNEL else reference
+        if against is not None:
+            metrics[name], replicates[name] = column.estimate(against, images.embeddings)
+    return Row(images, metrics, replicates)
 
 
 @dataclass(frozen=True, repr=False)

@@ -9,14 +9,14 @@ import cv2
 import numpy as np
 import pytest
 from scipy.linalg import sqrtm
+from scipy.stats import binomtest
 from tiny_pipelines import unconditional
 
 import pdmd
 from pdmd.benchmark import features, pairs_or_sets, set_metrics
-from pdmd.benchmark.set_metrics import replicates, with_interval
-from pdmd.benchmark.sets import ladder
 from pdmd.benchmark.sets.images import ImageSet
-from pdmd.benchmark.sets.result import measure
+from pdmd.benchmark.sets.ladder import Ladder
+from pdmd.benchmark.sets.result import COLUMNS, KERNEL, PAIRED_KERNEL, measure
 from pdmd.media import write_png
 from pdmd.sample import Sampler
 
@@ -74,28 +74,52 @@ def test_lost_groups_lower_coverage_and_strange_samples_lower_precision():
 
 
 @pytest.mark.parametrize("groups", [10, 6])
-@pytest.mark.parametrize("metric", [set_metrics.kernel_distance, set_metrics.coverage, set_metrics.precision])
-def test_intervals_hold_the_mean_of_many_draws(metric, groups):
+@pytest.mark.parametrize("metric", [KERNEL, "coverage", "precision"])
+def test_intervals_hold_the_mean_of_many_draws_and_are_not_much_wider_than_they_have_to_be(metric, groups):
     estimates = []
     for seed in range(60):
-        reference, samples = draw(100, 2 * seed), draw(100, 2 * seed + 1, groups)
-        estimates.append(with_interval(metric(reference, samples), replicates(metric, reference, samples)))
-    mean = np.mean([estimate.value for estimate in estimates])
-    assert np.mean([estimate.low <= mean <= estimate.high for estimate in estimates]) >= 0.88
+        estimates.append(COLUMNS[metric].estimate(draw(160, 2 * seed), draw(160, 2 * seed + 1, groups))[0])
+    values = np.array([estimate.value for estimate in estimates])
+    assert np.mean([estimate.low <= values.mean() <= estimate.high for estimate in estimates]) >= 0.9
+    if metric != KERNEL:
+        assert np.mean([estimate.high - estimate.low for estimate in estimates]) < 1.6 * (2 * 1.96 * values.std())
 
 
-def test_a_model_between_two_rungs_is_placed_between_them():
-    """The sets' error falls as 1 / steps, as that of Euler's method."""
+def test_a_share_of_one_still_has_an_interval():
+    reference = draw(40, 1)
+    estimate, _ = COLUMNS["precision"].estimate(reference, reference)
+    assert (estimate.low, estimate.value, estimate.high) == pytest.approx(
+        (binomtest(40, 40).proportion_ci(method="wilson").low, 1, 1)
+    )
+
+
+def test_pairing_by_noise_estimates_the_same_distance_more_precisely():
+    paired, unpaired = [], []
+    for seed in range(60):
+        samples = draw(100, 2 * seed, offset=0.2)
+        paired.append(COLUMNS[PAIRED_KERNEL].estimate(draw(100, 2 * seed), samples)[0])
+        unpaired.append(set_metrics.kernel_distance(draw(100, 2 * seed + 1), samples))
+    truth = set_metrics.kernel_distance(draw(4000, 1000), draw(4000, 1000, offset=0.2))
+    values = [estimate.value for estimate in paired]
+    assert np.mean(values) == pytest.approx(truth, rel=0.1)
+    assert np.mean(unpaired) == pytest.approx(truth, abs=3 * np.std(unpaired) / 60**0.5)
+    assert np.std(values) < np.std(unpaired) / 3
+    assert np.mean([estimate.low <= np.mean(values) <= estimate.high for estimate in paired]) >= 0.9
+
+
+@pytest.mark.parametrize("order", [1, 2])
+def test_a_model_between_two_rungs_is_placed_between_them(order):
+    """The sets' error falls as that of a solver of this order."""
 
     def row(steps: float):
-        return measure(draw(300, 0), ImageSet("", draw(300, 1, offset=4 / steps), ()))
+        return measure(draw(300, 0), ImageSet("", draw(300, 1, offset=(4 / steps) ** order), ()), twins=draw(300, 1))
 
-    rungs = {steps: row(steps) for steps in (4, 8, 12, 20, 50)}
-    place = ladder.standing(row(10), rungs)
-    assert (place.steps, place.beats, place.trails) == (pytest.approx(10, abs=0.5), 8, 12)
-    assert ladder.in_words("a", place, 4).endswith("10 steps (clearly better than 8, clearly worse than 12)")
-    assert ladder.in_words("a", ladder.standing(row(2), rungs), 4) == "a: worse than the teacher's 4 steps"
-    assert ladder.equal_steps(-1.0, {4: 9.0, 50: 0.0}) == 50
+    ladder = Ladder("Euler", order, {steps: row(steps) for steps in (4, 8, 12, 20, 50)})
+    place = ladder.standing(row(10))
+    assert (place.steps, place.beats, place.trails) == (pytest.approx(10, abs=0.2), 8, 12)
+    assert ladder.in_words(place) == "as good as 10 steps of Euler (clearly better than 8, clearly worse than 12)"
+    assert ladder.in_words(ladder.standing(row(2))) == "worse than 4 steps of Euler"
+    assert ladder.equal_steps(-1.0) == 50
 
 
 def test_bench_measures_a_student_beside_the_ladder_and_caches_its_samples(cli, tmp_path, encoder, monkeypatch, capfd):
@@ -115,6 +139,23 @@ def test_bench_measures_a_student_beside_the_ladder_and_caches_its_samples(cli, 
     assert cli(*command[:3], "--with-teacher", *command[5:]) == 0
     assert len(batches) == 2  # to time the student and the teacher
     assert json.loads((tmp_path / "bench/unconditional/sets.json").read_text())["sets"] == first["sets"]
+
+
+def test_by_default_the_reference_has_converged_and_the_answer_names_both_ladders(cli, tmp_path, encoder):
+    teacher = unconditional(tmp_path / "teacher", "v_prediction")
+    for name, updates in ("first", 1), ("second", 2):
+        short = f"--set=generator_steps={updates}", "--set=batch=2", "--set=probe_every=0"
+        assert cli("train", "--teacher", teacher, "--out", name, *short) == 0
+    assert cli("bench", "--model", "first", "--model", "second", "--limit", 20, "--batch-size", 16) == 0
+    result = json.loads((tmp_path / "bench/unconditional/sets.json").read_text())
+    distances = {name: row[PAIRED_KERNEL]["value"] for name, row in result["sets"].items()}
+    assert result["reference"]["name"] == "teacher, converged"
+    assert distances["teacher, second draw"] == pytest.approx(0, abs=0.01)
+    assert abs(distances["best solver, 12 steps"]) < abs(distances["teacher, 4 steps"]) / 10
+    assert "of Euler" in result["summary"][1]
+    assert "of the best solver" in result["summary"][1]
+    assert list(result["standings"]) == list(result["best_solver_standings"]) == ["first", "second"]
+    assert f"{distances['second'] - distances['first']:+z.1f}" in result["summary"][3]
 
 
 def test_bench_refuses_what_needs_prompts(refused, tmp_path):

@@ -1,0 +1,65 @@
+"""Sets of a published teacher's images that come with pdmd, so that its first benchmark takes minutes and not hours.
+
+Each set is a safetensors file in shipped_sets/. It has the embeddings for a range of seeds, the first few images, and a
+record of what made them. `python tests/ship_sets.py` makes the files.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import safetensors
+import safetensors.numpy
+
+from pdmd.errors import UserError
+from pdmd.io.checksums import REINSTALL
+from pdmd.io.files import write_bytes
+
+from ..features.dino import PREPROCESSING
+
+FOLDER = Path(__file__).with_name("shipped_sets")
+#: A file has the pixels of this many images, enough for a row in a report.
+IMAGES = 16
+#: These say where and how a model is computed. They change its images far less than chance changes a metric.
+OF_THE_MACHINE = ("path", "dtype", "device")
+
+
+@dataclass(frozen=True)
+class ShippedSet:
+    """`embeddings` (n, d) belong to consecutive seeds, and `pixels`, uint8 (IMAGES, H, W, 3), to the first of them."""
+
+    embeddings: np.ndarray
+    pixels: np.ndarray
+    provenance: dict[str, Any]
+
+
+def recipe(identity: Mapping[str, Any], encoder_sha256: str, first_seed: int) -> dict[str, Any]:
+    """Everything that decides a set's embeddings. `identity` is the model's, with its checksum and its sampler."""
+    model = {key: value for key, value in identity.items() if key not in OF_THE_MACHINE}
+    return {"model": model, "encoder": encoder_sha256, "preprocessing": PREPROCESSING, "first_seed": first_seed}
+
+
+def find(wanted: Mapping[str, Any]) -> ShippedSet | None:
+    """The set that was made by exactly this `recipe`, if pdmd has it. Raises UserError if a file is damaged."""
+    for path in sorted(FOLDER.glob("*.safetensors")):
+        try:
+            with safetensors.safe_open(path, "np") as file:
+                record = json.loads(file.metadata()["record"])
+                if record["recipe"] == wanted:
+                    embeddings = file.get_tensor("embeddings").astype(np.float32)
+                    return ShippedSet(embeddings, file.get_tensor("pixels"), record["provenance"])
+        except (OSError, ValueError, KeyError, safetensors.SafetensorError):
+            raise UserError(f"{path} is damaged: {REINSTALL}") from None
+    return None
+
+
+def write(name: str, made_by: Mapping[str, Any], images: ShippedSet) -> None:
+    """Add a set with its `recipe` to those that come with pdmd. Embeddings are stored in float16."""
+    tensors = {"embeddings": images.embeddings.astype(np.float16), "pixels": images.pixels[:IMAGES]}
+    record = json.dumps({"recipe": made_by, "provenance": images.provenance})
+    write_bytes(FOLDER / f"{name}.safetensors", safetensors.numpy.save(tensors, {"record": record}))

@@ -1,0 +1,197 @@
+"""Unconditional models against their teacher: as good as how many of the teacher's own steps?
+
+The reference is a draw of the teacher. All other sets share a second range of seeds: the students, the teacher with
+fewer steps (the ladders), and the reference's model once more. That second draw shows what chance alone does.
+
+By default the reference is the teacher's converged flow, and the kernel distance is paired with the second draw. If the
+user names a number of steps, the reference is the teacher with that many Euler steps.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from pdmd.io.files import without_path
+from pdmd.io.progress import add_bar, progress_bars
+from pdmd.origin import origin_of
+from pdmd.sample import Guided, PredictorCorrector, Sampler, load_source
+from pdmd.teachers import Compute
+from pdmd.teachers.names import Source, find_model
+
+from ..features.dino import Dinov2
+from ..speed import Speed, speedup
+from .images import generated, generated_and_timed
+from .ladder import Ladder, Standing
+from .result import Row, SetComparison, measure
+
+EULER_RUNGS, SOLVER_RUNGS = (4, 8, 12, 20), (4, 6, 8, 12)
+#: With this many steps of the predictor-corrector rule the flow has converged: reports/cifar/README.md.
+CONVERGED_STEPS = 24
+#: With few steps that rule does best if they shrink less than the reference's do.
+SOLVER_SHRINK = 1.25
+#: Images in each set by default.
+IMAGES = 256
+#: The first seed of all sets but the reference, which starts at 0.
+SECOND_DRAW = 1_000_000
+SECOND_NAME = "teacher, second draw"
+
+
+@dataclass(frozen=True)
+class TeacherSamplers:
+    """The ways in which a benchmark samples the teacher: for the `reference`, and for each rung of the two ladders."""
+
+    reference: Guided
+    euler: Mapping[int, Guided]
+    best_solver: Mapping[int, Guided]
+
+    @property
+    def converged(self) -> bool:
+        return isinstance(self.reference, PredictorCorrector)
+
+    def by_name(self) -> dict[str, Guided]:
+        """The samplers that draw from the second range of seeds, by the names of their sets."""
+        named = {f"teacher, {steps} steps": rung for steps, rung in self.euler.items() if rung is not self.reference}
+        named |= {f"best solver, {steps} steps": rung for steps, rung in self.best_solver.items()}
+        return named | {SECOND_NAME: self.reference}
+
+
+def samplers_of(teacher: Guided, converged: bool = True) -> TeacherSamplers:
+    """Unless the reference is to be `converged`, it is the teacher as given, and there is only Euler's ladder."""
+    euler = {rung: Guided(teacher.teacher, rung, teacher.compute) for rung in EULER_RUNGS if rung < teacher.steps}
+    euler[teacher.steps] = teacher
+    if not converged:
+        return TeacherSamplers(teacher, euler, {})
+    best = {rung: PredictorCorrector(teacher.teacher, rung, teacher.compute, SOLVER_SHRINK) for rung in SOLVER_RUNGS}
+    return TeacherSamplers(PredictorCorrector(teacher.teacher, CONVERGED_STEPS, teacher.compute), euler, best)
+
+
+def teacher_among(sources: Sequence[Source]) -> Source:
+    """The first teacher among the models, or else the first student's own teacher. Raises UserError if that teacher is
+    a local folder that cannot be found."""
+    teacher = next((source for source in sources if not source.student), None)
+    return teacher or find_model(origin_of(sources[0]).teacher)
+
+
+def bench(
+    sources: Sequence[Source],
+    encoder: Dinov2,
+    compute: Compute,
+    images: int = IMAGES,
+    steps: int | None = None,
+    batch_size: int = 8,
+    quiet: bool = False,
+) -> SetComparison:
+    """Measure unconditional models against their teacher. With `steps`, the reference is the teacher with that many
+    Euler steps. Raises UserError if a model cannot be loaded."""
+    source = teacher_among(sources)
+    teacher = load_source(source, steps, compute=compute)
+    assert isinstance(teacher, Guided)
+    samplers = samplers_of(teacher, converged=steps is None)
+    others = _by_name([other for other in sources if other is not source])
+
+    # Draw the images. The models come first, so that a damaged one is found at once.
+    seeds = range(SECOND_DRAW, SECOND_DRAW + images)
+    identities, speeds, model_sets, teacher_sets = {}, {}, [], {}
+    with progress_bars(quiet) as bars:
+        for name, other in others.items():
+            model = load_source(other, compute=compute)
+            assert isinstance(model, Sampler)
+            identities[name] = without_path(model.identity)
+            image_set, speeds[name] = generated_and_timed(model, name, seeds, encoder, batch_size, add_bar(bars, name))
+            model_sets.append(image_set)
+        for name, sampler in samplers.by_name().items():
+            job = sampler, name, seeds, encoder, batch_size, add_bar(bars, name)
+            if sampler is teacher:
+                teacher_sets[sampler], teacher_speed = generated_and_timed(*job)
+            else:
+                teacher_sets[sampler] = generated(*job)
+        name = "teacher, converged" if samplers.converged else f"teacher, {teacher.steps} steps"
+        reference = generated(samplers.reference, name, range(images), encoder, batch_size, add_bar(bars, name))
+
+    # Measure them, and place each model on the ladders.
+    twins = teacher_sets[samplers.reference].embeddings if samplers.converged else None
+    rows = [measure(reference.embeddings, image_set, twins) for image_set in model_sets]
+    teacher_rows = {sampler: measure(reference.embeddings, drawn, twins) for sampler, drawn in teacher_sets.items()}
+    ladders = _ladders(samplers, teacher_rows)
+    standings: dict[str, dict[str, Standing]] = {}
+    for key, ladder in ladders.items():
+        standings[key] = {row.images.name: ladder.standing(row) for row in rows}
+
+    # Say it.
+    summary = []
+    for name in others:
+        places = [ladder.in_words(standings[key][name]) for key, ladder in ladders.items()]
+        summary.append(f"{name}: {' and '.join(places)}; {speedup(teacher_speed, speeds[name])}")
+    summary += [_against_the_first(row, rows[0]) for row in rows[1:]]
+    shipped = {drawn.name: drawn.shipped for drawn in (reference, *teacher_sets.values()) if drawn.shipped}
+    notes = _notes(samplers, others, bool(shipped))
+    notes += [f"{name}: {speed.in_detail()}." for name, speed in {**speeds, "teacher": teacher_speed}.items()]
+    details = {
+        "teacher": without_path(teacher.identity),
+        "reference_sampler": without_path(samplers.reference.identity),
+        "models": identities,
+        **{key: _as_dicts(places) for key, places in standings.items()},
+        "teacher_speed": asdict(teacher_speed),
+        "speeds": _as_dicts(speeds),
+        "first_seeds": {"reference": 0, "others": SECOND_DRAW},
+        "encoder": encoder.provenance(),
+        "shipped": shipped,
+    }
+    title = f"{images} images of each model against {teacher.name}"
+    return SetComparison(title, summary, reference, [*rows, *teacher_rows.values()], notes, details)
+
+
+def _ladders(samplers: TeacherSamplers, rows: Mapping[Guided, Row]) -> dict[str, Ladder]:
+    """The ladders, by the key that their standings have in the JSON."""
+    euler = {steps: rows[sampler] for steps, sampler in samplers.euler.items()}
+    ladders = {"standings": Ladder("Euler", 1, euler)}
+    if samplers.best_solver:
+        best = {steps: rows[sampler] for steps, sampler in samplers.best_solver.items()}
+        ladders["best_solver_standings"] = Ladder("the best solver", 2, best)
+    return ladders
+
+
+def _against_the_first(row: Row, first: Row) -> str:
+    """Such as "b is closer to the teacher than a: its kernel distance differs by -8.0 (-12.1 to -3.9)"."""
+    difference = row.minus(first)
+    if difference.high < 0:
+        relation = "is closer to the teacher than"
+    elif difference.low > 0:
+        relation = "is further from the teacher than"
+    else:
+        relation = "cannot be told from"
+    numbers = f"{difference.value:+z.1f} ({difference.low:z.1f} to {difference.high:z.1f})"
+    return f"{row.images.name} {relation} {first.images.name}: its kernel distance differs by {numbers}"
+
+
+def _notes(samplers: TeacherSamplers, models: Mapping[str, Source], any_shipped: bool) -> list[str]:
+    """What the reference is, and which models have another teacher."""
+    reference = samplers.reference
+    if samplers.converged:
+        notes = [
+            f"The reference is the teacher's converged flow: {reference.steps} steps of a predictor-corrector rule, "
+            "which is also the best solver. The teacher's other rows take Euler steps. Kernel distances are to the "
+            "second draw, from the same noises. For the other metrics, the second draw shows what chance alone does."
+        ]
+    else:
+        notes = [
+            f"The reference is the teacher with {reference.steps} steps. Its second draw shows what chance alone does."
+        ]
+    if any_shipped:
+        notes.append("This teacher's embeddings come with pdmd.")
+    for name, model in models.items():
+        if model.student and model.student.teacher.get("sha256") != reference.identity["sha256"]:
+            notes.append(f"{name} was distilled from another teacher.")
+    return notes
+
+
+def _as_dicts(records: Mapping[str, Standing | Speed]) -> dict[str, dict[str, object]]:
+    return {name: asdict(record) for name, record in records.items()}
+
+
+def _by_name(sources: Sequence[Source]) -> dict[str, Source]:
+    """The models by their short names, or by the names as typed if two short ones are equal."""
+    by_short_name = {Path(source.name).name: source for source in sources}
+    return by_short_name if len(by_short_name) == len(sources) else {source.name: source for source in sources}
