@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import numpy as np
 from scipy import special
 
-from .stats import LEVEL
+from .stats import LEVEL, wilson_interval
 
 NEIGHBOURS = 5  # as Naeem et al. recommend for coverage (arXiv 2002.09797)
 GROUPS = 20  # of the jackknife
@@ -148,18 +148,11 @@ class Jackknife:
         return Estimate(value, max(low, value - margin), value + margin)
 
     def share_interval(self, share: float, replicates: np.ndarray, rows: int) -> Estimate:
-        """A share of so many rows with its interval. Near 0 and 1 the replicates hardly vary, so the interval is
-        widened to hold Wilson's for independent rows."""
-        symmetric, wilson = self.interval(share, replicates), _wilson(share, rows)
+        """The interval of a proportion, such as precision. Near 0 and 1 the jackknife underestimates the error, so the
+        result is at least as wide as Wilson's interval for `rows` independent samples."""
+        symmetric, wilson = self.interval(share, replicates), wilson_interval(share * rows, rows)
+        assert wilson  # a set is never empty
         return Estimate(share, max(0.0, min(symmetric.low, wilson.low)), min(1.0, max(symmetric.high, wilson.high)))
-
-
-def _wilson(share: float, rows: int) -> Estimate:
-    """Wilson's interval for a share of independent rows. scipy.stats has it too, but is slow to import."""
-    pull = float(special.ndtri((1 + LEVEL) / 2)) ** 2 / rows
-    centre = (share + pull / 2) / (1 + pull)
-    margin = math.sqrt(pull * share * (1 - share) + pull**2 / 4) / (1 + pull)
-    return Estimate(share, centre - margin, centre + margin)
 
 
 #: For the distances, which change smoothly with each row.

@@ -59,7 +59,7 @@ def find(wanted: Mapping[str, Any]) -> ShippedSet | None:
 
 
 def write(name: str, made_by: Mapping[str, Any], images: ShippedSet) -> None:
-    """Add a set with its `recipe` to those that come with pdmd. Embeddings are stored in float16."""
+    """Save a set in FOLDER, with its embeddings in float16. `made_by` is the result of `recipe`."""
     tensors = {"embeddings": images.embeddings.astype(np.float16), "pixels": images.pixels[:IMAGES]}
     record = json.dumps({"recipe": made_by, "provenance": images.provenance})
     write_bytes(FOLDER / f"{name}.safetensors", safetensors.numpy.save(tensors, {"record": record}))
