@@ -7,9 +7,9 @@ theme:
   highlightjs: false  # a reader's browser would get it from a third party, and it guesses what language a line is in
 nav:
   - index.md
-  - Train: [cifar.md, train.md, symptoms.md, teachers.md, settings.md, gpus.md, export.md]
-  - Measure: [compare.md, ci.md, measure.md, metrics.md, results.md]
-  - How it works: [method.md, findings.md, reproduce.md, extend.md, new-family.md]
+  - Train: [train.md, cifar.md, teachers.md, settings.md, export.md]
+  - Measure: [measure.md, compare.md, metrics.md, symptoms.md]
+  - How it works: [method.md, findings.md, extend.md]
   - api.md
   - Upgrade: upgrade.md
 hooks: [docs/live/website.py]

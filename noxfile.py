@@ -50,22 +50,28 @@ DEMO_PROMPTS, DEMO_BATCH = 48, 24
 RAFT_PROMPTS = 64
 
 #: What `nox -s torture` runs.
-TORTURE = [f"tests/test_{name}.py" for name in ("rot", "numbers", "hostile", "hostile_models", "long")]
-TORTURE += [f"tests/benchmark/test_{name}.py" for name in ("kill", "folders", "browser")]
-#: What other versions of libraries are tried with: model families, LoRA, media files, metrics.
-VERSIONS = [
-    f"tests/test_{name}.py"
-    for name in ("families", "lora", "fine_tune", "export", "hub", "simulation", "parallel", "media", "media_as_seen")
+TORTURE = [
+    "tests/training/test_corrupted_checkpoints.py",
+    "tests/training/test_nan_and_divergence.py",
+    "tests/training/test_long_runs.py",
+    "tests/io/test_hostile_files.py",
+    "tests/teachers/test_hostile_models.py",
+    "tests/benchmark/commands/test_kill.py",
+    "tests/benchmark/commands/test_output_folders.py",
+    "tests/benchmark/report/test_browser.py",
 ]
-VERSIONS += ["tests/test_ddpm.py"]
-VERSIONS += [f"tests/benchmark/test_{name}.py" for name in ("dino", "lpips", "metrics", "musiq", "prompt_match")]
+#: What other versions of libraries are tried with: model families, LoRA, media files, metrics.
+VERSIONS = [f"tests/teachers/test_{name}.py" for name in ("families", "ddpm", "lora", "fine_tune", "hub")]
+VERSIONS += ["tests/export", "tests/distributed", "tests/media", "tests/memory/test_simulated_gpu.py"]
+VERSIONS += [f"tests/benchmark/features/test_{name}.py" for name in ("dino", "lpips", "musiq")]
+VERSIONS += [f"tests/benchmark/metrics/test_{name}.py" for name in ("formulas", "prompt_match")]
 
 
 def install(session: nox.Session, extra: str = "[dev]") -> None:
     """The package, editable, with an extra, in the tested set of versions.
 
     Editable, because pytest and mypy then see the files in the checkout; benchmark/ and prompts/ still
-    import as pdmd.benchmark and pdmd.prompts, as they do from the wheel (tests/test_package.py).
+    import as pdmd.benchmark and pdmd.prompts, as they do from the wheel (tests/released/test_package.py).
     """
     session.log("installing the tested set of versions: minutes the first time, seconds later")
     session.install("-c", "constraints.txt", "-e", f".{extra}")
@@ -153,7 +159,7 @@ def weights(session: nox.Session) -> None:
     install(session)
     install_vbench(session)
     folder = Path(session.create_tmp()).resolve() / "weights"
-    session.run("python", "tests/benchmark/trained_weights.py", str(folder))
+    session.run("python", "-m", "tests.support.trained_weights", str(folder))
     session.run("pytest", "-m", "trained_weights", *session.posargs, env=ENV | {"PDMD_TEST_WEIGHTS": str(folder)})
 
 
@@ -188,7 +194,10 @@ def torture(session: nox.Session) -> None:
     size = {"PDMD_KILLS": "200", "PDMD_EXAMPLES": "10000", "PDMD_STEPS": "10000", "PDMD_CLIPS": "2000"}
     env = ENV | size | {"PDMD_TORTURE": "1"}
     failed = []
-    for command in ["pytest", "-rs", *(session.posargs or TORTURE)], ["python", "tests/fuzz.py", size["PDMD_EXAMPLES"]]:
+    for command in (
+        ["pytest", "-rs", *(session.posargs or TORTURE)],
+        ["python", "-m", "tests.scripts.fuzz", size["PDMD_EXAMPLES"]],
+    ):
         try:
             session.run(*command, env=env)
         except CommandFailed:

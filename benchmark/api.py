@@ -45,7 +45,7 @@ def compare(
     `settings` are fields of `pdmd.benchmark.run.Request`, such as device="cuda", fetch=True or out="results/".
     """
     from .compare.judge.comparison import Comparison
-    from .compare.say.comparison_page import shown
+    from .compare.render.comparison_page import shown
     from .pairs_or_sets import as_pairs_or_sets
 
     comparison = as_pairs_or_sets(Path(base), Path(student), Path(gates) if gates else None, same_noise, **settings)
@@ -77,18 +77,18 @@ def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None,
     `weights` is a file; without it, the cached weights are used, which `fetch` downloads if they are missing. Raises
     UserError if there are no weights, and for a single frame.
     """
-    from .scores.clip_motion import optical_flow
+    from .scores.flow_pass import mean_flow
 
     estimator = _last("raft")(device, weights, fetch)
-    return _watched(clip, lambda frames, _: optical_flow(frames, estimator))
+    return _watched(clip, lambda frames, _: mean_flow(frames, estimator))
 
 
 def optical_flow_dis(clip: Clip) -> float:
     """`optical_flow` by OpenCV's DIS, which needs no weights. The two are not comparable."""
     from .features.dis import Dis
-    from .scores.clip_motion import optical_flow
+    from .scores.flow_pass import mean_flow
 
-    return _watched(clip, lambda frames, _: optical_flow(frames, Dis()))
+    return _watched(clip, lambda frames, _: mean_flow(frames, Dis()))
 
 
 def dynamic_degree(
@@ -97,13 +97,13 @@ def dynamic_degree(
     """Whether VBench calls a clip dynamic. `fps` is needed for an array. Raises UserError like `optical_flow`."""
     from pdmd.media import as_fraction
 
-    from .scores.clip_motion import clip_motion, kept_interval
+    from .scores.flow_pass import dynamic_verdict
 
     def measure(frames: Frames, stated: Fraction | None) -> bool:
         if (rate := as_fraction(fps) if fps else stated) is None:
             raise UserError("dynamic_degree: the clip has no frame rate; pass fps=")
         estimator = _last("raft")(device, weights, fetch)
-        return clip_motion(frames, rate, estimator, kept_interval(rate)).dynamic.dynamic
+        return dynamic_verdict(frames, rate, estimator).dynamic
 
     return _watched(clip, measure)
 
@@ -115,18 +115,20 @@ def dinov3_similarity(
 
     `weights` and `fetch` as in `optical_flow`. Raises UserError if there are no weights or the images differ in size.
     """
-    from .metrics import cosines, pair_mean
+    from .metrics.common.inputs import SeedsView
+    from .metrics.dinov3_similarity import dinov3_similarity
 
     pixels = _stacked("dinov3_similarity", images)
-    return _checked(lambda: pair_mean(cosines(_last("dinov3")(device, weights, fetch).embed(pixels))))
+    return _checked(dinov3_similarity, SeedsView("", pixels, _last("dinov3")(device, weights, fetch)))
 
 
 def lpips(images: Sequence[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
     """The mean LPIPS distance of all pairs of images. More is more diverse. Otherwise like `dinov3_similarity`."""
-    from .metrics import pair_mean
+    from .metrics.common.inputs import SeedsView
+    from .metrics.lpips import lpips
 
     pixels = _stacked("lpips", images)
-    return _checked(lambda: pair_mean(_last("lpips_trunk")(device, weights, fetch).distances(pixels)))
+    return _checked(lpips, SeedsView("", pixels, _last("lpips_trunk")(device, weights, fetch)))
 
 
 def prompt_match(

@@ -18,27 +18,26 @@ from .features.dis import dis_version
 from .features.weights import SOURCES, absence, can_run, fetch_command, fetch_missing
 from .media.first_frames import with_first_frames
 from .media.generate import Generation
-from .media.matching import how_matched
+from .media.matching.prompts import how_matched
 from .media.sample_folder import Media, read_media
 from .media.timed import generate_and_time
-from .metric_table import METRICS, spec
+from .metrics.table import METRICS, compares_seeds, spec
 from .report.markdown import markdown
-from .report.pictures import draw
+from .report.pictures import write_picture
 from .report.results_page import results_page
-from .report.terminal import say
+from .report.terminal import log
 from .request import Request
 from .results import embeddings, provenance, result
 from .results.result import Result
 from .results.saved import with_rows
 from .scores import world
 from .scores.content import embed_middles
-from .scores.flow_metrics import FROM_FLOW
 from .scores.images import Images
 from .scores.items import Scored, embedded, items_csv, prompts_csv
 from .scores.motion import Motion
 from .scores.scorer import GPU_BYTES, metrics_for, sample_metrics
 from .speed import SPEED, Speed
-from .suites import OF_SEVERAL, load_prompts
+from .suites import load_prompts
 
 
 def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
@@ -76,7 +75,7 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
         sizes = [len(media.samples) for media in everything]
         for media, bar in zip(everything, add_joint_bar(bars, what, sizes), strict=True):
             scorer = make_scorer(request, networks, media.domain)
-            with claim(out / media.name, say) if media in shared else nullcontext():
+            with claim(out / media.name, log) if media in shared else nullcontext():
                 measure(media, scorer, out / media.name, out / base if base else None, bar, request.reports)
     return [out / name / "result.json" for name in request.names]
 
@@ -100,7 +99,7 @@ def _announce(request: Request, networks: Mapping[str, Any], folders: Sequence[M
                 )
     if request.reports and not request.quiet:  # a comparison has said it already
         for media in folders:
-            say(f"{media.name}: {how_matched(media)}")
+            log(f"{media.name}: {how_matched(media)}")
 
 
 def _teacher_of_a_world(request: Request) -> str | None:
@@ -131,7 +130,7 @@ def load_networks(request: Request, matched: Sequence[Media]) -> dict[str, Any]:
         if not domain_of(domain).is_world:
             metrics.add("content")  # a comparison needs it
     if not request.models and not any(media.has_seeds for media in matched):
-        metrics -= OF_SEVERAL
+        metrics = {name for name in metrics if not compares_seeds(name)}
     needed = {METRICS[name].network for name in metrics} - ({"raft"} if request.flow else set())
     if "qwen_vl" not in weights and not has_room(device):
         needed.discard("qwen_vl")
@@ -160,7 +159,7 @@ def has_room(device: str) -> bool:
 
 def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> Motion | Images:
     """What measures samples of a domain for a request."""
-    if not FROM_FLOW.keys() & {*request.suite.metrics}:
+    if not any(spec(name).of_flow for name in request.suite.metrics):
         return Images(request.suite, networks, request.command)
     dis = dis_version(request.flow or domain_of(domain).flow)
     return Motion(request.suite, {"dis": dis, **networks}, request.command)
@@ -236,7 +235,7 @@ def write_result(measured: Result, scored: Scored, reports: bool, folder: Path) 
         embeddings.save(embedded(scored.items, file), folder / file)
     if reports:
         saved = with_rows(folder / "result.json", measured)
-        write_text(folder / "report.md", markdown(measured, draw(saved, folder), folder))
+        write_text(folder / "report.md", markdown(measured, write_picture(saved, folder), folder))
         write_text(folder / "report.html", results_page({measured.model: saved}, folder))
     else:
         delete_reports(folder)  # of another measurement

@@ -11,10 +11,10 @@ from pdmd.io.checksums import json_sha256
 from pdmd.io.files import without_path
 from pdmd.memory.machine import duration
 from pdmd.teachers import Compute
-from pdmd.teachers.names import Source
+from pdmd.teachers.sources.names import ModelSource
 
 from .report.markdown import is_teacher
-from .report.terminal import say
+from .report.terminal import log
 from .request import Request
 from .results.result import Result
 
@@ -36,7 +36,7 @@ class Sampling:
     negative_prompt: str | None = None
 
 
-def load_models(sources: Sequence[Source], sampling: Sampling, with_teacher: bool) -> list[Model]:
+def load_models(sources: Sequence[ModelSource], sampling: Sampling, with_teacher: bool) -> list[Model]:
     """The models, in order. `with_teacher` adds the students' teacher at the end, unless it is among them.
 
     Raises UserError if a model cannot be loaded, and if the students' teacher is gone or not the same for all."""
@@ -58,7 +58,7 @@ def load_models(sources: Sequence[Source], sampling: Sampling, with_teacher: boo
     return [*models, teacher]
 
 
-def _common_origin(students: Sequence[Source], sampling: Sampling) -> Origin:
+def _common_origin(students: Sequence[ModelSource], sampling: Sampling) -> Origin:
     from pdmd.origin import origin_of
 
     replaced = {"guidance": sampling.guidance, "negative_prompt": sampling.negative_prompt}
@@ -73,7 +73,7 @@ def _common_origin(students: Sequence[Source], sampling: Sampling) -> Origin:
     return replace(origins[0], **replaced)  # type: ignore[arg-type]
 
 
-def _setup(student: Source, origin: Origin, replaced: Mapping[str, object]) -> dict[str, object]:
+def _setup(student: ModelSource, origin: Origin, replaced: Mapping[str, object]) -> dict[str, object]:
     """What tells teachers apart, wherever their files are."""
     assert student.student
     recorded = student.student.teacher
@@ -81,18 +81,18 @@ def _setup(student: Source, origin: Origin, replaced: Mapping[str, object]) -> d
     return {**setup, "guidance": origin.guidance, **replaced}
 
 
-def _load_teacher(origin: Origin, source: Source, student: Model, sampling: Sampling) -> Model:
+def _load_teacher(origin: Origin, source: ModelSource, student: Model, sampling: Sampling) -> Model:
     """The student's teacher, set to the student's size."""
     from pdmd.origin import load_origin
     from pdmd.sample import Guided, Sampler
-    from pdmd.teachers.pipeline import PipelineTeacher
+    from pdmd.teachers.families.pipeline import PipelineTeacher
 
     teacher = load_origin(origin, source, sampling.compute)
     assert isinstance(student, Sampler)
     if isinstance(teacher, PipelineTeacher) and isinstance(student.teacher, PipelineTeacher):
         teacher.resize(student.teacher)
     if origin.guidance is None and not origin.from_run:
-        say(f"{source.name} does not record its teacher's guidance: using {teacher.guidance}, or add --guidance W")
+        log(f"{source.name} does not record its teacher's guidance: using {teacher.guidance}, or add --guidance W")
     return Guided(teacher, sampling.steps, sampling.compute)
 
 
@@ -101,7 +101,7 @@ def _same(first: Model, second: Model) -> bool:
     return json_sha256(without_path(first.identity), True) == json_sha256(without_path(second.identity), True)
 
 
-def how_to_compare(request: Request, sources: Sequence[Source], results: Sequence[Result]) -> str:
+def how_to_compare(request: Request, sources: Sequence[ModelSource], results: Sequence[Result]) -> str:
     """If students were measured without a teacher: how to get the comparison, and about how long that takes."""
     if request.media or not sources or any(map(is_teacher, results)) or not sources[0].student:
         return ""

@@ -11,7 +11,7 @@ import numpy as np
 from scipy import special
 
 from . import stats
-from .metric_table import spec
+from .metrics.table import spec
 from .stats import Cells, Interval, PValue
 
 #: Pixels a frame. A clip with less flow stands still. In the embedded world's 440 rendered clips, all that stand still
@@ -50,9 +50,9 @@ class Difference:
         """One-sided lower confidence bound of the mean drop."""
         return stats.t_bound(self.drops, level)
 
-    def beyond(self, margin: float) -> float:
+    def margin_p_value(self, margin: float) -> float:
         """p-value of "the mean drop is <= margin"."""
-        return stats.t_beyond(self.drops, margin)
+        return stats.t_margin_p_value(self.drops, margin)
 
     def p_value(self) -> PValue:
         """p-value of "no difference"."""
@@ -62,7 +62,7 @@ class Difference:
         """The chance that the bound at 1 - alpha exceeds the margin if `drop` is the true mean, for this n and
         spread."""
         if stats.all_equal(self.drops):
-            return float(stats.t_beyond(np.full(len(self.drops), drop), margin) <= alpha)
+            return float(stats.t_margin_p_value(np.full(len(self.drops), drop), margin) <= alpha)
         return t_power(self.drops, drop - margin, alpha)
 
     def detectable(self, margin: float, alpha: float) -> float:
@@ -138,8 +138,8 @@ class Share(MeanShare):
         assert interval is not None
         return interval.low
 
-    def beyond(self, margin: float) -> float:
-        return stats.newcombe_beyond(self.cells, margin)
+    def margin_p_value(self, margin: float) -> float:
+        return stats.newcombe_margin_p_value(self.cells, margin)
 
     def p_value(self) -> PValue:
         return stats.mcnemar(self.cells)
@@ -167,7 +167,7 @@ class Share(MeanShare):
 
 
 @dataclass(frozen=True)
-class Stopped:
+class StoppedPrompts:
     """How many of `n` prompts have lost all motion: `count` is those that stop, less those that start. `differ` do
     either."""
 
@@ -175,7 +175,7 @@ class Stopped:
     differ: int
     n: int
 
-    def beyond(self, margin: float) -> float:
+    def margin_p_value(self, margin: float) -> float:
         """p-value of "their share is within the margin": the sign test and the binomial test both have to reject it."""
         by_chance = special.bdtr((self.differ - self.count) // 2, self.differ, 0.5)
         return float(max(by_chance, special.bdtrc(self.count - 1, self.n, margin)))
@@ -263,9 +263,9 @@ class PairedValues:
         return replace(self, base=self.base[both], student=self.student[both], ids=tuple(compress(self.ids, both)))
 
     @cached_property
-    def stopped(self) -> Stopped:
+    def stopped(self) -> StoppedPrompts:
         base, student = self.moving
-        return Stopped(int(base.sum()) - int(student.sum()), int((base != student).sum()), len(base))
+        return StoppedPrompts(int(base.sum()) - int(student.sum()), int((base != student).sum()), len(base))
 
 
 def verdict(gain: Interval | None, margin: float | None) -> str:

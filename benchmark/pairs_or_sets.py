@@ -14,8 +14,8 @@ from .compare.steps import compare_sides
 from .compare.voting.votes import Ballots
 from .features import load
 from .media.folder_files import has_videos, media_files
+from .metrics.sets.pairs import FEWEST
 from .results.saved import is_result
-from .set_metrics import FEWEST
 
 if TYPE_CHECKING:
     from .sets.result import SetComparison

@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError, check_known, check_number
 from pdmd.io.files import check_place, readable_name
-from pdmd.media import CODEC, LOSSLESS, Codec
+from pdmd.media import CODEC, Codec
 from pdmd.teachers.interface import check_device
 
 from .features import weights
 from .features.dis import dis_version
 from .media.first_frames import FOLDER, check_model
 from .media.generate import ALONE, BATCH_SIZE, Shard
-from .media.matching import match
+from .media.matching.prompts import match
 from .media.sample_folder import Media
 from .results import provenance, result
 from .suites import FIRST_FRAMES, Suite
@@ -111,20 +111,6 @@ def _suite_in(folder: Path) -> str | None:
         return result.load(folder / "result.json").suite
     except UserError:
         return None
-
-
-def as_request(
-    suite: Suite,
-    models: Sequence[Model],
-    out: Path,
-    weights: Mapping[str, Path] | None = None,
-    lossless: bool = False,
-    clips: bool = False,
-    **settings: Any,
-) -> Request:
-    """The arguments that `run_suite` took in version 0.1.0, as a request."""
-    settings |= {"codec": LOSSLESS} if lossless else {}
-    return Request(replace(suite, frames=None) if clips else suite, models, out, weights=weights or {}, **settings)
 
 
 def distinct_names(folders: Sequence[Path], out: Path | None = None) -> list[str]:

@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
 
 from pdmd.errors import UserError
 
 from .compare.joint_report import against_base, base_first, write_joint_report
 from .measuring import delete_reports, run_matched
-from .report.markdown import Difference
-from .report.terminal import say
-from .request import Request, as_request
-from .suites import Suite
+from .report.markdown import DifferenceInWords
+from .report.terminal import log
+from .request import Request
 
 
-def run_suite(request: Request | Suite, *arguments: Any, **settings: Any) -> list[Path]:
+def run_suite(request: Request) -> list[Path]:
     """Generate, measure and report. Returns the paths of all result.json: the models', then those of the media.
 
     Each model gets out/NAME/ with media/, manifest.jsonl, generation.json, items.csv, result.json, report.md with its
@@ -23,16 +21,12 @@ def run_suite(request: Request | Suite, *arguments: Any, **settings: Any) -> lis
     out/report.md and report.html. Samples that are already there are kept. Of several processes, each generates its
     share; the first one measures, and the others return nothing.
     Raises UserError for bad input, before any sample is made, and if another process works in one of the folders.
-
-    A suite, models and a folder are also taken: run_suite(SUITES["motion"], models, out, limit=8).
     """
-    if isinstance(request, Suite):
-        request = as_request(request, *arguments, **settings)
     paths, _ = run_and_compare(request)
     return paths
 
 
-def run_and_compare(request: Request) -> tuple[list[Path], list[Difference]]:
+def run_and_compare(request: Request) -> tuple[list[Path], list[DifferenceInWords]]:
     """`run_suite`. Also returns how the results differ from their base, if there are several that can be compared."""
     paths = run_matched(request, request.match_media())
     if len(paths) < 2 or not request.reports:
@@ -43,6 +37,6 @@ def run_and_compare(request: Request) -> tuple[list[Path], list[Difference]]:
         differences = against_base(saved)
         write_joint_report(saved, differences, request.out)
     except UserError as error:
-        say(f"no joint report: {error}")
+        log(f"no joint report: {error}")
         return paths, []
     return paths, differences

@@ -118,7 +118,7 @@ def newcombe_interval(cells: Cells, level: float = LEVEL) -> Interval | None:
     return Interval(low, high, level, "Newcombe over prompts, method 10")
 
 
-def newcombe_beyond(cells: Cells, margin: float) -> float:
+def newcombe_margin_p_value(cells: Cells, margin: float) -> float:
     """p-value of "(share of first) - (share of second) <= margin": the level at which a limit of Newcombe's interval
     touches the margin."""
     difference = (cells.first - cells.second) / cells.n
@@ -200,7 +200,7 @@ def _signed_sums(x: np.ndarray) -> np.ndarray:
     return sums
 
 
-def t_beyond(differences: ArrayLike, margin: float) -> float:
+def t_margin_p_value(differences: ArrayLike, margin: float) -> float:
     """p-value of "the mean difference is <= margin" by Student's one-sided test, n >= 2.
 
     Equal differences have no spread. If they exceed a positive margin, p is the chance to draw nothing else while
@@ -214,7 +214,7 @@ def t_beyond(differences: ArrayLike, margin: float) -> float:
 
 
 def t_bound(differences: ArrayLike, level: float) -> float:
-    """One-sided lower confidence bound of a mean difference, n >= 2: the margin at which `t_beyond` is 1 - level."""
+    """One-sided lower confidence bound of a mean difference, n >= 2: the margin whose p-value is 1 - level."""
     x = _checked(differences)
     mean = float(x.mean())
     if all_equal(x):

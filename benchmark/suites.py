@@ -51,10 +51,6 @@ class PromptSet:
     prompts: tuple[Prompt, ...]
 
 
-#: Metrics that compare the samples of a prompt.
-OF_SEVERAL = {"dinov3_similarity", "lpips", "sprites_similarity", "sprites_distance", "factor_diversity"}
-
-
 @dataclass(frozen=True)
 class Suite:
     """A benchmark suite.
@@ -78,7 +74,9 @@ class Suite:
     @property
     def compares_seeds(self) -> bool:
         """Whether it compares the samples of a prompt, so that one alone says nothing."""
-        return bool(OF_SEVERAL & {*self.metrics})
+        from .metrics.table import compares_seeds  # imports OpenCV, which `pdmd --help` does not wait for
+
+        return any(map(compares_seeds, self.metrics))
 
     def seeds_of(self, prompt: Prompt) -> tuple[int, ...]:
         """The seeds of one prompt's samples. No two prompts share their noise, so an interval over prompts covers the

@@ -7,7 +7,8 @@ The command line:              cli, train_command, doctor
 The benchmark:                 pdmd.benchmark, which is the folder benchmark/ of a checkout
 """
 
-from pdmd import _imports
+from pdmd import _imports, compat
+from pdmd.benchmark import compat as _benchmark_compat
 from pdmd.benchmark.api import (
     compare,
     dinov3_similarity,

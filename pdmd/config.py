@@ -16,15 +16,15 @@ from pdmd.io.files import cache_folder, parse_toml
 from pdmd.io.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
 from pdmd.plan import METHODS, FakeSamples, Interval, Plan, Regression, Target, WarmStart, Weight, with_options
 from pdmd.recipes import FOR_IMAGES, find_recipe
-from pdmd.teachers import Compute, Weights, faster_dtype
-from pdmd.teachers.names import lora_paths
+from pdmd.teachers import Compute, Guidance, faster_dtype
+from pdmd.teachers.sources.names import lora_paths
 
 Training = Literal["full", "lora"]
 Precision = Literal["float32", "bfloat16", "auto"]
 # More than this is a slip, and would fill the memory before it is noticed.
 Steps = Annotated[int, Range(1, 1000)]
 Samples = Annotated[int, Range(0, 10**6)]
-#: An adapter needs this many times the learning rate of a whole network to learn as fast: docs/gpus.md.
+#: An adapter needs this many times the learning rate of a whole network to learn as fast: docs/teachers.md.
 ADAPTER_RATE = 10
 #: The settings that a resumed run may change: where its files lie, how it is computed and watched, and its length.
 ON_RESUME = (
@@ -92,10 +92,14 @@ class Config:
     # Speed and memory
     dtype: Precision = "float32"  # Precision of matrix products and frozen weights; `auto` takes the faster one.
     checkpointing: bool = False  # Recompute activations in the backward pass: less memory, more time.
-    keep_attention: bool = False  # With `checkpointing`, keep attention's output: [faster](gpus.md#speed), more memory.
+    keep_attention: bool = (
+        False  # With `checkpointing`, keep attention's output: [faster](teachers.md#speed), more memory.
+    )
     offload: bool = False  # Keep activations in the CPU's memory until the backward pass.
     compile: bool = False  # Compile the transformer's blocks with torch.compile.
-    attention: Literal["torch", "cudnn", "flash3"] = "torch"  # What computes attention: [gpus.md](gpus.md#speed).
+    attention: Literal["torch", "cudnn", "flash3"] = (
+        "torch"  # What computes attention: [teachers.md](teachers.md#speed).
+    )
     tune: bool = True  # A long run chooses `attention`, `compile` and `keep_attention`, unless you set one.
     device: str = "cpu"  # Where the networks run, in torch's names: `cpu`, `cuda`, `cuda:1`.
     # Optimisers (AdamW)
@@ -181,7 +185,7 @@ class Config:
         return (*early, left - sum(early))
 
     @property
-    def guidance_weights(self) -> Weights | None:
+    def guidance_weights(self) -> Guidance | None:
         """The weights w that replace the teacher's own. Raises UserError for the second without the first."""
         if self.guidance_2 is None:
             return self.guidance

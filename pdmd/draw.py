@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from enum import IntEnum
 
 import numpy as np
 import torch
@@ -43,8 +44,20 @@ class Batch:
             yield self[int(rows[0]) : int(rows[-1]) + 1], len(rows) / len(self)
 
 
+class Stream(IntEnum):
+    """What a run draws random numbers for. The numbers are part of the seeds, so they must never change."""
+
+    UPDATE = 0
+    POOL = 1
+    VALIDATION = 2
+    STUDENT_LORA = 3
+    CRITIC_LORA = 4
+    TEACHER_EXPERT = 5
+    WARM_START = 6
+
+
 def random_stream(*key: int) -> torch.Generator:
-    """The random stream of a key such as (seed, phase, step), so that a resumed run draws what it would have drawn."""
+    """The random stream of a key such as (seed, Stream.UPDATE, phase, step), which a resumed run draws again."""
     return torch.Generator().manual_seed(int(np.random.SeedSequence(key).generate_state(1, np.uint64)[0] >> 1))
 
 

@@ -78,9 +78,6 @@ def student_weight(s: Time, t: Time) -> Tensor:
     return (1 - t) * alpha_ts(s, t) / ((1 - t) * t + t**2)
 
 
-generator_weight = student_weight  # its name in version 0.1.0
-
-
 def snr(t: Time) -> Tensor:
     """The signal-to-noise ratio (alpha_t / sigma_t)^2."""
     t = _time(t)

@@ -118,8 +118,6 @@ def _normalised_gradient(
 #: The student's gradient for each name in `plan.Weight`. A new weight needs a function here and its name there.
 WEIGHTED_GRADIENTS = {"paper": _paper_gradient, "normalised": _normalised_gradient}
 
-generator_gradient = student_gradient  # its name in version 0.1.0
-
 
 def student_loss(x_s: Tensor, sample: Rollout, gradient: Tensor) -> Tensor:
     """The student's loss, a scalar. x_s carries the graph, and is usually the `sample` itself.

@@ -18,9 +18,9 @@ from torch import Tensor
 from pdmd.errors import UserError
 from pdmd.io.files import write_whole
 from pdmd.sample import Model, Sampler, check_finite, load_model
-from pdmd.teachers.mixture import WEIGHTS, Mixture, Modes, lattice
-from pdmd.teachers.model_files import has_student
-from pdmd.teachers.names import STUDENT
+from pdmd.teachers.families.mixture import WEIGHTS, Mixture, Modes, lattice
+from pdmd.teachers.sources.model_files import has_student
+from pdmd.teachers.sources.names import STUDENT
 
 SAMPLES = 8192  # that a model is measured by
 DOTS = 3000  # of them that are drawn
@@ -48,12 +48,12 @@ def measure(model: Model) -> Modes:
     return mixture.measure(x)
 
 
-def wrong_share(modes: Modes) -> str:
+def total_variation(modes: Modes) -> str:
     """The error in the modes' weights as a percentage."""
     return f"{100 * modes.weights_tv:.0f} %"
 
 
-def draw_samples(model: Model, path: Path) -> Modes:
+def plot_samples(model: Model, path: Path) -> Modes:
     """Draw the model's samples over true ones; returns how they spread over the modes."""
     mixture, x = mixture_samples(model)
     modes = mixture.measure(x)
@@ -66,7 +66,7 @@ def draw_samples(model: Model, path: Path) -> Modes:
     return modes
 
 
-def draw_groups(measured: Sequence[tuple[str, Modes]], path: Path) -> None:
+def plot_mode_weights(measured: Sequence[tuple[str, Modes]], path: Path) -> None:
     """Draw a panel per model, given by name. Filled circle: how often it makes the mode. Ring: how often it should."""
     figure = Figure(figsize=(5 * len(measured), 6.8), dpi=100, layout="constrained")
     x, y = np.array(lattice()).T
@@ -85,7 +85,7 @@ def _panel(axis: Axes, name: str, modes: Modes) -> Axes:
     axis.set(xlim=(-1.8, 1.8), ylim=(-1.8, 1.8), xticks=[], yticks=[], aspect="equal")
     axis.spines[:].set_color(GREY)
     axis.set_title(name, fontsize=24)
-    axis.set_xlabel(f"{wrong_share(modes)} in the wrong group", fontsize=20)
+    axis.set_xlabel(f"{total_variation(modes)} in the wrong group", fontsize=20)
     return axis
 
 
@@ -97,12 +97,12 @@ def _save(figure: Figure, path: Path, title: str, colours: Mapping[str, tuple[st
     write_whole(path, lambda part: figure.savefig(part))
 
 
-def draw_run(run: Path) -> str:
+def plot_run(run: Path) -> str:
     """Draw the samples of a finished run's student into the run's folder. Returns the picture's path and what it
     shows."""
     picture = run / "samples.png"
-    modes = draw_samples(load_model(str(run)), picture)
-    return f"{picture} ({wrong_share(modes)} are in the wrong group)"
+    modes = plot_samples(load_model(str(run)), picture)
+    return f"{picture} ({total_variation(modes)} are in the wrong group)"
 
 
 def next_commands(run: Path, method: str, recipe: Path | None) -> list[str]:

@@ -14,11 +14,11 @@ from typing import Any
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.run import read_config
-from pdmd.teachers import EMBEDDED, Compute, Teacher, Weights
+from pdmd.teachers import EMBEDDED, Compute, Guidance, Teacher
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.model_files import STUDENT_FILE
-from pdmd.teachers.names import HUB_ID, Source
-from pdmd.teachers.pipeline_folder import has_sha256
+from pdmd.teachers.sources.model_files import STUDENT_FILE
+from pdmd.teachers.sources.names import HUB_ID, ModelSource
+from pdmd.teachers.sources.pipeline_folder import has_sha256
 
 
 @dataclass(frozen=True)
@@ -27,14 +27,14 @@ class Origin:
     settings say so, which are complete."""
 
     teacher: str
-    guidance: Weights | None = None
+    guidance: Guidance | None = None
     negative_prompt: str | None = None
     lora: Sequence[str] = ()
     strength: float = 1.0
     from_run: bool = False
 
 
-def origin_of(source: Source) -> Origin:
+def origin_of(source: ModelSource) -> Origin:
     """Where a student's teacher is, and how it was set up. Raises UserError if its folder or a LoRA file is gone."""
     assert source.student
     recorded, run = source.student.teacher, source.folder.parent
@@ -55,7 +55,7 @@ def origin_of(source: Source) -> Origin:
         raise UserError(f"{source.folder / STUDENT_FILE} is damaged; export or train the student again") from None
 
 
-def _origin_of_run(run: Path, guidance: Weights | None) -> Origin:
+def _origin_of_run(run: Path, guidance: Guidance | None) -> Origin:
     config, _ = read_config(run)
     return Origin(
         teacher=config.teacher,
@@ -67,7 +67,7 @@ def _origin_of_run(run: Path, guidance: Weights | None) -> Origin:
     )
 
 
-def load_origin(origin: Origin, source: Source, compute: Compute) -> Teacher:
+def load_origin(origin: Origin, source: ModelSource, compute: Compute) -> Teacher:
     """The teacher of the student `source`. Raises UserError if it cannot be loaded, or if it has changed since the
     student was trained."""
     try:
@@ -80,7 +80,7 @@ def load_origin(origin: Origin, source: Source, compute: Compute) -> Teacher:
     return teacher
 
 
-def _check_unchanged(teacher: Teacher, origin: Origin, source: Source) -> None:
+def _check_unchanged(teacher: Teacher, origin: Origin, source: ModelSource) -> None:
     assert source.student
     recorded, identity = source.student.teacher, teacher.identity()
     checksum = recorded.get("sha256")
@@ -100,19 +100,19 @@ def _lora_checksums(identity: dict[str, Any]) -> list[str]:
     return list((identity.get("fine_tune") or {}).get("files", {}).values())
 
 
-def _guidance(recorded: Any) -> Weights | None:
+def _guidance(recorded: Any) -> Guidance | None:
     if recorded is None:
         return None
     return tuple(map(float, recorded)) if isinstance(recorded, list) else float(recorded)
 
 
-def _places(name: str, source: Source) -> list[Path]:
+def _places(name: str, source: ModelSource) -> list[Path]:
     """Where a file or folder of this name may be: in the working folder, or beside the student."""
     return [folder / Path(name).name for folder in (Path(), source.folder.parent)]
 
 
-def _find_teacher(source: Source) -> str:
-    from pdmd.teachers.card import stated_name  # loads diffusers
+def _find_teacher(source: ModelSource) -> str:
+    from pdmd.teachers.students.model_card import stated_name  # loads diffusers
 
     assert source.student
     if source.student.lora:
@@ -129,7 +129,7 @@ def _find_teacher(source: Source) -> str:
     )
 
 
-def _find_lora(name: str, checksum: str, source: Source) -> str:
+def _find_lora(name: str, checksum: str, source: ModelSource) -> str:
     for file in _places(name, source):
         if file.is_file() and sha256(file) == checksum:
             return str(file)

@@ -28,14 +28,14 @@ import torch
 from torch.utils.tensorboard import SummaryWriter
 
 from pdmd.config import Config, from_dict
+from pdmd.distributed import processes
 from pdmd.errors import UserError
 from pdmd.io.files import check_new, claim, parse_json, without_path, write_bytes
 from pdmd.media import contact_sheet, write_png
-from pdmd.scale import processes
 from pdmd.teachers import EMBEDDED
-from pdmd.teachers.model_files import STUDENT_FILE, has_student
-from pdmd.teachers.names import HUB_ID, RUNS, STUDENT, earlier_settings, relocated
-from pdmd.teachers.pipeline_folder import has_sha256
+from pdmd.teachers.sources.model_files import STUDENT_FILE, has_student
+from pdmd.teachers.sources.names import HUB_ID, RUNS, STUDENT, earlier_settings, relocated
+from pdmd.teachers.sources.pipeline_folder import has_sha256
 from pdmd.version import __version__, is_newer
 
 #: The version of run folders; it rises when their layout or meaning changes.

@@ -20,7 +20,7 @@ from pdmd.rollout import SHRINK, along_path
 from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import Compute, Cond, Teacher
 from pdmd.teachers.load import load_student, load_teacher
-from pdmd.teachers.names import Source, find_model
+from pdmd.teachers.sources.names import ModelSource, find_model
 
 T = TypeVar("T")
 #: A teacher warms up with this many steps: all of them could take minutes.
@@ -287,7 +287,7 @@ def load_model(
 
 
 def load_source(
-    source: Source,
+    source: ModelSource,
     steps: int | None = None,
     guidance: float | None = None,
     compute: Compute | None = None,

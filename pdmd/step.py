@@ -24,11 +24,6 @@ from pdmd.plan import Phase, Plan
 from pdmd.rollout import MEAN_VELOCITY, Rollout, jumps, rollout
 from pdmd.trainees import BeforePart, Group, Networks, finite, in_groups, nothing
 
-# Earlier versions defined these here, and programs import them from here.
-from pdmd.draw import T_MARGIN, draw, draw_noise, draw_t, random_stream  # noqa: F401  # isort: skip
-from pdmd.rollout import along_line as mean_velocity  # noqa: F401  # isort: skip
-from pdmd.trainees import CLIP, NotFinite, Trainee  # noqa: F401  # isort: skip
-
 #: Parts of a batch, with the student's sample for each part.
 Sampled = tuple[Group, Sequence[Rollout]]
 
@@ -65,7 +60,10 @@ def update_student(
             samples = [sample_student(nets, phase, part, part.stop) for part in group]
         # 2. Add noise, and 3. ask F and the teacher.
         with torch.no_grad(), nets.teacher_on_device():
-            answers = [ask(nets, plan, phase, part, sample) for part, sample in zip(group.parts, samples, strict=True)]
+            answers = [
+                score_difference(nets, plan, phase, part, sample)
+                for part, sample in zip(group.parts, samples, strict=True)
+            ]
         # 4. The loss.
         for part, share, sample, answer in zip(group.parts, group.shares, samples, answers, strict=True):
             for x_s in with_graph(nets, phase, part, sample):
@@ -84,20 +82,20 @@ def sample_student(nets: Networks, phase: Phase, batch: Batch, stop: int) -> Rol
 
 
 @dataclass(frozen=True)
-class Answer:
+class ScoreDifference:
     """The `gradient` at the student's samples (n, ...), and the `normaliser` of each sample (n,)."""
 
     gradient: Tensor
     normaliser: Tensor
 
 
-def ask(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: Rollout) -> Answer:
+def score_difference(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: Rollout) -> ScoreDifference:
     """Add noise to the samples, and compare the velocities of the guided teacher and of F there."""
     x_t = renoise(finite("sample", sample.x_s), batch.eps, phase.end, batch.t)
     teacher_v = finite("teacher", nets.teacher.guided(x_t, batch.t, batch.cond))
     fake_v = nets.fake_velocity(x_t, batch.t, batch.cond)
     gradient = finite("gradient", student_gradient(plan, phase, sample, x_t, batch.t, teacher_v, fake_v))
-    return Answer(gradient, normaliser(sample, x0_from_velocity(x_t, teacher_v, batch.t)))
+    return ScoreDifference(gradient, normaliser(sample, x0_from_velocity(x_t, teacher_v, batch.t)))
 
 
 def with_graph(nets: Networks, phase: Phase, batch: Batch, sample: Rollout) -> Iterable[Tensor]:

@@ -11,26 +11,27 @@ from pathlib import Path
 import torch
 
 from pdmd.config import Config
-from pdmd.draw import random_stream
+from pdmd.distributed import processes, sharding
+from pdmd.draw import Stream, random_stream
 from pdmd.errors import UserError, during
 from pdmd.io.progress import Bars, no_bars
 from pdmd.plan import warm_start_plan
-from pdmd.prompt_files.prompt_file import Say
+from pdmd.prompt_files.prompt_file import Log
 from pdmd.run import Run
-from pdmd.scale import networks, processes
 from pdmd.step import fit_fake, fit_fake_on, reused_samples, update_student
 from pdmd.teachers import Teacher
 from pdmd.trainees import Networks, NotFinite
 from pdmd.training import checkpoints
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
-from pdmd.training.health import Figures
-from pdmd.training.probe import Probe
+from pdmd.training.ema import update_ema
 from pdmd.training.schedule import WARM_START, stage_name, stage_of
 from pdmd.training.signals import Signals
 from pdmd.training.state import State
 from pdmd.training.task import Task, teacher_of, write_student
-from pdmd.training.watch import StageWatch
+from pdmd.training.validation import StageValidator
+from pdmd.training.validation_metrics import ValidationMetrics
+from pdmd.training.validation_set import ValidationSet
 
 #: (step, total, stage, figures of the step); called after every generator step.
 Report = Callable[[int, int, int, dict[str, float]], None]
@@ -52,15 +53,15 @@ class Diverged(UserError):  # noqa: N818 - says what happened
 
 
 def prepare(
-    config: Config, say: Say | None = None, begun: str = "", checkpointed: bool = False, tune: Say | None = None
+    config: Config, say: Log | None = None, begun: str = "", checkpointed: bool = False, tune: Log | None = None
 ) -> Task:
     """Load the teacher and the prompts. Writes nothing. Raises UserError for bad input.
 
     `say` and `begun` are those of `Batches`. A run that is `checkpointed` does not need its `start_from` any more. With
     `tune`, the task gets the fastest `attention` and `compile`, and `tune` is told the timings.
     """
-    processes.check_shares(config.batch, config.context, processes.size())
-    with processes.in_turn():
+    processes.check_shares(config.batch, config.context, processes.world_size())
+    with processes.main_process_first():
         with during("loading the teacher"):
             teacher = teacher_of(config, config.compute)
         teacher.shape(teacher.frames)  # raises UserError if the family makes no clips of this length
@@ -68,29 +69,29 @@ def prepare(
         start = states.start_weights(teacher, config) if config.start_from and not checkpointed else []
         batches = Batches(teacher, config, say, begun)
     if config.context > 1:
-        check_tokens(teacher, config, batches.banks)
+        check_tokens(teacher, config, batches.encoded_prompts)
     if tune:
         config = _tuned(config, teacher, batches, tune)
     for net in teacher.experts:
-        networks.shard(net, teacher.device, config.context)
+        sharding.shard(net, teacher.device, config.context)
     return Task(config, teacher, batches, start)
 
 
-def _tuned(config: Config, teacher: Teacher, batches: Batches, tell: Say) -> Config:
+def _tuned(config: Config, teacher: Teacher, batches: Batches, tell: Log) -> Config:
     """Set the teacher up for the fastest way to compute, and return the configuration that says so."""
-    from pdmd.teachers import speed
-    from pdmd.teachers.pipeline import PipelineTeacher
+    from pdmd.teachers.families.pipeline import PipelineTeacher
+    from pdmd.training import tuner
 
     if not isinstance(teacher, PipelineTeacher) or config.context > 1:  # shared tokens limit both choices
         return config
     trials = []
     if processes.rank() == 0:
         tell("timing ways to compute a block; --set tune=false skips this")
-        trials = speed.trials(teacher, batches.banks[teacher.frames].read(torch.tensor([0])))
-    trials = processes.agreed(trials)
-    for line in speed.in_words(trials):
+        trials = tuner.trials(teacher, batches.encoded_prompts[teacher.frames].read(torch.tensor([0])))
+    trials = processes.broadcast(trials)
+    for line in tuner.in_words(trials):
         tell(line)
-    fastest = speed.fastest(trials).compute
+    fastest = tuner.fastest(trials).compute
     teacher.run_as(fastest)
     return replace(config, attention=fastest.attention, compile=fastest.compile)
 
@@ -110,7 +111,7 @@ def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> No
 
 
 def train(
-    run: Run, task: Task, resume: bool, report: Report, say: Say, bars: Bars = no_bars, tell: Say = lambda text: None
+    run: Run, task: Task, resume: bool, report: Report, say: Log, bars: Bars = no_bars, tell: Log = lambda text: None
 ) -> Path:
     """Train to the end and return the student's folder. `resume` goes on from the newest checkpoint. `bars` shows how
     far those samples are that take long before steps begin. `say` gets warnings, `tell` other news.
@@ -121,13 +122,13 @@ def train(
         if processes.rank() == 0:
             for warning in run.note_or_compare(task.teacher.identity(), task.batches.sha256):
                 say(warning)
-        run.adopt(task.config, processes.agreed(checkpoints.last_step(run.checkpoints)))
+        run.adopt(task.config, processes.broadcast(checkpoints.last_step(run.checkpoints)))
         task.batches.bars = bars
         write_student(task, _all_steps(run, task, resume, report, say, bars, tell), run.student)
         return run.student
 
 
-def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bars: Bars, tell: Say) -> State:
+def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Log, bars: Bars, tell: Log) -> State:
     """Train from the newest checkpoint, or from the start, to the last step. Returns the state after it."""
     config, signals = task.config, Signals()
     _let_signals_stop(run, task, signals)
@@ -137,7 +138,7 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bar
     with signals:
         while state.step < config.generator_steps:
             stage, end = stage_of(config, state.step)
-            watch = watch or StageWatch(run, task, state, stage, probe, say)
+            watch = watch or StageValidator(run, task, state, stage, probe, say)
 
             # Train, and look at the result.
             step = state.step + 1
@@ -163,7 +164,7 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Say, bar
 
             # Save, and stop if there is a reason.
             stop = signals.waiting()
-            overdue = processes.anywhere(time.monotonic() - saved_at > CHECKPOINT_SECONDS)
+            overdue = processes.any_rank(time.monotonic() - saved_at > CHECKPOINT_SECONDS)
             if step % config.checkpoint_every == 0 or step == end or stop or overdue or stuck:
                 with during("saving"):
                     checkpoints.save(state, run.checkpoints, config.keep)
@@ -193,10 +194,10 @@ def _let_signals_stop(run: Run, task: Task, signals: Signals) -> None:
     task.batches.split = replace(task.batches.split, before_part=check_signals)
 
 
-def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, Probe | None]:
+def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, ValidationSet | None]:
     """The state to train from, and the probe if there are health checks. Logs after the last checkpoint are dropped."""
     config, teacher, batches = task.config, task.teacher, task.batches
-    reference = processes.agreed(Figures.read(run.first_row(), "teacher")) if resume else None
+    reference = processes.broadcast(ValidationMetrics.read(run.first_row(), "teacher")) if resume else None
     saved = checkpoints.list_checkpoints(run.checkpoints) if resume else []  # a run may end before its first one
     if saved:
         last_kept = checkpoints.step_of(saved[-1])
@@ -207,7 +208,9 @@ def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, Probe
     probe = None
     if config.probe_every:
         with during("a health check"):
-            probe = Probe(teacher, batches.banks[teacher.frames].prompts, batches.split, reference, bars)
+            probe = ValidationSet(
+                teacher, batches.encoded_prompts[teacher.frames].prompts, batches.split, reference, bars
+            )
         if not (saved or reference):  # log them at once: for a large teacher they took hours
             run.log(0, **probe.reference.flat("teacher"))
     first_stage, _ = stage_of(config, 0)
@@ -227,7 +230,7 @@ def _load_state(run: Run, task: Task) -> State:
     if extended and stage != stage_of(task.config, step)[0]:
         return _next_stage(task, state)
     if extended:  # a run ends with the averaged weights in place of the latest ones
-        states.swap_average(state)
+        states.swap_in_ema(state)
     return state
 
 
@@ -236,7 +239,7 @@ def train_step(task: Task, state: State, stage: int) -> dict[str, float]:
     if stage == WARM_START:
         return warm_start_step(task, state)
     start, config, plan, batches = time.perf_counter(), task.config, task.config.plan(), task.batches
-    rng = random_stream(config.seed, 0, stage, state.step)
+    rng = random_stream(config.seed, Stream.UPDATE, stage, state.step)
     phase = plan.stages[stage][int(torch.randint(len(plan.stages[stage]), (), generator=rng))]
     frames = batches.frames(state.step)
     level = batches.level(phase, stage, state.step) if state.fake else None
@@ -251,12 +254,12 @@ def train_step(task: Task, state: State, stage: int) -> dict[str, float]:
         batch = batches.draw(state, phase, frames, rng, level)
         gaps.append(fit_fake(nets, plan, phase, batch, config.accumulate, before_part))
     batch = batches.draw(state, phase, frames, rng, level)
-    states.set_rate(state, config)
+    states.set_learning_rate(state, config)
     update = update_student(nets, plan, phase, batch, config.accumulate, before_part)
     if fresh_fits < fits:
         gaps.append(fit_fake_on(nets, plan, phase, reused_samples(update)))
-    for name, average in (state.average or {}).items():
-        average.lerp_(state.expert.net.get_parameter(name).data, 1 - plan.ema)
+    if state.ema:
+        update_ema(state.ema, state.expert.net, plan.ema)
 
     losses = [processes.mean(gap) for gap in gaps]
     row = {"fake_loss": float(torch.stack(losses).mean()) if losses else 0.0} if state.fake else {}
@@ -271,8 +274,8 @@ def warm_start_step(task: Task, state: State) -> dict[str, float]:
     """One step of the warm start: each of the student's sampling steps learns by regression. Returns what is logged."""
     start, config, batches = time.perf_counter(), task.config, task.batches
     plan = warm_start_plan(config.plan(), task.teacher.bounds)
-    rng, frames = random_stream(config.seed, 6, state.step), batches.frames(state.step)
-    states.set_rate(state, config)
+    rng, frames = random_stream(config.seed, Stream.WARM_START, state.step), batches.frames(state.step)
+    states.set_learning_rate(state, config)
     errors, norms = [], []
     for phase in plan.phases:
         nets = Networks(task.teacher, replace(state.expert, net=state.experts[phase.expert]), None)

@@ -140,6 +140,6 @@ def in_groups(
     """The batch in so many parts. They form one group if the teacher's network for `nets.level`, or else for one of
     `levels`, is offloaded; otherwise each part is a group."""
     pieces, shares = zip(*batch.parts(parts), strict=True)
-    if any(map(nets.teacher.waits, levels if nets.level is None else [nets.level])):
+    if any(map(nets.teacher.is_offloaded, levels if nets.level is None else [nets.level])):
         return [Group(pieces, shares, before_part)]
     return [Group([piece], [share], before_part) for piece, share in zip(pieces, shares, strict=True)]

@@ -2,7 +2,7 @@
 
 import re
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 
 
 def is_newer(version: str) -> bool:

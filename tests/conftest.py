@@ -8,9 +8,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-import sandbox
 
 import pdmd  # noqa: F401
+from tests.support import sandbox
 
 
 @pytest.fixture(autouse=True, scope="session")
@@ -70,7 +70,7 @@ def pytest_terminal_summary(terminalreporter):
 def tiny(tmp_path_factory) -> Callable[[str], Path]:
     """A function that returns the folder of a tiny pipeline by its name in `tiny_pipelines.MODELS`, and builds it only
     once. Tests must not change it."""
-    import tiny_pipelines
+    from tests.support import tiny_pipelines
 
     return functools.cache(lambda name: tiny_pipelines.MODELS[name](tmp_path_factory.mktemp("teacher") / name))
 

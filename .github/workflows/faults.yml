@@ -16,7 +16,7 @@ on:
       - "pdmd/trainees.py"
       - "pdmd/media/**"
       - "pdmd/memory/**"
-      - "pdmd/scale/**"
+      - "pdmd/distributed/**"
       - "pdmd/teachers/**"
       - "benchmark/media/**"
       - "benchmark/report/**"

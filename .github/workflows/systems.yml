@@ -23,6 +23,6 @@ jobs:
           python-version: "3.11"
       - run: pip install -c constraints.txt -r compare-only.txt
       - run: pip install --no-deps .
-      - run: python tests/two_folders.py .
+      - run: python -m tests.support.two_folders .
       - run: pdmd compare base student
       - run: pdmd compare bench/motion/base bench/motion/student --json comparison.json

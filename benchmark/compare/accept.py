@@ -25,7 +25,7 @@ from .align.values import align, first_of
 from .gate_files import read_gates
 from .judge.comparison import Comparison
 from .judge.verdict import judge
-from .say.words import say
+from .render.words import with_summary
 
 
 @dataclass(frozen=True)
@@ -66,7 +66,7 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
         origin = {key: old.provenance.get(key) for key in ("created", "git")}
         replaced = {"model": old.model, "sha256": sha256(target), **origin, "metrics": summary(old)}
         try:
-            comparison = say(judge(align(target, saved.path, same_noise), asked))
+            comparison = with_summary(judge(align(target, saved.path, same_noise), asked))
             outcome = ": ".join(filter(None, [f"gates {comparison.verdict}", ", ".join(comparison.failed)]))
         except UserError as error:
             outcome = str(error)

@@ -14,7 +14,7 @@ from pdmd.io.files import parse_toml
 from pdmd.io.strict import Positive, Range, read
 
 from .. import stats
-from ..metric_table import COMPANIONS, CONTENT, STATED_BY
+from ..metrics.table import COMPANIONS, CONTENT, STATED_BY
 
 #: Of the gates on COMPANIONS, if a gates file does not mention them. They come beside all others, because motion and
 #: diversity also rise with artefacts.

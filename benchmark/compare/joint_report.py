@@ -8,8 +8,8 @@ from pathlib import Path
 from pdmd.errors import UserError
 from pdmd.io.files import write_text
 
-from ..metric_table import LIKENESS, title
-from ..report.markdown import Difference, is_teacher, joint
+from ..metrics.table import LIKENESS, title
+from ..report.markdown import DifferenceInWords, is_teacher, joint
 from ..report.results_page import labelled, results_page
 from ..results.saved import SavedResult, read_saved
 from .align.comparable import check_comparable
@@ -17,8 +17,8 @@ from .align.values import align_saved
 from .gate_files import Gates
 from .judge.comparison import Comparison
 from .judge.verdict import judge
-from .say import words
-from .say.answer import gained_and_kept
+from .render import words
+from .render.answer import gained_and_kept
 
 PROMPTS = 3  # that a line names
 NO_GATES = Gates("none", ())
@@ -39,7 +39,7 @@ def base_first(paths: Sequence[Path]) -> list[SavedResult]:
     return sorted(map(read_saved, paths), key=lambda entry: not is_teacher(entry.result))
 
 
-def against_base(saved: Sequence[SavedResult]) -> list[Difference]:
+def against_base(saved: Sequence[SavedResult]) -> list[DifferenceInWords]:
     """How each further result differs from the first one. Raises UserError if they do not compare."""
     base, *others = saved
     compared = []
@@ -47,11 +47,11 @@ def against_base(saved: Sequence[SavedResult]) -> list[Difference]:
         check_comparable(base, entry, same_noise=False, by_prompt=False)  # their means will stand in one table
         comparison = judge(align_saved(base, entry, same_noise=False), NO_GATES)
         heading = f"{entry.name} against {base.name}"
-        compared.append(Difference(heading, gained_and_kept(comparison), differences(comparison)))
+        compared.append(DifferenceInWords(heading, gained_and_kept(comparison), differences(comparison)))
     return compared
 
 
-def write_joint_report(saved: Sequence[SavedResult], compared: Sequence[Difference], out: Path) -> list[Path]:
+def write_joint_report(saved: Sequence[SavedResult], compared: Sequence[DifferenceInWords], out: Path) -> list[Path]:
     """Write both reports, and return their paths."""
     if out.exists() and not out.is_dir():
         raise UserError(f"--out {out} is a file; reports need a folder")

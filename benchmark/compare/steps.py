@@ -11,7 +11,7 @@ from .judge.comparison import Comparison
 from .judge.verdict import judge
 from .measure import measure
 from .pair.sides import pair
-from .say.words import say
+from .render.words import with_summary
 from .voting.votes import Ballots
 
 
@@ -31,4 +31,4 @@ def compare_sides(
     base_result, student_result = measure(sides)
     aligned = align(base_result, student_result, same_noise)
     comparison = judge(aligned, gates, ballots)
-    return say(comparison)
+    return with_summary(comparison)

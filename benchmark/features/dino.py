@@ -17,7 +17,7 @@ import numpy as np
 
 from pdmd.io.checksums import sha256
 
-from .estimators import TURN, Network, check_images
+from .estimators import NETWORK_LOCK, Network, check_images
 from .weights import check, file_of, holding, read
 
 if TYPE_CHECKING:
@@ -102,7 +102,7 @@ class Dinov2(Network):
         """Embeddings float32 (n, 384) of length 1, from images uint8 (n, H, W, 3)."""
         import torch
 
-        with TURN, torch.no_grad():
+        with NETWORK_LOCK, torch.no_grad():
             tokens = self.net(preprocess(images, SIDE2).to(self.device)).pooler_output.float().cpu()
             return torch.nn.functional.normalize(tokens, dim=-1).numpy()
 
@@ -137,7 +137,7 @@ class Dinov3(Network):
         """Embeddings float32 (n, d) of length 1, from images uint8 (n, H, W, 3)."""
         import torch
 
-        with TURN, torch.no_grad():
+        with NETWORK_LOCK, torch.no_grad():
             batches = preprocess(images, SIDE3).split(BATCH)
             tokens = torch.cat([self.net(batch.to(self.device)).float().cpu() for batch in batches])
             return torch.nn.functional.normalize(tokens, dim=-1).numpy()

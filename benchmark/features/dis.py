@@ -14,18 +14,9 @@ import numpy as np
 
 from pdmd.errors import check_known
 
-from ..metrics import magnitude
-from .estimators import (
-    MIN_SIDE,
-    Estimator,
-    FlowEstimator,
-    PairFlow,
-    upscale,
-    upscale_factor,
-    upscale_label,
-    warp,
-    with_size,
-)
+from ..metrics.common.arithmetic import magnitude
+from ..metrics.common.inputs import PairFlow
+from .estimators import MIN_SIDE, Estimator, FlowEstimator, upscale, upscale_factor, upscale_label, warp, with_size
 
 PATCH_SIZE, PATCH_STRIDE = 8, 5  # pixels
 #: Of dis-1.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from functools import lru_cache
 from itertools import chain
 from pathlib import Path
@@ -13,8 +12,10 @@ from typing import Any, Protocol
 import cv2
 import numpy as np
 
+from ..metrics.common.inputs import PairFlow
+
 #: A network holds it while it runs, since it uses all cores, or the GPU. Clips are read and compared meanwhile.
-TURN = Lock()
+NETWORK_LOCK = Lock()
 #: Pixels. RAFT's correlation pyramid degenerates if a side is shorter.
 MIN_SIDE = 128
 
@@ -38,7 +39,7 @@ class Network(Estimator):
 
     A network of SOURCES (weights.py) is made by Class(path, device), which raises UserError if the weights are not its
     own. It needs `label` and `provenance`, and a method for its metric, which a row of metric_table.py calls. Several
-    threads call that method at once, so it holds TURN while the network runs."""
+    threads call that method at once, so it holds NETWORK_LOCK while the network runs."""
 
     path: Path
     digest: str
@@ -55,20 +56,6 @@ def check_images(images: np.ndarray) -> np.ndarray:
     if images.dtype != np.uint8 or images.ndim != 4 or images.shape[-1] != 3 or 0 in images.shape:
         raise ValueError(f"expected uint8 images (n, H, W, 3), 0 to 255, got {images.dtype} {images.shape}")
     return np.ascontiguousarray(images)
-
-
-@dataclass(frozen=True)
-class PairFlow:
-    """The flow from one frame to a later one, float32, in pixels of the original frames.
-
-    `flow` (H', W', 2) covers the frame. `padded` (H'', W'', 2) still has the estimator's padding, which VBench scores
-    too. Both may have more or fewer values than the frame has pixels, if the estimator resized it. `stride` is the
-    distance in frames.
-    """
-
-    flow: np.ndarray
-    padded: np.ndarray
-    stride: int = 1
 
 
 class FlowEstimator(Estimator, Protocol):

@@ -17,7 +17,7 @@ import lpips
 import numpy as np
 import torch
 
-from .estimators import TURN, Network, check_images
+from .estimators import NETWORK_LOCK, Network, check_images
 from .weights import check, holding, read
 
 VERSION = "0.1"
@@ -82,7 +82,7 @@ class Lpips(Network):
         height, width = images.shape[1:3]
         if min(height, width) < MIN_IMAGE_SIDE:
             raise ValueError(f"LPIPS needs at least {MIN_IMAGE_SIDE} pixels a side, the images are {width}x{height}")
-        with TURN:
+        with NETWORK_LOCK:
             x = torch.from_numpy(images).to(self.device).permute(0, 3, 1, 2).float() / 127.5 - 1
             total = torch.zeros(len(x), len(x), dtype=torch.float64, device=self.device)
             h = self.net.scaling_layer(x)

@@ -19,7 +19,7 @@ from torch.nn import functional as F
 
 from pdmd.media import Frames
 
-from .estimators import TURN, Network, check_images
+from .estimators import NETWORK_LOCK, Network, check_images
 from .weights import check, holding, read
 
 PREFIX = "opt/target/"  # of the network's tensors in the file; others belong to the optimiser
@@ -130,7 +130,7 @@ class Musiq(Network):
         scores, reading = [], iter(frames)
         while batch := [*islice(reading, BATCH)]:
             pixels = torch.from_numpy(check_images(np.stack(batch))).permute(0, 3, 1, 2)
-            with TURN:
+            with NETWORK_LOCK:
                 scores.append(self.scores(shrunk(pixels.to(self.device).float()) / 127.5 - 1))
         mean = float(torch.cat(scores).double().mean()) / 100
         if not math.isfinite(mean):

@@ -10,8 +10,8 @@ from typing import Any
 import cv2
 import numpy as np
 
-from .. import metrics
-from .estimators import TURN, Estimator
+from ..metrics.quality.words_right import asked_words, words_right
+from .estimators import NETWORK_LOCK, Estimator
 
 
 class Ocr(Estimator):
@@ -47,13 +47,13 @@ class Ocr(Estimator):
     def words_right(self, prompt: str, image: np.ndarray, facts: dict[str, Any]) -> float:
         """The share of the words that a prompt asks for, in quotation marks, which can be read in an image. `facts` get
         what was `read`. Raises ValueError if it asks for none, or for letters that the reader does not know."""
-        facts["read"], words = "", metrics.asked_words(prompt)
+        facts["read"], words = "", asked_words(prompt)
         if not words:
             raise ValueError("its prompt has no words in quotation marks")
-        with TURN:
+        with NETWORK_LOCK:
             unknown = [c for c in "".join(words) if c.isalnum() and c not in self.characters]
             if unknown:
                 raise ValueError(f"the text reader does not know {unknown[0]!r}, which the prompt asks for")
             lines = self.read(image)
         facts["read"] = " | ".join(lines)
-        return metrics.words_right(words, lines)
+        return words_right(words, lines)

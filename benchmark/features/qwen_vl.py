@@ -24,7 +24,7 @@ from pdmd.io.checksums import sha256
 from pdmd.io.files import parse_json
 from pdmd.media import Frames
 
-from .estimators import TURN, Network
+from .estimators import NETWORK_LOCK, Network
 from .weights import holding
 
 QUESTION = 'Does this figure show "{}"? Please answer Yes or No.'
@@ -69,7 +69,7 @@ class QwenVL(Network):
         return self.record(self.name, question=QUESTION, version=VERSION)
 
     def load(self) -> None:
-        with TURN:
+        with NETWORK_LOCK:
             _ = self.net
 
     @cached_property
@@ -97,13 +97,13 @@ class QwenVL(Network):
         These are the model's own logits: `generate` would change them by its repetition penalty. Raises ValueError if
         the device has too little memory, or the answer is not finite.
         """
-        with TURN:
+        with NETWORK_LOCK:
             net = self.net
         if net is None:
             raise ValueError(f"{self.device} has too little memory for {self.name}")
         inputs = self.inputs(text, frames, fps).to(self.device)
         try:
-            with TURN:
+            with NETWORK_LOCK:
                 logits = net(**inputs, logits_to_keep=1, use_cache=False).logits[0, -1].float()
         except torch.OutOfMemoryError:
             raise ValueError(f"{self.device} has too little memory for {self.name} to see this sample") from None

@@ -29,8 +29,9 @@ from torchvision.models.optical_flow.raft import ConvGRU
 
 from pdmd.errors import UserError
 
-from .estimators import TURN, Network, PairFlow, upscale, upscale_factor, upscale_label
-from .weights import SOURCES, Weights, check, holding, read
+from ..metrics.common.inputs import PairFlow
+from .estimators import NETWORK_LOCK, Network, upscale, upscale_factor, upscale_label
+from .weights import SOURCES, WeightsFile, check, holding, read
 
 ITERATIONS = 20
 CONTEXT = 128  # channels of the context encoder's output beside the hidden state's
@@ -72,7 +73,7 @@ def from_raft_names(state: Mapping[str, torch.Tensor]) -> dict[str, torch.Tensor
     return renamed
 
 
-def load_weights(path: Path) -> tuple[Weights, str]:
+def load_weights(path: Path) -> tuple[WeightsFile, str]:
     """The weights with torchvision's names, and the name of their training: "C_T_V1" or "unrecognised".
 
     Fills in the batch counters that old files lack. Raises UserError if the file is not RAFT-large, is damaged, or is
@@ -182,7 +183,7 @@ class Raft(Network):
         factor = upscale_factor(height, width)
         left, right, top, bottom = padding(height * factor, width * factor)
         encoders = (self.net.feature_encoder, features, firsts + seconds), (self.net.context_encoder, contexts, firsts)
-        with TURN:
+        with NETWORK_LOCK:
             for encoder, encoded, numbers in encoders:
                 if new := sorted(set(numbers) - set(encoded)):
                     pixels = prepared([seen[i] for i in new]).to(self.device)

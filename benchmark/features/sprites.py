@@ -13,7 +13,7 @@ import numpy as np
 from pdmd.io.checksums import sha256
 from pdmd.sprites import ENCODER, world
 
-from .estimators import TURN, Network, check_images
+from .estimators import NETWORK_LOCK, Network, check_images
 
 if TYPE_CHECKING:
     import torch
@@ -55,12 +55,12 @@ class SpritesEncoder(Network):
         """Embeddings float32 (n, d) of length 1, from images uint8 (n, H, W, 3)."""
         from torch.nn import functional as F
 
-        with TURN:
+        with NETWORK_LOCK:
             return F.normalize(self.net(self._pixels(images)), dim=-1).cpu().numpy()
 
     def distances(self, images: np.ndarray) -> np.ndarray:
         """Symmetric float64 (n, n) with a zero diagonal, from images uint8 (n, H, W, 3); see `Encoder.distances`."""
-        with TURN:
+        with NETWORK_LOCK:
             return self.net.distances(self._pixels(images)).cpu().numpy()
 
     def clip(self, frames: np.ndarray) -> np.ndarray:
@@ -73,7 +73,7 @@ class SpritesEncoder(Network):
 
         at = np.linspace(0, len(frames) - 1, MOMENTS).round().astype(int)
         shown, place = np.unique(at, return_inverse=True)
-        with TURN:
+        with NETWORK_LOCK:
             z = self.net(self._pixels(frames[shown]))
             damages = self.net.read(z)[1][:, PLACES:]
         y = np.concatenate([z.cpu().numpy(), damages.cpu().numpy()], axis=1)[place]

@@ -27,8 +27,8 @@ import torch
 
 from pdmd.errors import UserError
 
-from .. import metrics
-from .estimators import TURN, Network
+from ..metrics.dynamic_degree import Dynamic
+from .estimators import NETWORK_LOCK, Network
 from .raft import from_raft_names, load_weights
 
 INSTALL = "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14"
@@ -75,12 +75,12 @@ class VBench(Network):
         name = "vbench.dynamic_degree.DynamicDegree"
         return self.record(name, package=version("vbench"), training=self.training)
 
-    def dynamic(self, path: Path) -> metrics.Dynamic:
+    def dynamic(self, path: Path) -> Dynamic:
         """VBench's verdict on a video file, or on all frames in a folder.
 
         Raises ValueError if VBench cannot read a frame or a score is NaN.
         """
-        with TURN, warnings.catch_warnings(), tempfile.TemporaryDirectory() as folder:
+        with NETWORK_LOCK, warnings.catch_warnings(), tempfile.TemporaryDirectory() as folder:
             warnings.simplefilter("ignore")  # deprecated calls of PyTorch
             if path.is_file() and path.suffix != ".mp4":  # VBench looks at the suffix, OpenCV does not
                 link = Path(folder, "video.mp4")
@@ -93,4 +93,4 @@ class VBench(Network):
         scores, limits = self.reference.scores, self.reference.params
         if any(score != score for score in scores):
             raise ValueError("VBench's dynamic degree is nan, as for every side of 120 pixels or less")
-        return metrics.Dynamic(dynamic, tuple(scores), limits["thres"], len(scores) + 1, limits["count_num"])
+        return Dynamic(dynamic, tuple(scores), limits["thres"], len(scores) + 1, limits["count_num"])

@@ -24,7 +24,7 @@ from pdmd.errors import UserError, first_line, suggest, visible
 from pdmd.io.checksums import hub_sha256, sha256
 from pdmd.io.files import parse_json, refuse_pointers
 
-from ..metric_table import METRICS
+from ..metrics.table import METRICS
 
 if TYPE_CHECKING:
     import torch
@@ -33,7 +33,7 @@ TORCH_HUB_URL = "https://download.pytorch.org/models/"
 
 
 @dataclass(frozen=True)
-class Source:
+class WeightsSource:
     """One network and its default weights.
 
     name, what     what errors call it, and its default size
@@ -61,7 +61,7 @@ class Source:
 
 #: By the name that `--weights` uses.
 SOURCES = {
-    "raft": Source(
+    "raft": WeightsSource(
         name="RAFT-large",
         what="RAFT-large",
         network="raft:Raft",
@@ -70,7 +70,7 @@ SOURCES = {
         size="21 MB",
         required=True,
     ),
-    "dinov3": Source(
+    "dinov3": WeightsSource(
         name="DINOv3",
         what="DINOv3 ViT-L/16",
         network="dino:Dinov3",
@@ -79,7 +79,7 @@ SOURCES = {
         size="1.2 GB",
         required=True,
     ),
-    "dinov2": Source(
+    "dinov2": WeightsSource(
         name="DINOv2",
         what="DINOv2 ViT-S/14",
         network="dino:Dinov2",
@@ -87,7 +87,7 @@ SOURCES = {
         repositories=("facebook/dinov2-small",),
         size="88 MB",
     ),
-    "lpips_trunk": Source(
+    "lpips_trunk": WeightsSource(
         name="LPIPS trunk",
         what="AlexNet",
         network="lpips:Lpips",
@@ -96,7 +96,7 @@ SOURCES = {
         size="244 MB",
         required=True,
     ),
-    "qwen_vl": Source(
+    "qwen_vl": WeightsSource(
         name="Qwen-VL",
         what="Qwen2.5-VL-7B",
         network="qwen_vl:QwenVL",
@@ -105,7 +105,7 @@ SOURCES = {
         whole=True,
         size="17 GB",
     ),
-    "musiq": Source(
+    "musiq": WeightsSource(
         name="MUSIQ",
         what="MUSIQ",
         network="musiq:Musiq",
@@ -119,7 +119,7 @@ CONFIG = "config.json"  # in the folder of a whole model
 
 
 @dataclass(frozen=True)
-class Weights:
+class WeightsFile:
     """A file of weights: its path, its sha256, and its tensors by name."""
 
     path: Path
@@ -255,7 +255,7 @@ def overview() -> list[str]:
     return lines
 
 
-def read(path: Path, network: str) -> Weights:
+def read(path: Path, network: str) -> WeightsFile:
     """Read a network's .safetensors, .pth or .npz file, or the only such file in a folder. Nothing but tensors is
     unpickled.
 
@@ -284,7 +284,7 @@ def read(path: Path, network: str) -> Weights:
             tensors = torch.load(file, map_location="cpu", weights_only=True)
         if not isinstance(tensors, dict) or not all(isinstance(t, torch.Tensor) for t in tensors.values()):
             raise ValueError("it is not a dictionary of tensors")
-    return Weights(file, digest, tensors)
+    return WeightsFile(file, digest, tensors)
 
 
 @contextmanager
@@ -320,7 +320,7 @@ def _hub_path(url: str) -> Path:
     return Path(os.path.expanduser(home), "hub", "checkpoints", file)
 
 
-def _cached(source: Source) -> Path | None:
+def _cached(source: WeightsSource) -> Path | None:
     """The weights in a library's cache; None without torch, which every network needs."""
     if not can_run():
         return None

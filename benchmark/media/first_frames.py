@@ -22,11 +22,11 @@ from pdmd.io.progress import Update, no_progress
 from pdmd.media import read_video
 
 from ..suites import FIRST_FRAMES, FirstFrame, Prompt, PromptSet, Suite
-from .file_names import listed
 from .folder_files import media_files
 from .generate import ALONE, Generation, Shard, generate
 from .manifest import Sample, read_manifest
-from .matching import Match, match_names
+from .matching.file_names import listed
+from .matching.prompts import Match, match_names
 from .sample_folder import Media
 
 if TYPE_CHECKING:

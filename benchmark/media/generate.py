@@ -70,11 +70,11 @@ def own_shard(generates: bool = True) -> Shard:
         return ALONE
     if not generates:
         return Shard(int(os.environ["RANK"])) if "LOCAL_RANK" in os.environ else ALONE  # torchrun sets it
-    from pdmd.scale import processes  # imports torch
+    from pdmd.distributed import processes  # imports torch
 
-    if processes.size() == 1:
+    if processes.world_size() == 1:
         processes.meet(PATIENCE)
-    return Shard(processes.rank(), processes.size(), processes.wait)
+    return Shard(processes.rank(), processes.world_size(), processes.barrier)
 
 
 @dataclass(frozen=True)

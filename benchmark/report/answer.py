@@ -1,8 +1,8 @@
-"""The sentence that the report of a single result begins with. compare/say/answer.py has that of two results."""
+"""The sentence that the report of a single result begins with. compare/render/answer.py has that of two results."""
 
 from __future__ import annotations
 
-from ..metric_table import DIS, title
+from ..metrics.table import DIS, title
 from ..results.result import Metric, Result
 from .charts import figure
 

@@ -30,7 +30,7 @@ class Axis:
 
 
 @dataclass(frozen=True)
-class Row:
+class ChartRow:
     """One model's metric in a chart. A histogram over prompts has the `edges` of its bins in percent, and their
     `counts`."""
 
@@ -46,7 +46,7 @@ class Chart:
 
     name: str
     axis: Axis
-    rows: Sequence[Row]
+    rows: Sequence[ChartRow]
 
 
 def axis(low: float, high: float) -> Axis:
@@ -66,7 +66,7 @@ def bars(results: Mapping[str, Result], names: Sequence[str]) -> list[Chart]:
     """A chart for each metric, whose bars start at zero. `results` are by label."""
     charts = []
     for name in names:
-        rows = [Row(label, metric) for label, r in results.items() if (metric := r.metric(name))]
+        rows = [ChartRow(label, metric) for label, r in results.items() if (metric := r.metric(name))]
         intervals = [row.metric.interval for row in rows if row.metric.interval]
         ends = [row.metric.value for row in rows] + [end for i in intervals for end in (i.low, i.high)]
         charts.append(Chart(name, axis(min(0, *ends), max(0, *ends)), rows))
@@ -91,7 +91,7 @@ def spreads(
             metric = results[label].metric(name)
             assert metric is not None
             counts = np.histogram(group, edges)[0]
-            rows.append(Row(label, metric, tuple(map(scale.at, edges)), tuple(map(int, counts))))
+            rows.append(ChartRow(label, metric, tuple(map(scale.at, edges)), tuple(map(int, counts))))
         charts.append(Chart(name, scale, rows))
     return charts
 

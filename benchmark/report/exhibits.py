@@ -83,7 +83,7 @@ class PageMedia:
                 if seen.length == 1:
                     picture = picture_uri(seen.first) if self.folder or self.small else image_uri(path)
                     return Shown(row["seed"], seen.width, seen.height, picture, link=link, read=row.get("read", ""))
-                drawn = draw(seen)
+                drawn = render_media(seen)
                 with contextlib.suppress(UserError, OSError):  # without its folder, pages go on
                     write_cached(_cache_file(path), json.dumps(asdict(drawn)))
             return replace(drawn, seed=row["seed"], clip=self._clip(path), link=link)
@@ -149,7 +149,7 @@ def image_uri(path: Path) -> str:
     return data_uri(cv2.imencode(".png", image[..., ::-1])[1].tobytes(), "image/png")
 
 
-def draw(seen: Glimpse) -> Shown:
+def render_media(seen: Glimpse) -> Shown:
     """The pictures of a clip: its first frame, frames in a strip, and below each the flow to the next as colour."""
     estimator = Dis()
     flows = [flow_colour(next(iter(estimator.pairs(step))).flow) for step in seen.steps]

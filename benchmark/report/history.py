@@ -15,14 +15,14 @@ from pdmd.io.files import write_text, write_whole
 from pdmd.io.strict import read
 
 from ..media.glimpse import evenly
-from ..metric_table import title
+from ..metrics.table import title
 from ..results import result
 from ..results.result import Metric, Result
 from ..results.saved import read_saved, saved_in
 from ..results.values import values
 from . import markup
 from .charts import Axis, axis
-from .results_page import Group, gallery
+from .results_page import PromptGroup, gallery
 
 STEP = re.compile(r"\d+(?=\D*$)")  # the last number of a name
 ON_ONE_CURVE = "size", "frames", "fps"  # details on which two values of a metric have to agree
@@ -185,7 +185,7 @@ def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None
     write_text(paths[0], page)
     if find_spec("matplotlib"):  # an installation for comparing alone lacks it
         paths.append(out / "history.png")
-        write_whole(paths[1], lambda part: draw(by_suite, part))
+        write_whole(paths[1], lambda part: plot(by_suite, part))
     return paths
 
 
@@ -204,7 +204,7 @@ def samples(points: Sequence[Point], folder: Path, prompt: str | None) -> dict[s
     key = prompt or max(sorted(shared), key=lambda key: _range(by_label, names, key), default=None)
     if key is None or not any(key in s.first("id") for s in picked.values()):
         return None
-    return gallery(picked, by_label, folder, [Group("Samples", [key])])
+    return gallery(picked, by_label, folder, [PromptGroup("Samples", [key])])
 
 
 def _range(by_label: Mapping[str, Mapping[str, Mapping[str, float]]], names: Sequence[str], key: str) -> float:
@@ -216,7 +216,7 @@ def _range(by_label: Mapping[str, Mapping[str, Mapping[str, float]]], names: Seq
     return 0.0
 
 
-def draw(points: Mapping[str, Sequence[Point]], path: Path) -> None:
+def plot(points: Mapping[str, Sequence[Point]], path: Path) -> None:
     """The curves of each suite as one picture."""
     from matplotlib.figure import Figure
 
@@ -225,24 +225,22 @@ def draw(points: Mapping[str, Sequence[Point]], path: Path) -> None:
     rows = -(-len(charts) // columns)
     drawn = Figure(figsize=(5.2 * columns, 2.3 * rows), dpi=120, layout="constrained")
     axes = drawn.subplots(rows, columns, squeeze=False).ravel()
-    for plot in axes[len(charts) :]:
-        plot.set_axis_off()
-    for plot, (suite, curve) in zip(axes, charts, strict=False):
+    for ax in axes[len(charts) :]:
+        ax.set_axis_off()
+    for ax, (suite, curve) in zip(axes, charts, strict=False):
         before = curve.dots[0]
         for dot in curve.dots:
             if dot.joined:
                 values_of_both = [before.metric.value, dot.metric.value]
-                plot.plot([before.number, dot.number], values_of_both, color=LINE, lw=1.5)
+                ax.plot([before.number, dot.number], values_of_both, color=LINE, lw=1.5)
             before = dot
-            plot.plot([dot.number, dot.number], dot.ends, color=LINE, lw=1)
+            ax.plot([dot.number, dot.number], dot.ends, color=LINE, lw=1)
             marker = {"marker": "D", "color": GOOD} if dot.point.accepted else {"marker": "o", "color": LINE}
-            plot.plot(dot.number, dot.metric.value, ls="", ms=5, zorder=3, **marker)
+            ax.plot(dot.number, dot.metric.value, ls="", ms=5, zorder=3, **marker)
         ends = {0: points[suite][0].day, len(points[suite]) - 1: points[suite][-1].day}
-        plot.set_xticks([*ends], [visible(day) for day in ends.values()], fontsize=8)
-        plot.set_xlim(-0.5, len(points[suite]) - 0.5)
-        plot.set_title(
-            f"{suite}: {title(curve.name)}" if len(points) > 1 else title(curve.name), fontsize=10, loc="left"
-        )
-        plot.tick_params(axis="y", labelsize=8)
-        plot.spines[["top", "right"]].set_visible(False)
+        ax.set_xticks([*ends], [visible(day) for day in ends.values()], fontsize=8)
+        ax.set_xlim(-0.5, len(points[suite]) - 0.5)
+        ax.set_title(f"{suite}: {title(curve.name)}" if len(points) > 1 else title(curve.name), fontsize=10, loc="left")
+        ax.tick_params(axis="y", labelsize=8)
+        ax.spines[["top", "right"]].set_visible(False)
     drawn.savefig(path)

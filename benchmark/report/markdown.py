@@ -11,7 +11,7 @@ from pathlib import Path
 from pdmd.errors import visible
 from pdmd.io.files import relative_path, without_path
 
-from ..metric_table import spec
+from ..metrics.table import spec
 from ..results.result import Metric, Result
 from ..results.saved import SavedResult
 from .answer import blank_note, summary
@@ -34,7 +34,7 @@ LIVE = re.compile(r"@(?=\S)|www(?=\.)|:(?=//)|#(?=\d)|GH-(?=\d)", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
-class Difference:
+class DifferenceInWords:
     """How a result differs from its base: who is compared, the answer in one sentence, and a line for each metric."""
 
     heading: str
@@ -133,7 +133,7 @@ def about(metric: Metric) -> str:
     return f"- **{escape(metric.name)}**: {escape('. '.join(sentences))}."
 
 
-def joint(saved: Mapping[str, SavedResult], folder: Path, differences: Sequence[Difference]) -> str:
+def joint(saved: Mapping[str, SavedResult], folder: Path, differences: Sequence[DifferenceInWords]) -> str:
     """The report of several results, by label: their `differences`, one table, and links to their own
     reports. It goes into `folder`."""
     results = [entry.result for entry in saved.values()]

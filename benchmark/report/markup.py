@@ -16,7 +16,7 @@ from markupsafe import Markup, escape
 from pdmd.errors import visible
 from pdmd.io.files import relative_path
 
-from ..metric_table import spec, title
+from ..metrics.table import spec, title
 from . import charts
 
 

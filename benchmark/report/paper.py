@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from ..features.weights import absence, can_run, with_size
-from ..metric_table import DIS, spec, title
+from ..metrics.table import DIS, spec, title
 from ..results.result import Result
 
 CITATION = "Phased DMD, arXiv 2510.27684"

@@ -12,8 +12,8 @@ from pdmd.errors import UserError
 from pdmd.media import path_inside, read_through, write_png
 
 from ..media.glimpse import evenly, glimpse
-from ..metric_table import DIS, METRICS, spec, title
-from ..metrics import asked_words
+from ..metrics.quality.words_right import asked_words
+from ..metrics.table import DIS, METRICS, spec, title
 from ..results.saved import SavedResult
 from .markdown import escape
 
@@ -24,7 +24,7 @@ SIDE, GAP = 128, 4  # pixels: the height of a row, and the space between two ima
 Row = tuple[Sequence[np.ndarray], str]  # images, uint8 (h, w, 3), and what they show
 
 
-def draw(saved: SavedResult, out: Path) -> list[str]:
+def write_picture(saved: SavedResult, out: Path) -> list[str]:
     """Write the picture of a result's report into `out`. Returns the lines of Markdown that show it; none if there is
     nothing to show."""
     name, caption, rows = _prompts(saved) if saved.prompts else _clips(saved)

@@ -12,18 +12,18 @@ import numpy as np
 
 from pdmd.errors import UserError
 
-from ..faults import FAULTS
+from ..artefacts.detectors import ARTEFACTS
 from ..media.glimpse import evenly
-from ..metric_table import METRICS, spec, title
+from ..metrics.table import METRICS, spec, title
 from ..results.saved import SavedResult
 from ..results.values import values
 from . import charts, markup
 from .answer import blank_note, summary
 from .charts import answer
 from .exhibits import page_media, wheel
-from .markdown import Difference, facts, next_command, note
+from .markdown import DifferenceInWords, facts, next_command, note
 from .paper import CITATION, PAPER_NOTES, not_run, paper_rows
-from .plain_faults import fault_lines, faulty_rows
+from .visible_artefacts import artefact_lines, rows_with_artefacts
 
 PICKED = 4  # clips under each heading
 PROMPTS = 42  # whose images a page shows
@@ -34,7 +34,7 @@ Means = Mapping[str, Mapping[str, Mapping[str, float]]]
 
 
 @dataclass(frozen=True)
-class Group:
+class PromptGroup:
     """Prompts shown under one heading."""
 
     title: str
@@ -51,7 +51,7 @@ def labelled(saved: Sequence[SavedResult]) -> dict[str, SavedResult]:
     return by_label
 
 
-def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Sequence[Difference] = ()) -> str:
+def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Sequence[DifferenceInWords] = ()) -> str:
     """The page of results on the same prompts, by the label that each gets. It goes into `folder`, and begins with
     their `differences`."""
     results = {label: entry.result for label, entry in saved.items()}
@@ -63,9 +63,9 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Se
     by_label = {label: {name: v.means for name, v in by_name.items()} for label, by_name in read.items()}
     averaged = {label: {name: v.averaged for name, v in by_name.items()} for label, by_name in read.items()}
     texts = {key: text for entry in saved.values() for key, text in entry.first("prompt").items()}
-    faults: dict[str, list[str]] = {fault.says: [] for fault in FAULTS.values()}
+    faults: dict[str, list[str]] = {fault.says: [] for fault in ARTEFACTS.values()}
     for entry in saved.values():
-        for fault, rows in faulty_rows(entry).items():
+        for fault, rows in rows_with_artefacts(entry).items():
             faults[fault] += [row["id"] for row in rows]
     groups = by_diversity(by_label, texts) if still(saved) else by_motion(by_label, texts, faults)
     published = list(paper[0].values) if paper else []  # all rows of a suite have the same metrics
@@ -77,7 +77,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Se
         summary=summary(first),
         not_run=not_run(first),
         blank_note=blank_note,
-        faults={label: lines for label, entry in saved.items() if (lines := fault_lines(entry))},
+        faults={label: lines for label, entry in saved.items() if (lines := artefact_lines(entry))},
         next=next_command([*results.values()], [entry.path.parent for entry in saved.values()], folder),
         results=results,
         names=names,
@@ -103,7 +103,7 @@ def still(saved: Mapping[str, SavedResult]) -> bool:
 
 
 def gallery(
-    saved: Mapping[str, SavedResult], by_label: Means, folder: Path | None, groups: Sequence[Group]
+    saved: Mapping[str, SavedResult], by_label: Means, folder: Path | None, groups: Sequence[PromptGroup]
 ) -> dict[str, Any]:
     """What a template needs to show these groups of prompts on a page in `folder`; None: a page to send to others."""
     keys = dict.fromkeys(key for group in groups for key in group.ids)
@@ -134,21 +134,21 @@ def gallery(
     }
 
 
-def by_diversity(by_label: Means, texts: Mapping[str, str]) -> list[Group]:
+def by_diversity(by_label: Means, texts: Mapping[str, str]) -> list[PromptGroup]:
     """Prompts from worst to best, by the first metric that sorts them; at most PROMPTS, evenly spaced."""
     by = next((name for name, row in METRICS.items() if row.ends and mean_over_models(by_label, name)), None)
     if by is None:
-        return [Group("The images of each prompt", list(texts)[:PROMPTS])]
+        return [PromptGroup("The images of each prompt", list(texts)[:PROMPTS])]
     scores = mean_over_models(by_label, by)
     sign = 1 if spec(by).direction == "higher" else -1
     ranked = sorted(scores, key=lambda key: sign * scores[key])
     ranked += [key for key in texts if key not in scores]
     mean = "the mean over models of " if len(by_label) > 1 else ""
     first, last = spec(by).ends
-    return [Group(f"From {first} to {last}, by {mean}{title(by)}", evenly(ranked, PROMPTS))]
+    return [PromptGroup(f"From {first} to {last}, by {mean}{title(by)}", evenly(ranked, PROMPTS))]
 
 
-def by_motion(by_label: Means, texts: Mapping[str, str], faults: Mapping[str, Sequence[str]]) -> list[Group]:
+def by_motion(by_label: Means, texts: Mapping[str, str], faults: Mapping[str, Sequence[str]]) -> list[PromptGroup]:
     """The most telling clips, each once: those with plain `faults`, by what is wrong; the greatest difference between
     models, the worst by each guard, most and least motion, typical ones."""
     flows = [name for name in next(iter(by_label.values())) if name.startswith("optical_flow")]
@@ -169,16 +169,16 @@ def by_motion(by_label: Means, texts: Mapping[str, str], faults: Mapping[str, Se
     seen = {key for group in groups for key in group.ids}
     middle = ranked[len(ranked) // 4 : -(len(ranked) // 4) or None] or list(texts)
     typical = evenly([key for key in evenly(middle, 3 * PICKED) if key not in seen], PICKED)
-    return groups + ([Group("Typical", typical)] if typical else [])
+    return groups + ([PromptGroup("Typical", typical)] if typical else [])
 
 
-def each_once(wanted: Iterable[tuple[str, Sequence[str]]], most: int) -> list[Group]:
+def each_once(wanted: Iterable[tuple[str, Sequence[str]]], most: int) -> list[PromptGroup]:
     """Under each heading the first prompts that no earlier one has, at most `most`."""
     groups, seen = [], set[str]()
     for heading, keys in wanted:
         picked = [key for key in keys if key not in seen][:most]
         seen.update(picked)
-        groups += [Group(heading, picked)] if picked else []
+        groups += [PromptGroup(heading, picked)] if picked else []
     return groups
 
 

@@ -16,18 +16,18 @@ from ..results.result import NOT_AVERAGED, Result
 from ..results.saved import with_rows
 from .answer import blank_note
 from .charts import figure
-from .plain_faults import fault_lines
+from .visible_artefacts import artefact_lines
 
 NAMED = 3  # samples without a value
 ENDLESS = 1_000_000  # characters of a line that is not broken
 
 
-def say(line: str) -> None:
+def log(line: str) -> None:
     """Print a line of other people's words on standard error."""
-    put(Text(visible(line)), Console(stderr=True))
+    print_for_people(Text(visible(line)), Console(stderr=True))
 
 
-def put(content: RenderableType, console: Console | None = None) -> None:
+def print_for_people(content: RenderableType, console: Console | None = None) -> None:
     """Print for people. Only a terminal gets long lines broken: in a pipe or a file, `grep` finds whole ones."""
     console = console or Console()
     if console.is_terminal:
@@ -42,11 +42,11 @@ def put(content: RenderableType, console: Console | None = None) -> None:
 
 def show_answers(answers: Sequence[str]) -> None:
     """Print the sentences that the output of a suite begins with."""
-    put(Group(*(Text(visible(answer), "bold") for answer in answers), Text()))
+    print_for_people(Group(*(Text(visible(answer), "bold") for answer in answers), Text()))
 
 
 def show_note(note: str) -> None:
-    put(Text(visible(note)))
+    print_for_people(Text(visible(note)))
 
 
 def show(result: Result, path: Path) -> None:
@@ -62,11 +62,11 @@ def show(result: Result, path: Path) -> None:
         table.add_row(metric.name, figure(metric.value, metric.unit), interval, str(metric.n))
         if note := blank_note(metric):
             table.add_row(Text(f"  {visible(note)}", "red"))
-    lines = [Text(visible(line), "red") for line in fault_lines(with_rows(path, result))]
+    lines = [Text(visible(line), "red") for line in artefact_lines(with_rows(path, result))]
     lines += [Text(visible(line)) for line in left_out(result, path)]
     if result.speed:
         lines.append(Text(visible(result.speed.in_detail())))
-    put(Group(Text(f"{result.suite}: {visible(result.model)}", "bold"), table, *lines))
+    print_for_people(Group(Text(f"{result.suite}: {visible(result.model)}", "bold"), table, *lines))
 
 
 def left_out(result: Result, path: Path) -> Iterator[str]:

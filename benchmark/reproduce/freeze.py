@@ -23,7 +23,7 @@ from pdmd.sprites import reader, world
 from ..report.markdown import grid
 from ..results.saved import SavedResult
 from .paper_page import PartResult, Section, orderings
-from .students import Options
+from .students import ReproduceOptions
 from .tables import BASE
 from .verdict import Ordering, aligned, tested, with_verdicts
 
@@ -32,7 +32,7 @@ SAME, APART, DETAIL = "factors the same, share", "apart, pixels", "from a clean 
 
 
 @dataclass(frozen=True)
-class Clip:
+class ClipReading:
     """What was read in a clip, and its distance from a clean render of that (None if there is none)."""
 
     reading: reader.Reading
@@ -49,23 +49,23 @@ def clean_distance(frames: np.ndarray, reading: reader.Reading) -> float | None:
     return float(np.sqrt(np.mean((frames.astype(np.float64) - clean) ** 2)))
 
 
-def read_clips(saved: SavedResult) -> dict[str, Clip]:
+def read_clips(saved: SavedResult) -> dict[str, ClipReading]:
     """The clips of a result, by prompt id."""
     clips = {}
     for row in saved.items:
         frames = read_video(path_inside(saved.path.parent, row["file"])).frames
         reading = reader.read(frames)
-        clips[row["id"]] = Clip(reading, clean_distance(frames, reading))
+        clips[row["id"]] = ClipReading(reading, clean_distance(frames, reading))
     return clips
 
 
-def same_factors(a: Clip, b: Clip) -> float:
+def same_factors(a: ClipReading, b: ClipReading) -> float:
     """The share of factors that both clips show, and show alike."""
     pairs = [(a.reading.factors[name], b.reading.factors[name]) for name in SpritesReader().choices(clips=True)]
     return sum(x is not None and x == y for x, y in pairs) / len(pairs)
 
 
-def section(results: Sequence[PartResult], options: Options) -> list[Section]:
+def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
     """Composition and detail."""
     (result,) = results
     clips = {label: [read_clips(saved) for saved in row] for label, row in result.results.items()}
@@ -77,7 +77,7 @@ def section(results: Sequence[PartResult], options: Options) -> list[Section]:
 
     table = partial(pd.DataFrame, dtype=float)  # None becomes NaN
 
-    def pairwise(measure: Callable[[Clip, Clip], float | None]) -> dict[str, pd.DataFrame]:
+    def pairwise(measure: Callable[[ClipReading, ClipReading], float | None]) -> dict[str, pd.DataFrame]:
         """A measure of two clips of the same prompt and noise: a row per training seed, a column per prompt."""
         return {
             label: table([{key: measure(a[key], b[key]) for key in a} for a, b in zip(*sides, strict=True)])

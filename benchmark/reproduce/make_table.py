@@ -14,14 +14,14 @@ from pdmd.errors import UserError
 from pdmd.io.files import write_text, write_whole
 from pdmd.media import contact_sheet, path_inside, read_video
 
+from ..metrics.world.frechet_sprites import LEAST_PROMPTS
+from ..metrics.world.frechet_sprites import NAME as FRECHET
 from ..report.markdown import grid
 from ..results.saved import SavedResult, read_saved
-from ..scores.world import LEAST_PROMPTS
-from ..scores.world import NAME as FRECHET
 from .model_results import find_result, read_values, results_of, suite_prompts, teacher_of
 from .paper_page import PartResult, origin, publish, section, what_was_run
 from .sections import SECTIONS
-from .students import Options, Student, base_model, train, train_all
+from .students import ReproduceOptions, StudentRun, base_model, train, train_all
 from .tables import ALL_METHODS, BASE, TABLES, Part
 from .verdict import judge_part
 
@@ -33,7 +33,7 @@ PICTURE_PROMPTS = 2
 PICTURE_FRAMES = 5  # of a clip
 
 
-def learning_rates(options: Options, methods: Collection[str]) -> dict[str, float]:
+def learning_rates(options: ReproduceOptions, methods: Collection[str]) -> dict[str, float]:
     """The learning rate of each method: the one given with `--set lr`, or else the best of three.
 
     Writes the comparison to sweep.md, with other methods too if their results are there. Raises UserError if a method
@@ -44,7 +44,8 @@ def learning_rates(options: Options, methods: Collection[str]) -> dict[str, floa
     if options.limit is not None and options.limit < LEAST_PROMPTS:
         raise UserError(f"the choice of learning rates needs --limit {LEAST_PROMPTS} or more; or add --set lr=RATE")
     students = {
-        method: [Student(variant, options.teacher, lr, SEED) for lr in RATES] for method, variant in ALL_METHODS.items()
+        method: [StudentRun(variant, options.teacher, lr, SEED) for lr in RATES]
+        for method, variant in ALL_METHODS.items()
     }
     missing = [s for method in methods for s in students[method] if not find_result(options, SWEEP, s)]
     diverged = train(options, missing, lambda student: results_of(options, SWEEP, [student]))
@@ -76,16 +77,16 @@ are held out from all training and are not the benchmark's; `results/{SWEEP}.jso
     return chosen
 
 
-def students_of(part: Part, options: Options, rates: Mapping[str, float]) -> dict[str, list[Student]]:
+def students_of(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> dict[str, list[StudentRun]]:
     """The students of each row, one per training seed. `rates`: method -> learning rate."""
     teacher, seeds = teacher_of(options, part.samples), range(options.seeds or part.seeds)
     return {
-        label: [Student(variant, teacher, variant.lr or rates[variant.method], seed) for seed in seeds]
+        label: [StudentRun(variant, teacher, variant.lr or rates[variant.method], seed) for seed in seeds]
         for label, variant in part.rows.items()
     }
 
 
-def prepare(parts: Sequence[Part], options: Options) -> dict[str, float]:
+def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float]:
     """Train and measure every student that these comparisons lack; method -> learning rate.
 
     Each student is measured right after its training, so a crash costs one student at most.
@@ -94,13 +95,13 @@ def prepare(parts: Sequence[Part], options: Options) -> dict[str, float]:
         base_model(teacher_of(options, part.samples))  # raises UserError for a wrong one before anything is trained
     chosen = dict.fromkeys(variant.method for part in parts for variant in part.rows.values() if variant.lr is None)
     rates = learning_rates(options, list(chosen))
-    lacking: dict[Student, list[Part]] = {}
+    lacking: dict[StudentRun, list[Part]] = {}
     for part in parts:
         for student in chain.from_iterable(students_of(part, options, rates).values()):
             if part.media or not find_result(options, part.samples, student):
                 lacking.setdefault(student, []).append(part)
 
-    def measure(student: Student) -> None:
+    def measure(student: StudentRun) -> None:
         for part in lacking[student]:
             results_of(options, part.samples, [student], media=part.media)
 
@@ -108,11 +109,11 @@ def prepare(parts: Sequence[Part], options: Options) -> dict[str, float]:
     return rates
 
 
-def make(name: str, options: Options, rates: Mapping[str, float]) -> Path:
+def make(name: str, options: ReproduceOptions, rates: Mapping[str, float]) -> Path:
     """Write one of TABLES, whose students are there; the path of its page."""
     table = TABLES[name]
     results = [part_result(part, options, rates) for part in table.parts]
-    sections = [section(result, draw(name, result, options)) for result in results]
+    sections = [section(result, plot(name, result, options)) for result in results]
     if name in SECTIONS:
         sections += SECTIONS[name](results, options)
     head = f"# {table.title}\n\n{origin(options)} [How to read it](README.md)\n\n{table.note}\n"
@@ -120,7 +121,7 @@ def make(name: str, options: Options, rates: Mapping[str, float]) -> Path:
     return publish(options.out / f"{name}.md", table.title, text, sections)
 
 
-def part_result(part: Part, options: Options, rates: Mapping[str, float]) -> PartResult:
+def part_result(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> PartResult:
     """Judge a part's claims by its students."""
     students = students_of(part, options, rates)
     by_name = results_of(options, part.samples, list(chain.from_iterable(students.values())), media=part.media)
@@ -131,7 +132,7 @@ def part_result(part: Part, options: Options, rates: Mapping[str, float]) -> Par
     return PartResult(part, students, results, metrics, rows, judge_part(part, rows))
 
 
-def draw(table: str, result: PartResult, options: Options) -> Path:
+def plot(table: str, result: PartResult, options: ReproduceOptions) -> Path:
     """Draw a part's picture, a row per model, if all samples are on this machine; else the old one stays. Its path."""
     path = options.out / f"{table}-{re.sub('[^a-z]+', '-', result.part.title.lower())}.png"
     here = options.runs / "bench" / result.part.samples

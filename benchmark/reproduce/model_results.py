@@ -25,18 +25,18 @@ from pdmd.sample import Guided, load_model
 from pdmd.teachers.load import load_teacher
 
 from ..compare.align.comparable import check_comparable
+from ..metrics.world.frechet_sprites import NAME as FRECHET
 from ..request import Request
 from ..results import result
 from ..results.saved import SavedResult, read_saved
 from ..results.values import values
 from ..run import run_suite
-from ..scores.world import NAME as FRECHET
 from ..suites import PromptSet, get_suite, load_prompts, same_prompts
-from .students import Options, Student, base_model, teacher_sha256
+from .students import ReproduceOptions, StudentRun, base_model, teacher_sha256
 from .tables import BASE, FLOW_READ
 
 #: A student, or the teacher as base model.
-Model = Student | Guided
+Model = StudentRun | Guided
 #: Columns of items.csv that the tables read, beside those of the metrics.
 COLUMNS = ("id", "seed", "prompt", "frames", "height", "width", "fps", FLOW_READ)
 #: What each model makes: the suite's images or clips.
@@ -51,17 +51,19 @@ SAMPLES = {
 PROMPTS = {"sweep": Path(str(files("pdmd.prompts").joinpath("sprites", "sweep.jsonl")))}
 
 
-def teacher_of(options: Options, samples: str) -> str:
+def teacher_of(options: ReproduceOptions, samples: str) -> str:
     """The teacher of the models that make these samples."""
     return options.i2v_teacher if SAMPLES[samples].first_frames else options.teacher
 
 
-def suite_prompts(options: Options, samples: str) -> PromptSet:
+def suite_prompts(options: ReproduceOptions, samples: str) -> PromptSet:
     """The prompts that each model gets."""
     return load_prompts(SAMPLES[samples], "sprites", PROMPTS.get(samples), options.limit)
 
 
-def results_of(options: Options, samples: str, models: Sequence[Model], media: bool = False) -> dict[str, SavedResult]:
+def results_of(
+    options: ReproduceOptions, samples: str, models: Sequence[Model], media: bool = False
+) -> dict[str, SavedResult]:
     """The results of the base model, as BASE, and of other models, by name.
 
     A model without a saved result is measured, and its result is saved. With `media` all are measured on this machine,
@@ -83,7 +85,7 @@ def results_of(options: Options, samples: str, models: Sequence[Model], media: b
     return results
 
 
-def base_at_guidance(options: Options, samples: str, weights: Sequence[float]) -> list[SavedResult]:
+def base_at_guidance(options: ReproduceOptions, samples: str, weights: Sequence[float]) -> list[SavedResult]:
     """The results of the base model at other guidance weights."""
     models = [Guided(load_teacher(teacher_of(options, samples), weight)) for weight in weights]
     for model, weight in zip(models, weights, strict=True):
@@ -92,9 +94,9 @@ def base_at_guidance(options: Options, samples: str, weights: Sequence[float]) -
     return [results[model.name] for model in models]
 
 
-def measure_here(options: Options, samples: str, model: Model) -> SavedResult:
+def measure_here(options: ReproduceOptions, samples: str, model: Model) -> SavedResult:
     """The result of a model with its samples, in `options.runs`. It is measured unless it is there."""
-    loaded = load_model(str(model.folder(options))) if isinstance(model, Student) else model
+    loaded = load_model(str(model.folder(options))) if isinstance(model, StudentRun) else model
     suite, out, file = SAMPLES[samples], options.runs / "bench" / samples, PROMPTS.get(samples)
     base = base_model(teacher_of(options, samples)).name
     request = Request(suite, [loaded], out, prompts=file, limit=options.limit, batch_size=16, reports=False, base=base)
@@ -133,12 +135,12 @@ def _by_prompt(saved: SavedResult, metric: str) -> Mapping[str, float]:
     return found.means
 
 
-def lines_file(options: Options, samples: str) -> Path:
+def lines_file(options: ReproduceOptions, samples: str) -> Path:
     """The file of one kind of results: "images", "clips", "motion", "motion-i2v", "sweep" or "modes"."""
     return options.out / "results" / f"{samples}.jsonl"
 
 
-def save_line(options: Options, samples: str, model: Model, content: Mapping[str, Any]) -> None:
+def save_line(options: ReproduceOptions, samples: str, model: Model, content: Mapping[str, Any]) -> None:
     """Write a model's line, in place of an older one."""
     row = {"model": model.name, **_identity(options, model), **content}
     line = json.dumps(row | {"sha256": json_sha256(row)}) + "\n"
@@ -149,7 +151,7 @@ def save_line(options: Options, samples: str, model: Model, content: Mapping[str
         write_text(lines_file(options, samples), "".join(sorted([*others, line], key=_name)))
 
 
-def find_line(options: Options, samples: str, model: Model) -> dict[str, Any] | None:
+def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str, Any] | None:
     """The line of a model with this teacher and these settings; None if there is none.
 
     Raises UserError if the line was changed.
@@ -168,12 +170,12 @@ def find_line(options: Options, samples: str, model: Model) -> dict[str, Any] | 
             "restore it, or delete it to measure again"
         )
     identity = _identity(options, model)
-    if isinstance(model, Student):  # settings that are newer than the line
+    if isinstance(model, StudentRun):  # settings that are newer than the line
         row["settings"] = json.loads(json.dumps(dataclasses.asdict(Config()))) | row["settings"]
     return row if identity == {key: row[key] for key in identity} else None
 
 
-def save_result(options: Options, samples: str, model: Model, saved: SavedResult) -> None:
+def save_result(options: ReproduceOptions, samples: str, model: Model, saved: SavedResult) -> None:
     """Write a model's line with its result and the columns of its CSV files that the tables read."""
     metrics = [metric.name for metric in saved.result.metrics]
     content = {
@@ -184,7 +186,7 @@ def save_result(options: Options, samples: str, model: Model, saved: SavedResult
     save_line(options, samples, model, content)
 
 
-def find_result(options: Options, samples: str, model: Model) -> SavedResult | None:
+def find_result(options: ReproduceOptions, samples: str, model: Model) -> SavedResult | None:
     """A model's result over the prompts of these options; None if it is not saved. Raises UserError as `find_line`."""
     if (row := find_line(options, samples, model)) is None:
         return None
@@ -196,9 +198,9 @@ def find_result(options: Options, samples: str, model: Model) -> SavedResult | N
     return SavedResult(file, saved, [{"file": f"{item['id']}-{item['seed']}"} | item for item in items], prompts)
 
 
-def _identity(options: Options, model: Model) -> dict[str, Any]:
+def _identity(options: ReproduceOptions, model: Model) -> dict[str, Any]:
     """What decides a model's samples, as JSON gives it back: the teacher, and all settings of training or sampling."""
-    if isinstance(model, Student):
+    if isinstance(model, StudentRun):
         sha256, settings = teacher_sha256(model.teacher), dataclasses.asdict(model.config(options))
     else:
         settings = without_path(model.identity)
@@ -207,7 +209,7 @@ def _identity(options: Options, model: Model) -> dict[str, Any]:
     return identity
 
 
-def _lines(options: Options, samples: str) -> list[str]:
+def _lines(options: ReproduceOptions, samples: str) -> list[str]:
     file = lines_file(options, samples)
     return file.read_text(encoding="utf-8").splitlines(keepends=True) if file.is_file() else []
 

@@ -15,12 +15,12 @@ from matplotlib.figure import Figure
 from pdmd.io.files import write_whole
 from pdmd.modes import SAMPLES, measure
 from pdmd.sample import Guided, load_model
-from pdmd.teachers.mixture import WEIGHTS, Modes
+from pdmd.teachers.families.mixture import WEIGHTS, Modes
 
 from ..report.markdown import grid
 from .model_results import find_line, save_line
 from .paper_page import MODES, Section, by_seed, origin, publish, verdict_grid
-from .students import MIXTURES, Options, Student, train_all
+from .students import MIXTURES, ReproduceOptions, StudentRun, train_all
 from .tables import ALL_METHODS, BASE, BOUNDARIES, INTERVALS, INTERVALS_4, PHASE_COUNTS, TARGETS, Variant, pairs_of
 from .verdict import judge_seeds
 
@@ -91,14 +91,14 @@ ELSEWHERE = ("sgts", "sgts, both", "phased, both", "stepwise")  # also trained o
 DRAWN = (BASE, "dmd", "sgts", "phased", "stepwise", "sgts, 4 x", "phased, 4 x", "stepwise, 4 x")
 
 
-def make(options: Options) -> Path:
+def make(options: ReproduceOptions) -> Path:
     """Train the students that are missing, measure, judge; the path of modes.md."""
     results = results_on(options, "", ROWS, SEEDS)
     others = {name: results_on(options, name, ELSEWHERE, SEEDS_ELSEWHERE) for name in MIXTURES if name}
     nearness = {label: [1 / modes.weights_tv for modes in row] for label, row in results.items()}
     judged = {title: judge_seeds(nearness, pairs, MODES) for title, pairs in PAIRS.items()}
     path = options.out / "modes.md"
-    write_whole(path.with_suffix(".png"), lambda part: draw(results, part))
+    write_whole(path.with_suffix(".png"), lambda part: plot(results, part))
 
     def tv(row: Sequence[Modes]) -> str:
         return by_seed([modes.weights_tv for modes in row], 3)
@@ -137,24 +137,24 @@ phase. "4 x": four times the student updates. "finished": F learns from finished
 weight of the student's gradient. "both": these two. Everything else is equal: the recipe's settings, learning rate
 {LR:g}, twice that for F.
 
-{chr(10).join(f"    {Student(variant, 'mixture', LR, 0).command(options)}" for variant in ROWS.values())}
+{chr(10).join(f"    {StudentRun(variant, 'mixture', LR, 0).command(options)}" for variant in ROWS.values())}
 """
     every_ordering = [ordering for family in judged.values() for ordering in family]
     return publish(path, TITLE, text, [Section("", "", every_ordering)])
 
 
-def results_on(options: Options, mixture: str, labels: Iterable[str], seeds: int) -> Results:
+def results_on(options: ReproduceOptions, mixture: str, labels: Iterable[str], seeds: int) -> Results:
     """What the base model and the students of some rows keep of one of MIXTURES. Trains the students without a saved
     result."""
     samples = f"modes-{mixture}" if mixture else "modes"
     students = {
-        label: [Student(ROWS[label], "mixture", LR, seed, mixture) for seed in range(options.seeds or seeds)]
+        label: [StudentRun(ROWS[label], "mixture", LR, seed, mixture) for seed in range(options.seeds or seeds)]
         for label in labels
     }
     every = [student for row in students.values() for student in row]
     kept = {student: Modes(**line["modes"]) for student in every if (line := find_line(options, samples, student))}
 
-    def measure_student(student: Student) -> None:
+    def measure_student(student: StudentRun) -> None:
         kept[student] = measure(load_model(str(student.folder(options))))
         save_line(options, samples, student, {"modes": dataclasses.asdict(kept[student])})
 
@@ -163,7 +163,7 @@ def results_on(options: Options, mixture: str, labels: Iterable[str], seeds: int
     return {BASE: [base]} | {label: [kept[student] for student in row] for label, row in students.items()}
 
 
-def draw(rows: Results, to: Path) -> None:
+def plot(rows: Results, to: Path) -> None:
     """The lattice of modes, a panel per row: each mode's share over its weight, mean over training seeds."""
     figure = Figure(figsize=(1.75 * len(DRAWN) + 0.9, 2.3), dpi=150, layout="constrained")
     axes = figure.subplots(1, len(DRAWN))

@@ -17,11 +17,11 @@ from torch import Tensor, nn
 
 from pdmd import flow
 from pdmd.io.files import write_whole
-from pdmd.teachers.mixture import MLP, Mixture
+from pdmd.teachers.families.mixture import MLP, Mixture
 
 from ..report.markdown import grid
 from .paper_page import FROM_FLOW, Section, origin, publish, verdict_grid
-from .students import Options
+from .students import ReproduceOptions
 from .verdict import judge_seeds
 
 POINTS = Mixture(means=((-1.0,), (0.0,), (1.0,), (2.0,)), weights=(0.25,) * 4, std=0.0)
@@ -81,7 +81,7 @@ def distance(x: Tensor, other: Tensor) -> float:
     return float((x - other).abs().mean())
 
 
-def draw(paths: Mapping[str, Tensor], from_flow: Mapping[str, Sequence[float]], to: Path) -> None:
+def plot(paths: Mapping[str, Tensor], from_flow: Mapping[str, Sequence[float]], to: Path) -> None:
     """Three panels: each network's trajectories (EULER + 1, DRAWN) over those of the exact flow."""
     times = torch.linspace(1, S, EULER + 1)
     figure = Figure(figsize=(10.5, 3.6), dpi=200, layout="constrained")
@@ -101,7 +101,7 @@ def draw(paths: Mapping[str, Tensor], from_flow: Mapping[str, Sequence[float]], 
     figure.savefig(to)
 
 
-def make(options: Options) -> Path:
+def make(options: ReproduceOptions) -> Path:
     """Train, compare and write figure2.md and .png; the path of the first."""
     seeds = range(options.seeds or SEEDS)
     z = torch.randn(N, generator=torch.Generator().manual_seed(NOISE_SEED))
@@ -119,7 +119,7 @@ def make(options: Options) -> Path:
 
     judged = judge_seeds(from_flow, ORDERINGS, FROM_FLOW)
     path = options.out / "figure2.md"
-    write_whole(path.with_suffix(".png"), lambda part: draw(paths, from_flow, part))
+    write_whole(path.with_suffix(".png"), lambda part: plot(paths, from_flow, part))
 
     def cell(distances: Sequence[float]) -> str:
         if not any(distances):

@@ -9,13 +9,13 @@ from pathlib import Path
 
 from pdmd.io.files import write_text
 
-from ..metric_table import spec
+from ..metrics.table import spec
+from ..metrics.world.frechet_sprites import NAME as FRECHET
 from ..paired_tests import FLOW_FLOOR
 from ..report.markdown import grid
 from ..results import provenance
 from ..results.saved import SavedResult
-from ..scores.world import NAME as FRECHET
-from .students import Options, Student
+from .students import ReproduceOptions, StudentRun
 from .tables import BASE, FLOW_READ, Part
 from .verdict import ALPHA, FAILS, HOLDS, NEAR_BASE, NEAR_EACH_OTHER, UNEQUAL, Ordering, Row, seed_means
 
@@ -24,7 +24,7 @@ OWN_RATIOS = (FLOW_READ, MODES, FROM_FLOW)  # metrics that metric_table.py lacks
 
 SUMMARY = f"""# The paper's claims on the embedded world
 
-Made by `pdmd reproduce` ([how to use it](../../docs/reproduce.md)). Each row asks whether the first model has more than
+Made by `pdmd reproduce` ([how to use it](../../docs/findings.md)). Each row asks whether the first model has more than
 the second. Each cell has the lead and p. **Bold**: it does (p <= {ALPHA}). ~~Struck through~~: the reverse is true.
 Everything else is undecided. The page of a table says why, and names its command, commit, seeds and prompts.
 
@@ -49,7 +49,7 @@ class PartResult:
     part that all results have."""
 
     part: Part
-    students: Mapping[str, Sequence[Student]]
+    students: Mapping[str, Sequence[StudentRun]]
     results: Mapping[str, Sequence[SavedResult]]
     metrics: Sequence[str]
     rows: Mapping[str, Row]
@@ -70,7 +70,7 @@ class Section:
     orderings: Sequence[Ordering] = ()
 
 
-def origin(options: Options) -> str:
+def origin(options: ReproduceOptions) -> str:
     """The command and the commit that made a page."""
     return f"`{options.command}`, commit {provenance.commit_text()}."
 
@@ -141,7 +141,7 @@ def lead_text(ordering: Ordering) -> str:
     return texts[0] + (f" ({texts[1]} to {texts[2]})" if interval else "")
 
 
-def what_was_run(results: Sequence[PartResult], options: Options) -> str:
+def what_was_run(results: Sequence[PartResult], options: ReproduceOptions) -> str:
     """The last section of a table: the learning rates, and the command of each row's first student."""
     students = [row[0] for result in results for row in result.students.values()]
     as_given = options.lr is not None or all(student.variant.lr for student in students)

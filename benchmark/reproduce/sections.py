@@ -17,7 +17,7 @@ from pdmd.sprites import grammar
 from . import freeze
 from .model_results import base_at_guidance, read_values
 from .paper_page import PartResult, Section, figures, orderings
-from .students import Options
+from .students import ReproduceOptions
 from .tables import BASE, CURVES, FLOW_READ, WEIGHTS, Part, at, same_price
 from .verdict import Ordering, Row, judge_part, leads, over, t_test, unequal, why_unequal, with_verdicts
 
@@ -28,7 +28,7 @@ CURVE_CLAIMS = "stepwise > sgts; phased > sgts; phased > stepwise"
 PANELS = {"images": ("factor_diversity", "images", "diversity"), "motion": (FLOW_READ, "clips", "true flow")}
 
 
-def base_by_guidance(results: Sequence[PartResult], options: Options) -> list[Section]:
+def base_by_guidance(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
     """The base model at other guidance weights w. Guidance narrows diversity too, and a student starts as the network
     at w = 1."""
     sections = []
@@ -41,7 +41,7 @@ def base_by_guidance(results: Sequence[PartResult], options: Options) -> list[Se
     return sections
 
 
-def by_stated_motion(results: Sequence[PartResult], options: Options) -> list[Section]:
+def by_stated_motion(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
     """The verdicts for prompts that state a motion and for prompts that do not, and whether the lead in flow differs
     between the two groups."""
     sections = []
@@ -78,7 +78,7 @@ def compare_flow_leads(part: Part, some: Mapping[str, Row], others: Mapping[str,
     return with_verdicts(family)
 
 
-def equal_fidelity_only(results: Sequence[PartResult], options: Options) -> list[Section]:
+def equal_fidelity_only(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
     """The verdicts over the prompts on which phased and sgts are at equal fidelity, as one more look at the data."""
     sections = []
     for result in results:
@@ -102,7 +102,7 @@ def over_prompts(result: PartResult, title: str, ids: Collection[str]) -> Sectio
     return Section(title, text, judged)
 
 
-def curves(results: Sequence[PartResult], options: Options) -> list[Section]:
+def curves(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
     """What each method keeps over its fidelity, with several weights of the teacher's guidance: the picture, and the
     verdicts on the methods' means over all weights."""
     drawn, sections = {}, []
@@ -161,7 +161,7 @@ def draw_curves(curves: Mapping[str, Mapping[str, Sequence[Row]]], to: Path) -> 
 
 
 #: The further sections of a table, by its name.
-SECTIONS: dict[str, Callable[[Sequence[PartResult], Options], list[Section]]] = {
+SECTIONS: dict[str, Callable[[Sequence[PartResult], ReproduceOptions], list[Section]]] = {
     "table2": base_by_guidance,
     "table3": by_stated_motion,
     "freeze": freeze.section,

@@ -24,10 +24,10 @@ from pdmd.errors import UserError
 from pdmd.io.files import claim, parse_json
 from pdmd.run import Run
 from pdmd.sample import Guided
+from pdmd.teachers.families.mixture import Mixture, lattice
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.mixture import Mixture, lattice
-from pdmd.teachers.model_files import has_student
-from pdmd.teachers.names import STUDENT
+from pdmd.teachers.sources.model_files import has_student
+from pdmd.teachers.sources.names import STUDENT
 from pdmd.training.batches import Batches
 
 from .tables import Variant
@@ -60,7 +60,7 @@ MIXTURES = {
 
 
 @dataclass(frozen=True)
-class Options:
+class ReproduceOptions:
     """The options of `pdmd reproduce`."""
 
     teacher: str = "sprites"
@@ -80,7 +80,7 @@ class Options:
 
 
 @dataclass(frozen=True)
-class Student:
+class StudentRun:
     """One training run of a variant. `mixture`: which of MIXTURES, if that is its teacher."""
 
     variant: Variant
@@ -93,7 +93,7 @@ class Student:
     def name(self) -> str:
         return f"{Path(self.teacher).name}-{self.variant.name}-lr{self.lr:g}-seed{self.seed}"
 
-    def settings(self, options: Options) -> list[str]:
+    def settings(self, options: ReproduceOptions) -> list[str]:
         """All settings over the recipe, as key=value."""
         texts = [
             *(MIXTURE_SETTINGS if self.teacher == "mixture" else WORLD_SETTINGS),
@@ -109,13 +109,13 @@ class Student:
             texts += [f"early_steps={early}", f"generator_steps={early + self.variant.last_phase * (steps - early)}"]
         return texts
 
-    def config(self, options: Options) -> Config:
+    def config(self, options: ReproduceOptions) -> Config:
         return make_config(self.variant.method, self.teacher, recipe(self.teacher), self.settings(options))
 
-    def folder(self, options: Options) -> Path:
+    def folder(self, options: ReproduceOptions) -> Path:
         return options.runs / "students" / self.mixture / self.name
 
-    def task(self, options: Options) -> trainer.Task:
+    def task(self, options: ReproduceOptions) -> trainer.Task:
         """What `trainer.train` needs. Loads the teacher."""
         config = self.config(options)
         if self.teacher != "mixture":
@@ -123,7 +123,7 @@ class Student:
         teacher = MIXTURES[self.mixture]
         return trainer.Task(config, teacher, Batches(teacher, config))
 
-    def command(self, options: Options) -> str:
+    def command(self, options: ReproduceOptions) -> str:
         """The `pdmd train` command that trains this student, if it has the usual mixture or another teacher."""
         parts = [f"pdmd train --method {self.variant.method} --teacher {self.teacher}"]
         if name := recipe(self.teacher):
@@ -153,7 +153,9 @@ def teacher_sha256(teacher: str) -> str | None:
     return None if teacher == "mixture" else str(base_model(teacher).identity["sha256"])
 
 
-def train(options: Options, students: Sequence[Student], measure: Callable[[Student], object]) -> dict[str, str]:
+def train(
+    options: ReproduceOptions, students: Sequence[StudentRun], measure: Callable[[StudentRun], object]
+) -> dict[str, str]:
     """Train the students that are not finished, and call `measure` with each as soon as it is finished.
 
     A stopped student continues from its newest checkpoint. Students that another process trains are waited for at the
@@ -180,13 +182,15 @@ def train(options: Options, students: Sequence[Student], measure: Callable[[Stud
     return diverged
 
 
-def train_all(options: Options, students: Sequence[Student], measure: Callable[[Student], object]) -> None:
+def train_all(
+    options: ReproduceOptions, students: Sequence[StudentRun], measure: Callable[[StudentRun], object]
+) -> None:
     """Like `train`, for students that are all needed. Raises UserError if one diverged."""
     if diverged := train(options, students, measure):
         raise UserError(f"{', '.join(diverged)}: {next(iter(diverged.values()))}")
 
 
-def check_folder(options: Options, student: Student) -> None:
+def check_folder(options: ReproduceOptions, student: StudentRun) -> None:
     """Raises UserError if the student's folder has a run with other settings, or of another teacher of this name."""
     path = student.folder(options) / "config.json"
     if not path.is_file():
@@ -200,7 +204,7 @@ def check_folder(options: Options, student: Student) -> None:
         raise UserError(f"{path.parent} was trained with another {', '.join(other)}; give another --runs")
 
 
-def train_here(options: Options, student: Student) -> bool:
+def train_here(options: ReproduceOptions, student: StudentRun) -> bool:
     """Train a student to its end, unless another process does; whether it is finished."""
     check_folder(options, student)
     folder, config = student.folder(options), student.config(options)

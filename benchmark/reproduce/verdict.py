@@ -14,7 +14,7 @@ import numpy as np
 import pandas as pd
 
 from .. import stats
-from ..metric_table import spec
+from ..metrics.table import spec
 from ..paired_tests import Ratio, scale_of
 from .tables import BASE, FLOW_READ, Pairs, Part
 
@@ -77,7 +77,7 @@ def t_test(differences: np.ndarray) -> float | None:
     """Student's two-sided p-value for a mean of zero. Equal differences give 0, or 1 if all are 0; one gives None."""
     if len(differences) < 2:
         return None
-    return min(1.0, 2 * stats.t_beyond(differences * np.sign(differences.mean()), 0.0))
+    return min(1.0, 2 * stats.t_margin_p_value(differences * np.sign(differences.mean()), 0.0))
 
 
 def unequal(first: float, second: float, base: float, with_base: bool = False) -> str:

@@ -13,7 +13,8 @@ from pdmd.io.files import name_on_disk, parse_json, relative_path, write_text
 from pdmd.io.strict import CountOr0, read
 
 from .. import stats
-from ..metric_table import Direction, spec
+from ..metrics.common.spec import Direction
+from ..metrics.table import spec
 from ..speed import SPEED, Speed, read_speed
 from .provenance import without_folders
 

@@ -15,8 +15,8 @@ from pdmd.io.files import parse_json
 from pdmd.media import only_pointer, path_inside
 
 from ..media.manifest import MANIFEST, NAME, NO_SEED, Sample, grouped
-from ..media.named_prompts import stated_seed
-from ..media.table import own_table
+from ..media.matching.named_prompts import stated_seed
+from ..media.matching.pairing import own_table
 from ..suites import NO_PROMPTS
 from . import embeddings, result
 from .result import NOT_AVERAGED, Result

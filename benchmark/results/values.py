@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING
 from pdmd.errors import UserError
 from pdmd.io.strict import ANY
 
-from .. import metrics
 from ..media.manifest import grouped
+from ..metrics import dynamic_degree, optical_flow
+from ..metrics.common.arithmetic import mean
 from .saved import HEAD, Key, SavedResult, key_of, read_saved, seed_of
 
 if TYPE_CHECKING:
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 
 AS_TEXT = (*HEAD, "why", "sha256", "fps", "pair_scores", "problems", "read", "look")  # whatever they look like
 #: The columns with RAFT's metrics if blank frames count as still (scores/blank_frames.py).
-WITHOUT_BLANK = {"optical_flow": "optical_flow_without_blank", "dynamic_degree": "dynamic_degree_without_blank"}
+WITHOUT_BLANK = {"optical_flow": optical_flow.WITHOUT_BLANK, "dynamic_degree": dynamic_degree.WITHOUT_BLANK}
 CELL_ROUNDING = 1e-4  # relative: these columns have six digits
 SAME_MEAN = 1e-6  # relative: summing in another order changes a mean by less
 
@@ -120,14 +121,16 @@ def _number(text: str) -> float:
 def _check_mean(saved: SavedResult, metric: str, numbers: Mapping[Key, float]) -> None:
     """Raises UserError if result.json states another mean than the rows beside it have. An older one is over samples,
     not over prompts."""
-    stated, values = saved.result.metric(metric), [*numbers.values()]
-    if stated is None or _same(stated.value, mean := math.fsum(values) / len(values) if values else math.nan):
+    stated = saved.result.metric(metric)
+    if stated is None:
         return
-    if values:
-        mean = metrics.mean(prompt_means(numbers).values())
-    if not _same(stated.value, mean):
+    over_samples = math.fsum(numbers.values()) / len(numbers) if numbers else math.nan
+    if _same(stated.value, over_samples):
+        return
+    over_prompts = mean(prompt_means(numbers).values()) if numbers else math.nan
+    if not _same(stated.value, over_prompts):
         raise UserError(
-            f"{saved.path} states {metric} {stated.value:.6g}, the rows beside it {mean:.6g}; they are from "
+            f"{saved.path} states {metric} {stated.value:.6g}, the rows beside it {over_prompts:.6g}; they are from "
             "different runs"
         )
 

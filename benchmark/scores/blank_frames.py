@@ -15,8 +15,9 @@ from functools import lru_cache
 import cv2
 import numpy as np
 
-from ..features.estimators import MIN_SIDE, PairFlow, places, warp
-from ..metrics import MAD, magnitude
+from ..features.estimators import MIN_SIDE, places, warp
+from ..metrics.common.arithmetic import MAD, magnitude
+from ..metrics.common.inputs import PairFlow
 
 #: Frames are blurred over about this many pixels a side, which removes most grain. Small frames get half.
 BLUR = 8

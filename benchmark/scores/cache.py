@@ -2,7 +2,7 @@
 
 A score's file is named by a hash of all that the score depends on: the question (suite, metrics, number of samples a
 prompt should have), the bytes of its samples, their prompt, the estimators, and versions that people raise by hand: of
-each metric (metric_table.py), and of READING. So a changed word, or another release, measures nothing again.
+each metric (metric_table.py), and of STATISTICS_VERSION. So a changed word, or another release, measures nothing again.
 """
 
 from __future__ import annotations
@@ -23,14 +23,16 @@ from pdmd.io.progress import Update
 
 from ..media.manifest import Sample
 from ..media.sample_folder import Media
-from ..metric_table import spec
+from ..metrics.table import spec
 from ..results import provenance
 from .items import Item, PromptScore
-from .workers import Part, in_parallel
+from .workers import TaskProgress, in_parallel
 
 #: Fields of an item that come from its sample, not from measuring.
 OF_SAMPLE = ("id", "seed", "prompt", "file", "why", "sha256")
-READING = 2  # raise it if you change what pdmd sees in a file (pdmd/media/), or the signs of a sample (signs.py)
+STATISTICS_VERSION = (
+    2  # raise it if you change what pdmd sees in a file (pdmd/media/), or the signs of a sample (signs.py)
+)
 READERS = ("av", "opencv-python-headless")  # packages whose versions may change that
 CHECK = "check"  # in a stored score: the checksum of the rest
 
@@ -49,7 +51,7 @@ class ScoreCache:
 
     def __init__(self, estimators: Mapping[str, Any], metrics: Sequence[str] = (), seeds: int = 1) -> None:
         versions = {name: spec(name).version for name in metrics}
-        readers = [READING, *(provenance.packages()[name] for name in READERS)]
+        readers = [STATISTICS_VERSION, *(provenance.packages()[name] for name in READERS)]
         self.basis = json.dumps([estimators, versions, seeds, readers], sort_keys=True)
 
     def place(self, media: Media, samples: Sequence[Sample]) -> CacheFile | None:
@@ -74,7 +76,7 @@ class ScoreCache:
         self,
         media: Media,
         groups: Sequence[Sequence[Sample]],
-        measure: Callable[[Sequence[Sample], Part], PromptScore],
+        measure: Callable[[Sequence[Sample], TaskProgress], PromptScore],
         progress: Update,
         workers: int | None = None,
     ) -> list[PromptScore]:
@@ -82,7 +84,7 @@ class ScoreCache:
         others are measured, several at once. Their scores are stored if all files could be read: then a problem, too,
         is one of their content."""
 
-        def score(i: int, part: Part) -> PromptScore:
+        def score(i: int, part: TaskProgress) -> PromptScore:
             new = measure(groups[i], part)
             if all(item.frames for item in new.items):
                 write(places[i], {**vars(new), "items": [row_of(item) for item in new.items]})

@@ -15,7 +15,7 @@ from ..media.sample_folder import Media
 from ..results.embeddings import DINOV2
 from .cache import ScoreCache
 from .items import Item, PromptScore
-from .workers import Part
+from .workers import TaskProgress
 
 
 def embed_middles(media: Media, items: Sequence[Item], encoder: Dinov2, progress: Update) -> None:
@@ -23,7 +23,7 @@ def embed_middles(media: Media, items: Sequence[Item], encoder: Dinov2, progress
     scores, so that fetching the network's weights later measures nothing else again."""
     readable = {(item.id, item.seed): item for item in items if item.frames}
 
-    def measure(samples: Sequence[Sample], part: Part) -> PromptScore:
+    def measure(samples: Sequence[Sample], part: TaskProgress) -> PromptScore:
         item = Item.of(samples[0])
         item.frames, frame = media.middle(samples[0])
         item.vectors[DINOV2] = encoder.embed(np.stack([frame]))[0]

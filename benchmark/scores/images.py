@@ -18,23 +18,22 @@ from pdmd.domains import Reader, domain_of
 from pdmd.errors import UserError
 from pdmd.io.progress import Update, no_progress
 
-from .. import metrics
+from ..artefacts.clip_statistics import image_statistics, thumbnails
 from ..features.estimators import Estimator
 from ..media.manifest import Sample, grouped
 from ..media.sample_folder import Media
-from ..metric_table import PICTURES_ALIKE
+from ..metrics.common.arithmetic import mean
+from ..metrics.common.inputs import SeedsView
+from ..metrics.diversity.pictures_alike import nearest
+from ..metrics.quality.words_right import asked_words, word_accuracy
+from ..metrics.table import PICTURES_ALIKE, compares_seeds, spec
+from ..metrics.world.fidelity import fidelity
 from ..results.embeddings import DINOV3, WORLD
 from ..results.result import NOT_AVERAGED, Metric, Missing
-from ..suites import OF_SEVERAL
 from . import cache, world
 from .items import Item, PromptScore, Scored, odd_formats, outcome, record
-from .scorer import Scorer, measure_sample
-from .signs import signs_of, thumbnails
-from .workers import Part
-
-DISTANCES = "lpips", "sprites_distance"  # by networks that compare images themselves
-#: The metric whose embeddings a result keeps, for `dinov3_likeness` (benchmark/compare/align/paired_values.py).
-KEPT = "dinov3_similarity"
+from .scorer import BY_READER, Scorer, measure_sample
+from .workers import TaskProgress
 
 
 @dataclass(frozen=True)
@@ -50,8 +49,11 @@ class Images(Scorer):
 
     def provenance(self, media: Media) -> dict[str, Any]:
         """The estimators behind the metrics, JSON-able."""
-        pairs = {name: network for name, network in self.prompt_estimators(media).items() if name in (KEPT, "lpips")}
-        return {name: network.provenance() for name, network in pairs.items()} | super().provenance(media)
+        networks = {}
+        for name, estimator in self.prompt_estimators(media).items():
+            if compares_seeds(name) and not spec(name).world:
+                networks[name] = estimator.provenance()
+        return networks | super().provenance(media)
 
     def score(self, media: Media, progress: Update = no_progress) -> Scored:
         """Every prompt's numbers, and the suite's. A file that cannot be read is a problem; the run goes on."""
@@ -69,7 +71,7 @@ class Images(Scorer):
         averaged = [prompt for prompt in prompts if NOT_AVERAGED not in prompt.problems]
         return Scored(items, prompts, self._outcomes(averaged, media))
 
-    def measure(self, media: Media, samples: Sequence[Sample], part: Part) -> PromptScore:
+    def measure(self, media: Media, samples: Sequence[Sample], part: TaskProgress) -> PromptScore:
         """The numbers of one prompt. If one of its images is missing, all metrics are."""
         prompt, images = PromptScore([*map(Item.of, samples)]), list[np.ndarray]()
         for item, sample in zip(prompt.items, samples, strict=True):
@@ -85,10 +87,9 @@ class Images(Scorer):
             return prompt
         pixels, reader = np.stack(images), domain_of(media.domain).reader
         for name, estimator in self.prompt_estimators(media).items():
-            if reader and name == "factor_diversity":
-                record(prompt, name, partial(_factor_diversity, reader, prompt.items))
-            elif name in OF_SEVERAL:
-                record(prompt, name, partial(_pair_mean, name, estimator, prompt.items, pixels))
+            if compares_seeds(name):
+                view = SeedsView(prompt.prompt, pixels, estimator, reader, [item.facts for item in prompt.items])
+                record(prompt, name, partial(_of_seeds, name, view, prompt.items))
             elif name != PICTURES_ALIKE:
                 record(prompt, name, partial(seed_mean, prompt.items, name))
         return prompt
@@ -105,7 +106,7 @@ class Images(Scorer):
             record(item, "fidelity", partial(_read_world, reader, item, frames, media.clips))
             world.embed(item, frames, self.world_encoder(media))
         else:
-            item.signs = signs_of(image)
+            item.signs = image_statistics(image)
         return image
 
     def _outcomes(self, prompts: Sequence[PromptScore], media: Media) -> list[Metric | Missing]:
@@ -133,11 +134,7 @@ def _read_world(reader: Reader, item: Item, frames: np.ndarray, clips: bool) -> 
     """The fidelity of a test world's sample. The item keeps the factors that it shows."""
     reading = reader.read(frames)
     item.facts = {name: reading.factors[name] for name in reader.choices(clips)}
-    return world.fidelity(reader, item.prompt, reading)
-
-
-def _factor_diversity(reader: Reader, items: Sequence[Item]) -> float:
-    return metrics.mean(world.open_entropies(reader, items).values())
+    return fidelity(reader, item.prompt, reading)
 
 
 def incomplete(items: Sequence[Item], seeds: int) -> str | None:
@@ -158,26 +155,27 @@ def seed_mean(items: Sequence[Item], name: str) -> float:
     for item in items:
         if name not in item.values:
             raise ValueError(f"seed {item.seed}: {item.problems[name]}")
-    return metrics.mean(item.values[name] for item in items)
+    return mean(item.values[name] for item in items)
 
 
-def _pair_mean(name: str, network: Any, items: Sequence[Item], images: np.ndarray) -> float:
-    """The mean over all pairs of a prompt's images. The items keep the embeddings that `dinov3_likeness` needs."""
-    if name in DISTANCES:
-        return metrics.pair_mean(network.distances(images))
-    vectors = network.embed(images)
-    mean = metrics.pair_mean(metrics.cosines(vectors))
-    if name == KEPT:
-        for item, vector in zip(items, vectors, strict=True):
-            item.vectors[DINOV3] = vector
-    return mean
+def _of_seeds(name: str, view: SeedsView, items: Sequence[Item]) -> float:
+    """A prompt's value of a metric that compares its images. The items keep the embeddings that the metric offers."""
+    measure = spec(name).of_seeds
+    assert measure
+    for item in items:
+        if name in BY_READER and not item.facts:
+            raise ValueError(f"seed {item.seed}: {item.problems['fidelity']}")
+    value = measure(view)
+    for item, embedding in zip(items, view.embeddings, strict=False):
+        item.vectors[DINOV3] = embedding
+    return value
 
 
 def _word_accuracy(prompts: Sequence[PromptScore]) -> dict[str, float]:
     """What CVTG-2K makes of the words that were read, beside `words_right`."""
     items = [item for prompt in prompts if "words_right" in prompt.values for item in prompt.items]
-    shares = [metrics.word_accuracy(metrics.asked_words(item.prompt), [item.facts["read"]]) for item in items]
-    return {"cvtg_2k_word_accuracy": metrics.mean(shares)} if shares else {}
+    shares = [word_accuracy(asked_words(item.prompt), [item.facts["read"]]) for item in items]
+    return {"cvtg_2k_word_accuracy": mean(shares)} if shares else {}
 
 
 def _find_alike(prompts: Sequence[PromptScore], items: Sequence[Item]) -> None:
@@ -187,7 +185,7 @@ def _find_alike(prompts: Sequence[PromptScore], items: Sequence[Item]) -> None:
         for prompt in whole:
             prompt.problems[PICTURES_ALIKE] = "there is no other image"
         return
-    nearest = metrics.nearest(thumbnails([str(item.signs["look"]) for item in items])).tolist()
-    values = {(item.id, item.seed): value for item, value in zip(items, nearest, strict=True)}
+    similarities = nearest(thumbnails([str(item.signs["look"]) for item in items])).tolist()
+    values = {(item.id, item.seed): value for item, value in zip(items, similarities, strict=True)}
     for prompt in whole:
-        prompt.values[PICTURES_ALIKE] = metrics.mean(values[item.id, item.seed] for item in prompt.items)
+        prompt.values[PICTURES_ALIKE] = mean(values[item.id, item.seed] for item in prompt.items)

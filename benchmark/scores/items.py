@@ -11,10 +11,10 @@ import numpy as np
 
 from pdmd.io.csv_file import spreadsheet_text
 
-from .. import metrics
 from ..media.frame_format import frame_format, usual_format
 from ..media.manifest import Sample
-from ..metric_table import spec
+from ..metrics.common.arithmetic import mean
+from ..metrics.table import spec
 from ..results.embeddings import Embeddings
 from ..results.result import CORRECT_FILES, NOT_AVERAGED, Metric, Missing
 
@@ -112,7 +112,7 @@ def outcome(
     assert row.interval is not None
     return Metric(
         name=name,
-        value=metrics.mean(values),
+        value=mean(values),
         unit=row.unit,
         direction=row.direction,
         n=len(values),

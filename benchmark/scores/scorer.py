@@ -17,10 +17,11 @@ from pdmd.media import Frames
 from ..features import weights
 from ..features.estimators import Estimator
 from ..media.sample_folder import Media
-from ..metric_table import METRICS, SampleView
+from ..metrics.common.inputs import SampleView
+from ..metrics.table import METRICS, compares_seeds
 from ..results import provenance
 from ..results.result import Missing
-from ..suites import NO_PROMPTS, OF_SEVERAL, Suite
+from ..suites import NO_PROMPTS, Suite
 from .items import Item, record
 
 GPU_BYTES = 20e9  # memory of a GPU on which the vision-language model runs unasked
@@ -122,7 +123,7 @@ class Scorer:
 
     def _why_absent(self, metric: str, media: Media) -> Missing:
         """Why a metric has no network, and the command that would measure it."""
-        if metric in OF_SEVERAL and not media.has_seeds:
+        if compares_seeds(metric) and not media.has_seeds:
             return Missing(metric, "a single image has no pair", "none: make several images of each prompt")
         network = METRICS[metric].network
         assert network is not None

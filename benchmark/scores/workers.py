@@ -27,7 +27,7 @@ class StoppedError(Exception):
     """Ends a task whose result nobody waits for any more."""
 
 
-class Part:
+class TaskProgress:
     """What a task says of itself, and is told, while others run beside it. `done` is the share that is done."""
 
     def __init__(self, stop: Event) -> None:
@@ -41,11 +41,11 @@ class Part:
 
 
 @dataclass(frozen=True)
-class Told:
+class FramesWithProgress:
     """A clip's frames, which tell a task's part how far it is if it reads the clip so many `times`."""
 
     frames: Frames
-    part: Part
+    part: TaskProgress
     times: int
 
     def __len__(self) -> int:
@@ -66,7 +66,10 @@ def cores() -> int:
 
 
 def in_parallel(
-    tasks: Sequence[T], measure: Callable[[T, Part], R], progress: Update = no_progress, workers: int | None = None
+    tasks: Sequence[T],
+    measure: Callable[[T, TaskProgress], R],
+    progress: Update = no_progress,
+    workers: int | None = None,
 ) -> list[R]:
     """measure(task, part) of each task, in order. As many run at once as there are `workers`, by default `cores()`.
 
@@ -79,7 +82,7 @@ def in_parallel(
         try:
             parts = {}
             for task in tasks:
-                part = Part(stop)
+                part = TaskProgress(stop)
                 parts[pool.submit(measure, task, part)] = part
             left = dict(parts)
             while left:

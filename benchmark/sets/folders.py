@@ -11,11 +11,11 @@ from pdmd.errors import UserError
 from pdmd.io.progress import add_bar, progress_bars
 
 from ..features.dino import Dinov2
-from ..media.file_names import listed
 from ..media.folder_files import media_files
-from ..set_metrics import FEWEST, MOST
+from ..media.matching.file_names import listed
+from ..metrics.sets.pairs import FEWEST, MOST
 from .images import ImageSet, from_files
-from .result import KERNEL, Row, SetComparison, measure
+from .result import KERNEL, SetComparison, SetScores, measure
 
 UNPAIRED = (
     "The files were not paired, because their names have nothing in common. No gate judges sets, and nothing here "
@@ -52,14 +52,14 @@ def compare_folders(folders: Sequence[Path], names: Sequence[str], encoder: Dino
     )
 
 
-def _by_chance(base: ImageSet, student: ImageSet, rng: np.random.Generator) -> Row:
+def _by_chance(base: ImageSet, student: ImageSet, rng: np.random.Generator) -> SetScores:
     """The metrics of two sets of these sizes that differ only by chance: both folders, mixed and split again."""
     mixed = rng.permutation(np.concatenate([base.embeddings, student.embeddings]))
     first, second = np.split(mixed, [len(base.embeddings)])
     return measure(first, ImageSet("by chance", second, ()))
 
 
-def in_words(row: Row, floor: Row) -> list[str]:
+def in_words(row: SetScores, floor: SetScores) -> list[str]:
     """Whether the sets differ, and the coverage beside what chance gives."""
     differ = row.metrics[KERNEL].low > 0
     coverage, by_chance = row.metrics["coverage"], floor.metrics["coverage"]

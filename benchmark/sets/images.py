@@ -45,7 +45,7 @@ class ImageSet:
 
 def generated(model: Model, name: str, seeds: range, encoder: Dinov2, batch_size: int, progress: Update) -> ImageSet:
     """One image of an unconditional model for each seed. Shipped and cached images are not generated again."""
-    ready = shipped.find(shipped.recipe(model.identity, encoder.digest, seeds[0]))
+    ready = shipped.find(shipped.sampler_record(model.identity, encoder.digest, seeds[0]))
     embeddings = [ready.embeddings[: len(seeds)]] if ready else []
     shown = list(ready.pixels[: len(seeds)]) if ready else []
     for start in range(len(ready.embeddings) if ready else 0, len(seeds), CHUNK):

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import pairwise
 
-from .result import Row
+from .result import SetScores
 
 
 @dataclass(frozen=True)
@@ -27,9 +27,9 @@ class Ladder:
 
     solver: str
     order: int
-    rungs: Mapping[int, Row]
+    rungs: Mapping[int, SetScores]
 
-    def standing(self, model: Row) -> Standing:
+    def standing(self, model: SetScores) -> Standing:
         differences = {steps: model.minus(rung) for steps, rung in self.rungs.items()}
         beats = [steps for steps, difference in differences.items() if difference.high < 0]
         trails = [steps for steps, difference in differences.items() if difference.low > 0]

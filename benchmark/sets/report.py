@@ -21,10 +21,10 @@ from pdmd.media import image_grid, write_png
 
 from ..report import markup
 from ..report.markdown import escape, grid
-from ..report.terminal import put
+from ..report.terminal import print_for_people
 from ..results import provenance
 from .images import ImageSet
-from .result import COLUMNS, LEGEND, SCHEMA_VERSION, Row, SetComparison
+from .result import LEGEND, SCHEMA_VERSION, SET_METRICS, SetComparison, SetScores
 
 #: The side of a tile in a sheet of samples, in pixels.
 TILE = 64
@@ -32,15 +32,17 @@ TILE = 64
 
 def head(comparison: SetComparison) -> list[str]:
     """The titles of the table's columns; the first column has the names of the sets."""
-    return ["", *(COLUMNS[name].title for name in comparison.rows[0].shown)]
+    return ["", *(SET_METRICS[name].title for name in comparison.rows[0].shown)]
 
 
-def cells(row: Row) -> list[tuple[str, str]]:
+def cells(row: SetScores) -> list[tuple[str, str]]:
     """Each metric's value and interval, as text."""
     texts = []
     for name in row.shown:
         estimate = row.metrics[name]
-        value, low, high = (format(x, "z" + COLUMNS[name].style) for x in (estimate.value, estimate.low, estimate.high))
+        value, low, high = (
+            format(x, "z" + SET_METRICS[name].style) for x in (estimate.value, estimate.low, estimate.high)
+        )
         texts.append((value, f"{low} to {high}"))
     return texts
 
@@ -55,7 +57,7 @@ def show(comparison: SetComparison) -> None:
         table.add_row(Text(visible(row.images.name)), *values)
     answers = [Text(visible(f"- {line}")) for line in comparison.summary]
     notes = [Text(visible(note), "dim") for note in (LEGEND, *comparison.notes)]
-    put(Group(Text(visible(comparison.title), "bold"), *answers, table, *notes))
+    print_for_people(Group(Text(visible(comparison.title), "bold"), *answers, table, *notes))
 
 
 def markdown(comparison: SetComparison) -> str:

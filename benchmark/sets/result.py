@@ -9,8 +9,11 @@ from typing import Any
 
 import numpy as np
 
-from .. import set_metrics
-from ..set_metrics import COUNTING, SMOOTH, Estimate, Jackknife, SetMetric
+from ..metrics.sets.coverage import coverage
+from ..metrics.sets.frechet_distance import frechet_distance
+from ..metrics.sets.jackknife import COUNTING, SMOOTH, Estimate, Jackknife, SetMetric
+from ..metrics.sets.kernel_distance import kernel_distance, paired_kernel_distance
+from ..metrics.sets.precision import precision
 from .images import ImageSet
 
 SCHEMA_VERSION = 1
@@ -18,7 +21,7 @@ KERNEL, PAIRED_KERNEL = "kernel_distance", "paired_kernel_distance"
 
 
 @dataclass(frozen=True)
-class Column:
+class SetMetricSpec:
     """A metric of sets: its name for people, its formula, and the format of its values. A `share` lies between 0 and 1;
     any other metric is at least `low`."""
 
@@ -43,12 +46,12 @@ class Column:
         return self.jackknife.interval(value, replicates, self.low), replicates
 
 
-COLUMNS = {
-    PAIRED_KERNEL: Column("kernel distance", set_metrics.paired_kernel_distance, ".1f"),
-    KERNEL: Column("kernel distance", set_metrics.kernel_distance, ".0f"),
-    "frechet_distance": Column("Fréchet distance", set_metrics.frechet_distance, ".3f", low=0),
-    "precision": Column("precision", set_metrics.precision, ".2f", share=True),
-    "coverage": Column("coverage", set_metrics.coverage, ".2f", share=True),
+SET_METRICS = {
+    PAIRED_KERNEL: SetMetricSpec("kernel distance", paired_kernel_distance, ".1f"),
+    KERNEL: SetMetricSpec("kernel distance", kernel_distance, ".0f"),
+    "frechet_distance": SetMetricSpec("Fréchet distance", frechet_distance, ".3f", low=0),
+    "precision": SetMetricSpec("precision", precision, ".2f", share=True),
+    "coverage": SetMetricSpec("coverage", coverage, ".2f", share=True),
 }
 LEGEND = (
     "In DINOv2's embeddings, with 95 % intervals. Lower distances are better. Precision is the share of images that "
@@ -57,7 +60,7 @@ LEGEND = (
 
 
 @dataclass(frozen=True)
-class Row:
+class SetScores:
     """One set against the reference: each metric's estimate and its jackknife replicates."""
 
     images: ImageSet
@@ -78,22 +81,22 @@ class Row:
         """The metrics for a table. Two estimates of the kernel distance would only confuse."""
         return [name for name in self.metrics if name != KERNEL or name == self.kernel]
 
-    def minus(self, other: Row, metric: str | None = None) -> Estimate:
+    def minus(self, other: SetScores, metric: str | None = None) -> Estimate:
         """How much larger a metric, by default the kernel distance, is than that of another set from the same seeds."""
         name = metric or self.kernel
         difference = self.metrics[name].value - other.metrics[name].value
-        return COLUMNS[name].jackknife.interval(difference, self.replicates[name] - other.replicates[name])
+        return SET_METRICS[name].jackknife.interval(difference, self.replicates[name] - other.replicates[name])
 
 
-def measure(reference: np.ndarray, images: ImageSet, twins: np.ndarray | None = None) -> Row:
+def measure(reference: np.ndarray, images: ImageSet, twins: np.ndarray | None = None) -> SetScores:
     """All metrics of a set against the reference's embeddings. The paired kernel distance needs `twins`: the embeddings
     of what the reference's model makes of the set's own noises."""
     metrics, replicates = {}, {}
-    for name, column in COLUMNS.items():
+    for name, column in SET_METRICS.items():
         against = twins if name == PAIRED_KERNEL else reference
         if against is not None:
             metrics[name], replicates[name] = column.estimate(against, images.embeddings)
-    return Row(images, metrics, replicates)
+    return SetScores(images, metrics, replicates)
 
 
 @dataclass(frozen=True, repr=False)
@@ -105,7 +108,7 @@ class SetComparison:
     title: str
     summary: Sequence[str]
     reference: ImageSet
-    rows: Sequence[Row]
+    rows: Sequence[SetScores]
     notes: Sequence[str]
     details: dict[str, Any]
     verdict: str = "undecided"

@@ -1,7 +1,7 @@
 """Sets of a published teacher's images that come with pdmd, so that its first benchmark takes minutes and not hours.
 
 Each set is a safetensors file in shipped_sets/. It has the embeddings for a range of seeds, the first few images, and a
-record of what made them. `python tests/ship_sets.py` makes the files.
+record of what made them. `python -m tests.scripts.ship_sets` makes the files.
 """
 
 from __future__ import annotations
@@ -38,14 +38,14 @@ class ShippedSet:
     provenance: dict[str, Any]
 
 
-def recipe(identity: Mapping[str, Any], encoder_sha256: str, first_seed: int) -> dict[str, Any]:
+def sampler_record(identity: Mapping[str, Any], encoder_sha256: str, first_seed: int) -> dict[str, Any]:
     """Everything that decides a set's embeddings. `identity` is the model's, with its checksum and its sampler."""
     model = {key: value for key, value in identity.items() if key not in OF_THE_MACHINE}
     return {"model": model, "encoder": encoder_sha256, "preprocessing": PREPROCESSING, "first_seed": first_seed}
 
 
 def find(wanted: Mapping[str, Any]) -> ShippedSet | None:
-    """The set that was made by exactly this `recipe`, if pdmd has it. Raises UserError if a file is damaged."""
+    """The set that was made by exactly this `sampler_record`, if pdmd has it. Raises UserError if a file is damaged."""
     for path in sorted(FOLDER.glob("*.safetensors")):
         try:
             with safetensors.safe_open(path, "np") as file:
@@ -59,7 +59,7 @@ def find(wanted: Mapping[str, Any]) -> ShippedSet | None:
 
 
 def write(name: str, made_by: Mapping[str, Any], images: ShippedSet) -> None:
-    """Save a set in FOLDER, with its embeddings in float16. `made_by` is the result of `recipe`."""
+    """Save a set in FOLDER, with its embeddings in float16. `made_by` is the result of `sampler_record`."""
     tensors = {"embeddings": images.embeddings.astype(np.float16), "pixels": images.pixels[:IMAGES]}
     record = json.dumps({"recipe": made_by, "provenance": images.provenance})
     write_bytes(FOLDER / f"{name}.safetensors", safetensors.numpy.save(tensors, {"record": record}))

@@ -18,13 +18,13 @@ from pdmd.io.progress import add_bar, progress_bars
 from pdmd.origin import origin_of
 from pdmd.sample import Guided, PredictorCorrector, Sampler, load_source
 from pdmd.teachers import Compute
-from pdmd.teachers.names import Source, find_model
+from pdmd.teachers.sources.names import ModelSource, find_model
 
 from ..features.dino import Dinov2
 from ..speed import Speed, speedup
 from .images import generated, generated_and_timed
 from .ladder import Ladder, Standing
-from .result import Row, SetComparison, measure
+from .result import SetComparison, SetScores, measure
 
 EULER_RUNGS, SOLVER_RUNGS = (4, 8, 12, 20), (4, 6, 8, 12)
 #: With this many steps of the predictor-corrector rule the flow has converged: reports/cifar/README.md.
@@ -67,7 +67,7 @@ def samplers_of(teacher: Guided, converged: bool = True) -> TeacherSamplers:
     return TeacherSamplers(PredictorCorrector(teacher.teacher, CONVERGED_STEPS, teacher.compute), euler, best)
 
 
-def teacher_among(sources: Sequence[Source]) -> Source:
+def teacher_among(sources: Sequence[ModelSource]) -> ModelSource:
     """The first teacher among the models, or else the first student's own teacher. Raises UserError if that teacher is
     a local folder that cannot be found."""
     teacher = next((source for source in sources if not source.student), None)
@@ -75,7 +75,7 @@ def teacher_among(sources: Sequence[Source]) -> Source:
 
 
 def bench(
-    sources: Sequence[Source],
+    sources: Sequence[ModelSource],
     encoder: Dinov2,
     compute: Compute,
     images: int = IMAGES,
@@ -143,7 +143,7 @@ def bench(
     return SetComparison(title, summary, reference, [*rows, *teacher_rows.values()], notes, details)
 
 
-def _ladders(samplers: TeacherSamplers, rows: Mapping[Guided, Row]) -> dict[str, Ladder]:
+def _ladders(samplers: TeacherSamplers, rows: Mapping[Guided, SetScores]) -> dict[str, Ladder]:
     """The ladders, by the key that their standings have in the JSON."""
     euler = {steps: rows[sampler] for steps, sampler in samplers.euler.items()}
     ladders = {"standings": Ladder("Euler", 1, euler)}
@@ -153,7 +153,7 @@ def _ladders(samplers: TeacherSamplers, rows: Mapping[Guided, Row]) -> dict[str,
     return ladders
 
 
-def _against_the_first(row: Row, first: Row) -> str:
+def _against_the_first(row: SetScores, first: SetScores) -> str:
     """Such as "b is closer to the teacher than a: its kernel distance differs by -8.0 (-12.1 to -3.9)"."""
     difference = row.minus(first)
     if difference.high < 0:
@@ -166,7 +166,7 @@ def _against_the_first(row: Row, first: Row) -> str:
     return f"{row.images.name} {relation} {first.images.name}: its kernel distance differs by {numbers}"
 
 
-def _notes(samplers: TeacherSamplers, models: Mapping[str, Source], any_shipped: bool) -> list[str]:
+def _notes(samplers: TeacherSamplers, models: Mapping[str, ModelSource], any_shipped: bool) -> list[str]:
     """What the reference is, and which models have another teacher."""
     reference = samplers.reference
     if samplers.converged:
@@ -191,7 +191,7 @@ def _as_dicts(records: Mapping[str, Standing | Speed]) -> dict[str, dict[str, ob
     return {name: asdict(record) for name, record in records.items()}
 
 
-def _by_name(sources: Sequence[Source]) -> dict[str, Source]:
+def _by_name(sources: Sequence[ModelSource]) -> dict[str, ModelSource]:
     """The models by their short names, or by the names as typed if two short ones are equal."""
     by_short_name = {Path(source.name).name: source for source in sources}
     return by_short_name if len(by_short_name) == len(sources) else {source.name: source for source in sources}

@@ -23,11 +23,11 @@ import torch
 from onnx import helper, numpy_helper
 
 from pdmd.config import from_dict
-from pdmd.export import graphs
+from pdmd.export import onnx_graphs
 from pdmd.modes import SAMPLES, WRONG
 from pdmd.sample import Sampler, Student, expert_flow, load_model, noise
 from pdmd.sprites import grammar, reader, world
-from pdmd.teachers.mixture import Mixture
+from pdmd.teachers.families.mixture import Mixture
 from pdmd.training.checkpoints import list_checkpoints, step_of
 
 PAGE = Path(__file__).parent
@@ -58,11 +58,11 @@ def half(path: Path) -> None:
 def write_graphs(model: Sampler, folder: Path) -> dict[str, Any]:
     """Write a model's graphs, the teacher's with what all share. Returns what the page needs to sample from them."""
     folder.mkdir()
-    write = graphs.write_experts if isinstance(model, Student) else graphs.write
+    write = onnx_graphs.write_experts if isinstance(model, Student) else onnx_graphs.write
     write(model, folder)
     for path in folder.glob("*.onnx"):
         half(path)
-    return json.loads((folder / graphs.MODEL).read_text())
+    return json.loads((folder / onnx_graphs.MODEL).read_text())
 
 
 def describe_world() -> dict[str, Any]:

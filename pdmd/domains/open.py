@@ -10,7 +10,7 @@ import numpy as np
 from pdmd.domains import captions
 
 
-class Reading(Protocol):
+class WorldReading(Protocol):
     """What a sample shows: the value of each factor, such as colour or motion; None if it cannot be read."""
 
     @property
@@ -25,7 +25,7 @@ class Reader(Protocol):
     def stated(self, prompt: str) -> dict[str, str]:
         """The factors that a prompt states. Raises ValueError for a prompt of another world."""
 
-    def read(self, frames: np.ndarray) -> Reading:
+    def read(self, frames: np.ndarray) -> WorldReading:
         """What frames, uint8 (F, H, W, 3), show."""
 
     def fidelity(self, stated: Mapping[str, str], reading: Any) -> float:

@@ -14,11 +14,11 @@ from pdmd.io.checksums import check_student, write_sums
 from pdmd.io.files import check_place, whole_folder
 from pdmd.memory.machine import GB, disk_room
 from pdmd.teachers import Compute
-from pdmd.teachers.model_files import CARD, read_student
-from pdmd.teachers.names import check_name, find_model
+from pdmd.teachers.sources.model_files import CARD
+from pdmd.teachers.sources.names import check_name, find_model
 
 if TYPE_CHECKING:
-    from pdmd.teachers.stored import Task
+    from pdmd.export.stored import Export
 
 FORMATS = ("diffusers", "lora", "onnx")
 
@@ -36,7 +36,7 @@ def check(spec: str, to: Path, form: str) -> None:
 
 def check_result(spec: str, path: Path, measured: Mapping[str, Any]) -> None:
     """Raises UserError if a benchmark's result, whose model is `measured`, is not that of the student."""
-    from pdmd.teachers.pipeline_folder import has_sha256
+    from pdmd.teachers.sources.pipeline_folder import has_sha256
 
     stated = measured.get("sha256")
     if stated and not has_sha256(find_model(spec).whole(), stated):
@@ -58,13 +58,13 @@ def export(
     compute = compute or Compute()
     source = find_model(spec)
     if form == "onnx":
-        from pdmd.export import graphs
+        from pdmd.export import onnx_graphs
         from pdmd.sample import Sampler, load_source
 
         model = load_source(source, compute=replace(compute, dtype="float32"))
         assert isinstance(model, Sampler)
         with whole_folder(to) as folder:
-            graphs.write(model, folder)
+            onnx_graphs.write(model, folder)
             write_sums(folder)
         return to
     if not source.student:
@@ -76,18 +76,17 @@ def export(
     if form == "lora" and not source.student.lora:
         raise UserError(f"{spec} has whole networks, no LoRA: use --format diffusers, or train with --student lora")
     check_student(source.whole())
-    from pdmd.teachers import stored
+    from pdmd.export.lora import as_lora
+    from pdmd.export.pipeline import as_copy, as_pipeline
 
     if source.is_unconditional:
-        task = stored.as_copy(source)
+        job = as_copy(source)
     else:
-        task = stored.as_lora(source) if form == "lora" else stored.as_pipeline(source, compute)
-    _check_needs(task, to)
+        job = as_lora(source) if form == "lora" else as_pipeline(source, compute)
+    _check_needs(job, to)
     try:
         with whole_folder(to) as folder:
-            task.write(folder)
-            if form == "lora":
-                _write_for_peft(folder)
+            job.write(folder)
             if tables:
                 with (folder / CARD).open("a", encoding="utf-8") as card:
                     card.write("\n".join(["\n## Measured with pdmd bench\n", *tables]))
@@ -97,28 +96,10 @@ def export(
     return to
 
 
-def _check_needs(task: Task, to: Path) -> None:
+def _check_needs(job: Export, to: Path) -> None:
     """Say what a large model takes. Raises UserError if the disk is too small."""
-    memory, disk, free = (x / GB for x in (task.memory, task.disk, disk_room(to)))
+    memory, disk, free = (x / GB for x in (job.memory, job.disk, disk_room(to)))
     if disk > free:
         raise UserError(f"{to} needs {disk:.3g} GB on the disk, where {free:.3g} GB are free; make room")
     if disk > 1:  # smaller ones take seconds
         print(f"needs: about {memory + 1:.3g} GB of memory and {disk:.3g} GB on the disk", file=sys.stderr)
-
-
-def _write_for_peft(folder: Path) -> None:
-    """Write the adapter of each expert again, as a folder for `PeftModel.from_pretrained`."""
-    from peft import LoraConfig
-    from safetensors.torch import load_file, save_file
-
-    student = read_student(folder)
-    for name in student.lora.files if student.lora else ():
-        tensors = {key.removeprefix("transformer."): x for key, x in load_file(folder / name).items()}
-        if not all(".lora_" in key for key in tensors):
-            continue  # PEFT has no differences of whole parameters
-        to = folder / f"{Path(name).stem}_peft"
-        to.mkdir()
-        save_file({f"base_model.model.{key}": x for key, x in tensors.items()}, to / "adapter_model.safetensors")
-        rank = len(next(x for key, x in tensors.items() if ".lora_A." in key))
-        layers = sorted({key.partition(".lora_")[0] for key in tensors})
-        LoraConfig(r=rank, lora_alpha=rank, target_modules=layers).save_pretrained(str(to))

@@ -90,10 +90,10 @@ class Lines(Progress):
             self.written[task_id] = now, reached
             left, figures = str(TimeLeft().render(task)), task.fields.get("figures")
             parts = [f"{task.description} {reached}", f"{left} left", figures]
-            say(self, ", ".join(part for part in parts if part and not part.startswith("-")))
+            log_line(self, ", ".join(part for part in parts if part and not part.startswith("-")))
 
 
-def say(bars: Progress, text: str) -> None:
+def log_line(bars: Progress, text: str) -> None:
     """Write a line above the bars. A log gets it whole."""
     bars.console.print(visible(text), markup=False, highlight=False, soft_wrap=not bars.console.is_terminal)
 

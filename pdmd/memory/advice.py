@@ -14,7 +14,7 @@ from typing import Any
 
 import torch
 
-from pdmd import scale
+from pdmd import distributed
 from pdmd.config import ADAPTER_RATE, Config
 from pdmd.domains import captions
 from pdmd.errors import UserError, visible
@@ -24,8 +24,8 @@ from pdmd.memory.machine import FEW, GB, GPU, GPUS, HOUR, disk_room, duration, r
 from pdmd.memory.passes import updates_in_words
 from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_summary import summary
-from pdmd.teachers.names import HUB_ID
-from pdmd.teachers.published import FREE_STUDENTS, HUB_IDS
+from pdmd.teachers.sources.names import HUB_ID
+from pdmd.teachers.sources.published import FREE_STUDENTS, HUB_IDS
 
 #: What saves memory, in the order in which it is offered; a batch in as many parts as it has rows.
 SAVINGS: dict[str, Any] = {
@@ -55,14 +55,14 @@ def check(size: Size, config: Config) -> str | None:
 
     Raises UserError if it cannot fit: if its weights, gradients and optimisers alone need more.
     """
-    processes, local = scale.processes.size(), int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
+    processes, local = distributed.processes.world_size(), int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
     least = estimate.least_needs(size, config, processes)
     for device, needed in estimate.needs(size, config, processes).items():
         free_bytes = room(device, local)
         if needed > free_bytes:
             message = (
                 f"{config.teacher} needs about {needed / GB:.3g} GB on device {device}, where {free_bytes / GB:.3g} GB "
-                f"are free; {what_would_fit(size, config, processes, local)} (docs/gpus.md)"
+                f"are free; {what_would_fit(size, config, processes, local)} (docs/teachers.md)"
             )
             if least[device] > free_bytes:
                 raise UserError(message)
@@ -104,7 +104,7 @@ def should_keep_attention(size: Size, config: Config) -> bool:
     """Whether `keep_attention` saves enough work, and leaves enough of this machine's memory free."""
     keeping = replace(config, keep_attention=True)
     local = int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
-    needed = estimate.needs(size, keeping, scale.processes.size())[config.device]
+    needed = estimate.needs(size, keeping, distributed.processes.world_size())[config.device]
     saving = 1 - estimate.step_flops(size, keeping) / estimate.step_flops(size, config)
     return saving >= LEAST_SAVING and needed <= SAFE_SHARE * room(config.device, local)
 
@@ -114,7 +114,7 @@ def long_run_seconds(size: Size, config: Config) -> float | None:
     flops = config.generator_steps * estimate.step_flops(size, config)
     if flops < FEW:
         return None
-    seconds = flops / (speed(config.device, config.dtype) * scale.processes.size())
+    seconds = flops / (speed(config.device, config.dtype) * distributed.processes.world_size())
     return seconds if seconds >= HOUR else None
 
 
@@ -149,7 +149,7 @@ def outlook(size: Size, config: Config) -> list[str]:
     Nobody should find out after a day that the prompts were lines of JSON."""
     if (seconds := long_run_seconds(size, config)) is None:
         return []
-    memory = estimate.needs(size, config, scale.processes.size()) | {"the disk": disk_needs(size, config)}
+    memory = estimate.needs(size, config, distributed.processes.world_size()) | {"the disk": disk_needs(size, config)}
     checks = (
         "; health checks come on top, the first before step 1: hours for a large model" if config.probe_every else ""
     )

@@ -1,4 +1,4 @@
-"""What a training run needs, computed before anything is loaded: memory, and arithmetic. docs/gpus.md."""
+"""What a training run needs, computed before anything is loaded: memory, and arithmetic. docs/teachers.md."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pdmd.memory.passes import passes
 from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.teachers import expert_at
-from pdmd.teachers.embeddings import IN_MEMORY
+from pdmd.teachers.runtime.embeddings import IN_MEMORY
 
 #: Bytes for each pixel of a clip while a health check looks at it: itself as the device made it and as bytes.
 CLIP = 6
@@ -22,7 +22,7 @@ TRAINED = 16
 #: What AdamW makes on the way, in bytes a parameter: on one GPU, and if several share the weights. By tests/simulation.
 STEPPING = {True: 4, False: 10}
 #: What a backward pass keeps of a block, and makes on the way, in bytes a token: so much times the width of the stream,
-#: and times the width of the feed-forward layer. Measured: tests/test_memory.py.
+#: and times the width of the feed-forward layer. Measured: tests/memory/test_memory.py.
 KEPT = {"bfloat16": (58, 6), "float32": (84, 14)}
 #: What it keeps of every other block, if blocks are not computed again. By the dry run of Wan2.1.
 STORED = {"bfloat16": (46, 4), "float32": (60, 8)}

@@ -14,13 +14,13 @@ from typing import Any
 import torch
 from torch import nn
 
+from pdmd.distributed.sharding import blocks_of
 from pdmd.errors import UserError, first_line
-from pdmd.scale.networks import blocks_of
-from pdmd.teachers.embeddings import model_class
-from pdmd.teachers.model_files import read_settings
-from pdmd.teachers.names import SHIPPED, find_model, is_unconditional
-from pdmd.teachers.pipeline_folder import read_blueprint, settings_folder
-from pdmd.teachers.published import PUBLISHED, Blueprint
+from pdmd.teachers.runtime.embeddings import model_class
+from pdmd.teachers.sources.model_files import read_settings
+from pdmd.teachers.sources.names import SHIPPED, find_model, is_unconditional
+from pdmd.teachers.sources.pipeline_folder import read_blueprint, settings_folder
+from pdmd.teachers.sources.published import PUBLISHED, Blueprint
 
 #: The tokens of a prompt.
 PROMPT = 512
@@ -76,7 +76,7 @@ def size_in(spec: str, blueprint: Blueprint) -> Size:
     import diffusers
     from diffusers.configuration_utils import FrozenDict
 
-    from pdmd.teachers.families import family_of
+    from pdmd.teachers.load_pipeline import family_of
 
     family, vae = family_of(blueprint.pipeline, spec), blueprint.vae
     with torch.device("meta"):

@@ -15,8 +15,8 @@ from pdmd.config import Config
 from pdmd.memory.estimate import TRAINED, bytes_per_weight
 from pdmd.memory.machine import GB, duration
 from pdmd.memory.passes import first_pools, network_calls, passes, updates_in_words
-from pdmd.teachers import ddpm
-from pdmd.training.probe import PROMPTS, SEEDS
+from pdmd.teachers.families import ddpm
+from pdmd.training.validation_set import PROMPTS, SEEDS
 
 #: What Python, torch and diffusers take before any model is loaded, in bytes.
 LIBRARIES = 0.9 * GB

@@ -31,11 +31,11 @@ RICH_TEXT = b"{\\rtf"
 #: Spaces that text from web pages has, and that tokenizers do not take for spaces.
 ODD_SPACES = str.maketrans({"\u00a0": " ", "\u202f": " ", "\u2007": " ", "\u200b": None})
 
-Say = Callable[[str], object]
-Filter = Callable[[list[Row], str, Say | None], list[Row]]
+Log = Callable[[str], object]
+Filter = Callable[[list[Row], str, Log | None], list[Row]]
 
 
-def read_rows(path: Path, say: Say | None = None) -> list[Row]:
+def read_rows(path: Path, say: Log | None = None) -> list[Row]:
     """`parse_rows` of a file, or the captions of a folder. Raises UserError also if it cannot be read."""
     if path.is_dir():
         return _prompts(folder_rows(path), str(path), say)
@@ -84,7 +84,7 @@ def _all_lines(path: Path) -> list[Row]:
 READINGS = (read_rows, _as_in_0_3, _as_in_0_2, _with_comments, _all_lines)
 
 
-def parse_rows(content: bytes, name: str, say: Say | None = None) -> list[Row]:
+def parse_rows(content: bytes, name: str, say: Log | None = None) -> list[Row]:
     """The prompts in a file. Its ending says what it is, in any letter case; JSON Lines may have any ending but a
     table's. A table or JSON without any sign of it has a prompt a line.
 
@@ -94,7 +94,7 @@ def parse_rows(content: bytes, name: str, say: Say | None = None) -> list[Row]:
     return _prompts(_rows(content, name, _without_notes, say), name, say)
 
 
-def _prompts(rows: Iterable[Row], name: str, say: Say | None) -> list[Row]:
+def _prompts(rows: Iterable[Row], name: str, say: Log | None) -> list[Row]:
     """The rows that have a prompt, with nothing but the prompt in "text". Raises UserError if no row has one."""
     prompts, empty, tagged = [], list[str](), list[str]()
     for where, row in _without_options(rows, name, say):
@@ -113,7 +113,7 @@ def _prompts(rows: Iterable[Row], name: str, say: Say | None) -> list[Row]:
     return prompts
 
 
-def _without_options(rows: Iterable[Row], name: str, say: Say | None) -> list[Row]:
+def _without_options(rows: Iterable[Row], name: str, say: Log | None) -> list[Row]:
     prompts, left_out = [], list[str]()
     for where, row in rows:
         text, rest = split_prompt(row["text"])
@@ -132,7 +132,7 @@ def count(n: int, noun: str) -> str:
     return f"{n:,} {noun}{'s' * (n != 1)}"
 
 
-def _rows(content: bytes, name: str, lines: Filter, say: Say | None = None, titles: bool = True) -> list[Row]:
+def _rows(content: bytes, name: str, lines: Filter, say: Log | None = None, titles: bool = True) -> list[Row]:
     """The prompts in a file with all that other programs write around them. `lines` takes those of a text file. With
     `titles`, a table may have lines above its header."""
     ending = Path(name).suffix.lower()
@@ -164,11 +164,11 @@ def _rows(content: bytes, name: str, lines: Filter, say: Say | None = None, titl
     return rows
 
 
-def _without_comments(rows: list[Row], name: str, say: Say | None) -> list[Row]:
+def _without_comments(rows: list[Row], name: str, say: Log | None) -> list[Row]:
     return _without(rows, COMMENT, "comment", name, say)
 
 
-def _without_notes(rows: list[Row], name: str, say: Say | None) -> list[Row]:
+def _without_notes(rows: list[Row], name: str, say: Log | None) -> list[Row]:
     """Also without the lines that image programs write under a prompt, and without the file names before captions."""
     rows = _without(_without_comments(rows, name, say), NOTE, "line", name, say)
     if not rows or not split_name(rows[0][1]["text"]):
@@ -178,7 +178,7 @@ def _without_notes(rows: list[Row], name: str, say: Say | None) -> list[Row]:
     return captions if len(captions) == len(rows) else rows
 
 
-def _without(rows: list[Row], start: re.Pattern[str], noun: str, name: str, say: Say | None) -> list[Row]:
+def _without(rows: list[Row], start: re.Pattern[str], noun: str, name: str, say: Log | None) -> list[Row]:
     """The rows that do not begin so. Raises UserError if all of them do."""
     left_out = [row["text"] for _, row in rows if start.match(row["text"])]
     if not left_out:

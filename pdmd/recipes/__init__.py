@@ -9,14 +9,14 @@ from typing import Any
 from pdmd.errors import UserError, first_line
 from pdmd.io.files import parse_toml, read_content, with_home
 from pdmd.teachers import EMBEDDED
-from pdmd.teachers.names import is_unconditional, makes_only_images
+from pdmd.teachers.sources.names import is_unconditional, makes_only_images
 
 #: The default method for teachers of images. There it matches `phased` with one network in place of two. On clips, each
 #: method with one network lost something (reports/lora), so teachers of clips keep `phased`.
 FOR_IMAGES = "trajectory"
 #: Earlier versions needed whole recipes: a user's file stood alone. One that still does states all of these, as far as
 #: its teacher's recipe has them.
-WHOLE = ("student", "fake", "steps", "shift", "weight", "fits", "generator_steps", "batch", "lr", "pool")
+COMPLETE_RECIPE_KEYS = ("student", "fake", "steps", "shift", "weight", "fits", "generator_steps", "batch", "lr", "pool")
 #: Settings that name files and folders.
 PATHS = ("teacher", "teacher_lora", "start_from", "prompts", "embeddings")
 #: What a whole recipe leaves to the defaults of its time. F has several experts since recipes state `t_shift`.
@@ -52,7 +52,7 @@ def find_recipe(recipe: Path | None, teacher: str | None) -> Recipe:
     for_images = name == "default" and makes_only_images(teacher)
     if not stated:
         return Recipe(f"the recipe {name}", base, {}, for_images)
-    if all(key in stated for key in WHOLE if key in base):
+    if all(key in stated for key in COMPLETE_RECIPE_KEYS if key in base):
         base = EARLIER_DEFAULTS if "t_shift" in stated else EARLIER_DEFAULTS | BEFORE_T_SHIFT
         return Recipe(f"{recipe}, a whole recipe", base, stated)
     return Recipe(f"{recipe} over the recipe {name}", base, stated, for_images)

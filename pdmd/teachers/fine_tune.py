@@ -26,8 +26,8 @@ from torch.nn.functional import pad
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import sha256
 from pdmd.io.files import parse_json
-from pdmd.teachers.lora import Factors, FineTune
-from pdmd.teachers.pipeline import PipelineTeacher
+from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.runtime.lora import Factors, FineTune
 
 #: What programs write before the names of a transformer's layers. Behind a "_" these have "_" in place of all dots.
 PREFIX = re.compile(
@@ -141,7 +141,7 @@ def joined(one: Factors, other: Factors) -> Factors:
 
 
 @dataclass(frozen=True)
-class Change:
+class ParameterChange:
     """The change of one parameter: the difference `x`, or the new values. `factors` are A and B, where x is B A.
     `norms` are DoRA's magnitudes: those of the new values, by row or by column."""
 
@@ -162,7 +162,7 @@ class Change:
         return after - before
 
 
-def read_lora(file: Path, with_factors: bool = True) -> Iterator[tuple[str, str, Change]]:
+def read_lora(file: Path, with_factors: bool = True) -> Iterator[tuple[str, str, ParameterChange]]:
     """The changes in a file, each with its layer and "weight" or "bias". The layers have the names that the file gives
     them, without what its program writes before all of them. Raises ValueError if there is more in the file."""
     layers: dict[str, dict[str, Tensor]] = defaultdict(dict)
@@ -198,7 +198,7 @@ def is_plain(file: Path) -> bool:
         return all(".lora_" in key or key.endswith(".alpha") for key in opened.keys())  # noqa: SIM118
 
 
-def _changes(layer: str, parts: dict[str, Tensor], config: Mapping[str, Any]) -> dict[str, Change]:
+def _changes(layer: str, parts: dict[str, Tensor], config: Mapping[str, Any]) -> dict[str, ParameterChange]:
     made, scale = {}, _scale(config, layer)
     try:
         if (product := _product(parts, scale)) is not None:
@@ -206,16 +206,16 @@ def _changes(layer: str, parts: dict[str, Tensor], config: Mapping[str, Any]) ->
     except KeyError as error:
         raise ValueError(f"it has no {layer}.{error.args[0]}") from None
     if "lora_B.bias" in parts:
-        made["bias"] = Change(scale * parts.pop("lora_B.bias"))
+        made["bias"] = ParameterChange(scale * parts.pop("lora_B.bias"))
     for key, part in {"diff": "weight", "diff_b": "bias", "weight": "weight", "bias": "bias"}.items():
         if key in parts and part not in made:
-            made[part] = Change(parts.pop(key), is_new=key == part)
+            made[part] = ParameterChange(parts.pop(key), is_new=key == part)
     if parts:
         raise ValueError(f"it has {layer}.{next(iter(parts))}, which does not go with the rest of that layer")
     return made
 
 
-def _product(parts: dict[str, Tensor], scale: float) -> Change | None:
+def _product(parts: dict[str, Tensor], scale: float) -> ParameterChange | None:
     """The change of a weight as LoRA, LoHa or LoKr have it. None if it is none of these. Raises KeyError if a factor
     is missing. Without an alpha in the file the scale is that of PEFT's settings."""
     alpha = parts.pop("alpha", None)
@@ -243,7 +243,7 @@ def _product(parts: dict[str, Tensor], scale: float) -> Change | None:
     else:
         return None
     norms = parts.pop("dora_scale", None)
-    return Change(x, factors=factors if norms is None else None, norms=norms)
+    return ParameterChange(x, factors=factors if norms is None else None, norms=norms)
 
 
 def _scale(config: Mapping[str, Any], layer: str) -> float:

@@ -22,7 +22,7 @@ EMBEDDED = ("sprites", "sprites-i2v", "mixture")
 #: The `domain` of teachers that make images without a prompt.
 UNCONDITIONAL = "unconditional"
 #: The weight w of guidance: one number, or one for each of the teacher's networks.
-Weights = float | Sequence[float]
+Guidance = float | Sequence[float]
 Dtype = Literal["float32", "bfloat16"]
 DTYPES = get_args(Dtype)
 #: The kinds of devices that networks may run on, in torch's names.
@@ -171,7 +171,7 @@ class Teacher(Protocol):
     domain: str
     frames: int
     fps: int
-    guidance: Weights
+    guidance: Guidance
     steps: int
     device: torch.device
     #: Whether each prompt needs an image, the first frame of its clip. Then all clips have `frames` frames.
@@ -244,7 +244,7 @@ class Teacher(Protocol):
         """Encode those prompts that are not on the disk yet. Returns whether `encode` reads them from there."""
         return False
 
-    def beyond(self, prompts: Sequence[str]) -> list[str]:
+    def too_long(self, prompts: Sequence[str]) -> list[str]:
         """Those of the prompts that are longer than what the text encoder reads."""
         return []
 
@@ -271,7 +271,7 @@ class Teacher(Protocol):
         networks, wait on the CPU and move to the device only while they run."""
         return
 
-    def waits(self, t: float) -> bool:
+    def is_offloaded(self, t: float) -> bool:
         """Whether the teacher's network for noise level t is not on the device."""
         return False
 

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import check_student
-from pdmd.teachers.interface import Compute, Teacher, Weights
-from pdmd.teachers.model_files import StudentFile
-from pdmd.teachers.names import Source, find_model
+from pdmd.teachers.interface import Compute, Guidance, Teacher
+from pdmd.teachers.sources.model_files import StudentFile
+from pdmd.teachers.sources.names import ModelSource, find_model
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
     from torch import nn
@@ -23,7 +23,7 @@ def _check_plain(compute: Compute) -> None:
         )
 
 
-def _check_no_conditions(spec: str, guidance: Weights | None, lora: Sequence[str]) -> None:
+def _check_no_conditions(spec: str, guidance: Guidance | None, lora: Sequence[str]) -> None:
     if lora:
         raise UserError(f"teacher {spec} takes no LoRA files")
     if guidance is not None:
@@ -32,7 +32,7 @@ def _check_no_conditions(spec: str, guidance: Weights | None, lora: Sequence[str
 
 def load_teacher(
     spec: str,
-    guidance: Weights | None = None,
+    guidance: Guidance | None = None,
     embeddings: Path | None = None,
     compute: Compute | None = None,
     negative_prompt: str | None = None,
@@ -50,19 +50,19 @@ def load_teacher(
     if spec == "mixture":
         _check_no_conditions(spec, guidance, lora)
         _check_plain(compute)
-        from pdmd.teachers.mixture import Mixture
+        from pdmd.teachers.families.mixture import Mixture
 
         teacher: Teacher = Mixture()
     elif (source := find_model(spec)).is_unconditional:
         _check_no_conditions(spec, guidance, lora)
-        from pdmd.teachers import ddpm
+        from pdmd.teachers.families import ddpm
 
         teacher = ddpm.load(source, compute)
     else:
-        from pdmd.teachers import families  # diffusers takes seconds to import
+        from pdmd.teachers import load_pipeline  # diffusers takes seconds to import
         from pdmd.teachers.fine_tune import merge
 
-        pipeline = teacher = families.load(spec, guidance, embeddings, compute)
+        pipeline = teacher = load_pipeline.load(spec, guidance, embeddings, compute)
         if lora:
             merge(pipeline, list(lora), strength)
     if negative_prompt is not None:
@@ -70,7 +70,7 @@ def load_teacher(
     return teacher
 
 
-def load_student(source: Source, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
+def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
     """A student's teacher, its experts, and the student's identity.
 
     Raises UserError if the folder cannot be loaded, if a file does not match its checksum, or if the device is not
@@ -79,20 +79,20 @@ def load_student(source: Source, compute: Compute) -> tuple[Teacher, list[nn.Mod
     check_student(source.whole())
     if source.is_mixture:
         _check_plain(compute)
-        from pdmd.teachers import mixture
+        from pdmd.teachers.families import mixture
 
         return mixture.load_experts(source)
-    from pdmd.teachers.pipeline_folder import folder_sha256
+    from pdmd.teachers.sources.pipeline_folder import folder_sha256
 
     teacher: Teacher
     if source.is_unconditional:
-        from pdmd.teachers import ddpm_students
+        from pdmd.teachers.students import ddpm_students
 
         teacher, experts = ddpm_students.load_experts(source, compute)
     else:
-        from pdmd.teachers import families
+        from pdmd.teachers import load_pipeline
 
-        teacher, experts = families.load_experts(source, compute)
+        teacher, experts = load_pipeline.load_experts(source, compute)
     identity = {"kind": "student", "path": str(source.whole()), "sha256": folder_sha256(source.whole())}
     return teacher, experts, teacher.identity() | identity
 
@@ -107,15 +107,16 @@ def save_student(
 ) -> None:
     """Write a student's folder. `grid` has its noise levels, `steps` the number of the expert that makes each step.
     `distilled_from` is the identity of the student's teacher, if that is not `teacher`."""
-    from pdmd.teachers import mixture
+    from pdmd.teachers.families import mixture
 
     if isinstance(teacher, mixture.Mixture):
         mixture.save_experts(experts, to)
         StudentFile(list(grid), list(steps), teacher.identity()).write(to)
         return
-    from pdmd.teachers import ddpm, ddpm_students, students
-    from pdmd.teachers.card import public_name
-    from pdmd.teachers.pipeline import PipelineTeacher
+    from pdmd.teachers.families import ddpm
+    from pdmd.teachers.families.pipeline import PipelineTeacher
+    from pdmd.teachers.students import ddpm_students, pipeline_students
+    from pdmd.teachers.students.model_card import public_name
 
     if isinstance(teacher, ddpm.Ddpm):
         ddpm_students.save(teacher, experts, grid, steps, to)
@@ -123,4 +124,4 @@ def save_student(
     assert isinstance(teacher, PipelineTeacher)
     sampling = {"guidance": teacher.guidance, "network_calls": teacher.network_calls(teacher.steps)}
     identity = distilled_from or teacher.identity() | {"name": public_name(teacher.spec)} | sampling
-    students.save(teacher, experts, StudentFile(list(grid), list(steps), identity), to)
+    pipeline_students.save(teacher, experts, StudentFile(list(grid), list(steps), identity), to)

@@ -19,9 +19,9 @@ from typing import Any
 import torch
 from torch import Tensor
 
+from pdmd.distributed import processes, sharding
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import SUMS, changed_file, sha256, sums
-from pdmd.scale import networks, processes
 from pdmd.training.pool import Pool
 from pdmd.training.state import State
 
@@ -86,7 +86,7 @@ def _damaged(path: Path) -> Path | None:
     bad = None
     if processes.rank() == 0:
         bad = changed_file(path / SUMS) if path.is_dir() else None if _is_whole(path) else path
-    return processes.agreed(bad)
+    return processes.broadcast(bad)
 
 
 def _is_whole(file: Path) -> bool:
@@ -127,9 +127,9 @@ def save(state: State, folder: Path, keep: int) -> Path:
         if processes.rank() == 0:
             shutil.rmtree(part, ignore_errors=True)
         writer = dcp.HuggingFaceStorageWriter(str(part), files, save_distributed=True)
-        dcp.save(tensors, storage_writer=writer, no_dist=processes.size() == 1)
+        dcp.save(tensors, storage_writer=writer, no_dist=processes.world_size() == 1)
         written = sorted(file.name for file in part.glob(f"shard-{processes.rank() + 1:05}-*"))
-        lines = processes.gathered(sums(part, written))
+        lines = processes.all_gather(sums(part, written))
         if processes.rank() == 0:
             (part / NOTE).write_text(json.dumps({"version": VERSION}) + "\n")
             torch.save({frames: vars(pool) for frames, pool in state.pools.items()}, part / POOLS)  # all have the same
@@ -169,7 +169,7 @@ def _tensors(state: State, optimizers: bool) -> dict[str, Tensor]:
     from torch.distributed.checkpoint.state_dict import get_model_state_dict, get_optimizer_state_dict
 
     groups: dict[str, Any] = {f"experts.{k}": get_model_state_dict(net) for k, net in enumerate(state.experts)}
-    groups |= {"fake": get_model_state_dict(state.fake.net) if state.fake else {}, "average": state.average or {}}
+    groups |= {"fake": get_model_state_dict(state.fake.net) if state.fake else {}, "average": state.ema or {}}
     if optimizers:
         for role, trainee in state.trainees.items():
             moments: Any = get_optimizer_state_dict(trainee.net, trainee.optimizer)["state"]
@@ -203,7 +203,7 @@ def _load_file(state: State, path: Path) -> None:
         if wanted.keys() != saved.keys() or any(x.shape != saved[name].shape for name, x in wanted.items()):
             raise ValueError("its weights have other names or shapes")
         for name, x in wanted.items():
-            networks.copy_into(x, saved[name])
+            sharding.copy_into(x, saved[name])
         _load_pools(state, content.get("pools", {}))
     except (KeyError, IndexError, ValueError, RuntimeError, TypeError) as error:
         raise UserError(f"the checkpoint does not fit this teacher: {first_line(error)}") from None
@@ -217,7 +217,7 @@ def _load_folder(state: State, folder: Path) -> None:
         if (folder / POOLS).exists():
             _load_pools(state, torch.load(folder / POOLS, map_location="cpu", weights_only=True))
         saved = reader.read_metadata().state_dict_metadata
-        dcp.load(_wanted(state, saved), storage_reader=reader, no_dist=processes.size() == 1)
+        dcp.load(_wanted(state, saved), storage_reader=reader, no_dist=processes.world_size() == 1)
     except (Exception, dcp.CheckpointException) as error:  # a damaged file may raise anything
         if processes.lost_peer(error):
             raise

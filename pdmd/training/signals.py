@@ -7,7 +7,7 @@ import signal
 import time
 from types import FrameType
 
-from pdmd.scale import processes
+from pdmd.distributed import processes
 
 HANGUP = getattr(signal, "SIGHUP", None)  # Windows has none
 
@@ -29,7 +29,7 @@ class Signals:
 
     def waiting(self, seconds: float = 0.0) -> bool:
         """Whether a signal came at least this many seconds ago, in any process."""
-        return processes.anywhere(time.monotonic() - self.since >= seconds)
+        return processes.any_rank(time.monotonic() - self.since >= seconds)
 
     def __exit__(self, *_: object) -> None:
         for number, handler in self.before.items():

@@ -14,11 +14,12 @@ import torch
 from torch import Tensor, nn
 
 from pdmd.config import Config
-from pdmd.draw import random_stream
+from pdmd.distributed import sharding
+from pdmd.draw import Stream, random_stream
 from pdmd.plan import warm_start_plan
-from pdmd.scale import networks
 from pdmd.teachers import Lora, Teacher, expert_at
 from pdmd.trainees import Networks, Trainee
+from pdmd.training.ema import Ema, start_ema, swap_ema
 from pdmd.training.pool import Pool
 from pdmd.training.schedule import WARM_START, first_step, stage_of
 
@@ -29,7 +30,7 @@ WARM_UP = 3
 #: Adam's momentum in a warm start. Regression has no F that could fall behind.
 WARM_START_BETA1 = 0.9
 #: A network's parameters by name.
-Weights = dict[str, Tensor]
+StateDict = dict[str, Tensor]
 
 
 @dataclass
@@ -37,7 +38,7 @@ class State:
     """What changes while a run trains.
 
     `step` counts the updates of the student. `experts` are the student's networks; those of later phases are still
-    copies of the teacher. `expert` and `fake` are in training; plans without F have no `fake`. `average` holds the
+    copies of the teacher. `expert` and `fake` are in training; plans without F have no `fake`. `ema` holds the
     expert's averaged weights by name, if the plan has any. `pools` has samples that the stage starts from, by their
     number of frames. In a warm start, `expert` holds all networks that learn in it, by their numbers.
     """
@@ -46,7 +47,7 @@ class State:
     experts: list[nn.Module]
     expert: Trainee
     fake: Trainee | None
-    average: dict[str, Tensor] | None
+    ema: Ema | None
     pools: dict[int, Pool] = field(default_factory=dict)
 
     @property
@@ -69,18 +70,18 @@ class State:
         return Networks(teacher, self.expert, fake, level)
 
 
-def begin(teacher: Teacher, config: Config, stage: int = 0, step: int = 0, start: Sequence[Weights] = ()) -> State:
+def begin(teacher: Teacher, config: Config, stage: int = 0, step: int = 0, start: Sequence[StateDict] = ()) -> State:
     """The state at the start of a stage. The experts are copies of the teacher, or have the weights in `start`."""
-    experts = [networks.shard(net, teacher.device, config.context) for net in first_experts(teacher, config)]
+    experts = [sharding.shard(net, teacher.device, config.context) for net in first_experts(teacher, config)]
     for net, weights in zip(experts, start, strict=False):
         for name, parameter in net.named_parameters():
-            networks.copy_into(parameter.data, weights[name])
+            sharding.copy_into(parameter.data, weights[name])
     return begin_stage(teacher, config, experts, stage, step)
 
 
-def start_weights(teacher: Teacher, config: Config) -> list[Weights]:
+def start_weights(teacher: Teacher, config: Config) -> list[StateDict]:
     """The weights that `start_from` gives each expert. Raises UserError if that student does not fit."""
-    from pdmd.teachers.start_from import start_from  # loads diffusers
+    from pdmd.training.start_from import start_from  # loads diffusers
 
     experts = first_experts(teacher, config)
     start_from(config.start_from, teacher, experts, [config.plan().level(k) for k in range(len(experts))])
@@ -105,17 +106,17 @@ def begin_stage(teacher: Teacher, config: Config, experts: list[nn.Module], stag
     index, level = plan.stages[stage][0].expert, plan.fake_level(stage)
     for i, net in enumerate(experts):
         net.requires_grad_(i == index).zero_grad(set_to_none=True)
-    fake = first_fake(teacher, config, stage) if plan.has_fake else None
+    fake = first_critic(teacher, config, stage) if plan.has_fake else None
     trained = [net for net in (experts[index], fake) if net]
     teacher.keep_on_device(trained, [net for i, net in enumerate(experts) if i != index], level)
-    average = {k: p.detach().clone() for k, p in experts[index].named_parameters()} if plan.ema else None
+    ema = start_ema(experts[index]) if plan.ema else None
     fake_width = config.lr_width if config.fake_lr_width is None else config.fake_lr_width
     return State(
         step,
         experts,
         Trainee(experts[index], _adamw(experts[index], config.lr, config.lr_width, config), config.context),
         Trainee(fake, _adamw(fake, config.fake_lr, fake_width, config), config.context) if fake else None,
-        average,
+        ema,
     )
 
 
@@ -134,7 +135,7 @@ def _begin_warm_start(teacher: Teacher, config: Config, experts: list[nn.Module]
 def end_stage(teacher: Teacher, config: Config, state: State, stage: int) -> None:
     """After a stage its EMA counts. After a warm start, every expert gets the weights of the network that learned its
     steps."""
-    swap_average(state)
+    swap_in_ema(state)
     if stage != WARM_START:
         return
     plan = config.plan()
@@ -144,16 +145,16 @@ def end_stage(teacher: Teacher, config: Config, state: State, stage: int) -> Non
             own.data.copy_(learned.data)
 
 
-def first_fake(teacher: Teacher, config: Config, stage: int) -> nn.Module:
+def first_critic(teacher: Teacher, config: Config, stage: int) -> nn.Module:
     """F at the start of a stage: the teacher's network for its noise levels. Where several of the teacher's experts
     answer there it has one for each, by the expert's number."""
-    lora, bounds = fake_lora(config, stage), teacher.bounds if config.fake_experts else ()
+    lora, bounds = critic_lora(config, stage), teacher.bounds if config.fake_experts else ()
     levels = config.plan().fake_levels(stage, bounds)
     if len(levels) == 1:
-        return networks.shard(teacher.network(levels[0], lora), teacher.device, config.context)
+        return sharding.shard(teacher.network(levels[0], lora), teacher.device, config.context)
     return nn.ModuleDict(
         {
-            str(expert_at(t, bounds)): networks.shard(net, teacher.device, config.context)
+            str(expert_at(t, bounds)): sharding.shard(net, teacher.device, config.context)
             for t, net in zip(levels, teacher.networks(levels, lora), strict=True)
         }
     )
@@ -163,23 +164,28 @@ def student_lora(config: Config, expert: int) -> Lora | None:
     """The LoRA settings of one of the student's experts; None for a whole network."""
     if config.student == "full":
         return None
-    seed = random_stream(config.seed, 3, expert).initial_seed()
+    seed = random_stream(config.seed, Stream.STUDENT_LORA, expert).initial_seed()
     return Lora(f"expert_{expert}", config.student_rank, config.student_alpha, seed)
 
 
-def fake_lora(config: Config, stage: int) -> Lora | None:
+def critic_lora(config: Config, stage: int) -> Lora | None:
     """The LoRA settings of F in a stage; None for a whole network."""
     if config.fake == "full":
         return None
-    return Lora("fake", config.fake_rank, config.fake_alpha, random_stream(config.seed, 4, stage).initial_seed())
+    return Lora(
+        "fake",
+        config.fake_rank,
+        config.fake_alpha,
+        random_stream(config.seed, Stream.CRITIC_LORA, stage).initial_seed(),
+    )
 
 
-def rate_of(net: nn.Module, lr: float, width: int) -> float:
+def learning_rate_of(net: nn.Module, lr: float, width: int) -> float:
     """The learning rate of a network. The output of a transformer moves with the square root of its width if each of
     its layers learns at the same rate, so adapters on transformers narrower than `width` get a higher rate."""
     if not width:
         return lr
-    from pdmd.teachers.lora import Adapted  # loads PEFT
+    from pdmd.teachers.runtime.lora import Adapted  # loads PEFT
 
     widths = []
     for part in net.values() if isinstance(net, nn.ModuleDict) else [net]:
@@ -188,7 +194,7 @@ def rate_of(net: nn.Module, lr: float, width: int) -> float:
     return lr * math.sqrt(width / min(widths)) if widths else lr
 
 
-def set_rate(state: State, config: Config) -> None:
+def set_learning_rate(state: State, config: Config) -> None:
     """With `lr_decay`, and in a warm start, give the student's optimiser its learning rate for the next update."""
     stage, end = stage_of(config, state.step)
     if not (config.lr_decay or stage == WARM_START):
@@ -201,15 +207,12 @@ def set_rate(state: State, config: Config) -> None:
 
 
 def _adamw(net: nn.Module, lr: float, width: int, config: Config) -> torch.optim.Optimizer:
-    lr = rate_of(net, lr, width)
+    lr = learning_rate_of(net, lr, width)
     fused = next(net.parameters()).device.type in FUSED
     return torch.optim.AdamW(net.parameters(), lr=lr, betas=(config.beta1, config.beta2), weight_decay=0.0, fused=fused)
 
 
-def swap_average(state: State) -> None:
+def swap_in_ema(state: State) -> None:
     """Exchange the expert's weights and their averages, if there are any."""
-    for name, average in (state.average or {}).items():
-        weights = state.expert.net.get_parameter(name).data
-        latest = weights.clone()
-        weights.copy_(average)
-        average.copy_(latest)
+    if state.ema:
+        swap_ema(state.ema, state.expert.net)

@@ -7,14 +7,14 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pdmd.config import Config
+from pdmd.distributed import processes, sharding
 from pdmd.errors import UserError
 from pdmd.io.checksums import write_sums
 from pdmd.io.files import whole_folder
 from pdmd.run import PROBE_FILE
-from pdmd.scale import networks, processes
 from pdmd.teachers import Compute, Teacher
 from pdmd.teachers.load import load_teacher, save_student
-from pdmd.teachers.model_files import CARD
+from pdmd.teachers.sources.model_files import CARD
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
 from pdmd.training.state import State
@@ -28,7 +28,7 @@ class Task:
     config: Config
     teacher: Teacher
     batches: Batches
-    start: list[states.Weights] = field(default_factory=list)
+    start: list[states.StateDict] = field(default_factory=list)
 
 
 def teacher_of(config: Config, compute: Compute) -> Teacher:
@@ -43,10 +43,10 @@ def write_student(task: Task, state: State, to: Path, gap: float | None = None) 
     """Write the student into the new folder `to` with its checksums, whole or not at all; also its `gap` if given."""
     config, teacher, experts = task.config, task.teacher, state.experts
     plan = config.plan()
-    if processes.size() > 1:
-        weights = [networks.weights_of(net) for net in experts]
+    if processes.world_size() > 1:
+        weights = [sharding.weights_of(net) for net in experts]
         if processes.rank() > 0:
-            processes.wait()  # it can take longer than GPUs wait for an exchange
+            processes.barrier()  # it can take longer than GPUs wait for an exchange
             return
         teacher = teacher_of(config, replace(config.compute, device="cpu"))
         experts = states.first_experts(teacher, config)
@@ -61,4 +61,4 @@ def write_student(task: Task, state: State, to: Path, gap: float | None = None) 
     except OSError as error:
         advice = "move it away" if isinstance(error, FileExistsError) else "make room"
         raise UserError(f"cannot write {to}: {error.strerror}; {advice} and use --resume") from None
-    processes.wait()
+    processes.barrier()

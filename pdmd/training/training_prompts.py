@@ -17,14 +17,14 @@ from pdmd.domains import captions, domain_of
 from pdmd.errors import UserError, during
 from pdmd.io.files import typed_path
 from pdmd.io.progress import Update, add_bar, progress_bars
-from pdmd.prompt_files.prompt_file import READINGS, Row, Say, read_rows
+from pdmd.prompt_files.prompt_file import READINGS, Log, Row, read_rows
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher
 
 #: How many captions that are too long are named.
 SHOWN = 5
 
 
-class Bank:
+class EncodedPrompts:
     """Prompts and their conditions. Where the teacher keeps embeddings on the disk, those of a batch are read when it
     is drawn: all of them can be larger than the CPU's memory."""
 
@@ -45,10 +45,10 @@ class Bank:
 
 
 @dataclass(frozen=True)
-class Unread:
+class LazyConditions:
     """The conditions of some prompts, which are read once a process has picked its own rows."""
 
-    bank: Bank
+    bank: EncodedPrompts
     rows: Tensor
 
     def __getitem__(self, index: Any) -> Cond:
@@ -56,7 +56,7 @@ class Unread:
 
 
 def prompts_of(
-    config: Config, teacher: Teacher, lengths: Sequence[int], say: Say | None = None, begun: str = ""
+    config: Config, teacher: Teacher, lengths: Sequence[int], say: Log | None = None, begun: str = ""
 ) -> dict[int, Prompts]:
     """A run's prompts for samples of each number of frames in `lengths`. `say` is told what is not trained on.
 
@@ -90,7 +90,7 @@ def prompts_of(
     return prompts
 
 
-def encoded(teacher: Teacher, prompts: Prompts, shown: bool) -> Bank:
+def encoded(teacher: Teacher, prompts: Prompts, shown: bool) -> EncodedPrompts:
     """Prompts with their conditions. A bar is `shown` if they take long."""
     with contextlib.ExitStack() as stack:
         bar: list[Update] = []
@@ -100,7 +100,7 @@ def encoded(teacher: Teacher, prompts: Prompts, shown: bool) -> Bank:
                 bar.append(add_bar(stack.enter_context(progress_bars()), "encoding prompts"))
             bar[0](done, total)
 
-        return Bank(teacher, prompts, progress if shown else None)
+        return EncodedPrompts(teacher, prompts, progress if shown else None)
 
 
 def checksum(banks: Iterable[Prompts]) -> str:
@@ -116,7 +116,7 @@ def checksum(banks: Iterable[Prompts]) -> str:
 
 def too_long(teacher: Teacher, rows: Sequence[Row]) -> str:
     """A line about captions whose ends the teacher's text encoder does not read; empty if there are none."""
-    long = set(teacher.beyond(texts(rows)))
+    long = set(teacher.too_long(texts(rows)))
     places = [where for where, row in rows if row["text"] in long]
     if not places:
         return ""

@@ -10,7 +10,8 @@ from typing import Any
 import numpy as np
 import pytest
 import torch
-from renderer import Renderer
+
+from tests.support.renderer import Renderer
 
 
 @pytest.fixture

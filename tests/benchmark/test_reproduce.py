@@ -11,21 +11,21 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-import tiny_pipelines
 
+from pdmd.benchmark.metrics.world.fidelity import fidelity
 from pdmd.benchmark.reproduce import freeze, one_dimension, students, verdict
 from pdmd.benchmark.reproduce.make_table import learning_rates
 from pdmd.benchmark.reproduce.paper_page import cell
-from pdmd.benchmark.reproduce.students import Options, Student
+from pdmd.benchmark.reproduce.students import ReproduceOptions, StudentRun
 from pdmd.benchmark.reproduce.tables import DMD, FLOW_READ, PHASED, TABLES, Part, Variant
 from pdmd.benchmark.reproduce.verdict import FAILS, HOLDS, UNDECIDED, Ordering
-from pdmd.benchmark.scores.world import fidelity
 from pdmd.domains.sprites import SpritesReader
 from pdmd.errors import UserError
 from pdmd.io.files import claim
 from pdmd.media import read_video
 from pdmd.sprites import reader, world
-from pdmd.teachers import mixture
+from pdmd.teachers.families import mixture
+from tests.support import tiny_pipelines
 
 PAPER = Path(__file__).parents[2] / "reports" / "paper"
 PAIR = ("a", "b")
@@ -144,9 +144,9 @@ def test_the_reader_reads_as_it_did() -> None:
 
 
 def test_a_longer_student_differs_in_the_steps_of_its_last_phase_alone() -> None:
-    options = Options(overrides=("lr=1e-3", "generator_steps=10"))
+    options = ReproduceOptions(overrides=("lr=1e-3", "generator_steps=10"))
     short, longer = (
-        Student(v, "sprites", 1e-3, 1).config(options) for v in (PHASED, Variant("x", "phased", last_phase=4))
+        StudentRun(v, "sprites", 1e-3, 1).config(options) for v in (PHASED, Variant("x", "phased", last_phase=4))
     )
     assert longer == replace(short, early_steps=5, generator_steps=25)
     assert (short.lr, short.fake_lr, short.seed, short.generator_steps) == (1e-3, 2e-3, 1, 10)
@@ -155,12 +155,12 @@ def test_a_longer_student_differs_in_the_steps_of_its_last_phase_alone() -> None
 def test_what_diverged_or_is_trained_elsewhere_does_not_hold_up_the_rest(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(students, "WAIT", 0.1)
     monkeypatch.setattr(mixture, "FIT_STEPS", 20)  # of the first network for another mixture
-    options = Options(overrides=("batch=4", "generator_steps=2"), runs=tmp_path)
-    theirs = Student(DMD, "mixture", 1e-3, 0, "ring-of-8")
-    ours, wild = (Student(DMD, "mixture", lr, 0) for lr in (2e-3, 1e8))
+    options = ReproduceOptions(overrides=("batch=4", "generator_steps=2"), runs=tmp_path)
+    theirs = StudentRun(DMD, "mixture", 1e-3, 0, "ring-of-8")
+    ours, wild = (StudentRun(DMD, "mixture", lr, 0) for lr in (2e-3, 1e8))
     lock, order = claim(theirs.folder(options)), []
 
-    def measure(student: Student) -> None:
+    def measure(student: StudentRun) -> None:
         order.append(student)
         lock.close()
 
@@ -251,9 +251,9 @@ def test_every_table_from_end_to_end(tiny, tmp_path, cli) -> None:
 
 
 def test_learning_rates_need_enough_prompts_or_are_given(tmp_path) -> None:
-    assert learning_rates(Options(overrides=("lr=1e-3",)), ["dmd", "phased"]) == {"dmd": 1e-3, "phased": 1e-3}
+    assert learning_rates(ReproduceOptions(overrides=("lr=1e-3",)), ["dmd", "phased"]) == {"dmd": 1e-3, "phased": 1e-3}
     with pytest.raises(UserError, match="--limit 4 or more"):
-        learning_rates(Options(limit=3, runs=tmp_path, out=tmp_path), ["dmd"])
+        learning_rates(ReproduceOptions(limit=3, runs=tmp_path, out=tmp_path), ["dmd"])
 
 
 def test_the_sweep_s_prompts_are_none_of_the_benchmark_s() -> None:

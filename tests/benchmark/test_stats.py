@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from scipy import stats as reference
 
 from pdmd.benchmark import stats
-from pdmd.benchmark.metric_table import spec
+from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.stats import Cells
 
 RNG = np.random.default_rng(0)
@@ -102,8 +102,8 @@ def test_newcombe_turns_round_and_its_p_value_is_the_level_that_touches(table, l
         (-high, -low)
     )
     assert -1 - 1e-9 <= low <= (cells.first - cells.second) / cells.n <= high <= 1 + 1e-9
-    assert stats.newcombe_beyond(cells, low) == pytest.approx((1 - level) / 2, abs=1e-6)
-    assert stats.newcombe_beyond(cells, high) == pytest.approx((1 + level) / 2, abs=1e-6)
+    assert stats.newcombe_margin_p_value(cells, low) == pytest.approx((1 - level) / 2, abs=1e-6)
+    assert stats.newcombe_margin_p_value(cells, high) == pytest.approx((1 + level) / 2, abs=1e-6)
 
 
 def test_mcnemar_is_the_binomial_of_the_prompts_that_differ() -> None:
@@ -139,16 +139,16 @@ def test_sampled_sign_flip_is_near_the_exact_one_and_never_zero() -> None:
 
 
 def test_t_beyond_and_its_bound_say_the_same() -> None:
-    assert stats.t_beyond(SKEWED, 1.2) == pytest.approx(
+    assert stats.t_margin_p_value(SKEWED, 1.2) == pytest.approx(
         reference.ttest_1samp(SKEWED, 1.2, alternative="greater").pvalue
     )
     bound = stats.t_bound(SKEWED, 0.975)
     assert bound == pytest.approx(ends(stats.t_interval(SKEWED, 0.95))[0])
-    assert stats.t_beyond(SKEWED, bound) == pytest.approx(0.025)
-    assert stats.t_beyond(SKEWED, SKEWED.mean()) == pytest.approx(0.5)
-    assert stats.t_beyond([0.3, 0.3], 0.4) == 1
-    assert stats.t_beyond([0.3, 0.3], stats.t_bound([0.3, 0.3], 0.975)) == pytest.approx(0.025)
-    assert stats.t_beyond([0.3, 0.3], -0.1) == 0
+    assert stats.t_margin_p_value(SKEWED, bound) == pytest.approx(0.025)
+    assert stats.t_margin_p_value(SKEWED, SKEWED.mean()) == pytest.approx(0.5)
+    assert stats.t_margin_p_value([0.3, 0.3], 0.4) == 1
+    assert stats.t_margin_p_value([0.3, 0.3], stats.t_bound([0.3, 0.3], 0.975)) == pytest.approx(0.025)
+    assert stats.t_margin_p_value([0.3, 0.3], -0.1) == 0
 
 
 def test_holm_by_hand() -> None:

@@ -2,7 +2,7 @@
 
 offered.txt holds those of the last release. test_offered.py compares them with today's. At a release, renew them:
 
-    PYTHONPATH=tests/released python -m offered
+    python -m tests.released.offered
 """
 
 from __future__ import annotations

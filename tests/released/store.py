@@ -1,6 +1,6 @@
 """Pack a small sample of everything that pdmd stores, made with the pdmd that is installed:
 
-    PYTHONPATH=tests python tests/released/store.py tests/released/VERSION.tar.gz
+    python -m tests.released.store tests/released/VERSION.tar.gz
 
 Run it at a release that stores something in a new form. test_stored.py opens the samples of every version.
 """
@@ -75,7 +75,8 @@ def write_teacher(folder: Path) -> None:
     """A pipeline of 60 KB with random weights and its pdmd.json."""
     import torch  # after pdmd, because torchvision needs it
     from diffusers import AutoencoderKLWan, WanPipeline
-    from tiny_pipelines import wan
+
+    from tests.support.tiny_pipelines import wan
 
     pipeline = WanPipeline.from_pretrained(wan(folder, heads=1))
     torch.manual_seed(0)

@@ -1,11 +1,11 @@
 """What the last release offered is still there and takes what it took."""
 
 import griffe
-import offered
+
+from tests.released import offered
 
 #: Breaks on purpose, with the reason.
 ON_PURPOSE = {
-    "pdmd.step.update_generator": "a training step takes Networks and a Batch: docs/upgrade.md",
     "command_line.bench(dtype)": "bfloat16 on a GPU: docs/upgrade.md",
     "command_line.sample(dtype)": "bfloat16 on a GPU: docs/upgrade.md",
     "pdmd.config.Config.__init__(pool_refresh)": "later phases start from fresh samples: docs/upgrade.md",

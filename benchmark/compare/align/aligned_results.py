@@ -8,10 +8,10 @@ from functools import cached_property
 from operator import itemgetter
 from typing import TypeVar
 
-from ...faults import Row, Samples
+from ...artefacts.detectors import Row, Samples
 from ...media.frame_format import format_of
 from ...media.manifest import grouped
-from ...media.table import JointTable, without_common_seed
+from ...media.matching.pairing import JointTable, without_common_seed
 from ...results.saved import HEAD, Key, SavedResult, key_of
 
 T = TypeVar("T")

@@ -10,9 +10,9 @@ from typing import Any
 from pdmd.errors import UserError
 
 from ...features.dis import VERSIONS
-from ...media.file_names import compact, words
 from ...media.frame_format import FrameFormat, format_of, nearly, same_formats
-from ...media.table import joint_table, paired_before
+from ...media.matching.file_names import compact, words
+from ...media.matching.pairing import joint_table, paired_before
 from ...results.result import Metric, Result
 from ...results.saved import SavedResult
 from ..pair.checks import check_pairs, formats_of

@@ -18,14 +18,14 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import digest, state
 from pdmd.media import Frames, read_through
 
-from ...faults import Row
+from ...artefacts.detectors import Row
 from ...features.dis import VERSIONS, halved
 from ...features.estimators import FlowEstimator
 from ...paired_tests import PairedValues
 from ...results.values import without_blank_frames
 from ...scores import cache
-from ...scores.clip_motion import optical_flow
-from ...scores.workers import Part, in_parallel
+from ...scores.flow_pass import mean_flow
+from ...scores.workers import TaskProgress, in_parallel
 from .aligned_results import AlignedResults
 
 FLOW = "optical_flow"
@@ -87,7 +87,7 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     estimator = VERSIONS.get(results.base.result.provenance.get("flow", {}).get("name", ""))
     sides, flows = (results.base, results.student), (paired.base.copy(), paired.student.copy())
 
-    def measure(clip: Quiet, part: Part) -> float | None:
+    def measure(clip: Quiet, part: TaskProgress) -> float | None:
         part.advance(0)
         if not estimator:
             return None
@@ -124,6 +124,6 @@ def _flow(path: Path, noise: float, estimator: FlowEstimator) -> float:
     place = scores.named([digest(path)], {path: state(path)})
     if row := cache.read(place):
         return float(row["flow"])
-    flow = read_through(path, lambda clip: optical_flow(Grainy(clip, noise), estimator), moving=True)
+    flow = read_through(path, lambda clip: mean_flow(Grainy(clip, noise), estimator), moving=True)
     cache.write(place, {"flow": flow})
     return flow

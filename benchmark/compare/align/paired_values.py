@@ -19,10 +19,14 @@ import numpy as np
 
 from pdmd.errors import UserError
 
-from ... import metrics
-from ...faults import Row, Samples
-from ...media.file_names import listed
-from ...metric_table import COMPANIONS, CONTENT, LIKENESS, PICTURES_ALIKE, SIMILARITY, STATED_BY, spec
+from ...artefacts.detectors import Row, Samples
+from ...media.matching.file_names import listed
+from ...metrics.diversity.pictures_alike import nearest
+from ...metrics.diversity.prompts_alike import prompts_alike
+from ...metrics.diversity.seeds_alike import seeds_alike
+from ...metrics.quality.content import told_apart
+from ...metrics.quality.dinov3_likeness import likeness
+from ...metrics.table import COMPANIONS, CONTENT, LIKENESS, PICTURES_ALIKE, SIMILARITY, STATED_BY, spec
 from ...paired_tests import PairedValues
 from ...results import embeddings
 from ...results.embeddings import Embeddings
@@ -114,8 +118,8 @@ def pair_alike(results: AlignedResults, metric: str) -> PairedValues:
     paired = pair_values(results, metric)
 
     def likeness_to_nearest(samples: Samples) -> np.ndarray:
-        nearest = metrics.nearest(samples.looks).tolist()
-        means = prompt_means(dict(zip(map(key_of, samples.rows), nearest, strict=True)))
+        similarities = nearest(samples.looks).tolist()
+        means = prompt_means(dict(zip(map(key_of, samples.rows), similarities, strict=True)))
         return np.array([means[key] for key in paired.ids])
 
     base, student = results.samples
@@ -136,9 +140,6 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
     shared = [key for key in base if key in student]
     several = [key for key in shared if min(len(base[key]), len(student[key])) > 1]
 
-    def seeds_alike(vectors: Sequence[Mapping[int, np.ndarray]]) -> np.ndarray:
-        return np.array([metrics.pair_mean(metrics.cosines(np.stack([*seeds.values()]))) for seeds in vectors])
-
     def paired(metric: str, measure: Callable[..., np.ndarray], ids: list[str]) -> PairedValues:
         before = measure([base[key] for key in ids])
         after = measure([student[key] for key in ids])
@@ -146,10 +147,10 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
 
     comparable = []
     if len(shared) >= FEWEST:
-        told_apart = partial(metrics.told_apart, base=[base[key] for key in shared])
+        content = partial(told_apart, base=[base[key] for key in shared])
         one_sample_each = all(len(base[key]) == 1 for key in shared)
-        comparable.append(replace(paired("content", told_apart, shared), base_against_itself=one_sample_each))
-        comparable.append(paired("prompts_alike", metrics.prompts_alike, shared))
+        comparable.append(replace(paired("content", content, shared), base_against_itself=one_sample_each))
+        comparable.append(paired("prompts_alike", prompts_alike, shared))
     if len(several) > 1:
         comparable.append(paired("seeds_alike", seeds_alike, several))
     return comparable
@@ -173,14 +174,12 @@ def pair_likeness(results: AlignedResults) -> PairedValues:
     base, student = _embeddings(results.base, LIKENESS), _embeddings(results.student, LIKENESS)
     for saved, vectors, stated in ((results.base, base, paired.base), (results.student, student, paired.student)):
         for key, value in zip(paired.ids, stated, strict=True):
-            if key not in vectors or not math.isclose(
-                metrics.likeness(vectors[key], vectors[key]), value, abs_tol=ROUNDING
-            ):
+            if key not in vectors or not math.isclose(likeness(vectors[key], vectors[key]), value, abs_tol=ROUNDING):
                 file = _embeddings_file(saved, LIKENESS)
                 raise UserError(f"{file} and the values of prompt {key} beside it are from different runs")
-    likeness = np.array([metrics.likeness(student[key], base[key]) for key in paired.ids])
+    to_base = np.array([likeness(student[key], base[key]) for key in paired.ids])
     row = spec(LIKENESS)
-    return replace(paired, metric=LIKENESS, direction=row.direction, unit=row.unit, student=likeness)
+    return replace(paired, metric=LIKENESS, direction=row.direction, unit=row.unit, student=to_base)
 
 
 def _embeddings(saved: SavedResult, metric: str) -> Embeddings:

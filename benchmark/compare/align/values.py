@@ -12,8 +12,8 @@ from pathlib import Path
 
 from pdmd.errors import UserError
 
-from ...media.file_names import listed
 from ...media.frame_format import nearly
+from ...media.matching.file_names import listed
 from ...paired_tests import PairedValues
 from ...results.saved import FIRST, SavedResult, locate, read_saved
 from ...results.values import corrected_for_blank

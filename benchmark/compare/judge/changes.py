@@ -21,7 +21,7 @@ def change_of(values: PairedValues, level: float, margin: float | None) -> Chang
     direction = verdict(_gain(judged, level), None if margin is None else scale.inner(margin))
     stopped = values.stopped
     if direction != WORSE and margin is not None and stopped.count > margin * stopped.n:
-        direction = WORSE if stopped.beyond(margin) <= 1 - level else UNDECIDED
+        direction = WORSE if stopped.margin_p_value(margin) <= 1 - level else UNDECIDED
     return Change(
         metric=values.metric,
         unit=values.unit,

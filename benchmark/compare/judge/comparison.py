@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from operator import attrgetter
 
 from ...speed import Speedup
 from ...stats import Interval, PValue
 from ..align.aligned_results import AlignedResults
 from ..voting.votes import Preference
+from .artefact_counts import ArtefactCount
 from .coverage import Coverage
-from .fault_counts import FaultCount
 from .gates import FAILED, PASSED, UNDECIDED, Outcome
 
 SCHEMA_VERSION = 1
 DECIMALS = 6  # of a change; the others are rounding errors
-#: What versions up to 0.2.0 call these fields, and what JSON calls them.
-EARLIER = {"base": "old", "student": "new", "base_file": "old_file", "student_file": "new_file", "faults": "odd"}
+#: What the JSON of a comparison calls these fields.
+JSON_KEYS = {"base": "old", "student": "new", "base_file": "old_file", "student_file": "new_file", "faults": "odd"}
 
 
 @dataclass(frozen=True)
@@ -76,7 +75,7 @@ class Change:
 
 
 @dataclass(frozen=True)
-class Source:
+class ResultOrigin:
     """Where a result comes from."""
 
     model: str
@@ -94,8 +93,8 @@ class Comparison:
 
     schema_version: int
     suite: str
-    base: Source
-    student: Source
+    base: ResultOrigin
+    student: ResultOrigin
     gates: str
     level: float
     changes: tuple[Change, ...]
@@ -105,7 +104,7 @@ class Comparison:
     summary: tuple[str, ...] = ()  # the outcome in words, then each metric's
     first: Comparison | None = None
     same_files: bool = False
-    faults: tuple[FaultCount, ...] = ()
+    faults: tuple[ArtefactCount, ...] = ()
     people: tuple[Preference, ...] = ()  # what they prefer, by question
     coverage: Coverage | None = None  # no gate judges it
     speedup: Speedup | None = None  # if both models were timed
@@ -149,9 +148,3 @@ class Comparison:
     @property
     def passed(self) -> bool:
         return self.verdict == PASSED
-
-
-for part in (FaultCount, PromptChange, Change, Comparison):  # programs may use the earlier names
-    for name, earlier in EARLIER.items():
-        if name in part.__dataclass_fields__:
-            setattr(part, earlier, property(attrgetter(name)))

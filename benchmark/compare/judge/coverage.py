@@ -6,8 +6,9 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ...metric_table import CONTENT, share
-from ...set_metrics import NEIGHBOURS, covered, expected_coverage
+from ...metrics.common.spec import share
+from ...metrics.sets.coverage import NEIGHBOURS, covered, expected_coverage
+from ...metrics.table import CONTENT
 from ...stats import Interval
 from ..align.aligned_results import AlignedResults
 from ..align.paired_values import FEWEST, content_embeddings, has

@@ -20,7 +20,7 @@ from itertools import chain
 from typing import Any
 
 from ... import stats
-from ...metric_table import spec, title
+from ...metrics.table import spec, title
 from ...paired_tests import FEWEST, POWER, UNDECIDED, PairedValues
 from ...speed import SPEED, Speedup
 from ...stats import Step
@@ -142,8 +142,8 @@ def _p_values(gate: Gate, paired: PairedValues) -> list[float]:
     """Of "the mean loss is within the margin", and of the same for the share of prompts that have lost all motion, if
     they are enough to prove it: an idle test would weaken the others."""
     losses, stopped = paired.judged.losses, paired.stopped
-    mean = losses.beyond(losses.inner(gate.margin)) if len(losses.drops) >= FEWEST else 1.0
-    return [mean, stopped.beyond(gate.margin)] if stopped.count >= FEWEST else [mean]
+    mean = losses.margin_p_value(losses.inner(gate.margin)) if len(losses.drops) >= FEWEST else 1.0
+    return [mean, stopped.margin_p_value(gate.margin)] if stopped.count >= FEWEST else [mean]
 
 
 def _not_worse(gate: Gate, paired: PairedValues, steps: Sequence[Step], alpha: float, level: float) -> Outcome:
@@ -178,7 +178,7 @@ def _not_worse(gate: Gate, paired: PairedValues, steps: Sequence[Step], alpha: f
 def _non_inferior(gate: Gate, paired: PairedValues, level: float) -> Outcome:
     gains = paired.judged.gains
     margin = gains.inner(gate.margin)
-    p = max(gains.beyond(-margin), paired.stopped.within(gate.margin))
+    p = max(gains.margin_p_value(-margin), paired.stopped.within(gate.margin))
     return _outcome(
         gate,
         FAILED if p > 1 - level else PASSED,

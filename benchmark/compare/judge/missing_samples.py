@@ -5,11 +5,11 @@ from __future__ import annotations
 from ..align.aligned_results import AlignedResults
 from ..align.paired_values import FEW
 from ..gate_files import Gates
-from .fault_counts import MISSING, FaultCount, chance
+from .artefact_counts import MISSING, ArtefactCount, chance
 from .gates import FAILED, PASSED
 
 
-def count_missing(results: AlignedResults, gates: Gates) -> tuple[FaultCount, ...]:
+def count_missing(results: AlignedResults, gates: Gates) -> tuple[ArtefactCount, ...]:
     """The prompts without a sample, and the samples that cannot be read; empty if there are none, or only a FEW of the
     second kind. A prompt may have fewer seeds than in the base."""
     base, student = results.base.by_prompt, results.student.by_prompt
@@ -21,7 +21,7 @@ def count_missing(results: AlignedResults, gates: Gates) -> tuple[FaultCount, ..
         return ()
     missing = len(absent) + len(damaged)
     return (
-        FaultCount(
+        ArtefactCount(
             name=MISSING,
             what="clips" if any(row["frames"] not in ("0", "1") for row in results.base.items) else "images",
             says=" or ".join(["are missing"] * bool(absent) + ["cannot be read"] * bool(damaged)),

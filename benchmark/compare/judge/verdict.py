@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from pdmd.errors import UserError, suggest
 
-from ...metric_table import COMPANIONS, CONTENT, STATED_BY, spec, title
+from ...metrics.table import COMPANIONS, CONTENT, STATED_BY, spec, title
 from ...paired_tests import BETTER, UNDECIDED
 from ...results.saved import SavedResult
 from ...speed import speedup
@@ -15,10 +15,10 @@ from ..align.paired_values import has
 from ..align.values import Aligned
 from ..gate_files import NOT_WORSE, Gates, check_suite, default_gates
 from ..voting.votes import Ballots, count_votes
+from .artefact_counts import count_artefacts
 from .changes import by_loss, change_of
-from .comparison import SCHEMA_VERSION, Change, Comparison, Source
+from .comparison import SCHEMA_VERSION, Change, Comparison, ResultOrigin
 from .coverage import coverage_of
-from .fault_counts import count_faults
 from .gates import FAILED, Outcome, decide, decide_speed
 from .missing_samples import count_missing
 
@@ -44,7 +44,7 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
 def _judged(aligned: Aligned, gates: Gates) -> Comparison:
     results = aligned.results
     _check_gates(gates, results)
-    faults = (*count_missing(results, gates), *count_faults(results, gates))
+    faults = (*count_missing(results, gates), *count_artefacts(results, gates))
     failed_counts = [str(count) for count in faults if count.status == FAILED]
     by_metric = {values.metric: values for values in aligned.values}
     outcomes = decide(gates, by_metric, _absent(gates, results), failed_counts)
@@ -143,11 +143,11 @@ def _had_metric(saved: SavedResult, metric: str) -> bool:
     return name in stated or (name in CONTENT and any("look" in row for row in saved.items[:1]))
 
 
-def _source(saved: SavedResult) -> Source:
+def _source(saved: SavedResult) -> ResultOrigin:
     provenance, model = saved.result.provenance, saved.result.generation.get("model", {})
     git = provenance.get("git") or {}
     settings = [f"{key} {model[key]}" for key in ("sampler", "steps", "guidance") if model.get(key) is not None]
-    return Source(
+    return ResultOrigin(
         model=saved.result.model,
         path=str(saved.path),
         created=str(provenance.get("created", "")),

@@ -8,7 +8,7 @@ from pathlib import Path
 from pdmd.errors import UserError, visible
 
 from ...media.frame_format import FrameFormat, format_of
-from ...media.table import UNCOUNTABLE, JointTable, without_common_seed
+from ...media.matching.pairing import UNCOUNTABLE, JointTable, without_common_seed
 from ...results.saved import SavedResult
 
 #: The size and frame rate of a sample's file; None if it cannot be read.

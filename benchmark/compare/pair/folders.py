@@ -8,11 +8,11 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ...media.file_names import listed
 from ...media.folder_files import format_in
+from ...media.matching.file_names import listed
+from ...media.matching.pairing import JointTable, joint_table
 from ...media.sample_folder import Media
-from ...media.table import JointTable, joint_table
-from ...report.terminal import say
+from ...report.terminal import log
 from ...results.saved import SavedResult
 from ...suites import NO_PROMPTS
 from .checks import check_pairs, formats_of
@@ -34,7 +34,7 @@ def pair_first(
     if not request.quiet:
         names = dict(zip(request.media, distinct_names(request.media), strict=True))
         for line in summary(pairs, [names.get(path, path.name) for path in paths]):
-            say(line)
+            log(line)
     moving = request.suite.frames != 1
     formats = [formats_of(saved[path]) if path in saved else partial(format_in, path, moving) for path in paths]
     check_pairs(pairs, paths, formats, same_noise)

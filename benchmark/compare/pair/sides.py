@@ -14,7 +14,7 @@ from ...features.dis import VERSIONS
 from ...features.weights import find
 from ...media.folder_files import has_numbered_folders, has_videos
 from ...media.sample_folder import Media, read_record
-from ...report.terminal import say
+from ...report.terminal import log
 from ...results import result
 from ...results.saved import SavedResult, is_result, locate, read_saved
 from ...suites import get_suite
@@ -61,7 +61,7 @@ def pair(
 
     chosen = get_suite(suite or suite_of(paths), clips)
     if not suite and chosen.frames == 1 and any(map(has_numbered_folders, folders)):
-        say("numbered images count as single ones; if each folder has the frames of a clip, add --suite motion")
+        log("numbered images count as single ones; if each folder has the frames of a clip, add --suite motion")
     saved = {path: read_saved(path) for path in paths if path.resolve() not in unmeasured}
     if gates:
         check_suite(gates, chosen.name)
@@ -81,7 +81,7 @@ def pair(
     )
     media = pair_first(paths, saved, request, same_noise) if len(paths) == 2 and folders else request.match_media()
     if flow and (again or flow != domain_of(media[0].domain).flow or find("raft", request.weights)):
-        say(f"flow is measured by {flow}, as in {locate(next(iter(saved)))}")
+        log(f"flow is measured by {flow}, as in {locate(next(iter(saved)))}")
     return Sides(paths, dict(zip(unmeasured, media, strict=True)), request)
 
 

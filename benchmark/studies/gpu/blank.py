@@ -10,13 +10,13 @@ import diffusers
 import torch
 
 from pdmd.teachers import Compute
-from pdmd.teachers.embeddings import Embeddings, Rows
-from pdmd.teachers.families import FAMILIES
-from pdmd.teachers.lora import in_dtype
-from pdmd.teachers.model_files import read_settings
-from pdmd.teachers.pipeline import PipelineTeacher
-from pdmd.teachers.pipeline_folder import settings_folder
-from pdmd.teachers.published import Blueprint
+from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.load_pipeline import FAMILIES
+from pdmd.teachers.runtime.embeddings import Embeddings, Rows
+from pdmd.teachers.runtime.lora import in_dtype
+from pdmd.teachers.sources.model_files import read_settings
+from pdmd.teachers.sources.pipeline_folder import settings_folder
+from pdmd.teachers.sources.published import Blueprint
 
 #: Tokens of a prompt. Wan fills them up to 512.
 TOKENS = 128

@@ -32,9 +32,9 @@ from pdmd.plan import METHODS
 from pdmd.run import Run
 from pdmd.sample import noise
 from pdmd.step import fit_fake, update_student
-from pdmd.teachers.embeddings import Embeddings
-from pdmd.teachers.names import SHIPPED
-from pdmd.teachers.pipeline_folder import read_blueprint
+from pdmd.teachers.runtime.embeddings import Embeddings
+from pdmd.teachers.sources.names import SHIPPED
+from pdmd.teachers.sources.pipeline_folder import read_blueprint
 from pdmd.train import Task, prepare, train, train_step
 from pdmd.training import state as states
 from pdmd.training.batches import Batches

@@ -1,0 +1,280 @@
+"""Faults that anybody can see in a sample, such as a clip that stands still, and how their signs give them away.
+
+To add a fault, write a function that finds it and add a row to ARTEFACTS. Reports, comparisons and gates take it from
+there. If it needs a new sign, measure that in scores/signs.py (clips) or scores/frame_signs.py (single frames), and
+raise READING in scores/cache.py. Name the sign in `needs`, since older results lack it.
+
+The repository's reports/viewer/README.md says where each limit comes from.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+
+import numpy as np
+
+from ..metrics.common.similarity import by_cosines
+from ..metrics.table import DIS
+from .clip_statistics import thumbnails
+
+SAME_LOOK = 0.97  # correlation of thumbnails that show the same
+OTHER_LOOK = 0.9  # correlation of thumbnails below which they may show different things
+VIVID = 55  # `hues` of a film with very strong colours
+STANDS_STILL, STOPS_EARLY = 0.9, 0.2  # shares of a clip after its last change
+THUMBNAIL = re.compile("[0-9a-f]{64}")
+NUMBER = re.compile(r"-?\d+(\.\d+)?(e[-+]\d+)?")
+
+Row = Mapping[str, str]  # of items.csv
+
+
+@dataclass(frozen=True)
+class Samples:
+    """One result's samples, and for each of them a partner: the other result's sample for the same prompt. The columns
+    of their rows become arrays (n,), with NaN where there is no value."""
+
+    rows: Sequence[Row]
+    partners: Sequence[Row]
+    _columns: dict[tuple[bool, str], np.ndarray] = field(default_factory=dict, repr=False, compare=False)
+
+    def own(self, column: str) -> np.ndarray:
+        return self._column(column, of_partners=False)
+
+    def partner(self, column: str) -> np.ndarray:
+        return self._column(column, of_partners=True)
+
+    @cached_property
+    def prompts(self) -> np.ndarray:
+        return np.array([row["id"] for row in self.rows])
+
+    @cached_property
+    def prompt_numbers(self) -> np.ndarray:
+        """The position of each sample's prompt among all prompts in alphabetical order (n,)."""
+        return np.unique(self.prompts, return_inverse=True)[1]
+
+    @cached_property
+    def looks(self) -> np.ndarray:
+        return looks(self.rows)
+
+    def _column(self, column: str, of_partners: bool) -> np.ndarray:
+        if (of_partners, column) not in self._columns:
+            rows = self.partners if of_partners else self.rows
+            texts = [row.get(column) or row.get(column + DIS) or "" for row in rows]
+            numbers = [float(text) if NUMBER.fullmatch(text) else np.nan for text in texts]
+            self._columns[of_partners, column] = np.array(numbers)
+        return self._columns[of_partners, column]
+
+
+def looks(rows: Sequence[Row]) -> np.ndarray:
+    """Thumbnails (n, 64) of mean 0 and length 1; zeros for a sample that shows nothing."""
+    texts = [row.get("look", "") for row in rows]
+    return thumbnails([text if THUMBNAIL.fullmatch(text) else "0" * 64 for text in texts])
+
+
+@dataclass(frozen=True)
+class Artefact:
+    """What anybody may see in a sample. `says` completes "5 of 20 clips", and `find` tells which samples have it (n,).
+
+    paired         a sample shows it only beside its partner, which may happen to two sound samples too
+    in_base        what finds it in the base's samples, if that is not `find`
+    sure           no sound sample looks like this, so it needs no proof if most samples have it
+    rare           sound samples hardly ever have it, so two cases are worth a word if the base has none
+    in_twos        samples have it together, so two of them are only one piece of evidence
+    needs          a column that older results lack. Without it in both results, nobody knows
+    """
+
+    says: str
+    find: Callable[[Samples], np.ndarray]
+    paired: bool = False
+    in_base: Callable[[Samples], np.ndarray] | None = None
+    sure: bool = False
+    rare: bool = False
+    in_twos: bool = False
+    needs: str = ""
+
+
+def blank(samples: Samples) -> np.ndarray:
+    return (np.abs(samples.looks).max(axis=1) == 0) & ~static(samples)
+
+
+def still(samples: Samples) -> np.ndarray:
+    return samples.own("stopped") > STANDS_STILL
+
+
+def halted(samples: Samples) -> np.ndarray:
+    return (samples.own("stopped") > STOPS_EARLY) & ~still(samples)
+
+
+def dead(samples: Samples) -> np.ndarray:
+    """Clips in which the camera explains nearly all change."""
+    return (samples.own("own_change") < 0.35) & (samples.own("stopped") <= STANDS_STILL)
+
+
+def noisy(samples: Samples) -> np.ndarray:
+    return samples.own("noise") > np.maximum(2, 2 * samples.partner("noise"))
+
+
+def seamed(samples: Samples) -> np.ndarray:
+    """Samples with a long straight edge that their partners lack, unless it is a part of a grid."""
+    has_line = samples.own("line") > np.maximum(0.65, samples.partner("line") + 0.2)
+    return has_line & (samples.own("grid") <= 2)
+
+
+def harsh(samples: Samples) -> np.ndarray:
+    return samples.own("lost") > samples.partner("lost") + 0.2
+
+
+def static(samples: Samples) -> np.ndarray:
+    return samples.own("noise") > 25
+
+
+def unsteady(samples: Samples) -> np.ndarray:
+    """Samples that go back and forth more than their partners, and more than quick motion does, and neither noise,
+    flicker, cuts nor changing light explain it."""
+    clean = (samples.own("noise") < 2) & (samples.own("flicker") < 0.01)
+    plain = clean & (samples.own("cuts") == 0) & ~(samples.own("drift") > 0.1)
+    return plain & (samples.own("unrest") > np.maximum(0.9, samples.partner("unrest") + 0.25))
+
+
+def soft(samples: Samples) -> np.ndarray:
+    """Samples without a sharp edge that are softer than their partners."""
+    softer = samples.own("softness") > samples.partner("softness") + 0.12
+    less_detail = samples.own("fineness") > samples.partner("fineness") + 0.05
+    return softer & less_detail & (samples.partner("noise") < 2) & ~(samples.own("sudden") > 0.6)
+
+
+def hard(samples: Samples) -> np.ndarray:
+    """Samples with harder edges than their partners, unless the partners are blurred."""
+    own, partner = samples.own("sudden"), samples.partner("sudden")
+    return (own > partner + 0.25) & (own + partner > 1.95)
+
+
+def plastic(samples: Samples) -> np.ndarray:
+    """Samples with hard edges, but without more small detail or noise. A title has hard edges, and is small detail."""
+    smooth = samples.own("noise") < np.maximum(0.15, 0.9 * samples.partner("noise"))
+    return hard(samples) & smooth & (samples.own("softness") > samples.partner("softness") - 0.2)
+
+
+def sharpened(samples: Samples) -> np.ndarray:
+    """Samples with hard edges, more small detail and more noise, but not so much that they are only noisy."""
+    noisier = (samples.own("noise") > 1.5 * samples.partner("noise") + 0.1) & (samples.own("noise") < 3)
+    return hard(samples) & noisier & (samples.own("softness") < samples.partner("softness") - 0.25)
+
+
+def garish(samples: Samples) -> np.ndarray:
+    """Samples with stronger colours than their partners and most films, of which more are clipped. Colour alone is no
+    fault."""
+    strong = samples.own("hues") > np.maximum(VIVID, 1.45 * samples.partner("hues"))
+    return strong & (samples.own("burnt") > samples.partner("burnt") + 0.07)
+
+
+def hazy(samples: Samples) -> np.ndarray:
+    """Samples without the dark tones of their partners, and with less contrast."""
+    contrast = samples.own("light") - samples.own("dark")
+    partner_contrast = samples.partner("light") - samples.partner("dark")
+    return (contrast < 0.65 * partner_contrast) & (samples.own("dark") > samples.partner("dark") + 30)
+
+
+def dim(samples: Samples) -> np.ndarray:
+    return samples.own("light") < 0.6 * samples.partner("light")
+
+
+def tinted(samples: Samples) -> np.ndarray:
+    """Samples in which grey is green or purple. Daylight and lamps only make it blue or orange."""
+    return (abs(samples.own("green") - samples.partner("green")) > 0.45) & (abs(samples.own("green")) > 0.35)
+
+
+def pale(samples: Samples) -> np.ndarray:
+    """Samples with less than half of their partners' colour, or a quarter if those are garish."""
+    colour, partner_colour = samples.own("colour"), samples.partner("colour")
+    fewer_hues = (2 * samples.own("hues") < samples.partner("hues")) & (samples.partner("hues") < VIVID)
+    lost_half, lost_most = (2 * colour < partner_colour) & fewer_hues, 4 * colour < partner_colour
+    return (lost_half | lost_most) & (partner_colour > 20) & ~dim(samples)
+
+
+def twins(samples: Samples) -> np.ndarray:
+    """Samples that look like a sample of another prompt."""
+    prompts = samples.prompt_numbers
+
+    def has_twin(rows: np.ndarray, cosines: np.ndarray) -> np.ndarray:
+        other_prompt = prompts[rows][:, None] != prompts
+        return np.where(other_prompt, cosines, -1).max(axis=1) > SAME_LOOK
+
+    return by_cosines(samples.looks, samples.looks, has_twin)
+
+
+def repeats(samples: Samples) -> np.ndarray:
+    """Samples that look like another sample of their own prompt."""
+    prompts, repeated = samples.prompt_numbers, np.zeros(len(samples.rows), bool)
+    order = np.argsort(prompts)
+    for rows in np.split(order, np.flatnonzero(np.diff(prompts[order])) + 1):
+        cosines = samples.looks[rows] @ samples.looks[rows].T
+        np.fill_diagonal(cosines, -1)
+        repeated[rows] = cosines.max(axis=1) > SAME_LOOK
+    return repeated
+
+
+def strangers(samples: Samples) -> np.ndarray:
+    """Samples that look like the other result's sample for another prompt, and not like those for their own."""
+    prompts = samples.prompt_numbers
+
+    def is_stranger(rows: np.ndarray, cosines: np.ndarray) -> np.ndarray:
+        same_prompt = prompts[rows][:, None] == prompts
+        like_other_prompt = np.where(same_prompt, -1, cosines).max(axis=1)
+        like_own_prompt = np.where(same_prompt, cosines, -1).max(axis=1)
+        return (like_other_prompt > SAME_LOOK) & (like_own_prompt < OTHER_LOOK)
+
+    return by_cosines(samples.looks, looks(samples.partners), is_stranger)
+
+
+def above(sign: str, limit: float) -> Callable[[Samples], np.ndarray]:
+    return lambda samples: samples.own(sign) > limit
+
+
+def below(sign: str, limit: float) -> Callable[[Samples], np.ndarray]:
+    return lambda samples: samples.own(sign) < limit
+
+
+#: What a careful viewer would notice, by name. What matters most comes first.
+ARTEFACTS = {
+    "blank": Artefact("show nothing", blank, sure=True, rare=True),
+    "static": Artefact("are pure noise", static, sure=True, rare=True),
+    "twin": Artefact("look like another prompt's", twins, in_twos=True),
+    "stranger": Artefact("show what the base shows for another prompt", strangers, in_twos=True, in_base=twins),
+    "repeat": Artefact("look like another seed's", repeats),
+    "still": Artefact("stand still", still, rare=True),
+    "halted": Artefact("stop before the end", halted),
+    "dead": Artefact("show a still scene: only the camera moves", dead),
+    "again": Artefact("run backward or start again", below("again", 0.25), needs="again"),
+    "jerky": Artefact("repeat frames", above("repeated", 0.3)),
+    "cut": Artefact("jump to another scene", above("cuts", 0)),
+    "flicker": Artefact("flicker", above("flicker", 0.01)),
+    "unsteady": Artefact("shake or boil", unsteady, paired=True),
+    "drifting": Artefact("change their colours on the way", above("drift", 0.7), needs="drift"),
+    "noisy": Artefact("are noisy", noisy, paired=True),
+    "soft": Artefact("are blurred", soft, paired=True),
+    "blocky": Artefact("show a grid of blocks", above("grid", 2), rare=True, needs="grid"),
+    "seamed": Artefact("have a straight line across the picture", seamed, paired=True, needs="line"),
+    "plastic": Artefact("look like plastic: smooth, with hard edges", plastic, paired=True, needs="sudden"),
+    "sharpened": Artefact("are sharpened too much", sharpened, paired=True, needs="sudden"),
+    "harsh": Artefact("have too much contrast: black and white areas", harsh, paired=True, needs="lost"),
+    "garish": Artefact("have burnt, garish colours", garish, paired=True, needs="hues"),
+    "hazy": Artefact("are hazy", hazy, paired=True, needs="dark"),
+    "dim": Artefact("are too dark", dim, paired=True, needs="light"),
+    "tinted": Artefact("have a green or purple tint", tinted, paired=True, needs="green"),
+    "pale": Artefact("have lost their colour", pale, paired=True),
+}
+
+
+def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarray]:
+    """Which samples have each fault (n,), by the fault's name. They are the `student`'s samples, or else the base's. A
+    sample that shows nothing, or pure noise, has no other fault."""
+    has = {}
+    for name, fault in ARTEFACTS.items():
+        has[name] = fault.find(samples) if student else (fault.in_base or fault.find)(samples)
+    if student:
+        has["stranger"] &= ~has["twin"]
+    shows_nothing = has["blank"] | has["static"]
+    return {name: has[name] if fault.sure else has[name] & ~shows_nothing for name, fault in ARTEFACTS.items()}

@@ -1,0 +1,140 @@
+"""What a careful viewer notices in a single frame, as numbers: its tone, its texture, and lines that no camera makes.
+
+They only serve to find faults: faults.py has the limits, and signs.py says what a new sign needs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import cv2
+import numpy as np
+
+CROP = 320  # pixels: the largest side of the middle of a frame, where texture is measured
+BLOCK, CLIPPED = 16, (12, 243)  # pixels a side; a darker or lighter block hides its noise
+LEAST = 1e-3  # squared grey levels: keeps logarithms finite
+SLOPELESS = np.array([[1, -2, 1], [-2, 4, -2], [1, -2, 1]], np.float32) / 6  # Immerkaer 1996: keeps noise, not slopes
+EDGES = 95  # percentile of the slopes above which they are edges
+BAR = 20  # grey levels: a black bar is not lighter
+PLACES = 64  # along the short side, at which tone is measured
+LUMA = np.array([0.299, 0.587, 0.114], np.float32)  # Rec. 601
+FULL, VIVID = (2, 253), 60  # grey levels: a channel that is clipped; the range of the channels in a strong colour
+BLACK, WHITE = 6, 250  # grey levels
+LIT = 120  # grey levels: lighter places show the colour of the light
+LINES = 240  # rows, or columns, that are enough to find lines and grids
+CELLS = 8, 16  # pixels a side of the cells that codecs and decoders of latents have
+FAINT, STEP = 12, 3  # grey levels: a wider step does not count for more; a line has wider ones than its surroundings
+
+
+def frame_statistics(frame: np.ndarray) -> dict[str, float]:
+    """The signs of a frame, uint8 (H, W, 3), by name. Black bars do not count."""
+    grey, inner = cv2.cvtColor(np.ascontiguousarray(frame), cv2.COLOR_RGB2GRAY), between_bars(frame)
+    whole = part = steps(grey)
+    if grey[inner].shape != grey.shape:
+        part = steps(grey[inner])
+    return texture(grey[inner]) | tone(frame[inner]) | {"grid": grid(whole), "line": line(part)}
+
+
+def between_bars(frame: np.ndarray) -> tuple[slice, slice]:
+    """The rows and columns of a frame between its black bars; all of them if that is less than half of it."""
+    step = max(1, min(frame.shape[:2]) // PLACES)
+    rows = np.flatnonzero(frame[:, ::step].reshape(len(frame), -1).max(axis=1) > BAR)
+    columns = np.flatnonzero(frame[::step].max(axis=0).max(axis=1) > BAR)
+    if len(rows) and len(columns):
+        inner = slice(rows[0], rows[-1] + 1), slice(columns[0], columns[-1] + 1)
+        if 2 * frame[inner].size > frame.size:
+            return inner
+    return slice(None), slice(None)
+
+
+def texture(grey: np.ndarray) -> dict[str, float]:
+    """Of a picture in shades of grey: the noise in grey levels (SD), from the calmest tenth of all blocks. How soft it
+    is, as the power by which differences grow from 1 to 2 pixels (`fineness`) and from 2 to 4: up to 1.6 in sharp
+    photographs, 2 if nothing small is left. Blocks of strong compression are soft inside, but have sharp edges: that
+    shows in the first power. And how sudden its edges are, as their curvature beside their slope."""
+    edges = [max((side - CROP) // 2, side // 8) for side in grey.shape]
+    grey = grey[edges[0] : -edges[0] or None, edges[1] : -edges[1] or None].astype(np.float32)
+    sizes = [np.log2(_difference(grey, pixels) + LEAST) for pixels in (1, 2, 4)]
+    light = _blocks(grey)
+    level = np.sqrt(_blocks(cv2.filter2D(grey, -1, SLOPELESS) ** 2))[(light > CLIPPED[0]) & (light < CLIPPED[1])]
+    slope = cv2.magnitude(*(cv2.Sobel(grey, -1, x, 1 - x, scale=1 / 8) for x in (1, 0)))
+    steepest = (slope.size - 1) * (100 - EDGES) // 100 + 1
+    edge = slope >= np.sort(slope, axis=None)[-steepest]  # np.percentile is slower
+    sudden = float(np.abs(cv2.Laplacian(grey, -1))[edge].mean() / (slope[edge].mean() + 1))
+    noise = float(np.percentile(level, 10)) if level.size else 0.0
+    return dict(
+        zip(("noise", "fineness", "softness", "sudden"), (noise, *np.diff(sizes).tolist(), sudden), strict=True)
+    )
+
+
+def _difference(picture: np.ndarray, pixels: int) -> float:
+    """The mean squared difference of places so far apart."""
+    pairs = (picture[:, pixels:], picture[:, :-pixels]), (picture[pixels:], picture[:-pixels])
+    return sum(cv2.norm(*pair, cv2.NORM_L2SQR) / pair[0].size for pair in pairs)
+
+
+def _blocks(picture: np.ndarray) -> np.ndarray:
+    """The means of a picture's blocks."""
+    rows, columns = (max(1, side // BLOCK) for side in picture.shape)
+    cut = picture[: picture.shape[0] // rows * rows, : picture.shape[1] // columns * columns]
+    return cut.reshape(rows, cut.shape[0] // rows, columns, -1).mean(axis=(1, 3))
+
+
+def tone(frame: np.ndarray) -> dict[str, float]:
+    """Colour and light, in grey levels or as a share of the places.
+
+    colour      mean range of red, green and blue
+    hues        how much colours differ between places, which the colour of the light does not change
+    burnt       share of places with a strong colour of which a channel is clipped
+    lost        share of places that are black or white
+    dark light  the darkest and the lightest hundredth
+    green       how green (or, below 0, purple) what should be grey is: log2 of green against red and blue
+    """
+    step = max(1, min(frame.shape[:2]) // PLACES)
+    places = frame[::step, ::step].reshape(-1, 3).astype(np.float32)
+    channels = np.ascontiguousarray(places.T)  # NumPy is slow on short last axes
+    high, low = channels.max(axis=0), channels.min(axis=0)
+    colour, green = high - low, 0.0
+    if (lit := high > LIT).mean() > 1 / PLACES:
+        grey = colour[lit] / high[lit]
+        red, lime, blue = places[lit][grey <= np.percentile(grey, 25)].mean(axis=0) + 1
+        green = float(np.log2(lime**2 / (red * blue)))
+    dark, light = np.percentile(places @ LUMA, (1, 99)).tolist()
+    return {
+        "colour": float(colour.mean()),
+        "hues": float(np.hypot(*(places[:, (0, 2)] - places[:, 1:2]).std(axis=0))),
+        "burnt": float((((low <= FULL[0]) | (high >= FULL[1])) & (colour > VIVID)).mean()),
+        "lost": float(((high <= BLACK) | (low >= WHITE)).mean()),
+        "dark": dark,
+        "light": light,
+        "green": green,
+    }
+
+
+def steps(grey: np.ndarray) -> list[np.ndarray]:
+    """The steps from each column to the next and from each row to the next, uint8 (lines, steps)."""
+    some = grey[:: max(1, len(grey) // LINES)], np.ascontiguousarray(grey[:, :: max(1, grey.shape[1] // LINES)].T)
+    return [cv2.absdiff(lines[:, 1:], lines[:, :-1]) for lines in some]
+
+
+def grid(steps: Sequence[np.ndarray]) -> float:
+    """By how many grey levels the steps between cells are wider than those beside them. 0 for a tiny picture."""
+    if min(part.shape[1] for part in steps) < 4 * max(CELLS) - 1:
+        return 0.0
+    wider = []
+    for part in steps:
+        profile = np.minimum(part, FAINT).mean(axis=0, dtype=np.float32)
+        above = profile[1:-1] - (profile[:-2] + profile[2:]) / 2
+        border = np.arange(2, len(profile))
+        wider.append([above[border % side == 0].mean() for side in CELLS])
+    return float(np.mean(wider, axis=0).max())
+
+
+def line(steps: Sequence[np.ndarray]) -> float:
+    """The largest share of a row, or column, along which a straight line runs."""
+    shares = []
+    for part in steps:
+        wide = part.astype(np.int16)
+        above = 2 * wide[:, 1:-1] - wide[:, :-2] - wide[:, 2:] > 2 * STEP
+        shares.append(above.mean(axis=0)[BLOCK // 2 : -BLOCK // 2].max(initial=0))
+    return float(max(shares))

@@ -1,0 +1,366 @@
+"""The command pdmd bench, which pdmd/cli.py puts on the command line."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, fields, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from pdmd.errors import UserError, check_known, check_number, nearest, visible
+from pdmd.io.files import as_json, json_output, named_files, parse_json
+
+from ..suites import ALL, FIRST_FRAMES, MOTION, SUITES, Suite, get_suite, load_prompts, suites_for
+
+if TYPE_CHECKING:
+    from pdmd.sample import Model
+    from pdmd.teachers.sources.names import ModelSource
+
+    from ..request import Request
+
+#: The options that students of the teacher mixture use, and the options that only make sense with prompts.
+OF_MIXTURES, FOR_PROMPTS = (
+    ("model", "steps", "out", "quiet", "json", "with_teacher"),
+    ("action", "suite", "media", "prompts"),
+)
+#: The options that unconditional models use.
+OF_UNCONDITIONAL = (*OF_MIXTURES, "limit", "batch_size", "weights", "fetch", "device", "dtype")
+
+
+@dataclass(frozen=True)
+class Options:
+    """The arguments and options of the command line."""
+
+    action: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="[prepare-i2v]", help="Only make first frames for the motion-i2v suite.", show_default=False
+        ),
+    ] = None
+    suite: Annotated[
+        str | None,
+        typer.Option(help=f"{', '.join(SUITES)}, or all that fit the model.  [motion]"),
+    ] = None
+    model: Annotated[
+        list[str] | None,
+        typer.Option(metavar="<str>", help="A run, a student's folder or a teacher; repeatable.  [the newest run]"),
+    ] = None
+    with_teacher: Annotated[
+        bool,
+        typer.Option(
+            "--with-teacher", help="Measure the student's own teacher too, with the same fine-tune, guidance and size."
+        ),
+    ] = False
+    media: Annotated[
+        list[Path] | None,
+        typer.Option(
+            metavar="<path>",
+            help="A folder of videos or images from any tool. It is only read; repeatable.  (docs/measure.md)",
+        ),
+    ] = None
+    domain: Annotated[
+        str | None, typer.Option(help="The prompts that --media shows: open or sprites.  [its manifest's, else open]")
+    ] = None
+    out: Annotated[
+        Path | None, typer.Option(help="The folder for results; --suite all adds one per suite.  [bench/SUITE]")
+    ] = None
+    weights: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME=PATH",
+            help="raft, dinov2, dinov3, lpips_trunk, musiq or qwen_vl; repeatable.  [libraries' caches]",
+        ),
+    ] = None
+    fetch: Annotated[
+        bool, typer.Option("--fetch", help="Download missing weights. It first says which, and how large they are.")
+    ] = False
+    prompts: Annotated[
+        Path | None, typer.Option(help="A file of prompts to use instead of the suite's: text, JSON or a table.")
+    ] = None
+    first_frames: Annotated[
+        Path | None,
+        typer.Option(help="For motion-i2v: a folder from prepare-i2v, or with files ID.png.  [rendered for sprites]"),
+    ] = None
+    limit: Annotated[
+        int | None,
+        typer.Option(metavar="N", help="Use only the first N prompts; without prompts, N images.  [all; 256]"),
+    ] = None
+    dynamic_degree: Annotated[
+        str, typer.Option(help="pdmd, or vbench: VBench's own code, slower, installed separately.")
+    ] = "pdmd"
+    flow: Annotated[
+        str | None, typer.Option(help="dis-1 or dis-2, which need no weights.  [RAFT if its weights are there]")
+    ] = None
+    steps: Annotated[int | None, typer.Option(help="A teacher's sampling steps; without prompts, the reference's.")] = (
+        None
+    )
+    guidance: Annotated[float | None, typer.Option(help="A teacher's guidance weight w.")] = None
+    negative_prompt: Annotated[
+        str | None, typer.Option(help="A teacher's negative prompt.  [the family's default]")
+    ] = None
+    batch_size: Annotated[
+        int, typer.Option(help="Samples generated at once. Another size changes their last digits.")
+    ] = 8
+    clips: Annotated[bool, typer.Option("--clips", help="For diversity: generate clips instead of images.")] = False
+    lossless: Annotated[bool, typer.Option("--lossless", help="Write videos without loss: FFV1 instead of H.264.")] = (
+        False
+    )
+    device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu"
+    dtype: Annotated[
+        str | None, typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
+    ] = None
+    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress bars.")] = False
+    json: Annotated[Path | None, typer.Option(help="Write the numbers as JSON to this file; - is standard output.")] = (
+        None
+    )
+
+
+def bench(**options: Any) -> None:
+    """Measure models side by side, or folders of videos and images.
+
+    For a model it generates the suite's samples first.
+
+    Unconditional models, such as google/ddpm-cifar10-32, have no suite. They are compared with their teacher, and with
+    the teacher in fewer steps.
+
+    Students of the teacher mixture have no suite either. A picture shows how many samples each puts into each group.
+
+    Under torchrun (torchrun --nproc-per-node N -m pdmd bench ...) each process generates its share of the samples.
+    """
+    given = Options(**options)
+    with json_output(given.json) as write:
+        if measured := _bench(given):
+            write(as_json(measured))
+
+
+# typer takes the command line from a function's signature; this one has a parameter for each field.
+bench.__signature__ = inspect.signature(Options, eval_str=True)  # type: ignore[attr-defined]
+
+
+def _bench(options: Options) -> dict[str, Any]:
+    """Do what the options say. Returns what was measured: each result by its path, or each student of the teacher
+    mixture by its name. Of several processes only the first one has results."""
+    from pdmd.teachers import compute_in
+    from pdmd.teachers.sources.names import find_model
+
+    from ..results import provenance
+
+    suites = _check(options)
+    compute = compute_in(options.device, options.dtype)
+    command = provenance.command()
+    if not options.model and not options.media:
+        name = _newest_model()
+        options, command = replace(options, model=[name]), provenance.command("--model", name)
+    names = options.model or []
+    sources = [find_model(name) for name in names]
+    if options.with_teacher and not any(source.student for source in sources):
+        raise UserError("--with-teacher needs a student: name a run or a student's folder with --model")
+    if mixtures := [source.name for source in sources if source.is_mixture]:
+        return _bench_mixtures(options, mixtures)
+    if unconditional := [source for source in sources if source.is_unconditional]:
+        return _bench_unconditional(options, unconditional)
+    requests = _requests(options, suites, command)  # refuses bad input before a model is loaded, which can take minutes
+    if names and not options.quiet:
+        print(f"loading {visible(', '.join(names))}")  # it takes a while
+    models: list[Model] = []
+    if names:  # folders of media need no torch
+        from ..models import Sampling, load_models
+
+        sampling = Sampling(compute, options.steps, options.guidance, options.negative_prompt)
+        models = load_models(sources, sampling, options.with_teacher)
+    if options.action:
+        _prepare_i2v(models[0], requests[0], options.out or Path("bench/first-frames"))
+        return {}
+    if options.suite == ALL:
+        clips = all(model.frames > 1 for model in models)
+        fitting = suites_for([model.domain for model in models], models[0].first_frames, clips)
+        requests = [request for request in requests if request.suite in fitting]
+    checked = [replace(request, models=models) for request in requests]  # all, before the first runs
+    measured = {}
+    for request in checked:
+        for path in _run(request, sources):
+            measured[str(path)] = parse_json(path.read_bytes())
+    return measured
+
+
+def _check(options: Options) -> list[Suite]:
+    """The suites to run. Raises UserError for options that do not go together, and if a model, a folder or a prompt
+    file does not exist. This needs no torch."""
+    from pdmd.prompt_files.prompt_file import read_rows
+    from pdmd.teachers.sources.names import check_name
+
+    models, media, prompts = options.model or [], options.media or [], options.prompts
+    if options.action and (options.action != "prepare-i2v" or media or len(models) > 1):
+        raise UserError(
+            f"pdmd bench {options.action}: the only action is prepare-i2v, with one --model and without --media"
+        )
+    if options.action and options.with_teacher:
+        raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out --with-teacher")
+    if options.suite == ALL and (prompts or media):
+        raise UserError(f"{'--prompts' if prompts else '--media'} belongs to one suite; name it instead of --suite all")
+    if media and (options.steps, options.guidance, options.negative_prompt) != (None, None, None):
+        raise UserError("--steps, --guidance, --negative-prompt are for sampling a teacher; --media is already there")
+    for option, number in ("--limit", options.limit), ("--batch-size", options.batch_size), ("--steps", options.steps):
+        check_number(option, number)
+    names = SUITES if options.suite == ALL else [options.suite or MOTION.name]
+    suites = [get_suite(name, options.clips) for name in names]
+    for folder in media:
+        if not folder.is_dir():
+            hint = nearest(folder.name, [path.name for path in folder.parent.glob("[!.]*") if path.is_dir()])
+            raise UserError("; ".join(filter(None, [f"--media {folder}: there is no such folder", hint])))
+    if options.first_frames and not options.first_frames.is_dir():
+        raise UserError(f"there is no folder of first frames {options.first_frames}")
+    check_known(f"--domain {options.domain}", options.domain, MOTION.prompt_files)
+    if prompts or options.domain:
+        load_prompts(suites[0], options.domain or "open", prompts)
+    if prompts:
+        read_rows(prompts, lambda text: print(f"warning: {visible(text)}", file=sys.stderr))
+    for name in models:
+        check_name(name)
+    return suites
+
+
+def _newest_model() -> str:
+    """The newest finished run, or else the embedded teacher. Says which one it is."""
+    from pdmd.run import newest_finished
+
+    from ..media.generate import own_shard
+
+    newest = newest_finished()
+    if own_shard().rank == 0:
+        origin = "the newest finished run" if newest else "no finished run in runs/"
+        print(f"benchmarking {visible(newest or 'sprites')} ({origin})")
+    return str(newest or "sprites")
+
+
+def _requests(options: Options, suites: Sequence[Suite], command: str) -> list[Request]:
+    """A benchmark run for each suite, still without models. Raises UserError for bad input."""
+    from pdmd.media import CODEC, LOSSLESS
+
+    from ..media.generate import own_shard
+    from ..request import Request  # slow to import, and a mixture does without
+
+    given = {name: value for name, value in vars(options).items() if name in Request.__dataclass_fields__}
+    given |= {
+        "models": (),
+        "media": options.media or (),
+        "codec": LOSSLESS if options.lossless else CODEC,
+        "weights": named_files("--weights", options.weights or []),
+        "shard": own_shard(bool(options.model)),
+        "command": command,
+    }
+    out = options.out or Path("bench")
+    places = [out if options.out and options.suite != ALL else out / suite.name for suite in suites]
+    return [Request(**given | {"suite": suite, "out": place}) for suite, place in zip(suites, places, strict=True)]
+
+
+def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
+    """Run one suite. Print the answer, the numbers, what is missing, and where the reports are. Returns the paths of
+    the results."""
+    from ..models import how_to_compare
+    from ..report.answer import summary
+    from ..report.paper import not_run
+    from ..report.terminal import show, show_answers, show_note
+    from ..results.result import load
+    from ..run import run_and_compare
+
+    paths, differences = run_and_compare(request)
+    if not paths:  # another process measures
+        return []
+    results = [load(path) for path in paths]
+    answers = [f"{difference.heading}: {difference.answer}" for difference in differences]
+    show_answers(answers or [f"{result.model}: {summary(result)}" for result in results])
+    for result, path in zip(results, paths, strict=True):
+        show(result, path)
+        print(f"report: {visible(path.with_name('report.md'))} and report.html")
+        print()
+    for note in filter(None, [not_run(results[0]), how_to_compare(request, sources, results)]):
+        show_note(note)
+    if differences:
+        print(f"report: {visible(request.out / 'report.md')} and report.html")
+    return paths
+
+
+def _prepare_i2v(model: Model, request: Request, out: Path) -> None:
+    """Make the first frames of the motion-i2v suite, or of the user's own prompts, into `out`."""
+    from pdmd.io.progress import add_bar, progress_bars
+
+    from ..media.first_frames import prepare
+    from ..media.generate import Generation
+
+    suite = get_suite(FIRST_FRAMES)
+    prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
+    generation = Generation(suite, prompts, model, request.batch_size)
+    with progress_bars(request.quiet or request.shard.rank > 0) as bars:
+        frames = prepare(generation, out, add_bar(bars, f"{model.name}: first frames"), request.shard)
+    print(f"{len(frames)} first frames: {visible(out / 'manifest.jsonl')}")
+
+
+def _check_without_prompts(options: Options, names: Sequence[str], kind: str, used: Sequence[str]) -> None:
+    """For models of a `kind` that takes no prompts. Raises UserError for other models and for options that need
+    prompts. Prints a note about other options that are not `used`."""
+    if len(names) < len(options.model or []):
+        raise UserError(f"{names[0]} is {kind}: leave out all other models")
+    given = [field.name for field in fields(Options) if getattr(options, field.name) != field.default]
+    words = {name: options.action if name == "action" else f"--{name.replace('_', '-')}" for name in given}
+    if refused := [str(words[name]) for name in given if name in FOR_PROMPTS]:
+        raise UserError(f"{names[0]} is {kind}: leave out {', '.join(refused)}")
+    if unused := [str(words[name]) for name in given if name not in used]:
+        print(f"note: models {kind} have no use for {', '.join(unused)}", file=sys.stderr)
+
+
+def _bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> dict[str, Any]:
+    """Compare unconditional models with their teacher, print the answer and write the reports. Returns the numbers."""
+    from pdmd.io.files import check_place
+    from pdmd.teachers import compute_in, faster_dtype
+
+    from .. import features
+    from ..media.generate import own_shard
+    from ..metrics.sets.pairs import FEWEST, MOST
+
+    _check_without_prompts(options, [source.name for source in sources], "without prompts", OF_UNCONDITIONAL)
+    check_number("--limit", options.limit, FEWEST, MOST)
+    out, weights = options.out or Path("bench/unconditional"), named_files("--weights", options.weights or [])
+    check_place("--out", out, folder=True)
+    features.weights.check_paths(weights)
+    if (out / "result.json").exists():
+        raise UserError(f"{out} holds the result of a suite; give another --out")
+    if own_shard().rank > 0:
+        return {}
+    from ..sets import report, unconditional
+
+    encoder = features.load("dinov2", weights, options.device, fetch=True)  # nothing can be measured without it
+    compute = compute_in(options.device, options.dtype or faster_dtype(options.device))
+    images = options.limit or unconditional.IMAGES
+    steps, batch_size = options.steps, options.batch_size
+    comparison = unconditional.bench(sources, encoder, compute, images, steps, batch_size, options.quiet)
+    report.write(comparison, out)
+    report.show(comparison)
+    print(f"report: {visible(out / 'report.md')} and report.html")
+    return report.record(comparison)
+
+
+def _bench_mixtures(options: Options, names: Sequence[str]) -> dict[str, Any]:
+    """Print how many samples of each student of the teacher mixture are in the wrong group, and draw the groups.
+    Returns the numbers by the names of the models."""
+    from pdmd import modes
+    from pdmd.sample import load_model
+
+    _check_without_prompts(options, names, "of the teacher mixture", OF_MIXTURES)
+    models = [load_model(name, None if options.with_teacher else options.steps) for name in names]
+    if options.with_teacher and "mixture" not in names:
+        models.append(load_model("mixture", options.steps))
+    measured = [(model.name, modes.measure(model)) for model in models]
+    width = max(len(name) for name, _ in measured)
+    for name, spread in measured:
+        wrong = f"{modes.total_variation(spread):>5} of the samples are in the wrong group"
+        far = f"{spread.spread:.1f} times as far from their group's centre as the teacher's"
+        print(f"{visible(name):{width}}  {wrong}; all lie {far}")
+    picture = (options.out or Path("bench/mixture")) / "groups.png"
+    modes.plot_mode_weights(measured, picture)
+    print(f"picture: {visible(picture)}")
+    return {name: asdict(spread) for name, spread in measured}

@@ -1,0 +1,188 @@
+"""The command pdmd compare: its options, and the files that it writes. compare/steps.py does the comparison."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from pdmd.errors import UserError, visible
+from pdmd.io.files import as_json, check_place, json_output, named_files, write_text
+
+from ..suites import SUITES
+
+if TYPE_CHECKING:
+    from ..compare.judge.comparison import Comparison
+    from ..sets.result import SetComparison
+
+
+@dataclass(frozen=True)
+class Outputs:
+    """Where the answer goes, besides the terminal."""
+
+    markdown: Path | None
+    html: Path | None
+    blind: Path | None
+    junit: Path | None
+    write_json: Callable[[str], None]
+
+
+def compare(
+    baseline: Annotated[Path, typer.Argument(metavar="BASE", help="A folder of videos or images, or a result.")],
+    new: Annotated[Path, typer.Argument(metavar="STUDENT", help="The same, made by the model that may be worse.")],
+    suite: Annotated[
+        str | None,
+        typer.Option(help=f"{', '.join(SUITES)}.  [motion for videos, diversity for images]"),
+    ] = None,
+    clips: Annotated[bool, typer.Option("--clips", help="For diversity: the folders have clips, not images.")] = False,
+    prompts: Annotated[
+        Path | None, typer.Option(help="A file of the prompts that both show.  [the suite's, if files are named so]")
+    ] = None,
+    out: Annotated[Path | None, typer.Option(help="The folder for the results of measuring.  [bench/SUITE]")] = None,
+    device: Annotated[str, typer.Option(help="Where the metrics' networks run: cpu, cuda, cuda:1.")] = "cpu",
+    weights: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME=PATH",
+            help="raft, dinov2, dinov3, lpips_trunk, musiq or qwen_vl; repeatable.  [libraries' caches]",
+        ),
+    ] = None,
+    fetch: Annotated[
+        bool, typer.Option("--fetch", help="Download missing weights into the libraries' caches.")
+    ] = False,
+    gates: Annotated[
+        Path | None, typer.Option(help="A TOML file of gates (docs/compare.md).  [the suite's default gates]")
+    ] = None,
+    markdown: Annotated[Path | None, typer.Option(help="Write a pull-request comment to this file.")] = None,
+    html: Annotated[
+        Path | None,
+        typer.Option(help="Write a page that can be sent to others.  [compare-BASE-STUDENT.html in --out]"),
+    ] = None,
+    blind: Annotated[
+        Path | None, typer.Option(help="Write a page on which people vote without knowing which model is which.")
+    ] = None,
+    question: Annotated[str | None, typer.Option(help="What that page asks.  [Which one do you prefer?]")] = None,
+    votes: Annotated[
+        list[Path] | None,
+        typer.Option(metavar="<path>", help="People's votes: a file, or a folder of them; repeatable."),
+    ] = None,
+    junit: Annotated[Path | None, typer.Option(help="Write JUnit XML to this file.")] = None,
+    json: Annotated[
+        Path | None, typer.Option(help="Write everything as JSON to this file; - is standard output.")
+    ] = None,
+    other_noise: Annotated[
+        bool, typer.Option("--other-noise", help="Allow different seeds, if both have the same number per prompt.")
+    ] = False,
+    fail_if_undecided: Annotated[
+        bool, typer.Option("--fail-if-undecided", help="Exit with code 1 if the verdict is undecided, too.")
+    ] = False,
+    without_fidelity: Annotated[bool, typer.Option("--without-fidelity", hidden=True)] = False,
+    accept: Annotated[bool, typer.Option("--accept", help="Make the new result the baseline. Needs --reason.")] = False,
+    reason: Annotated[str | None, typer.Option(help="Why the new result is accepted; saved with the baseline.")] = None,
+) -> None:
+    """Did a student lose motion or diversity, compared with its base?
+
+    The two are compared prompt by prompt. Folders of videos or images are measured first. The exit code is 1 if a gate
+    fails, and 2 if the two cannot be compared. Folders of images whose names have nothing in common are compared as
+    sets, without a verdict.
+    """
+    from ..compare.gate_files import UNNEEDED
+    from ..compare.judge.comparison import Comparison
+    from ..compare.judge.gates import UNDECIDED
+    from ..compare.voting.votes import read_ballots
+    from ..pairs_or_sets import as_pairs_or_sets
+
+    if without_fidelity:
+        print(f"--without-fidelity {UNNEEDED}", file=sys.stderr)
+    if accept != (reason is not None):
+        raise UserError("--accept and --reason TEXT go together")
+    _check_paths([baseline, new], {"--markdown": markdown, "--html": html, "--blind": blind, "--junit": junit}, accept)
+    ballots = read_ballots(votes) if votes else None
+
+    with json_output(json) as write_json:
+        outputs = Outputs(markdown, html, blind, junit, write_json)
+        if reason is not None:
+            _accept(baseline, new, reason, gates, not other_noise, outputs)
+            return
+        settings: dict[str, Any] = {"suite": suite, "clips": clips, "prompts": prompts, "out": out, "device": device}
+        settings |= {"weights": named_files("--weights", weights or []), "fetch": fetch}
+        comparison = as_pairs_or_sets(baseline, new, gates, not other_noise, ballots, bool(blind), **settings)
+        if not isinstance(comparison, Comparison):
+            _tell_sets(comparison, outputs, out)
+            raise typer.Exit(int(fail_if_undecided))
+        _tell(comparison, outputs)
+        _write_pages(comparison, [baseline, new], outputs, question)
+        if comparison.failed or (fail_if_undecided and comparison.verdict == UNDECIDED):
+            raise typer.Exit(1)
+
+
+def _check_paths(sides: list[Path], files: dict[str, Path | None], accept: bool) -> None:
+    """Raises UserError if a side is a single clip, or if one of the `files` cannot be written."""
+    for option in "--html", "--blind":
+        if accept and files[option]:
+            raise UserError(f"--accept replaces the baseline that {option} would show; compare with {option} first")
+    for option, path in files.items():
+        if path:
+            check_place(option, path)
+    for side in sides:
+        if side.is_file() and side.suffix != ".json":
+            advice = "put the clips of each model into a folder, and name both folders"
+            raise UserError(f"{side} is a single file; {advice}")
+
+
+def _accept(baseline: Path, new: Path, reason: str, gates: Path | None, same_noise: bool, outputs: Outputs) -> None:
+    from ..compare.accept import accept
+
+    accepted = accept(baseline, new, reason, gates, same_noise=same_noise)
+    if accepted.comparison:
+        _tell(accepted.comparison, outputs)
+    print(visible(f"baseline: {accepted.path} ({accepted.entry['comparison']})"))
+    if accepted.anew:
+        print(f"from now on, small losses add up from {accepted.anew}")
+
+
+def _tell(comparison: Comparison, outputs: Outputs) -> None:
+    """Print the answer, and write it in the formats that were asked for."""
+    from ..compare.render import formats
+
+    formats.show(comparison)
+    if outputs.markdown:
+        write_text(outputs.markdown, formats.markdown(comparison))
+    if outputs.junit:
+        write_text(outputs.junit, formats.junit(comparison))
+    outputs.write_json(formats.as_json(comparison))
+
+
+def _write_pages(comparison: Comparison, sides: list[Path], outputs: Outputs, question: str | None) -> None:
+    """Write the pages that were asked for. If a side was measured just now, a page goes beside its result anyway."""
+    from ..compare.render import comparison_page
+    from ..compare.voting.blind import QUESTION, write_blind_page
+    from ..results.saved import locate
+
+    results = comparison.results.base.path, comparison.results.student.path
+    measured = [result for result in results if result not in map(locate, sides)]
+    if outputs.html:
+        write_text(outputs.html, comparison_page.page(comparison, None))
+        print(f"page: {visible(outputs.html)}")
+    elif measured:
+        print(f"page: {visible(comparison_page.write(comparison, measured[0].parents[1]))}")
+    if outputs.blind:
+        about = write_blind_page(comparison.results, outputs.blind, question or QUESTION)
+        print(f"page to vote on: {visible(outputs.blind)} ({visible(about)})")
+
+
+def _tell_sets(sets: SetComparison, outputs: Outputs, out: Path | None) -> None:
+    """`_tell` and `_write_pages` for a comparison of sets."""
+    from ..sets import report
+
+    report.show(sets)
+    html = outputs.html or (out or Path("bench/diversity")) / "compare-sets.html"
+    for path, text in (outputs.markdown, report.markdown), (outputs.junit, report.junit), (html, report.page):
+        if path:
+            write_text(path, text(sets))
+    outputs.write_json(as_json(report.record(sets)))
+    print(f"page: {visible(html)}")

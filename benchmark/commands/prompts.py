@@ -1,0 +1,59 @@
+"""The command `pdmd prompts`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from pdmd.errors import UserError, check_known, visible
+from pdmd.io.csv_file import csv_text
+
+from ..suites import SUITES, Prompt, load_prompts
+
+ENDINGS = {".txt": "text", ".csv": "csv", ".jsonl": "jsonl"}  # of files with a suite's prompts
+
+
+def prompts(
+    suite: Annotated[str, typer.Argument(help=f"{', '.join(SUITES)}.")],
+    out: Annotated[Path | None, typer.Option(help="Write them to this file: .txt, .csv or .jsonl.")] = None,
+    format: Annotated[
+        str | None, typer.Option(help="text (one a line), csv or jsonl.  [by the ending of --out, else text]")
+    ] = None,
+    domain: Annotated[str, typer.Option(help="open, or sprites: the built-in world's prompts.")] = "open",
+) -> None:
+    """Print a suite's prompts, or write them to a file.
+
+    Any tool can then make the clips (docs/measure.md).
+    """
+    from pdmd.io.files import write_text
+
+    check_known(f"no suite {suite!r}", suite, SUITES)
+    check_known(f"--format {format}", format, ENDINGS.values())
+    if out and not format and out.suffix.lower() not in ENDINGS:
+        raise UserError(f"--out {out}: it must end in {', '.join(ENDINGS)}, or add --format")
+    check_known(f"--domain {domain}", domain, SUITES[suite].prompt_files)
+    chosen = load_prompts(SUITES[suite], domain).prompts
+    text = as_text(chosen, format or ENDINGS[out.suffix.lower() if out else ".txt"])
+    if out is None:
+        print(text, end="")
+        return
+    write_text(out, text)
+    sample = f"{chosen[0].id}_0.png" if SUITES[suite].frames == 1 else f"{chosen[0].id}.mp4"
+    command = f"pdmd bench --suite {suite} --media FOLDER" + f" --domain {domain}" * (domain != "open")
+    print(f"{len(chosen)} prompts: {visible(out)}")
+    print(f"next: make samples named after their ids, such as {sample}, then: {command}")
+
+
+def as_text(chosen: Sequence[Prompt], format: str) -> str:
+    """Prompts as text, one a line; as csv, with a header; or as jsonl, which `pdmd bench --prompts` reads."""
+    if format == "text":
+        return "".join(f"{p.text}\n" for p in chosen)
+    rows = [{"id": p.id, "text": p.text, **({"image": p.image} if p.image else {}), "tags": p.tags} for p in chosen]
+    if format == "jsonl":
+        return "".join(json.dumps(row, ensure_ascii=False) + "\n" for row in rows)
+    columns = [key for key in rows[0] if key != "tags"]
+    return csv_text([columns, *([row.get(key, "") for key in columns] for row in rows)])

@@ -1,0 +1,31 @@
+"""The command `pdmd report`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from pdmd.errors import UserError, visible
+
+
+def report(
+    results: Annotated[list[Path], typer.Argument(help="result.json files or their folders, all from one suite.")],
+    out: Annotated[Path, typer.Option(help="The folder for report.md and report.html.")] = Path("report"),
+) -> None:
+    """Put several results into one table and one page."""
+    check_results_exist(results)
+
+    from ..compare.joint_report import joint_report
+
+    for path in joint_report(results, out):
+        print(visible(path))
+
+
+def check_results_exist(results: Sequence[Path]) -> None:
+    """Raises UserError for the first path that does not exist."""
+    for path in results:
+        if not path.exists():
+            raise UserError(f"there is no result {path}")

@@ -1,0 +1,125 @@
+"""A comparison for a browser and a notebook.
+
+The page has the answers, the numbers, and the prompts that changed most, base and student side by side. A notebook
+shows the answers, and the pair that lost most.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from markupsafe import Markup
+
+from pdmd.errors import visible
+from pdmd.io.files import write_text
+
+from ...metrics.table import spec, title
+from ...report import markup
+from ...report.exhibits import PageMedia
+from ...report.results_page import PromptGroup, each_once, gallery
+from ..judge.comparison import Change, Comparison
+from . import words
+from .next_step import next_step
+
+PICTURE = Markup(
+    '<figure style="margin:.3em 0"><figcaption>{}</figcaption>'
+    '<img src="{}" alt="first to last frame" style="max-width:100%"></figure>'
+)
+NAME = 100  # bytes of a model's name in that of a page; file systems allow 255 in all
+PROMPTS = 3  # with the greatest losses of a metric, and as many with the greatest gains
+
+
+def page(comparison: Comparison, folder: Path | None) -> str:
+    """The HTML page, to be saved in `folder`; None: it can be sent to others, so it links to no clip."""
+    base, student = f"base: {comparison.base.model}", f"student: {comparison.student.model}"
+    means: dict[str, dict[str, dict[str, float]]] = {base: {}, student: {}}
+    for change in comparison.changes:
+        means[base][change.metric] = {prompt.id: prompt.base for prompt in change.prompts}
+        means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
+    margins = {o.metric: o.margin for o in comparison.outcomes}
+    return markup.render(
+        "compare/render/comparison.html.j2",
+        title=words.headline(comparison),
+        comparison=comparison,
+        words=words,
+        notes=words.notes(comparison),
+        next_step=next_step(comparison),
+        forests={c.metric: forest(c, margins.get(c.metric)) for c in comparison.changes},
+        **gallery(
+            {base: comparison.results.base, student: comparison.results.student},
+            means,
+            folder,
+            worth_a_look(comparison),
+        ),
+    )
+
+
+def write(comparison: Comparison, folder: Path) -> Path:
+    """Write the page into the folder of the results, where it may link to large clips: under the names of both, so that
+    each comparison keeps its own, and as compare.html, which is always the last one."""
+    folders = (side.path.resolve().parent for side in (comparison.results.base, comparison.results.student))
+    names = [os.fsencode(path.name)[-NAME:].decode(errors="ignore") for path in folders]
+    own, html = folder / f"compare-{'-'.join(names)}.html", page(comparison, folder)
+    for path in (folder / "compare.html", own):
+        write_text(path, html)
+    return own
+
+
+def failures_first(comparison: Comparison) -> list[Change]:
+    return sorted(comparison.changes, key=lambda change: change.metric not in comparison.failed)
+
+
+def worth_a_look(comparison: Comparison) -> list[PromptGroup]:
+    """The first prompts of each count that rose, then for each metric those with the greatest losses and the greatest
+    gains; each prompt once."""
+    wanted = [(str(count), count.prompts) for count in comparison.faults if count.student > count.base]
+    for change in failures_first(comparison):
+        name, reason = title(change.metric), spec(change.metric).when_low
+        lost = f"Greatest losses: {name}" + (f" ({reason})" if reason else "")
+        wanted.append((lost, tuple(p.id for p in change.prompts if p.loss > 0)))
+        wanted.append((f"Greatest gains: {name}", tuple(p.id for p in reversed(change.prompts) if p.loss < 0)))
+    return each_once(wanted, PROMPTS)
+
+
+def forest(change: Change, margin: float | None) -> dict[str, float | None] | None:
+    """Where a change, the ends of its interval, and the gate's margin stand on an axis with 0 in the middle, in percent
+    of its width. None without an interval."""
+    if (interval := change.judged.interval) is None:
+        return None
+    ends = interval.low, interval.high
+    reach = 1.1 * max(*map(abs, ends), margin or 0) or 1.0
+    low, high, estimate = (round(50 + 50 * x / reach, 2) for x in (*ends, change.judged.change))
+    return {"low": low, "high": high, "estimate": estimate, "margin": round(50 * margin / reach, 2) if margin else None}
+
+
+class ShownComparison(Comparison):
+    """A comparison that shows itself at the end of a notebook's cell."""
+
+    def _repr_html_(self) -> str:
+        headline, *answers = map(visible, self.summary)
+        listed = Markup("").join(Markup("<li>{}</li>").format(answer) for answer in answers)
+        return str(Markup("<p><b>{}</b></p><ul>{}</ul>{}").format(headline, listed, worst_pair(self)))
+
+
+def shown(comparison: Comparison) -> ShownComparison:
+    """The same comparison, for people who may be in a notebook."""
+    return ShownComparison(**vars(comparison))
+
+
+def worst_pair(comparison: Comparison) -> Markup:
+    """Both samples of the prompt with the greatest loss, by a metric that failed if one did. Empty if nothing was lost
+    or the samples are gone."""
+    change = next((c for c in failures_first(comparison) if c.prompts and c.prompts[0].loss > 0), None)
+    if change is None:
+        return Markup("")
+    worst = change.prompts[0]
+    shown = Markup("<p>Greatest loss in {}: {}</p>").format(title(change.metric), visible(worst.prompt or worst.id))
+    base, student = comparison.results.base, comparison.results.student
+    for saved, file, value in ((base, worst.base_file, worst.base), (student, worst.student_file, worst.student)):
+        sample = PageMedia().show(saved.home, {"seed": "", "file": file})
+        if sample.problem:
+            return Markup("")
+        caption = f"{visible(saved.name)}: {value:.3g} {change.unit}"
+        shown += PICTURE.format(caption, sample.strip or sample.picture)
+    return shown

@@ -1,0 +1,102 @@
+"""What to do after a comparison that did not pass. The causes are those of docs/symptoms.md."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from ...artefacts.detectors import looks
+from ...metrics.table import DIS
+from ...paired_tests import FEWEST
+from ...speed import SPEED
+from ..judge.comparison import Comparison
+from ..judge.gates import FAILED, UNDECIDED, Outcome
+from .words import advice
+
+#: Thumbnails of a pair that correlate less than this show different scenes.
+OTHER_SCENE = 0.5
+#: More seeds for a prompt, or a wider margin, are no useful advice.
+MOST_SEEDS, WIDEST_MARGIN = 16, 0.5
+#: What to try, and the metrics and faults that call for it.
+REMEDIES = {
+    "the student moves too little: train with a higher guidance, or with --method phased if you used another": (
+        "optical_flow dynamic_degree still halted dead"
+    ),
+    "the samples are too much alike: train with a lower guidance, or with --method phased or trajectory": (
+        "dinov3_similarity lpips factor_diversity seeds_alike prompts_alike pictures_alike twin repeat"
+    ),
+    "the samples do not show their prompts: train on prompts like these, with --method sgts or a higher guidance": (
+        "fidelity prompt_match content dinov3_likeness stranger words_right camera_followed"
+    ),
+    "the student looks unfinished: check its steps and shift when sampling; train longer, or with a higher lr": (
+        "soft hazy pale dim noisy static imaging_quality"
+    ),
+    "the samples are burnt: sample the student without guidance; train with a lower guidance": (
+        "garish harsh plastic sharpened tinted drifting"
+    ),
+    "training may have been unstable: take an earlier checkpoint, or train with half the lr and fits=5": (
+        "blank blocky seamed flicker unsteady steadiness jerky again cut"
+    ),
+    'make the missing samples, or accept them with allow = ["missing"] in a gates file': "missing",
+}
+
+
+def next_step(comparison: Comparison) -> str:
+    """One line that says what to do about the first failure, or about an undecided verdict. Empty if it passed."""
+    if comparison.verdict == UNDECIDED:
+        return "; or ".join(_ways_to_decide(comparison))
+    if comparison.verdict != FAILED:
+        return ""
+    faults = [count.name for count in comparison.faults if count.status == FAILED]
+    unjudged = {outcome.metric for outcome in comparison.outcomes if outcome.bound is None}
+    if comparison.failed == [SPEED]:
+        return "time both in one run, with pdmd bench --with-teacher on an idle device; or lower min_speedup"
+    for name in *faults, *(metric for metric in comparison.failed if metric not in unjudged):
+        for remedy, symptoms in REMEDIES.items():
+            if name.removesuffix(DIS) in symptoms.split():
+                return remedy if name == "missing" else f"{remedy} (docs/symptoms.md)"
+    return "see the line that says FAILED; docs/compare.md explains each gate"
+
+
+def _ways_to_decide(comparison: Comparison) -> Iterator[str]:
+    """What would turn "undecided" into a verdict, by what the files show. The cheapest way comes first."""
+    undecided = [outcome for outcome in comparison.outcomes if outcome.status == UNDECIDED and outcome.needed]
+    if _shows_other_scenes(comparison):
+        yield "sample both models from the same noise, which needs far fewer prompts (these pairs show other scenes)"
+    yield f"{advice(comparison)} (get some with: pdmd prompts {comparison.suite})"
+    if undecided and (seeds := _seeds_needed(comparison, undecided)):
+        yield seeds
+    if margins := _margins_that_pass(comparison, undecided):
+        yield f"accept what is shown so far, with these margins in --gates FILE: {', '.join(margins)}"
+
+
+def _shows_other_scenes(comparison: Comparison) -> bool:
+    """Whether most pairs look unrelated, as samples from different noise do."""
+    student = comparison.results.samples[1]
+    if not student.rows or not all(row.get("look") for row in (*student.rows, *student.partners)):
+        return False
+    correlations = (student.looks * looks(student.partners)).sum(axis=1)
+    return bool(np.median(correlations) < OTHER_SCENE)
+
+
+def _seeds_needed(comparison: Comparison, undecided: Sequence[Outcome]) -> str:
+    """How many seeds would do with the same prompts. That only works if chance, and not the prompt, makes the losses
+    differ, so it is a lower limit."""
+    by_prompt = comparison.results.readable[1]
+    if len(by_prompt) < FEWEST:
+        return ""
+    seeds_now = min(map(len, by_prompt.values()))
+    seeds = math.ceil(seeds_now * max(outcome.needed or 0 for outcome in undecided) / len(by_prompt))
+    return f"make at least {seeds} seeds for each of these prompts" if seeds <= MOST_SEEDS else ""
+
+
+def _margins_that_pass(comparison: Comparison, undecided: Sequence[Outcome]) -> list[str]:
+    """The margins, rounded up, within which the losses are shown to stay. Empty unless they decide everything."""
+    changes = {change.metric: change for change in comparison.changes}
+    margins = {outcome.metric: math.floor(100 * changes[outcome.metric].losses[1] + 1) / 100 for outcome in undecided}
+    others = [name for name, status in comparison.statuses.items() if status == UNDECIDED and name not in margins]
+    if others or any(not outcome.margin < margins[outcome.metric] <= WIDEST_MARGIN for outcome in undecided):
+        return []
+    return [f"{metric} {margin:g}" for metric, margin in margins.items()]

@@ -1,0 +1,311 @@
+"""A comparison in plain words and in table cells. The terminal, Markdown, the page and JUnit XML share them."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Set
+from dataclasses import dataclass, replace
+
+from ...features.weights import SOURCES, can_run, fetch_command
+from ...metrics.table import COMPANIONS, DIS, STATED_BY, compares_seeds, spec, title
+from ...paired_tests import FLOW_FLOOR, UNDECIDED, Ratio, Share
+from ...speed import SPEED
+from ...stats import Interval
+from ..gate_files import NON_INFERIOR
+from ..judge.comparison import DECIMALS, Change, Comparison
+from ..judge.gates import ABOVE_CHANCE, BY_FLOW, FAILED, NOT_MEASURED, PASSED, Outcome
+
+UNGUARDED = "nothing here checks that the samples show their prompts: look at them before you trust a gain"
+METRIC_HEAD = ("metric", "base", "student", "change", "n", "p")
+NARROW = 4  # of these columns: what fits on a phone and in a small terminal
+SAME_FILES = "both folders hold the same files: was the student's LoRA applied?"
+UNCLEAR = 10  # an unclear change is unknown if the motion may even have grown by this factor
+OF_RATIOS = "For optical flow: the average factor by which a moving prompt changed, not the change of the two means."
+GATE_HEAD = ("gate", "allowed loss", "loss", "catches")
+
+
+@dataclass(frozen=True)
+class MetricAnswer:
+    """What happened to a metric, in words, and the status of its gate ("" without a gate)."""
+
+    metric: str
+    text: str
+    status: str
+
+    def __str__(self) -> str:
+        return self.under(title(self.metric))
+
+    def under(self, name: str) -> str:
+        """The answer as one line that starts with this name of its metric."""
+        return f"{name}: {self.text}" + (f": {word(self.status)}" if self.status else "")
+
+
+def with_summary(comparison: Comparison) -> Comparison:
+    """The comparison with its `summary`: the headline, then one answer for each metric. formats.py prints it."""
+    first = comparison.first and with_summary(comparison.first)
+    return replace(comparison, first=first, summary=(headline(comparison), *map(str, answers(comparison))))
+
+
+def word(status: str) -> str:
+    """A status as people read it."""
+    return "FAILED" if status == FAILED else status
+
+
+def headline(comparison: Comparison) -> str:
+    result, seen = comparison.verdict, " and ".join(seen_at_once(comparison))
+    said = f"{result}, but {seen}" if seen else result
+    if result == FAILED:
+        counts = {count.name for count in comparison.faults}
+        metrics = [with_gate(name) for name in comparison.failed if name not in counts]
+        said = f"FAILED: {', '.join(filter(None, [seen, *metrics]))}"
+    if result == UNDECIDED:
+        said += f"{';' if seen else ','} {advice(comparison)}"
+    same = f"; {SAME_FILES}" if comparison.same_files else ""
+    return f"{comparison.suite}: {comparison.student.model} against {comparison.base.model}: {said}{same}"
+
+
+def with_gate(metric: str) -> str:
+    """A metric's name for people, with its name in gates files if that differs. Scripts look for the latter."""
+    return metric if title(metric) == metric else f"{title(metric.removesuffix(DIS))} (gate {metric})"
+
+
+def advice(comparison: Comparison) -> str:
+    """How many prompts will probably decide what is undecided, rounded up to two digits."""
+    outcomes = [*comparison.outcomes]
+    if first := comparison.first:
+        outcomes += [outcome for outcome in first.outcomes if outcome.metric in first.lost]
+    n = max((outcome.needed or 0 for outcome in outcomes), default=0)
+    step = 10 ** max(1, len(str(n)) - 2)
+    return f"compare about {-(-n // step) * step} prompts" if n else "compare more prompts"
+
+
+def seen_at_once(comparison: Comparison) -> list[str]:
+    """The counts that a headline names: those that failed, or the notable ones if nothing failed."""
+    return [c.brief for c in comparison.faults if (c.status == FAILED if comparison.failed else c.notable)]
+
+
+def answers(comparison: Comparison) -> list[MetricAnswer]:
+    """One sentence for every metric that either result has, failures first; then one for every loss that is shown since
+    the first accepted baseline, and for every failure."""
+    if (first := comparison.first) is None:
+        return own_answers(comparison)
+    since = f"since the first baseline ({first.base.created[:10]}): "
+    later = [replace(a, text=since + a.text) for a in own_answers(first) if a.metric in first.lost]
+    return own_answers(comparison) + later
+
+
+def own_answers(comparison: Comparison) -> list[MetricAnswer]:
+    """The answers without those about the first baseline."""
+    outcomes = {o.metric: o for o in comparison.outcomes if o.status != NOT_MEASURED}
+    changes = {c.metric: c for c in comparison.changes}
+    said = []
+    if speed_gate := outcomes.pop(SPEED, None):
+        said.append(MetricAnswer(SPEED, speed_gate.reason, speed_gate.status))
+    elif comparison.speedup:
+        said.append(MetricAnswer(SPEED, str(comparison.speedup), ""))
+    said += [answer(changes.get(metric), outcome) for metric, outcome in outcomes.items()]
+    said += [answer(change, None) for metric, change in changes.items() if metric not in outcomes]
+    for count in comparison.faults:
+        if count.student > count.base:
+            said.append(MetricAnswer(count.name, count.text, count.status if count.status != PASSED else ""))
+    said += [MetricAnswer(preference.name, str(preference), "") for preference in comparison.people]
+    return sorted(said, key=lambda a: a.status != FAILED)
+
+
+def answer(change: Change | None, outcome: Outcome | None) -> MetricAnswer:
+    """A sentence such as "36 % less motion (34 to 38), more than the 20 % allowed", with the gate's status."""
+    status = outcome.status if outcome else ""
+    if outcome and (change is None or (outcome.bound is None and status == FAILED)):
+        return MetricAnswer(outcome.metric, f"cannot be judged: {outcome.reason}", status)
+    assert change is not None
+    if change.problem:
+        text = f"unclear: {change.problem}"
+    elif not change.n:
+        text = "no pair can be compared"
+    elif outcome is None:
+        text = change_words(change)
+    elif outcome.bound is None:
+        text = f"{change_words(change)} in {change.n} prompt{'s' * (change.n != 1)}, too few to judge"
+    else:
+        text = change_words(change) + limit(change, outcome)
+    return MetricAnswer(change.metric, text, status)
+
+
+def limit(change: Change, outcome: Outcome) -> str:
+    """How a loss compares with what its gate allows, such as ", more than the 20 % allowed". The words name the test if
+    it proves what the two-sided interval leaves open."""
+    least, most = change.losses
+    still = change.judged.stopped > outcome.margin * change.n
+    if most <= 0 and not still:
+        return ""
+    if outcome.reason in (BY_FLOW, ABOVE_CHANCE):
+        return f", {outcome.reason}"
+    if outcome.status == PASSED:
+        surely, against = most < outcome.margin or math.isclose(most, outcome.margin), "within"
+    elif outcome.status == FAILED and outcome.require != NON_INFERIOR:
+        surely, against = still or least >= outcome.margin, "more than"
+    else:
+        likely = still or (least > 0 and abs(change.judged.change) > outcome.margin)
+        surely, against = True, f"{'probably' if likely else 'perhaps'} more than"
+    test = "" if surely else "by a one-sided test "
+    return f", {test}{against} the {amount(outcome.margin, change.scale)} allowed"
+
+
+def change_words(change: Change) -> str:
+    """A change with its interval, such as "36 % less motion (34 to 38)" or "no clear change (7.1 % less to 5.6 % more
+    motion)"."""
+    if (judged := change.judged).stopped <= 0:
+        return _mean_words(change)
+    still = f"{judged.stopped} of {change.n} prompts have lost all motion"
+    return f"{_mean_words(change)}, and {still}" if judged.interval else still
+
+
+def _mean_words(change: Change) -> str:
+    better, worse, judged = spec(change.metric).better, spec(change.metric).worse, change.judged
+    size = amount(abs(judged.change), change.scale, digits=2)
+    if judged.interval is None and (change.n > 1 or judged.stopped):
+        return "hardly any prompt moves on both sides"
+    if judged.interval is None:  # of a single prompt
+        gained = (judged.change > 0) == (change.direction == "higher")
+        return f"{size} {better if gained else worse}" if judged.change else "no change"
+    least, most = change.losses
+    if least == most == 0:
+        return "no change"
+    if least <= 0 <= most:
+        if unknown(change):
+            return "unknown change"
+        short = "less" if better.startswith("more") else worse
+        down, up = (amount(abs(x), change.scale, digits=2) for x in (most, least))
+        return f"no clear change ({down} {short} to {up} {better})"
+    near, far = (number(x, change.scale, digits=2) for x in sorted(map(abs, (least, most))))
+    ends = "all prompts alike" if math.isclose(least, most) else f"{near} to {far}"
+    return f"{size} {worse if least > 0 else better} ({ends})"
+
+
+def unknown(change: Change) -> bool:
+    """Whether too few and too uneven prompts say nothing at all of a ratio."""
+    interval = change.judged.interval
+    return interval is not None and change.scale == Ratio.name and interval.low <= 0 and interval.high > UNCLEAR
+
+
+def number(value: float, scale: str, digits: int = 3, sign: str = "") -> str:
+    """A change without its unit: in percent or points on the scales that have them."""
+    factor = 100 if scale in (Ratio.name, Share.name) else 1
+    rounded = float(f"{factor * round(value, DECIMALS):.{digits}g}") + 0.0  # + 0.0: 0, not -0
+    return f"{rounded:{sign}.{max(digits, 6)}g}"
+
+
+def amount(value: float, scale: str, digits: int = 3, sign: str = "") -> str:
+    """A change with its unit, such as "-9.45 %"."""
+    return number(value, scale, digits, sign) + {Ratio.name: " %", Share.name: " points"}.get(scale, "")
+
+
+def p_text(p: float | None) -> str:
+    """A p-value to three decimals."""
+    return "–" if p is None else "< 0.001" if p < 0.001 else f"{p:.3f}"
+
+
+def loss_text(outcome: Outcome, scale: str) -> str:
+    """What the data show of the loss: "at least 2.54 %", or "none shown"."""
+    if outcome.bound is None:
+        return "–"
+    if outcome.bound <= 0:
+        return "none" if outcome.require == NON_INFERIOR else "none shown"
+    return f"at {'most' if outcome.require == NON_INFERIOR else 'least'} {amount(outcome.bound, scale)}"
+
+
+def sensitivity(outcome: Outcome, scale: str) -> str:
+    """The smallest loss that a not-worse gate catches, or how often a non-inferior one passes an unchanged model."""
+    if outcome.unchanged is not None:
+        return f"passes an unchanged model {100 * outcome.unchanged:.0f} % of the time"
+    return "–" if outcome.detectable is None else amount(outcome.detectable, scale)
+
+
+def notes(comparison: Comparison) -> list[str]:
+    """What a reader has to know beside the answers."""
+    judged = {o.metric.removesuffix(DIS) for o in comparison.outcomes if o.status != NOT_MEASURED}
+    unguarded = [] if judged & {*COMPANIONS, "content"} else [UNGUARDED]
+    unsure = [f"{title(o.metric)} {sensitivity(o, '')}" for o in comparison.outcomes if o.blind]
+    few = [f"too few prompts: {', '.join(unsure)}"] if unsure else []
+    still = [
+        f"{title(c.metric)} over all {c.n} prompts: {with_interval(c.change, c.interval, c.scale)}; still ones count "
+        f"as {FLOW_FLOOR} pixels a frame"
+        for c in comparison.changes
+        if c.judged.n < c.n
+    ]
+    coverage = [str(comparison.coverage)] if comparison.coverage else []
+    return [*coverage, *few, *still, *comparison.notes, *unguarded, *_not_judged(comparison, judged)]
+
+
+def _not_judged(comparison: Comparison, judged: Set[str]) -> Iterator[str]:
+    """The gated metrics that not both results have, and which of them `--fetch` would add."""
+    absent = [o.metric for o in comparison.outcomes if o.metric.removesuffix(DIS) not in judged]
+    lacking = SOURCES.keys() - {"qwen_vl"} - {spec(metric).network for metric in judged}
+    lacking -= {"dinov2", "musiq"} if "fidelity" in judged else set()  # the embedded world does without
+    fetched = [metric for metric in absent if spec(metric).network in lacking]
+    if all(len(rows) == 1 for rows in comparison.results.student.by_prompt.values()):  # which have no diversity
+        fetched = [metric for metric in fetched if not compares_seeds(STATED_BY.get(metric, metric))]
+    unnamed = *COMPANIONS, "factor_diversity", "seeds_alike", *fetched
+    if others := [metric for metric in absent if metric not in unnamed]:
+        yield f"not in both results, so not judged: {', '.join(map(title, others))}"
+    if fetched:
+        small = f"; without a GPU, this is enough for content (88 MB): {fetch_command('dinov2')}"
+        torch = "" if can_run() else "with torch installed, "
+        names = ", ".join(map(title, fetched))
+        yield f"{torch}--fetch would add {names}" + (small if "content" in fetched and can_run() else "")
+
+
+def metric_rows(comparison: Comparison) -> list[list[str]]:
+    """The table of metrics, under METRIC_HEAD."""
+    rows = []
+    for c in comparison.changes:
+        base, student = (f"{c.base:.4g}", f"{c.student:.4g}") if c.n else ("–", "–")
+        change = "unknown" if unknown(c) else with_interval(c.judged.change, c.judged.interval, c.scale)
+        n = str(c.n) if c.judged.n == c.n else f"{c.judged.n} of {c.n}"
+        rows.append([title(c.metric), base, student, change, n, p_text(c.test.p if c.test else None)])
+    return rows
+
+
+def with_interval(change: float, interval: Interval | None, scale: str) -> str:
+    """A change for a table, such as "-9.45 % (-16.1 to -2.27)"; a dash without an interval."""
+    if interval is None:
+        return "–"
+    low, high = (number(end, scale, sign="+") for end in (interval.low, interval.high))
+    return f"{amount(change, scale, sign='+')} ({low} to {high})"
+
+
+def gate_rows(comparison: Comparison) -> list[list[str]]:
+    """The rows of the table of gates (see GATE_HEAD). Gates without a measurement are left out."""
+    rows = []
+    for o in comparison.outcomes:
+        if o.status != NOT_MEASURED and o.metric != SPEED:  # that one has no loss, and its answer says all
+            scale = comparison.scales.get(o.metric, "")
+            rows.append([with_gate(o.metric), amount(o.margin, scale), loss_text(o, scale), sensitivity(o, scale)])
+    return rows
+
+
+def origins(comparison: Comparison) -> list[tuple[str, str]]:
+    """Where both results come from, as far as it is known, and how each change was judged; by side and metric."""
+    rows = []
+    for which, source in (("base", comparison.base), ("student", comparison.student)):
+        commit = source.commit and f"commit {source.commit}"
+        known = filter(None, (source.model, source.settings, source.created, commit, source.path))
+        rows.append((which, "; ".join(known)))
+    for c in comparison.changes:
+        if c.interval and c.test:
+            p = p_text(c.test.p) if c.test.p < 0.001 else f"= {p_text(c.test.p)}"
+            how = f"{c.unit}; {c.n} prompts; interval {c.interval.method}; p {p}, {c.test.method}"
+            rows.append((title(c.metric), how))
+    return rows
+
+
+def metric_legend(comparison: Comparison) -> str:
+    legend = f"Change: student against base, with its {100 * comparison.level:g} % interval over prompts."
+    return f"{legend} {OF_RATIOS}" if Ratio.name in comparison.scales.values() else legend
+
+
+def gate_legend(comparison: Comparison) -> str:
+    return (
+        f"Gates: {comparison.gates}. Loss: its one-sided confidence bound, {100 * comparison.level:g} % for all gates "
+        "together. Catches: the smallest true loss that fails the gate 4 times in 5, with this number of prompts."
+    )

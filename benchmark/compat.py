@@ -1,0 +1,136 @@
+"""The modules, names and arguments that programs for earlier versions of the benchmark use. Today's code uses none."""
+
+from __future__ import annotations
+
+import functools
+import sys
+from collections.abc import Mapping, Sequence
+from operator import attrgetter
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pdmd._earlier_names import EarlierNames
+
+if TYPE_CHECKING:
+    from pdmd.sample import Model
+
+    from .compare.judge.comparison import Comparison
+    from .request import Request
+    from .suites import Suite
+
+MOVED_MODULES = {
+    "pdmd.benchmark.metric_table": "pdmd.benchmark.metrics.table",
+    "pdmd.benchmark.result": "pdmd.benchmark.results.result",
+}
+#: `metrics` used to be one file. This is where each of its names is now.
+FORMULAS = {
+    "Dynamic": "dynamic_degree",
+    "KEPT_FPS": "dynamic_degree",
+    "LENGTH_TOLERANCE": "common.similarity",
+    "STILL_PIXELS": "dynamic_degree",
+    "TOP_SHARE": "dynamic_degree",
+    "asked_words": "quality.words_right",
+    "by_cosines": "common.similarity",
+    "clip_magnitude": "optical_flow",
+    "cosines": "common.similarity",
+    "dynamic": "dynamic_degree",
+    "entropy": "world.factor_diversity",
+    "expected_entropy": "world.factor_diversity",
+    "factor_entropies": "world.factor_diversity",
+    "frame_interval": "dynamic_degree",
+    "letters": "quality.words_right",
+    "likeness": "quality.dinov3_likeness",
+    "magnitude": "common.arithmetic",
+    "mean": "common.arithmetic",
+    "mean_magnitude": "optical_flow",
+    "nearest": "diversity.pictures_alike",
+    "pair_mean": "common.arithmetic",
+    "pair_score": "dynamic_degree",
+    "prompts_alike": "diversity.prompts_alike",
+    "quirk": "dynamic_degree",
+    "told_apart": "quality.content",
+    "word_accuracy": "quality.words_right",
+    "words_right": "quality.words_right",
+}
+MOVED_NAMES = {
+    "pdmd.benchmark.compare": {"compare": "pdmd.benchmark.compat:compare"},
+    "pdmd.benchmark.metrics": {name: f"pdmd.benchmark.metrics.{file}:{name}" for name, file in FORMULAS.items()},
+    "pdmd.benchmark.metrics.table": {
+        "Kind": "pdmd.benchmark.metrics.common.spec:MetricSpec",
+        "SampleView": "pdmd.benchmark.metrics.common.inputs:SampleView",
+        "share": "pdmd.benchmark.metrics.common.spec:share",
+        "yes_or_no": "pdmd.benchmark.metrics.common.spec:yes_or_no",
+    },
+}
+
+
+def compare(
+    baseline: Path,
+    new: Path,
+    gates_file: Path | None = None,
+    same_noise: bool = True,
+    without_fidelity: bool = False,
+) -> Comparison:
+    """Compare two saved results, as version 0.1.0 did; today's way is `pdmd.compare`. `without_fidelity` is ignored."""
+    from .compare.align.values import align
+    from .compare.gate_files import read_gates
+    from .compare.judge.verdict import judge
+    from .compare.render.words import with_summary
+
+    gates = read_gates(gates_file) if gates_file else None
+    return with_summary(judge(align(baseline, new, same_noise), gates))
+
+
+def as_request(
+    suite: Suite,
+    models: Sequence[Model],
+    out: Path,
+    weights: Mapping[str, Path] | None = None,
+    lossless: bool = False,
+    clips: bool = False,
+    **settings: Any,
+) -> Request:
+    """The arguments that `run_suite` took in version 0.1.0, as a request."""
+    from dataclasses import replace
+
+    from pdmd.media import LOSSLESS
+
+    from .request import Request
+
+    if lossless:
+        settings["codec"] = LOSSLESS
+    return Request(replace(suite, frames=None) if clips else suite, models, out, weights=weights or {}, **settings)
+
+
+def _accept_a_suite(run: Any) -> None:
+    """Make `run_suite` also take a suite, models and a folder."""
+    run_suite = run.run_suite
+
+    @functools.wraps(run_suite)
+    def either(request: Request | Suite, *arguments: Any, **settings: Any) -> list[Path]:
+        from .suites import Suite
+
+        return run_suite(as_request(request, *arguments, **settings) if isinstance(request, Suite) else request)
+
+    run.run_suite = either
+
+
+def _add_kept(dynamic_degree: Any) -> None:
+    """Version 0.1.0 called `Dynamic.kept_frames` `kept`."""
+    dynamic_degree.Dynamic.kept = property(attrgetter("kept_frames"))
+
+
+def _add_json_names(comparison: Any) -> None:
+    """Up to version 0.2.0, the fields of a comparison had the names that its JSON still has."""
+    for part in comparison.ArtefactCount, comparison.PromptChange, comparison.Change, comparison.Comparison:
+        for name, earlier in comparison.JSON_KEYS.items():
+            if name in part.__dataclass_fields__:
+                setattr(part, earlier, property(attrgetter(name)))
+
+
+ADAPTERS = {
+    "pdmd.benchmark.compare.judge.comparison": _add_json_names,
+    "pdmd.benchmark.metrics.dynamic_degree": _add_kept,
+    "pdmd.benchmark.run": _accept_a_suite,
+}
+sys.meta_path.insert(0, EarlierNames(MOVED_MODULES, MOVED_NAMES, ADAPTERS))

@@ -1,0 +1,1 @@
+"""Which file belongs to which prompt and seed. Start with pairing.py."""

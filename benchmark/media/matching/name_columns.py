@@ -1,0 +1,208 @@
+"""The names of one folder as a table. A column is a place where most of the names have a number.
+
+    rank0_a_red_fox-0.png        rank0 | a red fox | 0
+    rank1_two_dogs-1.png         rank1 | two dogs  | 1
+
+What is left of a name without some columns is its key. name_rule.py decides which columns to leave out.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Sequence, Set
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Literal
+
+from .file_names import Name, compact, is_number
+
+#: What the form of a column's numbers, or the word before them, says about it. A "tag" has letters, as m003 or step500
+#: has. A "setting" has a fraction or a sign. A "counter" is ComfyUI's. A "plain" number may be anything.
+Kind = Literal["seed", "time", "id", "process", "counter", "setting", "tag", "plain"]
+#: Kinds that a tool fills in while it writes files. They never say what was asked for.
+INCIDENTAL = ("process", "id", "time")
+
+PROCESS = re.compile(r"(?:rank|gpu|proc|worker|node) ?\d+")
+TAG = re.compile(r"[^\W\d]+\d+")
+RANDOM_ID = re.compile(r"[0-9a-f]{6,}|[0-9a-z]{8,}")
+#: A shorter name, such as "output" or "IMG", does not read like a prompt.
+PROMPT_WORDS = 3
+
+
+@dataclass(frozen=True, eq=False)
+class NameColumn:
+    """`place` names the column. For each name, `indices` has the words that belong to it, and `values` their text, or
+    an empty one. `last`: no other number but a time or an id follows in the file's own name."""
+
+    place: str
+    kind: Kind
+    indices: Sequence[tuple[int, ...]]
+    values: Sequence[str]
+    last: bool = False
+
+    @cached_property
+    def distinct(self) -> set[str]:
+        return set(self.values)
+
+    @property
+    def constant(self) -> bool:
+        return len(self.distinct) == 1
+
+    @property
+    def unique(self) -> bool:
+        return len(self.distinct) == len(self.values)
+
+    @cached_property
+    def counts_files(self) -> bool:
+        """Whether the files are numbered through, without a gap. Two such columns agree whatever the files show."""
+        if not (self.unique and all(map(is_number, self.values))):
+            return False
+        numbers = [int(value) for value in self.values]
+        return max(numbers) - min(numbers) + 1 == len(numbers)
+
+    @property
+    def follows_order(self) -> bool:
+        """Whether it may only say when or where a file was written."""
+        return self.kind in ("time", "process") or self.counts_files
+
+
+class FolderNames:
+    """The `names` of a folder's files, their `columns` from left to right, and the column of marked `seeds`, if any.
+    Marked seeds are never part of a key, and neither are the `added` words."""
+
+    def __init__(self, names: Sequence[Name]) -> None:
+        self.names = names
+        self.seeds = _seed_column(names)
+        self.columns = _other_columns(names, self.seeds)
+        self.added: Set[str] = frozenset()
+        self._keys: dict[tuple[frozenset[NameColumn], int | None, bool], list[str]] = {}
+
+    @cached_property
+    def texts(self) -> list[list[str]]:
+        """The words of each name that are in no column."""
+        return [self._words(row, self.columns, depth=None) for row in range(len(self.names))]
+
+    @cached_property
+    def reads_like_prompts(self) -> bool:
+        """Whether most names are long enough to be prompts, apart from their folders' names."""
+        prompts = 0
+        for row, name in enumerate(self.names):
+            own_words = self._words(row, self.columns, depth=0) or self._words(row, self.columns, depth=1)
+            prompts += name.has_prompt or len(own_words) >= PROMPT_WORDS
+        return 2 * prompts > len(self.names)
+
+    def keys(self, ignored: Iterable[NameColumn], depth: int | None = None, added: bool = False) -> list[str]:
+        """The key of each name. With `depth`, the words of folders above it are left out, but not their numbers.
+        `added` keeps the added words."""
+        request = frozenset(ignored), depth, added
+        if request not in self._keys:
+            skipped = frozenset() if added else self.added
+            rows = (self._words(row, request[0], depth) for row in range(len(self.names)))
+            self._keys[request] = [compact(word for word in row if word not in skipped) for row in rows]
+        return self._keys[request]
+
+    @cached_property
+    def only_numbers(self) -> bool:
+        """Whether the files' own names have no words."""
+        return not any(self._words(row, self.columns, depth=0) for row in range(len(self.names)))
+
+    def indices(self, row: int, columns: Iterable[NameColumn]) -> set[int]:
+        """The words of a name that belong to these columns or to its marked seed."""
+        indices = set(self.seeds.indices[row] if self.seeds else ())
+        for column in columns:
+            indices.update(column.indices[row])
+        return indices
+
+    def _words(self, row: int, ignored: Iterable[NameColumn], depth: int | None) -> list[str]:
+        skipped, numbers = self.indices(row, ignored), self.indices(row, self.columns)
+        texts = []
+        for i, word in enumerate(self.names[row].words):
+            if i not in skipped and (depth is None or word.depth <= depth or i in numbers):
+                texts.append(word.text)
+        return texts
+
+
+def _seed_column(names: Sequence[Name]) -> NameColumn | None:
+    """The numbers that the word "seed" marks. In a few names only, "seed 3" is more likely a part of the prompt."""
+    marked = [name.marked_seeds() for name in names]
+    if 2 * sum(map(bool, marked)) <= len(names):
+        marked = [name.marked_seeds(apart=False) for name in names]
+    if not any(marked):
+        return None
+    values = [str(seeds[max(seeds)]) if seeds else "" for seeds in marked]
+    return NameColumn("seed", "seed", [tuple(seeds) for seeds in marked], values)
+
+
+def _other_columns(names: Sequence[Name], seeds: NameColumn | None) -> list[NameColumn]:
+    """Times and ids are found by their form. Other numbers are found by their distance from the end or the start of a
+    name, because prompts differ in length."""
+    columns = []
+    for kind in "time", "id":
+        indices = [tuple(i for i, word in enumerate(name.words) if word.kind == kind) for name in names]
+        if any(indices):
+            columns.append(NameColumn(kind, kind, indices, _values(names, indices)))
+    for in_folder in False, True:
+        free = []
+        for row, name in enumerate(names):
+            taken = seeds.indices[row] if seeds else ()
+            words = [(i, word) for i, word in enumerate(name.words) if i not in taken and word.kind not in INCIDENTAL]
+            free.append([i for i, word in words if (word.depth > 0) == in_folder])
+        columns += _columns_by_position(names, free, "folder" if in_folder else "name")
+    return sorted(columns, key=_mean_position)
+
+
+def _columns_by_position(names: Sequence[Name], free: Sequence[Sequence[int]], part: str) -> list[NameColumn]:
+    """The columns among the `free` words of each name. Positions are tried from both ends inwards."""
+    columns: list[NameColumn] = []
+    taken: list[set[int]] = [set() for _ in names]
+    usual_length = sorted(map(len, free))[len(free) // 2] if free else 0
+    for distance in range(usual_length):
+        for position in -1 - distance, distance:
+            indices = []
+            for name, own, used in zip(names, free, taken, strict=True):
+                usable = distance < len(own) and own[position] not in used and name.words[own[position]].has_digit
+                indices.append((own[position],) if usable else ())
+            if 2 * sum(map(bool, indices)) > len(names):
+                last = part == "name" and (position == -1 or _only_shared_words_follow(names, indices))
+                kind = _kind(names, indices, last)
+                columns.append(NameColumn(f"{part} {position}", kind, indices, _values(names, indices), last))
+                for used, index in zip(taken, indices, strict=True):
+                    used.update(index)
+    return columns
+
+
+def _only_shared_words_follow(names: Sequence[Name], indices: Sequence[tuple[int, ...]]) -> bool:
+    """Whether all names end alike after a column, as cat_0_base.png and dog_1_base.png do."""
+    endings = set()
+    for name, index in zip(names, indices, strict=True):
+        if index:
+            endings.add(tuple(word.text for word in name.words[index[0] + 1 :] if word.kind not in INCIDENTAL))
+    return len(endings) == 1
+
+
+def _kind(names: Sequence[Name], indices: Sequence[tuple[int, ...]], last: bool) -> Kind:
+    """The kind that most numbers of a column have. One sign or fraction makes all of them settings."""
+    kinds = Counter(_kind_of_word(name, index[0], last) for name, index in zip(names, indices, strict=True) if index)
+    return "setting" if "setting" in kinds else kinds.most_common(1)[0][0]
+
+
+def _kind_of_word(name: Name, index: int, last: bool) -> Kind:
+    word = name.words[index]
+    before = name.words[index - 1].text if index else ""
+    if word.kind == "setting":
+        return "setting"
+    if PROCESS.fullmatch(word.text) or PROCESS.fullmatch(f"{before} {word.text}"):
+        return "process"
+    if is_number(word.text):
+        return "counter" if last and name.counted and index == len(name.words) - 1 else "plain"
+    return "id" if RANDOM_ID.fullmatch(word.text) and not TAG.fullmatch(word.text) else "tag"
+
+
+def _values(names: Sequence[Name], indices: Sequence[tuple[int, ...]]) -> list[str]:
+    return [compact(name.words[i].text for i in index) for name, index in zip(names, indices, strict=True)]
+
+
+def _mean_position(column: NameColumn) -> float:
+    positions = [index[0] for index in column.indices if index]
+    return sum(positions) / len(positions)

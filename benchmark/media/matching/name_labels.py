@@ -1,0 +1,93 @@
+"""What name_rule.py has decided, as a label for each file and as one line for the user."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from .file_names import is_number
+from .name_columns import NameColumn
+from .name_sides import DEPTHS, Side
+
+
+@dataclass(frozen=True)
+class Label:
+    """What a file's name says. Files with the same `prompt` are samples of one prompt, which is then called so.
+    `keys` has the key at each of DEPTHS, and `short_keys` the same without the words that one folder adds."""
+
+    prompt: str
+    seed: int | None
+    keys: Sequence[str]
+    short_keys: Sequence[str]
+
+
+def _seeds(side: Side, has_samples: bool) -> NameColumn | None:
+    """The column with the seeds: the marked one, or the last plain number that tells the samples of a prompt apart."""
+    marked, keys = side.folder.seeds, side.folder.keys(side.ignored, added=True)
+    plain = [column for column in side.folder.columns if column in side.ignored and column.kind == "plain"]
+    plain = [column for column in plain if has_samples and (column.last or not column.counts_files)]
+    plain.sort(key=lambda column: not column.counts_files)  # a counter tells samples apart too
+    for column in [marked] if marked else reversed(plain):
+        if len(set(zip(keys, column.values, strict=True))) == len(keys):
+            return column
+    return None
+
+
+def labels_of(side: Side, has_samples: bool) -> list[Label]:
+    folder, seeds = side.folder, _seeds(side, has_samples)
+    keys = [folder.keys(side.ignored, depth, added=True) for depth in DEPTHS]
+    short_keys = [folder.keys(side.ignored, depth) for depth in DEPTHS]
+    labels, prompts = [], dict[str, str]()
+    for row, name in enumerate(folder.names):
+        seed = int(seeds.values[row]) if seeds and is_number(seeds.values[row]) else None
+        own_keys, own_short_keys = [key[row] for key in keys], [key[row] for key in short_keys]
+        left_out = folder.indices(row, side.ignored)
+        if not own_keys[0] and seed is not None:  # the name is nothing but a seed, so the seed tells the prompt
+            own_keys = own_short_keys = [f"seed{seed}"] * len(DEPTHS)
+            left_out = set()
+        prompt = prompts.setdefault(own_keys[0], name.without(left_out)) if left_out else ""
+        labels.append(Label(prompt, seed, own_keys, own_short_keys))
+    return labels
+
+
+def in_words(sides: Sequence[Side], folders: Sequence[Sequence[str]], has_samples: bool, doubt: str) -> str:
+    """One line that says what each number of a name was taken for; empty if nothing had to be assumed."""
+    examples: dict[tuple[str, ...], str] = {}
+    for side, files in zip(sides, folders, strict=True):
+        roles = _roles(side, has_samples)
+        assumed = any(role != "tells the prompt" for role in roles.values()) or _could_be_seeds(side)
+        if assumed:
+            row = max(range(len(files)), key=lambda row: sum(bool(column.indices[row]) for column in roles))
+            name = side.folder.names[row]
+            parts = [f"{name.spelling(c.indices[row][-1])} {role}" for c, role in roles.items() if c.indices[row]]
+            examples.setdefault(tuple(roles.values()), f"in {files[row]}, {', '.join(parts)}")
+    if not examples:
+        return doubt
+    advice = ""
+    if has_samples and not all(side.folder.seeds for side in sides if side.folder.names):
+        advice = "if these files show different prompts, list them in a manifest.jsonl"
+    elif any(map(_could_be_seeds, sides)):
+        advice = "if it is a seed, put _seed before it"
+    return "names: " + "; ".join(filter(None, [*examples.values(), doubt or advice]))
+
+
+def _roles(side: Side, has_samples: bool) -> dict[NameColumn, str]:
+    """What each column that varies was taken for."""
+    seeds, roles = _seeds(side, has_samples), {}
+    for column in [*side.folder.columns, side.folder.seeds]:
+        if column is None or column.constant:
+            continue
+        if column is seeds:
+            roles[column] = "is the seed"
+        elif column in side.telling:
+            roles[column] = "tells the prompt"
+        else:
+            roles[column] = "only numbers the samples" if has_samples and not seeds else "does not count"
+    return roles
+
+
+def _could_be_seeds(side: Side) -> bool:
+    """Whether files were taken for different prompts that differ only in a plain last number after some words."""
+    last = [column for column in side.telling if column.last and column.kind in ("plain", "counter")]
+    groups = side.groups(set(last))
+    return side.folder.seeds is None and "" not in groups and len(groups) < len(side.groups())

@@ -1,0 +1,341 @@
+"""The one rule for numbers in file names. It reads the names of both folders together.
+
+A number tells the prompt, unless one of these says otherwise, in this order:
+
+1. The word "seed" marks it as a seed.
+2. It is the same in all names of a folder, and the other folder does not have it. The same goes for words.
+3. The folders disagree on it: without it, clearly more names have a partner.
+4. The names differ without it, and it looks like a counter, a process, a time or an id.
+5. It is the last number, and without it the names fall into small groups: the samples of one prompt.
+
+name_columns.py finds the numbers, and name_labels.py reports the result. table.py pairs the files by what is left of
+their names.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence, Set
+from dataclasses import dataclass
+from itertools import combinations, product
+
+from .file_names import Name, compact, is_number, name_of, words
+from .name_columns import INCIDENTAL, FolderNames, NameColumn
+from .name_labels import Label, in_words, labels_of
+from .name_sides import DEPTHS, Side
+
+#: Two readings are rivals unless one pairs this many times as many names, and more than a FEW more. Some numbers agree
+#: by chance.
+CLEARLY, FEW = 1.25, 2
+#: So many of a folder's columns are tried in all combinations.
+MOST_TRIED = 5
+#: If a few groups have more files each than this, they are categories of prompts, and not samples of one prompt.
+MOST_SAMPLES = 16
+
+
+@dataclass(frozen=True)
+class NameLabels:
+    """The `labels` of each folder's files, and a `line` that says how names were read. `by_order`: the names only count
+    the files, in the order of their keys. `short_texts` has each known text without the words that one folder adds."""
+
+    labels: Sequence[Sequence[Label]]
+    line: str
+    by_order: bool
+    short_texts: dict[str, str]
+
+
+def read_names(
+    folders: Sequence[Sequence[str]], known: Sequence[Collection[str]] = ((), ()), grouped: bool = False
+) -> NameLabels:
+    """Read the file names of one folder, or of two. `known` has the ids and texts of each folder's prompts, where a
+    manifest or a suite states them. `grouped`: the last number is known to tell samples of one prompt apart."""
+    signed = any(_signs_matter(files) for files in folders)
+    sides = []
+    for files, texts in zip(folders, known, strict=False):
+        sides.append(Side(FolderNames([name_of(file, signed) for file in files]), texts))
+    by_order, doubt = False, ""
+    if len(sides) == 2:
+        _ignore_constants(*sides)
+        by_order = _only_counted(*sides)
+        doubt = "" if by_order else _ignore_disagreeing(*sides)
+    if not by_order:
+        _ignore_incidental(sides)
+        _find_samples(sides, grouped)
+    has_samples = any(count > 1 for side in sides for count in side.groups().values())
+    labels = [labels_of(side, has_samples) for side in sides]
+    short_texts = {text: side.short(text) for side in sides for text in side.known}
+    return NameLabels(labels, in_words(sides, folders, has_samples, doubt), by_order, short_texts)
+
+
+def _signs_matter(files: Sequence[str]) -> bool:
+    """Whether some names differ only in a sign, as "pan -30" and "pan +30" do. Elsewhere a dash is only a dash."""
+    if not any(separator + "-" in file for file in files for separator in " _="):
+        return False
+    signed = {_all_words(name_of(file, signed=True)) for file in files}
+    return len(signed) > len({_all_words(name_of(file)) for file in files})
+
+
+def _all_words(name: Name) -> tuple[str, ...]:
+    return tuple(word.text for word in name.words)
+
+
+# Rule 2: what one folder adds
+
+
+def shared_words(texts: Sequence[Collection[str]], other_texts: Sequence[Collection[str]]) -> set[str]:
+    """The words that all `texts` have, but not all the others, such as "student". If the texts differ only in
+    numbers, all their words are shared; then those stay that the most similar other text has."""
+    if not texts or not other_texts:
+        return set()
+    shared = set(texts[0]).intersection(*texts)
+    if all(word in shared or is_number(word) for text in texts for word in text):
+        return shared - set(max(other_texts, key=lambda text: len(shared.intersection(text))))
+    return shared - set(other_texts[0]).intersection(*other_texts)
+
+
+def _ignore_constants(base: Side, student: Side) -> None:
+    base_texts, student_texts = _texts(base), _texts(student)
+    added = shared_words(base_texts, student_texts) | shared_words(student_texts, base_texts)
+    for side, other in (base, student), (student, base):
+        side.folder.added = added
+        vocabulary = _vocabulary(other)
+        constants = [column for column in side.folder.columns if column.constant]
+        side.ignored = {column for column in constants if not column.distinct & vocabulary}
+
+
+def _texts(side: Side) -> Sequence[Collection[str]]:
+    return [words(text) for text in side.known] or side.folder.texts
+
+
+def _vocabulary(side: Side) -> set[str]:
+    """All words and numbers that a side has."""
+    vocabulary = {word for text in (*_texts(side), *side.folder.texts) for word in text}
+    return {compact([word]) for word in vocabulary}.union(*(column.distinct for column in side.folder.columns))
+
+
+# Rule 3: numbers on which the folders disagree
+
+
+def _only_counted(base: Side, student: Side) -> bool:
+    """Whether nothing but a time or ComfyUI's counter tells files apart, and the second folder has later ones. Equal
+    numbers then mean nothing, and only the order is left."""
+    counted = []
+    for side in base, student:
+        varying = [column for column in side.folder.columns if not column.constant]
+        one_text = len(side.groups(set(varying))) == 1
+        seeds_vary = side.folder.seeds is not None and not side.folder.seeds.constant
+        kinds = [column.kind for column in varying]
+        if side.known or seeds_vary or not one_text or kinds not in (["time"], ["counter"]):
+            return False
+        if varying[0].kind == "time" and side.folder.reads_like_prompts:
+            return False
+        counted.append(varying[0])
+    first, second = counted[0].distinct - {""}, counted[1].distinct - {""}
+    if counted[0].kind == "time":
+        return not first & second
+    return not (first <= second or second <= first or min(first, key=int) == min(second, key=int))
+
+
+@dataclass(frozen=True)
+class _Option:
+    """Columns that each side could ignore, and how many names the sides then have in `common`. `suspects` counts the
+    remaining columns that may agree only because both runs wrote their files in the same order."""
+
+    ignored: tuple[frozenset[NameColumn], frozenset[NameColumn]]
+    common: int
+    suspects: int
+
+
+def _ignore_disagreeing(base: Side, student: Side) -> str:
+    """Ignore the columns without which most names have a partner. Returns what is unclear about that choice."""
+    options = _options(base, student)
+    most = max(option.common for option in options)
+    rivals = [option for option in options if _is_close(option.common, most)]
+    best = min(rivals, key=lambda option: (option.suspects, -option.common))
+    doubt = ""
+    for rival in options:
+        if rival is not best and (best.suspects > 0 or (rival in rivals and rival.suspects == 0)):
+            doubt = doubt or _other_pairs(base, student, best, rival)
+    base.ignored |= best.ignored[0]
+    student.ignored |= best.ignored[1]
+    return doubt or _unexplained(base, best.ignored[0]) or _unexplained(student, best.ignored[1])
+
+
+def _unexplained(side: Side, ignored: Set[NameColumn]) -> str:
+    """A doubt in words, if a number was ignored only because the folders disagree on it, and others decided instead."""
+    varying = [column for column in side.folder.columns if not column.constant and column.kind not in INCIDENTAL]
+    for column in varying if len(varying) > 1 else ():
+        if column in ignored and not column.follows_order and column.kind != "counter":
+            row = next(row for row, indices in enumerate(column.indices) if indices)
+            number = side.folder.names[row].spelling(column.indices[row][0])
+            return f"unclear: the folders differ in numbers like {number}; if these matter, use a manifest.jsonl"
+    return ""
+
+
+def _is_close(count: int, most: int) -> bool:
+    return CLEARLY * count >= most or count + FEW >= most
+
+
+def _options(base: Side, student: Side) -> list[_Option]:
+    """The readings that are worth a thought. The first one ignores nothing."""
+    nothing = frozenset[NameColumn]()
+    options = [_option(base, student, nothing, nothing)]
+    if options[0].common == len(base.folder.names) == len(student.folder.names):
+        return options
+    base_columns, student_columns = _tried(base, student), _tried(student, base)
+    if [column.place for column in base_columns] == [column.place for column in student_columns]:
+        choices = list(zip(_subsets(base_columns), _subsets(student_columns), strict=True))
+    else:
+        choices = list(product(_subsets(base_columns), _subsets(student_columns)))
+    for in_base, in_student in choices[1:]:
+        option = _option(base, student, in_base, in_student)
+        pairs_most = 2 * option.common > min(len(base.groups(in_base)), len(student.groups(in_student)))
+        is_rival = 2 * option.common >= max(other.common for other in options)
+        if pairs_most and is_rival and _may_ignore(base, in_base) and _may_ignore(student, in_student):
+            options.append(option)
+    return options
+
+
+def _option(base: Side, student: Side, in_base: frozenset[NameColumn], in_student: frozenset[NameColumn]) -> _Option:
+    seeds = base.folder.seeds, student.folder.seeds
+    same_seeds = bool(seeds[0] and seeds[1] and seeds[0].distinct & seeds[1].distinct)
+    with_seeds = same_seeds and not (base.known or student.known)
+    common = 0
+    base_sets, student_sets = base.key_sets(in_base, with_seeds), student.key_sets(in_student, with_seeds)
+    for base_names, student_names in product(base_sets, student_sets):
+        count = len((base_names & student_names) - {""})
+        if count > CLEARLY * common:  # folders' names count, unless they clearly keep files apart
+            common = count
+    remaining = {*base.telling, *student.telling} - in_base - in_student
+    return _Option((in_base, in_student), common, sum(column.follows_order for column in remaining))
+
+
+def _tried(side: Side, other: Side) -> list[NameColumn]:
+    """The columns that may disagree. A number that all names of both folders have cannot."""
+    constants = [column.distinct for column in other.folder.columns if column.constant]
+    columns = [column for column in side.telling if column.distinct not in constants]
+    return sorted(columns, key=lambda column: column.constant)[:MOST_TRIED]
+
+
+def _subsets(columns: Sequence[NameColumn]) -> list[frozenset[NameColumn]]:
+    return [frozenset(some) for size in range(len(columns) + 1) for some in combinations(columns, size)]
+
+
+def _may_ignore(side: Side, columns: Set[NameColumn]) -> bool:
+    same_groups = len(side.groups(columns)) == len(side.groups())
+    return same_groups or _is_not_needed(side, columns) or _look_like_samples(side, columns)
+
+
+def _other_pairs(base: Side, student: Side, best: _Option, rival: _Option) -> str:
+    """A file that would get another partner under the `rival` reading, in words; empty if there is none."""
+    partners, other_partners = _partners(base, student, best), _partners(base, student, rival)
+    for row, partner in partners.items():
+        if other_partners.get(row, partner).isdisjoint(partner):
+            name, names = base.folder.names[row], student.folder.names
+            first, second = names[min(partner)].written, names[min(other_partners[row])].written
+            return f"unclear: {name.written} is paired with {first}, but {second} fits too; use a manifest.jsonl"
+    return ""
+
+
+def _partners(base: Side, student: Side, option: _Option) -> dict[int, set[int]]:
+    """For each of the base's files that has any, the student's files with the same key."""
+    rows: dict[str, set[int]] = {}
+    for row, key in enumerate(student.names(option.ignored[1], with_seeds=True)):
+        rows.setdefault(key, set()).add(row)
+    keys = base.names(option.ignored[0], with_seeds=True)
+    return {row: rows[key] for row, key in enumerate(keys) if key in rows}
+
+
+# Rules 4 and 5: numbers that are not needed, and samples of one prompt
+
+
+def _ignore_incidental(sides: Sequence[Side]) -> None:
+    for side in sides:
+        suspects = [column for column in side.telling if column.kind in INCIDENTAL]
+        suspects += [column for column in side.telling if column.counts_files and not column.last]
+        for column in suspects:
+            columns = _with_counterpart(sides, side, column)
+            if column in side.telling and _none_needs(sides, columns):
+                _ignore_unless_pairs_are_lost(sides, columns)
+
+
+def _none_needs(sides: Sequence[Side], columns: Sequence[Set[NameColumn]]) -> bool:
+    return all(_is_not_needed(side, own) for side, own in zip(sides, columns, strict=True))
+
+
+def _is_not_needed(side: Side, columns: Set[NameColumn]) -> bool:
+    """Whether the files still differ without these columns, in their keys or in their marked seeds."""
+    groups, seeds = side.groups(columns), side.folder.seeds
+    if len(groups) == len(side.groups()):
+        return "" not in groups
+    if seeds is None or "" in groups:
+        return False
+    keys = side.folder.keys(side.ignored | columns, added=True)
+    seeds_tell_apart = len(set(zip(keys, seeds.values, strict=True))) == len(keys)
+    incidental = all(column.kind in INCIDENTAL for column in columns)
+    return seeds_tell_apart and (incidental or side.folder.reads_like_prompts or not seeds.unique)
+
+
+def _find_samples(sides: Sequence[Side], grouped: bool) -> None:
+    for side in sides:
+        varying = [column for column in side.telling if not column.constant]
+        if not varying or not _may_number_samples(side, varying[-1]):
+            continue
+        columns = _with_counterpart(sides, side, varying[-1])
+        merges = len(side.groups({varying[-1]})) < len(side.groups())
+        are_samples = merges and (grouped or _look_like_samples(side, {varying[-1]}))
+        if are_samples or _none_needs(sides, columns):
+            _ignore_unless_pairs_are_lost(sides, columns)
+
+
+def _may_number_samples(side: Side, column: NameColumn) -> bool:
+    """Whether a column is of a kind, and in a place, where tools number the samples of a prompt."""
+    if max(side.groups().values()) > 1:
+        return False  # other numbers do that already
+    if column.kind in ("time", "id"):
+        return True
+    if column.kind == "plain" and side.folder.seeds:
+        return False
+    in_name = column.place.startswith("name")
+    return column.kind in ("plain", "counter") and in_name and (column.last or side.folder.reads_like_prompts)
+
+
+def _look_like_samples(side: Side, columns: Set[NameColumn]) -> bool:
+    """Whether the files that differ only in these columns are samples of one prompt. They are not in clip_1, clip_2,
+    clip_3, nor in a few large categories, nor if the numbers run on from folder to folder."""
+    processes = {column for column in side.telling if column.kind == "process"}
+    groups = side.groups(columns | processes)
+    if "" in groups:
+        return False
+    if all(column.kind == "time" for column in columns if not column.constant):
+        return len(groups) > 1 or side.folder.reads_like_prompts
+    if len(groups) == 1 or min(groups.values()) > max(MOST_SAMPLES, len(groups)):
+        return False
+    run_on = any(column.counts_files or column.kind == "id" for column in columns if column.last or column.kind == "id")
+    return not (side.folder.only_numbers and run_on)
+
+
+def _with_counterpart(sides: Sequence[Side], side: Side, column: NameColumn) -> list[set[NameColumn]]:
+    """For each side the columns to ignore: this one, and on the other side the one that shares most of its values."""
+    columns = []
+    for other in sides:
+        shared = {candidate: len(candidate.distinct & column.distinct) for candidate in other.telling}
+        fitting = [candidate for candidate in shared if shared[candidate]]
+        fitting.sort(key=lambda candidate: (candidate.place == column.place, shared[candidate], candidate.last))
+        columns.append({column} if other is side else set(fitting[-1:]))
+    return columns
+
+
+def _ignore_unless_pairs_are_lost(sides: Sequence[Side], columns: Sequence[Set[NameColumn]]) -> None:
+    if len(sides) == 1 or _partnered(sides, columns) >= _partnered(sides, [set(), set()]):
+        for side, own in zip(sides, columns, strict=True):
+            side.ignored |= own
+
+
+def _partnered(sides: Sequence[Side], columns: Sequence[Set[NameColumn]]) -> int:
+    """How many files of both sides have a key that the other side has too, if these columns are ignored."""
+    count = 0
+    for own, other in (0, 1), (1, 0):
+        others = set[str]().union(*sides[other].key_sets(columns[other])) - {""}
+        keys = [sides[own].folder.keys(sides[own].ignored | columns[own], depth) for depth in DEPTHS]
+        count += sum(not others.isdisjoint(of_file) for of_file in zip(*keys, strict=True))
+    return count

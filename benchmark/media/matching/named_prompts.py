@@ -1,0 +1,125 @@
+"""Files that are named after the id or the text of a known prompt.
+
+Understood are ID, ID_seedN, seedN_ID, ID_N, ID-N, and seedN or N in a folder called ID. The text of the prompt may
+stand in place of the ID, and a long text may be cut. A number before the name, a time, and words that all names share
+do not matter. Each file is looked up by itself, so a folder may mix these forms.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+
+from ...suites import Prompt
+from .file_names import Name, compact, in_file_name, is_number, name_of, words
+from .name_rule import shared_words
+from .text_index import TextIndex
+
+
+@dataclass(frozen=True)
+class Named:
+    """The `prompts` that a file's name fits, and the `seed` that it states."""
+
+    prompts: Sequence[Prompt]
+    seed: int | None
+
+
+@dataclass(frozen=True)
+class _Parts:
+    """A name as the `words` that may be a prompt's, and the words of its `ending`, which state `seed`."""
+
+    words: tuple[str, ...]
+    ending: tuple[str, ...] = ()
+    seed: int | None = None
+
+
+def named_after(files: Sequence[str], prompts: Sequence[Prompt]) -> dict[str, Named]:
+    """What each file is named after. Files that fit no prompt are left out."""
+    names = {file: name_of(file) for file in files}
+    texts = [_parts(name).words for name in names.values()]
+    by_id = {prompt: words(prompt.id) for prompt in prompts}
+    by_text = {prompt: words(prompt.text) for prompt in prompts}
+    added_to_ids, added_to_texts = shared_words(texts, [*by_id.values()]), shared_words(texts, [*by_text.values()])
+    rounds = [
+        ([by_id, by_text], set[str](), False),
+        ([by_id], added_to_ids, False),
+        ([by_text], added_to_texts, False),
+        ([by_text], added_to_texts, True),
+    ]
+    named: dict[str, Named] = {}
+    for known, added, cut in rounds:
+        index = _index(known, added)
+        for file, name in names.items():
+            if file not in named and (fitting := _look_up(name, index, added, cut)):
+                named[file] = _by_punctuation(name, fitting)
+    ids = {prompt.id: prompt for prompt in prompts}
+    for file in files:  # as in nature/007.mp4, where the folder is not the prompt and the number is not a seed
+        if file not in named and PurePosixPath(file).stem in ids:
+            named[file] = Named([ids[PurePosixPath(file).stem]], None)
+    return named
+
+
+def stated_seed(file: str) -> int | None:
+    """The seed that a file's name states, if the rest of the name is a prompt's."""
+    return _parts(name_of(file)).seed
+
+
+def _index(known: Sequence[Mapping[Prompt, Sequence[str]]], added: Set[str]) -> TextIndex[Prompt]:
+    entries = []
+    for called in known:
+        for prompt, own_words in called.items():
+            entries.append((compact(word for word in own_words if word not in added), prompt))
+    return TextIndex(entries)
+
+
+def _look_up(name: Name, index: TextIndex[Prompt], added: Set[str], cut: bool) -> Named | None:
+    for key, seed in _readings(name, added):
+        if prompts := index.starting_with(key) if cut else index.equal_to(key):
+            return Named(prompts, seed)
+    return None
+
+
+def _readings(name: Name, added: Set[str]) -> Iterator[tuple[str, int | None]]:
+    """What a name may call its prompt, and the seed in that case. The surest reading comes first."""
+    parts = _parts(name, added)
+    own_words = tuple(word for word in parts.words if word not in added)
+    if parts.words and not own_words and _parts(name).ending:
+        return  # a number alone is not a prompt's name
+    if not added:
+        yield compact(word.text for word in name.words if word.kind not in ("time", "id")), None
+    yield compact(own_words + parts.ending), None
+    yield compact(own_words), parts.seed
+    if len(own_words) > 1 and is_number(own_words[0]):  # as in 0012_a_cat.mp4
+        yield compact(own_words[1:] + parts.ending), None
+        yield compact(own_words[1:]), parts.seed
+
+
+def _parts(name: Name, added: Set[str] = frozenset()) -> _Parts:
+    """The words of the file's own name, or of its folder's if it has only a seed. `added` words may follow the seed."""
+    seeds = {i: seed for i, seed in name.marked_seeds().items() if name.words[i].depth <= 1}
+    if seeds:  # an earlier "seed 3" belongs to the prompt
+        last = max(seeds)
+        seeds = {i: seed for i, seed in seeds.items() if seed == seeds[last]}
+    rest = [word for i, word in enumerate(name.words) if i not in seeds and word.kind not in ("time", "id")]
+    own_words = [word.text for word in rest if word.depth == 0]
+    folder_words = [word.text for word in rest if word.depth == 1]
+    if seeds:
+        ending = tuple(name.words[i].text for i in seeds)
+        return _Parts(tuple(own_words or folder_words), ending, seeds[max(seeds)])
+    while own_words and own_words[-1] in added and not is_number(own_words[-1]):
+        own_words.pop()
+    if own_words and is_number(own_words[-1]) and not name.has_prompt:
+        return _Parts(tuple(own_words[:-1] or folder_words), (own_words[-1],), int(own_words[-1]))
+    return _Parts(tuple(own_words or folder_words))
+
+
+def _by_punctuation(name: Name, named: Named) -> Named:
+    """Of several prompts that a name fits, the one whose punctuation it has too, if there is exactly one."""
+    if len(named.prompts) == 1:
+        return named
+    incidental = {i for i, word in enumerate(name.words) if word.kind in ("time", "id")} | set(name.marked_seeds())
+    spellings = {name.written, name.without(incidental), name.without(incidental | {len(name.words) - 1})}
+    written = {in_file_name(PurePosixPath(spelling).name) for spelling in spellings}
+    exact = [prompt for prompt in named.prompts if written & {prompt.id, in_file_name(prompt.text)}]
+    return Named(exact, named.seed) if len(exact) == 1 else named

@@ -1,0 +1,282 @@
+"""The table of samples: which file belongs to which prompt and seed, for one folder (`own_table`) or for two together
+(`joint_table`). A result keeps it in items.csv.
+
+The surest source is a manifest, then the id or text of a prompt in a file's name (matching.py), then the name alone
+(name_rule.py). A prompt with its samples is a unit. Two units are paired by the first of WAYS in which they fit only
+each other. The time that this takes is proportional to the number of units.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from ..manifest import MANIFEST, NAME, NO_SEED, PAIRED, Sample, grouped
+from .file_names import compact, listed, name_of, words
+from .name_labels import Label
+from .name_rule import NameLabels, read_names
+from .name_sides import DEPTHS
+from .text_index import TextIndex
+
+#: What two units may have in common, the surest first. A name counts with all its folders, with one, and with none.
+NAMES = ("path", "name in its folder", "name")
+SHORT_NAMES = tuple(f"short {way}" for way in NAMES)
+WAYS = ("id and prompt", "prompt", "id", *NAMES, *SHORT_NAMES)
+#: Ways that an answer mentions, in words that follow "by".
+WITHOUT_ADDED, CUT, IN_ORDER = (
+    "name without what one side adds",
+    "the beginning of a name that was cut",
+    "their order, since their numbers only count them",
+)
+UNCOUNTABLE = "the numbers of the files only count them, so they do not say which ones one side lacks"
+
+
+@dataclass(frozen=True, eq=False)
+class Unit:
+    """A prompt with its samples. `id` is a file's name if no prompt is known, without the seed if there are several
+    samples. `seeds` has None where nothing states a sample's seed. `keys` is what it is called in each of WAYS."""
+
+    id: str
+    samples: Sequence[Sample]
+    seeds: Sequence[int | None]
+    keys: dict[str, set[str]]
+
+
+Pair = tuple[Unit, Unit]
+
+
+@dataclass(frozen=True)
+class JointTable:
+    """The samples of two folders. Samples that belong together have the same id, and seeds that can be compared.
+    `pairs` are the units that belong together, in the base's order, and `alone` has each side's units without a
+    partner. `readings` says what was assumed about the names, a line each."""
+
+    sides: tuple[Sequence[Sample], Sequence[Sample]]
+    pairs: Sequence[Pair]
+    alone: tuple[Sequence[Unit], Sequence[Unit]]
+    readings: Sequence[str] = ()
+
+
+def own_table(samples: Sequence[Sample], most: int = 1) -> list[Sample]:
+    """The samples of one folder, with the prompts and seeds that their names give them. Up to `most` files whose names
+    differ only in their last number count as samples of one prompt."""
+    files = [sample.file for sample in samples]
+    reading = read_names([files])
+    if len(samples) <= most:
+        as_samples = read_names([files], grouped=True)
+        if len({label.prompt for label in as_samples.labels[0]}) == 1:
+            reading = as_samples
+    table = {}
+    for unit in _units(samples, reading.labels[0], reading, keep_ids=False):
+        for position, (sample, seed) in enumerate(zip(unit.samples, unit.seeds, strict=True)):
+            table[sample] = sample
+            if sample.only_named:
+                why = NAME + NO_SEED * (seed is None)
+                table[sample] = replace(sample, id=unit.id, seed=position if seed is None else seed, why=why)
+    return [table[sample] for sample in samples]
+
+
+def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable:
+    """Pair the samples of two folders, each of which has its own table."""
+    files = [sample.file for sample in base], [sample.file for sample in student]
+    known = _known_texts(base), _known_texts(student)
+    reading = read_names(files, known, grouped=_has_groups(base) or _has_groups(student))
+    base_units = _units(base, reading.labels[0], reading)
+    student_units = _units(student, reading.labels[1], reading)
+    if not reading.by_order:
+        pairs = _pair_by_keys(base_units, student_units)
+    elif len(base_units) == len(student_units):
+        pairs = dict.fromkeys(zip(_in_order(base_units), _in_order(student_units), strict=True), IN_ORDER)
+    else:
+        return _joined((base, student), [], (base_units, student_units), [UNCOUNTABLE])
+    partner = dict(pairs.keys())
+    paired = {*partner, *partner.values()}
+    alone = [unit for unit in base_units if unit not in paired], [unit for unit in student_units if unit not in paired]
+    lines = [*_examples(pairs), "" if reading.by_order else reading.line, _fits_several(*alone)]
+    in_order = [(unit, partner[unit]) for unit in base_units if unit in partner]
+    return _joined((base, student), in_order, alone, [line for line in lines if line])
+
+
+def paired_before(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable | None:
+    """The joint table of two saved results, by their ids alone. None unless they were paired by name before, with each
+    other or with a third result that both know."""
+    was_paired = [all(sample.why.startswith(PAIRED) for sample in side) for side in (base, student)]
+    if not any(was_paired) or not all(sample.only_named for sample in (*base, *student)):
+        return None
+    base_units, student_units = _units_by_id(base), _units_by_id(student)
+    pairs = [(unit, student_units[key]) for key, unit in base_units.items() if key in student_units]
+    smaller = min(len(base_units), len(student_units))
+    needed = smaller // 2 + 1 if all(was_paired) else smaller
+    if not pairs or len(pairs) < needed:
+        return None
+    only_base = [unit for key, unit in base_units.items() if key not in student_units]
+    only_student = [unit for key, unit in student_units.items() if key not in base_units]
+    return _joined((base, student), pairs, (only_base, only_student))
+
+
+def without_common_seed(base: Sequence[Sample], student: Sequence[Sample]) -> list[str]:
+    """The prompts that the two sides made from different noise, if most prompts are like that; else none."""
+    ids = {sample.id for sample in base} & {sample.id for sample in student}
+    same = {(sample.id, sample.seed) for sample in base} & {(sample.id, sample.seed) for sample in student}
+    apart = sorted(ids - {id for id, _ in same})
+    return apart if 2 * len(apart) > len(ids) else []
+
+
+# From samples to units
+
+
+def _known_texts(samples: Sequence[Sample]) -> set[str]:
+    """The ids and prompts that a manifest or a suite states."""
+    return {text for sample in samples if not sample.only_named for text in (sample.id, sample.prompt) if text}
+
+
+def _has_groups(samples: Sequence[Sample]) -> bool:
+    """Whether the folder's own table has several files for a prompt that only their names tell."""
+    files = {(sample.id, sample.file) for sample in samples if sample.only_named}
+    return len({id for id, _ in files}) < len(files)
+
+
+def _units(
+    samples: Sequence[Sample], labels: Sequence[Label], reading: NameLabels, keep_ids: bool = True
+) -> list[Unit]:
+    """The samples by prompt. With `keep_ids`, a unit whose samples agree on an id keeps that id."""
+    label_of = dict(zip(samples, labels, strict=True))
+
+    def prompt_of(sample: Sample) -> tuple[bool, str]:
+        return sample.only_named, label_of[sample].prompt or sample.file if sample.only_named else sample.id
+
+    units, files_with_id = [], Counter(sample.id for sample in samples)
+    for (only_named, prompt), group in grouped(samples, prompt_of).items():
+        same_group = len({sample.id for sample in group}) == 1 and files_with_id[group[0].id] == len(group)
+        keeps_id = same_group and (keep_ids or len(group) == 1)
+        id = group[0].id if keeps_id else prompt
+        seeds = [label_of[sample].seed for sample in group] if only_named else _stated_seeds(group)
+        units.append(Unit(id, group, seeds, _keys(id, group[0], label_of[group[0]], reading)))
+    return units
+
+
+def _units_by_id(samples: Sequence[Sample]) -> dict[str, Unit]:
+    units = {}
+    for id, group in grouped(samples, lambda sample: sample.id).items():
+        units[id] = Unit(id, group, [sample.seed if sample.states_seed else None for sample in group], {})
+    return units
+
+
+def _stated_seeds(samples: Sequence[Sample]) -> list[int | None]:
+    """The seeds of a known prompt's samples. ComfyUI's running number is not a seed."""
+    counted = all(name_of(sample.file).counted for sample in samples)
+    stated = [sample.why == MANIFEST or (sample.states_seed and not counted) for sample in samples]
+    return [sample.seed if is_stated else None for sample, is_stated in zip(samples, stated, strict=True)]
+
+
+def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[str, set[str]]:
+    """What a unit is called in each of WAYS. A stated id or prompt also counts as its name."""
+    prompt = compact(words(sample.prompt))
+    keys = {"id and prompt": {prompt and f"{id}\n{prompt}"}, "prompt": {prompt}}
+    keys["id"] = {sample.file if sample.only_named and not label.prompt else "" if sample.only_named else id}
+    stated = [] if sample.only_named else [text for text in (id, sample.prompt) if text]
+    for depth in range(len(DEPTHS)):
+        keys[NAMES[depth]] = {*label.keys[: depth + 1], *(compact(words(text)) for text in stated)}
+        keys[SHORT_NAMES[depth]] = {*label.short_keys[: depth + 1], *(reading.short_texts[text] for text in stated)}
+    return keys
+
+
+# From units to pairs
+
+
+def _pair_by_keys(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, str]:
+    """The units that fit only each other, each pair with the way that an answer should mention, or an empty text."""
+    pairs: dict[Pair, str] = {}
+    for ways, cut, mention in (WAYS[:6], False, ""), (SHORT_NAMES, False, WITHOUT_ADDED), (WAYS, True, CUT):
+        paired = {unit for pair in pairs for unit in pair}
+        if cut:  # a short name may be the beginning of many that have their partners already
+            base = [unit for unit in base if unit not in paired]
+            student = [unit for unit in student if unit not in paired]
+        for way in ways:
+            if paired.issuperset(base) or paired.issuperset(student):
+                return pairs
+            fitting = _fitting(base, student, way, cut)
+            fitting += [(unit, other) for other, unit in _fitting(student, base, way, cut)]
+            fitting = list(dict.fromkeys(fitting))
+            partners = Counter(unit for pair in fitting for unit in pair)
+            for pair in fitting:
+                if paired.isdisjoint(pair) and partners[pair[0]] == partners[pair[1]] == 1:
+                    pairs[pair] = mention
+                    paired.update(pair)
+    return pairs
+
+
+def _fitting(units: Sequence[Unit], others: Sequence[Unit], way: str, cut: bool = False) -> list[Pair]:
+    """Each unit with each of the others that is called the same in this way; if `cut`, whose name starts so."""
+    index = TextIndex((key, other) for other in others for key in other.keys[way])
+    look_up = index.starting_with if cut else index.equal_to
+    pairs = []
+    for unit in units:
+        for key in sorted(unit.keys[way]):
+            pairs += [(unit, other) for other in look_up(key)]
+    return list(dict.fromkeys(pairs))
+
+
+def _in_order(units: Sequence[Unit]) -> list[Unit]:
+    """Units whose names differ only in a running number or a time, in the order of that number."""
+    return sorted(units, key=lambda unit: min((len(key), key) for key in unit.keys["path"]))
+
+
+def _examples(pairs: dict[Pair, str]) -> list[str]:
+    """A line for each way of pairing that deserves a mention, with an example."""
+    lines = []
+    for mention, same in grouped(pairs, pairs.__getitem__).items():
+        if mention:
+            base, student = same[0]
+            lines.append(f"{len(same)} by {mention}, such as {base.samples[0].file} and {student.samples[0].file}")
+    return lines
+
+
+def _fits_several(base: Sequence[Unit], student: Sequence[Unit]) -> str:
+    """Why the first file is left alone whose name is on both sides; empty if there is none."""
+    for units, others in (base, student), (student, base):
+        for unit, pairs in grouped(_fitting(units, others, "name"), lambda pair: pair[0]).items():
+            if len(pairs) > 1:
+                files = listed([other.samples[0].file for _, other in pairs])
+                return f"{unit.samples[0].file} has no partner, since its name fits several files: {files}"
+    return ""
+
+
+# From pairs to the table
+
+
+def _joined(
+    sides: Sequence[Sequence[Sample]],
+    pairs: Sequence[Pair],
+    alone: Sequence[Sequence[Unit]],
+    readings: Sequence[str] = (),
+) -> JointTable:
+    """The table of these pairs. Samples that belong together get the same id, and seeds that can be compared."""
+    base_table: dict[Sample, Sample] = {}
+    student_table: dict[Sample, Sample] = {}
+    for base, student in pairs:
+        base_table |= _relabelled(base, base.id, student.seeds)
+        student_table |= _relabelled(student, base.id, base.seeds)
+    ids = {base.id for base, _ in pairs}
+    for table, units, side in (base_table, alone[0], "base"), (student_table, alone[1], "student"):
+        for unit in units:
+            table |= _relabelled(unit, f"{unit.id} ({side})" if unit.id in ids else unit.id)
+        ids |= {unit.id for unit in units}
+    joined = [base_table[sample] for sample in sides[0]], [student_table[sample] for sample in sides[1]]
+    return JointTable(joined, pairs, (alone[0], alone[1]), readings)
+
+
+def _relabelled(unit: Unit, id: str, partner_seeds: Sequence[int | None] = ()) -> dict[Sample, Sample]:
+    """A unit's samples under a new id. Without seeds of its own it gets its partner's; if neither has any, both number
+    their samples."""
+    seeds = list(unit.seeds)
+    if None in (*seeds, *partner_seeds):
+        known = seeds if None not in seeds else list(partner_seeds) if None not in partner_seeds else []
+        taken = set(known)
+        seeds = known + [seed for seed in range(len(seeds) + len(known)) if seed not in taken]
+    table = {}
+    for sample, seed, stated in zip(unit.samples, seeds, unit.seeds, strict=False):
+        why = PAIRED + NO_SEED * (stated is None) if sample.only_named else sample.why
+        table[sample] = replace(sample, id=id, seed=seed or 0, why=why)
+    return table

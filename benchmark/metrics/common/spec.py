@@ -1,0 +1,105 @@
+"""The row that describes a metric, and the confidence intervals that a row can choose from."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Literal
+
+from pdmd.errors import check_choices
+
+from ... import stats
+from .inputs import ClipsByPrompt, ClipView, FlowMeter, SampleView, SeedsView
+
+#: The range of this many values almost surely (97 %) holds their true median.
+FEWEST_FOR_RANGE = 6
+Direction = Literal["higher", "lower"]
+#: Maps one value per prompt to the interval of their mean.
+MeanInterval = Callable[[Sequence[float]], stats.Interval | None]
+
+
+@dataclass(frozen=True)
+class MetricSpec:
+    """A metric's row: what its numbers mean, what it needs, and how it is measured.
+
+    unit           the unit of its values
+    direction      which values are better
+    better, worse  words for a better and for a worse value
+    interval       the confidence interval of the mean over prompts; None for a metric of the set as a whole
+    scale          how two results are compared: by their difference, their ratio, or as shares of prompts
+    network        the network that it needs: one of features/weights.py, or "ocr" or "sprites", which need no download
+    world          True if only the built-in world has the metric, False if only that world lacks it
+    title          its name for people, if that is not simply its name
+    when_low       what a low value says about a sample. This makes the metric a guard: more motion or diversity is not
+                   a gain if a guard gets worse
+    ends           words for the first and the last prompt in pictures that are sorted by this metric. The first
+                   metric of a result that has these words sorts its pictures
+    needs_prompt   whether `of_sample` needs the prompt
+    everywhere     whether all suites measure `of_sample`, and not only the suites that name the metric
+    version        raise it if you change the metric's numbers, or cached scores are taken for the new ones
+
+    A row has at most one of three ways to measure. Metrics without any need more than one prompt, or two results.
+
+    of_sample      the value of one image or clip
+    of_seeds       the value of one prompt's images together
+    of_flow        makes the meter for one clip's optical flow. `details` returns what result.json says beside the mean
+    """
+
+    unit: str
+    direction: Direction
+    better: str
+    worse: str
+    interval: MeanInterval | None
+    scale: Literal["difference", "ratio", "share"] = "difference"
+    network: str | None = None
+    world: bool | None = None
+    title: str = ""
+    when_low: str = ""
+    ends: tuple[str, ...] = ()
+    of_sample: Callable[[SampleView], float] | None = None
+    needs_prompt: bool = False
+    everywhere: bool = True
+    version: int = 1
+    of_seeds: Callable[[SeedsView], float] | None = None
+    of_flow: Callable[[ClipView], FlowMeter] | None = None
+    details: Callable[[ClipsByPrompt], dict[str, Any]] | None = None
+
+    def __post_init__(self) -> None:
+        check_choices(self)
+
+    @property
+    def is_guard(self) -> bool:
+        return bool(self.when_low)
+
+    @property
+    def by_prompt(self) -> bool:
+        """Whether it is a mean over prompts, so that two results can be compared prompt by prompt."""
+        return self.interval is not None
+
+
+def bounded(low: float, high: float) -> MeanInterval:
+    """The interval of a mean over prompts that covers the truth most reliably (reports/gates).
+
+    It is Hall's, and ends at the smallest and largest value: for few prompts, the correction for skewness overshoots.
+    Fewer than FEWEST_FOR_RANGE prompts do not exclude a mean beyond their values. They get Student's interval, cut at
+    the metric's own limits.
+    """
+
+    def interval(values: Sequence[float]) -> stats.Interval | None:
+        few = len(values) < FEWEST_FOR_RANGE
+        whole = stats.t_interval(values) if few else stats.hall_interval(values)
+        least, most = (low, high) if few else (min(values), max(values))
+        return whole and replace(whole, low=max(least, whole.low), high=min(most, whole.high))
+
+    return interval
+
+
+def yes_or_no(values: Sequence[float]) -> stats.Interval | None:
+    """The interval of a share of prompts. Each value is 0 or 1, or between them if a prompt has several samples."""
+    return stats.wilson_interval(math.fsum(values), len(values))
+
+
+def share(values: Sequence[float]) -> stats.Interval | None:
+    """Like the other means. Equal values, mostly 1, say nothing about their spread: they count as yes or no."""
+    return yes_or_no(values) if len(set(values)) == 1 else bounded(0, 1)(values)

@@ -1,0 +1,1 @@
+"""Metrics of diversity besides the paper's two."""

@@ -1,0 +1,30 @@
+"""LPIPS: how much the images of one prompt differ from each other. One of the paper's four metrics.
+
+It is the mean LPIPS distance (features/lpips.py) over all pairs of a prompt's images, at their own size. Higher is more
+diverse.
+"""
+
+from __future__ import annotations
+
+import math
+
+from .common.arithmetic import pair_mean
+from .common.inputs import SeedsView
+from .common.spec import MetricSpec, bounded
+
+
+def lpips(samples: SeedsView) -> float:
+    return pair_mean(samples.network.distances(samples.images))
+
+
+SPEC = MetricSpec(
+    unit="mean distance of pairs",
+    direction="higher",
+    better="more diverse",
+    worse="less diverse",
+    interval=bounded(0, math.inf),
+    network="lpips_trunk",
+    title="LPIPS",
+    ends=("least diverse", "most diverse"),
+    of_seeds=lpips,
+)

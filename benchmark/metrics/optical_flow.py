@@ -1,0 +1,77 @@
+"""Optical flow: how much a clip moves. One of the paper's four metrics.
+
+It is the mean length of the flow vectors over all pixels and all pairs of consecutive frames, in pixels a frame. So it
+depends strongly on a clip's size and frame rate. The flow is RAFT's (features/raft.py); the paper's is UniMatch's.
+"""
+
+from __future__ import annotations
+
+import math
+import statistics
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+
+from .common.arithmetic import ONE_FRAME, finite, magnitude, mean, mean_over_prompts
+from .common.inputs import ClipsByPrompt, ClipView, PairFlow
+from .common.spec import MetricSpec, bounded
+
+#: The column of items.csv with the clip's value if blank frame pairs count as still.
+WITHOUT_BLANK = "optical_flow_without_blank"
+
+
+def mean_magnitude(flow: np.ndarray) -> float:
+    """Mean length of the vectors (H, W, 2), in pixels. Raises ValueError if a vector is not finite."""
+    return finite(float(magnitude(flow).mean(dtype=np.float64)), "mean flow")
+
+
+def clip_magnitude(pairs: Sequence[float]) -> float:
+    """Mean over a clip's frame pairs of their `mean_magnitude`, in pixels a frame. Raises ValueError for none."""
+    if not pairs:
+        raise ValueError(ONE_FRAME)
+    return finite(math.fsum(pairs) / len(pairs), "mean flow")
+
+
+class OpticalFlow:
+    """Measures the mean flow of one clip."""
+
+    def __init__(self, clip: ClipView) -> None:
+        self.clip = clip
+        self.lengths: list[float] = []
+        self.lengths_without_blank: list[float] = []
+
+    def add(self, pair: PairFlow) -> None:
+        if pair.stride != 1:
+            return
+        length = mean_magnitude(pair.flow)
+        self.lengths.append(length)
+        if pair.blank is not None:
+            self.lengths_without_blank.append(0.0 if pair.blank else length)
+
+    def value(self) -> float:
+        flow = clip_magnitude(self.lengths)
+        if self.lengths_without_blank:
+            self.clip.facts[WITHOUT_BLANK] = clip_magnitude(self.lengths_without_blank)
+        return flow
+
+
+def details(prompts: ClipsByPrompt) -> dict[str, Any]:
+    """The median over prompts, and the mean as a share of the frame's short side."""
+    prompt_means = [mean(clip.value for clip in clips) for clips in prompts]
+    per_short_side = mean_over_prompts(prompts, lambda clip: clip.value / clip.short_side)
+    return {"frame_stride": 1, "median": statistics.median(prompt_means), "per_short_side": per_short_side}
+
+
+SPEC = MetricSpec(
+    unit="pixels a frame",
+    direction="higher",
+    better="more motion",
+    worse="less motion",
+    interval=bounded(0, math.inf),
+    scale="ratio",
+    network="raft",
+    version=2,
+    of_flow=OpticalFlow,
+    details=details,
+)

@@ -1,0 +1,1 @@
+"""Metrics of whether a sample looks good and shows what it should."""

@@ -1,0 +1,47 @@
+"""Content: whether a student's samples look most like the base model's samples of the same prompt.
+
+For each prompt it is the share of the other prompts whose base samples are less similar, by DINOv2's embeddings of the
+middle frames: 1 is perfect, and 0.5 is chance. It needs both results.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from ..common.similarity import BySeed, by_cosines, seed_means
+from ..common.spec import MetricSpec, bounded
+from .dinov3_likeness import likeness
+
+#: Each prompt is compared with at most this many others, evenly spaced, so the time does not grow with their square.
+MOST_OTHERS = 1000
+TIE = 5e-7  # cosines that differ by less are equal
+
+
+def told_apart(student: Sequence[BySeed], base: Sequence[BySeed]) -> np.ndarray:
+    """The value of each prompt, float64 (n,). Samples of the same seed are compared only if there is no other seed."""
+    student_means, base_means = seed_means(student), seed_means(base)
+    same_prompt = np.empty(len(student))
+    for i, (student_seeds, base_seeds) in enumerate(zip(student, base, strict=True)):
+        several_seeds = len({*student_seeds, *base_seeds}) > 1
+        same_prompt[i] = likeness(student_seeds, base_seeds) if several_seeds else student_means[i] @ base_means[i]
+    others = np.linspace(0, len(student) - 1, min(len(student), MOST_OTHERS)).round().astype(int)
+
+    def wins_minus_losses(rows: np.ndarray, with_others: np.ndarray) -> np.ndarray:
+        wins = with_others < same_prompt[rows, None] - TIE
+        losses = with_others > same_prompt[rows, None] + TIE
+        return np.mean(1.0 * wins - losses, axis=1, where=rows[:, None] != others)
+
+    return 0.5 + by_cosines(student_means, base_means[others], wins_minus_losses) / 2
+
+
+SPEC = MetricSpec(
+    unit="share of the other prompts",
+    direction="higher",
+    better="more like the base",
+    worse="less like the base",
+    interval=bounded(0, 1),
+    network="dinov2",
+    when_low="the samples show what the base shows for other prompts",
+)

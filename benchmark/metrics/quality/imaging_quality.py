@@ -1,0 +1,22 @@
+"""Imaging quality: MUSIQ's score of a sample's frames (features/musiq.py), divided by 100, as in VBench."""
+
+from __future__ import annotations
+
+from ..common.inputs import SampleView
+from ..common.spec import MetricSpec, bounded
+
+
+def imaging_quality(sample: SampleView) -> float:
+    return sample.network.quality(sample.frames)
+
+
+SPEC = MetricSpec(
+    unit="MUSIQ's score / 100",
+    direction="higher",
+    better="better",
+    worse="worse",
+    interval=bounded(0, 1),
+    network="musiq",
+    when_low="frames are noisy, blurred or blocky",
+    of_sample=imaging_quality,
+)

@@ -1,0 +1,34 @@
+"""Coverage: how much of the reference a set reaches. It drops when modes are lost."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from .pairs import cosine_blocks
+
+NEIGHBOURS = 5  # as Naeem et al. recommend for coverage (arXiv 2002.09797)
+
+
+def neighbourhoods(reference: np.ndarray, neighbours: int) -> np.ndarray:
+    """The cosine (n,) of each row with its k-th nearest other row. Whatever is closer lies in its neighbourhood."""
+    place = -neighbours - 1  # the nearest row is the row itself
+    return np.concatenate(
+        [np.partition(block, place, axis=1)[:, place] for block in cosine_blocks(reference, reference)]
+    )
+
+
+def covered(reference: np.ndarray, samples: np.ndarray, neighbours: int = NEIGHBOURS) -> np.ndarray:
+    """For each row of the reference, whether a sample lies in its neighbourhood, bool (n,)."""
+    nearest = np.concatenate([block.max(1) for block in cosine_blocks(reference, samples)])
+    return nearest >= neighbourhoods(reference, neighbours) - 1e-6  # copies tie, up to rounding
+
+
+def coverage(reference: np.ndarray, samples: np.ndarray) -> float:
+    """The share of the reference's neighbourhoods that hold a sample (Naeem et al., arXiv 2002.09797)."""
+    return float(covered(reference, samples).mean())
+
+
+def expected_coverage(references: int, samples: int, neighbours: int) -> float:
+    """The coverage to expect if both sets are independent draws of one distribution (Naeem et al., lemma 2)."""
+    ranks = np.arange(1, neighbours + 1)
+    return float(1 - np.prod((references - ranks) / (references + samples - ranks)))

@@ -1,0 +1,17 @@
+"""Fréchet distance, as in FID: how far apart the means and covariances of two sets are."""
+
+from __future__ import annotations
+
+import numpy as np
+
+
+def frechet_distance(reference: np.ndarray, samples: np.ndarray) -> float:
+    """The squared Fréchet distance between Gaussians fitted to both sets, as in FID (arXiv 1706.08500). Small sets make
+    it larger, so read it against a second draw of the same size."""
+    means, roots = [], []
+    for vectors in reference.astype(np.float64), samples.astype(np.float64):
+        means.append(vectors.mean(0))
+        roots.append(np.linalg.qr(vectors - means[-1], mode="r") / np.sqrt(len(vectors) - 1))  # covariance = R^T R
+    overlap = np.linalg.svd(roots[0] @ roots[1].T, compute_uv=False).sum()
+    spread = (roots[0] ** 2).sum() + (roots[1] ** 2).sum() - 2 * overlap
+    return float(((means[0] - means[1]) ** 2).sum() + spread)

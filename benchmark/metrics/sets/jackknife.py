@@ -1,0 +1,73 @@
+"""Confidence intervals of the metrics of sets. The jackknife covers both sets, so it includes the reference's luck."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import numpy as np
+from scipy import special
+
+from ...stats import LEVEL, wilson_interval
+
+GROUPS = 20  # of the jackknife
+SUBSETS = 40  # random choices of groups, where the jackknife leaves out several
+QUANTILE = float(special.stdtrit(GROUPS - 1, (1 + LEVEL) / 2))
+SetMetric = Callable[[np.ndarray, np.ndarray], float]
+
+
+@dataclass(frozen=True)
+class Estimate:
+    """A value with its 95 % interval."""
+
+    value: float
+    low: float
+    high: float
+
+
+@dataclass(frozen=True)
+class Jackknife:
+    """Estimates a metric's error by computing it again without `left_out` of the GROUPS groups of both sets.
+
+    Row i belongs to group i mod GROUPS. So two sets from the same seeds lose the same seeds, and the difference of
+    their replicates is paired."""
+
+    left_out: int
+
+    def kept_groups(self) -> np.ndarray:
+        """For each replicate, which groups it keeps: bool (replicates, GROUPS)."""
+        if self.left_out == 1:
+            return ~np.eye(GROUPS, dtype=bool)
+        rng = np.random.default_rng(0)
+        return np.array([rng.permutation(GROUPS) >= self.left_out for _ in range(SUBSETS)])
+
+    def replicates(self, metric: SetMetric, reference: np.ndarray, samples: np.ndarray) -> np.ndarray:
+        """The metric (replicates,) on each choice of groups."""
+        reference_groups, sample_groups = np.arange(len(reference)) % GROUPS, np.arange(len(samples)) % GROUPS
+        values = []
+        for kept in self.kept_groups():
+            values.append(metric(reference[kept[reference_groups]], samples[kept[sample_groups]]))
+        return np.array(values)
+
+    def variance(self, replicates: np.ndarray) -> float:
+        """The variance of the metric on the whole sets (Shao and Wu, Annals of Statistics, 1989)."""
+        return float((GROUPS - self.left_out) / self.left_out * replicates.var())
+
+    def interval(self, value: float, replicates: np.ndarray, low: float = -np.inf) -> Estimate:
+        """A value with its symmetric interval, cut at the metric's lower limit."""
+        margin = QUANTILE * math.sqrt(self.variance(replicates))
+        return Estimate(value, max(low, value - margin), value + margin)
+
+    def share_interval(self, share: float, replicates: np.ndarray, rows: int) -> Estimate:
+        """The interval of a proportion, such as precision. Near 0 and 1 the jackknife underestimates the error, so the
+        result is at least as wide as Wilson's interval for `rows` independent samples."""
+        symmetric, wilson = self.interval(share, replicates), wilson_interval(share * rows, rows)
+        assert wilson  # a set is never empty
+        return Estimate(share, max(0.0, min(symmetric.low, wilson.low)), min(1.0, max(symmetric.high, wilson.high)))
+
+
+#: For the distances, which change smoothly with each row.
+SMOOTH = Jackknife(left_out=1)
+#: For metrics that count nearest neighbours. Leaving out one group overstates their error by up to a factor of two.
+COUNTING = Jackknife(left_out=8)

@@ -1,0 +1,38 @@
+"""Kernel distance, as in KID: how well a kernel test can tell a set from the reference."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from .pairs import cosine_blocks
+
+
+def _kernel_sum(a: np.ndarray, b: np.ndarray) -> float:
+    total = 0.0
+    for cosines in cosine_blocks(a, b):
+        base = 1 + cosines
+        total += (base * base * base).sum(dtype=np.float64)
+    return total
+
+
+def _kernel_mean_within(a: np.ndarray) -> float:
+    """The kernel's mean over pairs of different rows."""
+    diagonal = ((1 + (a * a).sum(1, dtype=np.float64)) ** 3).sum()
+    return float(_kernel_sum(a, a) - diagonal) / (len(a) * (len(a) - 1))
+
+
+def kernel_distance(reference: np.ndarray, samples: np.ndarray) -> float:
+    """1000 times the unbiased squared MMD with KID's kernel (1 + cosine)^3 (Bińkowski et al., arXiv 1801.01401). Its
+    expected value is 0 for two draws of one distribution, whatever their sizes."""
+    across = _kernel_sum(reference, samples) / (len(reference) * len(samples))
+    return 1000 * (_kernel_mean_within(reference) + _kernel_mean_within(samples) - 2 * across)
+
+
+def paired_kernel_distance(twins: np.ndarray, samples: np.ndarray) -> float:
+    """`kernel_distance` for two sets whose rows come from the same noises, in the same order.
+
+    It leaves out the kernel between each sample and its twin, which makes it unbiased (Gretton et al., JMLR 2012,
+    lemma 6). The luck of the noises then cancels as far as the samples resemble their twins."""
+    between_twins = ((1 + (twins * samples).sum(1, dtype=np.float64)) ** 3).sum()
+    across = float(_kernel_sum(twins, samples) - between_twins) / (len(samples) * (len(samples) - 1))
+    return 1000 * (_kernel_mean_within(twins) + _kernel_mean_within(samples) - 2 * across)

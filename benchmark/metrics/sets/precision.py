@@ -1,0 +1,14 @@
+"""Precision: how much of a set lies where the reference is. It drops when samples look strange."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from .coverage import NEIGHBOURS, neighbourhoods
+from .pairs import cosine_blocks
+
+
+def precision(reference: np.ndarray, samples: np.ndarray) -> float:
+    """The share of samples that lie in a neighbourhood of the reference (Kynkäänniemi et al., arXiv 1904.06991)."""
+    edges = neighbourhoods(reference, NEIGHBOURS) - 1e-6
+    return float(np.concatenate([(block >= edges).any(1) for block in cosine_blocks(samples, reference)]).mean())

@@ -1,0 +1,66 @@
+"""Every metric's row by name, and the groups of metrics that other code asks for."""
+
+from __future__ import annotations
+
+import math
+
+from . import dinov3_similarity, dynamic_degree, lpips, optical_flow
+from .common.spec import MetricSpec, bounded
+from .diversity import pictures_alike, prompts_alike, seeds_alike
+from .motion import camera_followed, steadiness
+from .quality import content, dinov3_likeness, imaging_quality, prompt_match, words_right
+from .world import factor_diversity, fidelity, frechet_sprites, sprites_distance, sprites_similarity
+
+METRICS = {
+    # The paper's four
+    "optical_flow": optical_flow.SPEC,
+    "dynamic_degree": dynamic_degree.SPEC,
+    "dinov3_similarity": dinov3_similarity.SPEC,
+    "lpips": lpips.SPEC,
+    # Others for any prompts
+    "words_right": words_right.SPEC,
+    "steadiness": steadiness.SPEC,
+    "prompt_match": prompt_match.SPEC,
+    "imaging_quality": imaging_quality.SPEC,
+    "dinov3_likeness": dinov3_likeness.SPEC,
+    "content": content.SPEC,
+    "prompts_alike": prompts_alike.SPEC,
+    "seeds_alike": seeds_alike.SPEC,
+    "pictures_alike": pictures_alike.SPEC,
+    "camera_followed": camera_followed.SPEC,
+    # The built-in world's
+    "fidelity": fidelity.SPEC,
+    "sprites_similarity": sprites_similarity.SPEC,
+    "sprites_distance": sprites_distance.SPEC,
+    "factor_diversity": factor_diversity.SPEC,
+    "frechet_sprites": frechet_sprites.SPEC,
+}
+# fmt: on
+#: What is assumed of a metric in a result by another version of pdmd.
+UNKNOWN_METRIC = MetricSpec("", "higher", "better", "worse", bounded(-math.inf, math.inf))
+
+PICTURES_ALIKE = "pictures_alike"  # comes from the images of all prompts together
+DIS = "_dis"  # ends the name of a metric that OpenCV's DIS has measured instead of RAFT
+#: Whether samples show their prompts: `fidelity` is for the embedded world, `prompt_match` for all others.
+COMPANIONS = "fidelity", "prompt_match"
+LIKENESS = "dinov3_likeness"
+SIMILARITY = "dinov3_similarity"  # how much a model's images look like each other: for the base, its likeness to itself
+CONTENT = "content", "prompts_alike", "seeds_alike"
+#: Metrics that need both results, each with the one by which a result says why it lacks what they need.
+STATED_BY = {LIKENESS: SIMILARITY} | dict.fromkeys(CONTENT, CONTENT[0])
+
+
+def spec(name: str) -> MetricSpec:
+    """What a metric is, by its full name."""
+    return METRICS.get(name.removesuffix(DIS), UNKNOWN_METRIC)
+
+
+def title(name: str) -> str:
+    """A metric's name for people, such as "optical flow (DIS)"."""
+    words = spec(name).title or name.removesuffix(DIS).replace("_", " ")
+    return f"{words} (DIS)" if name.endswith(DIS) else words
+
+
+def compares_seeds(name: str) -> bool:
+    """Whether a metric compares the samples of a prompt, so that one sample alone has no value."""
+    return spec(name).of_seeds is not None

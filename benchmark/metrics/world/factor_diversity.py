@@ -1,0 +1,77 @@
+"""Factor diversity: how evenly the samples of a prompt spread over the factors that the prompt leaves open.
+
+It is the mean normalised entropy of these factors, from 0 to 1.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+
+import numpy as np
+
+from pdmd.domains.open import Reader
+
+from ..common.arithmetic import mean
+from ..common.inputs import SeedsView
+from ..common.spec import MetricSpec, bounded
+
+
+def entropy(readings: Sequence[str | None], values: int) -> float:
+    """How evenly n readings of a factor spread over its `values` possible values, in [0, 1].
+
+    This is H / log(min(n, values)), with H the entropy of the shares. A reading that is not legible (None) counts as
+    the most common value, which gives the lowest result. Raises ValueError for fewer than two readings or values.
+    """
+    n = len(readings)
+    if min(n, values) < 2:
+        raise ValueError(f"{n} readings of a factor with {values} values have no spread")
+    counts = sorted(Counter(r for r in readings if r is not None).values())
+    counts[-1:] = [n - sum(counts[:-1])]
+    return max(0.0, -math.fsum(c / n * math.log(c / n) for c in counts) / math.log(min(n, values)))
+
+
+def expected_entropy(n: int, values: int) -> float:
+    """The expectation of `entropy` if the n readings are drawn evenly and independently: the score of a model without a
+    preference. It is a sum over the values, and the count of each value is binomial."""
+    from scipy.stats import binom  # slow to import, and only needed here
+
+    counts = np.arange(1, n + 1)
+    each = -(binom.pmf(counts, n, 1 / values) * counts / n * np.log(counts / n)).sum()
+    return values * float(each) / math.log(min(n, values))
+
+
+def factor_entropies(
+    readings: Sequence[Mapping[str, str | None]], stated: Iterable[str], values: Mapping[str, int]
+) -> dict[str, float]:
+    """The entropy of each factor that a prompt does not state, over the readings of its samples. `values` has the
+    number of possible values by factor. Raises ValueError for a prompt that states every factor."""
+    stated = set(stated)
+    entropies = {name: entropy([r[name] for r in readings], n) for name, n in values.items() if name not in stated}
+    if not entropies:
+        raise ValueError("the prompt leaves no factor open")
+    return entropies
+
+
+def open_entropies(reader: Reader, prompt: str, readings: Sequence[Mapping[str, str | None]]) -> dict[str, float]:
+    """The entropy of each factor that the prompt leaves open, over what the reader saw in the prompt's samples."""
+    choices = reader.choices(clips=True)
+    return factor_entropies(readings, reader.stated(prompt), {name: choices[name] for name in readings[0]})
+
+
+def factor_diversity(samples: SeedsView) -> float:
+    assert samples.reader
+    return mean(open_entropies(samples.reader, samples.prompt, samples.readings).values())
+
+
+SPEC = MetricSpec(
+    unit="normalised entropy",
+    direction="higher",
+    better="more diverse",
+    worse="less diverse",
+    interval=bounded(0, 1),
+    world=True,
+    ends=("least diverse", "most diverse"),
+    of_seeds=factor_diversity,
+)

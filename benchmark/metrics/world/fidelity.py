@@ -1,0 +1,30 @@
+"""Fidelity: the share of the factors that a prompt states, such as colour and direction, which the sample shows."""
+
+from __future__ import annotations
+
+from pdmd.domains.open import Reader, WorldReading
+
+from ..common.arithmetic import mean
+from ..common.spec import MetricSpec, share
+
+
+def fidelity(reader: Reader, prompt: str, reading: WorldReading, first_frame: str = "") -> float:
+    """The share of the factors stated by the prompt, and by the description of its first frame, that a reading shows.
+
+    Raises ValueError for a prompt that states nothing or does not belong to the embedded world.
+    """
+    stated = reader.stated(first_frame) | reader.stated(prompt)
+    if not stated:
+        raise ValueError("the prompt states no factor")
+    return mean([reader.fidelity(stated, reading)])
+
+
+SPEC = MetricSpec(
+    unit="share of stated factors",
+    direction="higher",
+    better="better",
+    worse="worse",
+    interval=share,
+    world=True,
+    when_low="what the prompt states is missing or wrong",
+)

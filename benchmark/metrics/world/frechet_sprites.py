@@ -1,0 +1,94 @@
+"""Fréchet distance of the built-in world: how far a model's samples, as a set, lie from the base model's.
+
+Both models sample the same prompts. The embeddings are those of the world's small encoder.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+from scipy import special
+
+from ... import stats
+from ..common.similarity import BySeed
+from ..common.spec import MetricSpec
+
+NAME = "frechet_sprites"
+GROUPS = 20  # of prompts, at most: the jackknife leaves out one at a time
+LEAST_PROMPTS = 4
+
+
+def with_deviations(samples: BySeed) -> np.ndarray:
+    """A prompt's embeddings (n, d), and beside them their deviations from their mean: (n, 2 d).
+
+    A model that always shows the same thing for a prompt looks like any other in the first half. In the second half
+    its deviations are zero.
+    """
+    x = np.stack([samples[seed] for seed in sorted(samples)])
+    return np.concatenate([x, x - x.mean(0)], axis=1)
+
+
+def frechet(x: np.ndarray, y: np.ndarray) -> float:
+    """Squared Frechet distance between the Gaussians fitted to x (n, d) and y (m, d):
+    |mean difference|^2 + tr(A + B - 2 (A B)^(1/2)), A and B the covariances (Dowson & Landau 1982).
+
+    With A = X^T X and B = Y^T Y, the trace of the root is the sum of the singular values of X Y^T. Those are also the
+    singular values of the product of the triangular factors of X and Y, which are small. So no root is taken of a
+    matrix that rounding may have made indefinite.
+    """
+    x, y = x.astype(np.float64), y.astype(np.float64)
+    means = x.mean(0) - y.mean(0)
+    a = (x - x.mean(0)) / np.sqrt(len(x) - 1)
+    b = (y - y.mean(0)) / np.sqrt(len(y) - 1)
+    small_a, small_b = np.asarray(np.linalg.qr(a, mode="r")), np.asarray(np.linalg.qr(b, mode="r"))
+    return float(means @ means + (a**2).sum() + (b**2).sum() - 2 * np.linalg.svdvals(small_a @ small_b.T).sum())
+
+
+def jackknife(groups: Sequence[np.ndarray], statistic: Callable[[np.ndarray], float]) -> tuple[float, stats.Interval]:
+    """A statistic of a set, without its bias, and its 95 % interval. The set consists of groups of indices.
+
+    Leaving out each group in turn shows the bias of order 1 / n (Quenouille). The same values give the standard error
+    and from it Student's interval.
+    """
+    g, everything = len(groups), np.concatenate(groups)
+    whole = statistic(everything)
+    parts = np.array([statistic(np.concatenate([*groups[:k], *groups[k + 1 :]])) for k in range(g)])
+    value = g * whole - (g - 1) * parts.mean()
+    half = special.stdtrit(g - 1, (1 + stats.LEVEL) / 2) * np.sqrt((g - 1) / g * ((parts - parts.mean()) ** 2).sum())
+    method = f"jackknife over {g} groups of prompts"
+    return float(value), stats.Interval(float(value - half), float(value + half), stats.LEVEL, method)
+
+
+@dataclass(frozen=True)
+class Distance:
+    """The distance without its bias, with its interval; and the plain estimate, over this many samples."""
+
+    value: float
+    interval: stats.Interval
+    biased: float
+    samples: int
+
+
+def frechet_sprites(model: Sequence[BySeed], base: Sequence[BySeed]) -> Distance:
+    """The distance between the embeddings of two models, which have the same prompts and seeds."""
+    x = np.concatenate([with_deviations(samples) for samples in model])
+    y = np.concatenate([with_deviations(samples) for samples in base])
+    prompt_of_row = np.repeat(np.arange(len(model)), [len(samples) for samples in model])
+    count = min(GROUPS, len(model))
+    groups = [np.flatnonzero(prompt_of_row % count == k) for k in range(count)]
+    value, interval = jackknife(groups, lambda rows: frechet(x[rows], y[rows]))
+    return Distance(value, interval, frechet(x, y), len(x))
+
+
+SPEC = MetricSpec(
+    unit="of the world's variance",
+    direction="lower",
+    better="nearer to the base model",
+    worse="further from the base model",
+    interval=None,
+    network="sprites",
+    world=True,
+    title="Fréchet distance",
+)

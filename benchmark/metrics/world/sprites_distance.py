@@ -1,0 +1,23 @@
+"""Sprites distance: `lpips` with the built-in world's small encoder in place of AlexNet."""
+
+from __future__ import annotations
+
+from ..common.arithmetic import pair_mean
+from ..common.inputs import SeedsView
+from ..common.spec import MetricSpec, bounded
+
+
+def sprites_distance(samples: SeedsView) -> float:
+    return pair_mean(samples.network.distances(samples.images))
+
+
+SPEC = MetricSpec(
+    unit="mean distance of pairs",
+    direction="higher",
+    better="more diverse",
+    worse="less diverse",
+    interval=bounded(0, 2),
+    network="sprites",
+    world=True,
+    of_seeds=sprites_distance,
+)

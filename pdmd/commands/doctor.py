@@ -1,0 +1,128 @@
+"""The command `pdmd doctor`: can this installation train and measure?"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+from importlib.util import find_spec
+from pathlib import Path
+
+import typer
+
+from pdmd.errors import first_line
+from pdmd.io.command import INSTALL
+
+PACKAGES = (
+    "torch",
+    "torchvision",
+    "diffusers",
+    "transformers",
+    "peft",
+    "timm",
+    "lpips",
+    "opencv-python-headless",
+    "av",
+)
+NEED_TORCH = ("packages", "device", "torchvision", "teacher")  # checks
+
+
+def doctor() -> None:
+    """Check the installation.
+
+    It shows versions and devices, runs the built-in teacher, writes and reads a video, and says which weights the
+    benchmark has.
+    """
+    from pdmd.benchmark.features import weights
+
+    passed = check()
+    if weights.can_run():  # the commands need torch, too
+        print(
+            "\nWeights for metrics. Where there are none, the command below gets them, and so does pdmd bench --fetch:"
+        )
+        print(*weights.overview(), sep="\n")
+    if not passed:
+        raise typer.Exit(1)
+
+
+def check() -> bool:
+    """Run all checks and print one line for each. Returns whether all passed."""
+    checks: dict[str, Callable[[], str]] = {
+        "python": lambda: sys.version.split()[0],
+        "packages": _packages,
+        "device": _device,
+        "torchvision": _torchvision,
+        "teacher": _teacher,
+        "video": _video,
+        "disk": lambda: f"{shutil.disk_usage('.').free / 2**30:.0f} GiB free here",
+    }
+    if find_spec("torch") is None:
+        print(f"none  torch        pdmd compare works without it; for the rest, in a clone: {INSTALL}")
+        for name in NEED_TORCH:
+            del checks[name]
+    passed = True
+    for name, run in checks.items():
+        try:
+            print(f"ok    {name:12} {run()}")
+        except Exception as error:  # any error is a finding
+            passed = False
+            print(f"FAIL  {name:12} {type(error).__name__}: {first_line(error)}")
+    return passed
+
+
+def _packages() -> str:
+    import importlib.metadata
+
+    return ", ".join(f"{name} {importlib.metadata.version(name)}" for name in PACKAGES)
+
+
+def _device() -> str:
+    import torch
+
+    from pdmd.teachers.interface import OLD_DRIVER
+
+    names = [torch.cuda.get_device_name(i) for i in range(torch.cuda.device_count())]
+    if not names and torch.backends.cuda.is_built() and _driver_sees_gpu():
+        raise RuntimeError(f"torch cannot use this machine's GPU; {OLD_DRIVER}")
+    return ", ".join(names) if names else f"CPU, {torch.get_num_threads()} threads"
+
+
+def _driver_sees_gpu() -> bool:
+    """Whether NVIDIA's driver has a GPU that the user has not hidden."""
+    if os.environ.get("CUDA_VISIBLE_DEVICES") in ("", "-1") or not shutil.which("nvidia-smi"):
+        return False
+    listing = subprocess.run(["nvidia-smi", "--list-gpus"], capture_output=True, text=True, timeout=30)
+    return listing.stdout.startswith("GPU ")
+
+
+def _torchvision() -> str:
+    import torch
+    from torchvision.models.optical_flow import raft_large
+
+    loaded = torch._C._dispatch_has_kernel("torchvision::nms")
+    operators = "" if loaded else "; its compiled operators do not load, but pdmd does not need them"
+    return f"{raft_large.__name__} imports{operators}"
+
+
+def _teacher() -> str:
+    from pdmd.sample import Guided
+    from pdmd.teachers.load import load_teacher
+
+    teacher = load_teacher("sprites")
+    pixels = Guided(teacher, steps=2).generate(["a red circle"], [0], 1)
+    return f"sprites generates {pixels.shape[2]} x {pixels.shape[3]} pixels; sha256 {teacher.identity()['sha256'][:12]}"
+
+
+def _video() -> str:
+    import numpy as np
+
+    from pdmd.media import read_video, write_video
+
+    with tempfile.TemporaryDirectory() as folder:
+        path = Path(folder) / "clip.mp4"
+        write_video(path, np.full((5, 64, 64, 3), 128, np.uint8), 8)
+        video = read_video(path)
+    return f"wrote and read H.264: {len(video.frames)} frames at {float(video.fps or 0):g} fps"

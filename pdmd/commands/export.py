@@ -1,0 +1,48 @@
+"""The command `pdmd export`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from pdmd.errors import UserError, visible
+
+
+def export(
+    model: Annotated[str, typer.Argument(metavar="RUN", help="A finished run, or a student's folder.")],
+    to: Annotated[Path, typer.Argument(metavar="DIR", help="The folder to write.")],
+    format: Annotated[
+        str, typer.Option(help="diffusers: a pipeline with whole experts; lora: a file for each expert; onnx: graphs.")
+    ] = "diffusers",
+    result: Annotated[
+        list[Path] | None,
+        typer.Option(metavar="<path>", help="A result.json of its benchmark, for the model card; repeatable."),
+    ] = None,
+    device: Annotated[str, typer.Option(help="Where adapters are merged, in torch's names: cpu, cuda.")] = "cpu",
+    dtype: Annotated[str, typer.Option(help="Precision of whole experts: float32 or bfloat16.")] = "float32",
+) -> None:
+    """Write a student for other programs.
+
+    It becomes a diffusers pipeline, LoRA files, or ONNX graphs for browsers.
+    """
+    from pdmd.export.formats import check, check_result
+    from pdmd.export.formats import export as export_student
+    from pdmd.io.progress import announce
+    from pdmd.teachers import compute_in
+
+    check(model, to, format)
+    if format == "onnx" and (result or dtype != "float32"):
+        raise UserError("--format onnx: graphs are float32 and have no model card; leave out --dtype and --result")
+    compute = compute_in(device, dtype)
+    announce(f"exporting {model}")
+
+    from pdmd.benchmark.report.markdown import table
+    from pdmd.benchmark.results.result import load
+
+    results = {path: load(path / "result.json" if path.is_dir() else path) for path in result or []}
+    for path, measured in results.items():
+        check_result(model, path, measured.generation.get("model", {}))
+    tables = [table([measured]) for measured in results.values()]
+    print(visible(export_student(model, to, format, tables, compute)))

@@ -1,0 +1,133 @@
+"""The command `pdmd sample`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from pdmd.errors import UserError, check_number, visible
+from pdmd.io.files import check_place
+
+if TYPE_CHECKING:
+    from pdmd.sample import Model
+    from pdmd.teachers.sources.names import Outline
+
+#: The samples on an unconditional model's sheet, and in each of its rows.
+SHEET, ROW = 64, 8
+
+
+def sample(
+    model: Annotated[str, typer.Argument(help="A run's folder, a student's folder or a teacher.")],
+    prompt: Annotated[str | None, typer.Option(help="What to show; unconditional models take none.")] = None,
+    image: Annotated[Path | None, typer.Option(help="The first frame, for an image-to-video model.")] = None,
+    seed: Annotated[
+        list[int] | None,
+        typer.Option(metavar="N", help="The noise's seed; repeat it for a contact sheet.  [0]"),
+    ] = None,
+    out: Annotated[Path | None, typer.Option(help=".mp4, or .png for an image or a contact sheet.")] = None,
+    frames: Annotated[int | None, typer.Option(help="1 makes an image.  [the model's default]")] = None,
+    steps: Annotated[int | None, typer.Option(help="A teacher's sampling steps.")] = None,
+    guidance: Annotated[float | None, typer.Option(help="A teacher's guidance weight w.")] = None,
+    negative_prompt: Annotated[
+        str | None, typer.Option(help="What guidance steers away from.  [the family's default]")
+    ] = None,
+    device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu",
+    dtype: Annotated[
+        str | None, typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
+    ] = None,
+) -> None:
+    """Make clips or images from a prompt.
+
+    Unconditional models, such as google/ddpm-cifar10-32, take no prompt and make a sheet of 64 samples. For the teacher
+    mixture and its students, a picture shows 3,000 samples.
+    """
+    from pdmd.teachers import compute_in
+    from pdmd.teachers.sources.names import find_model, outline
+
+    source = find_model(model)
+    unconditional = source.is_unconditional
+    seeds = seed or list(range(SHEET if unconditional else 1))
+    if prompt and unconditional:
+        raise UserError(f"{model} makes images without a prompt: leave out --prompt")
+    if prompt is None and not (source.is_mixture or unconditional):
+        raise UserError("--prompt is missing; say what the sample shows")
+    prompt = prompt or ""
+    for number in seeds:
+        check_number("--seed", number, 0, 2**62)
+    check_number("--frames", frames)
+    check_number("--steps", steps, 1, 1000)
+    check_number("--guidance", guidance, 0, 1000)
+    if image and not image.exists():
+        raise UserError(f"--image {image} does not exist")
+    if expected := outline(source):
+        _output(expected, prompt, image, frames, len(seeds), out)  # before minutes of loading
+    compute = compute_in(device, dtype)
+
+    from pdmd.io.progress import add_bar, announce, progress_bars
+    from pdmd.media import contact_sheet, read_video, write_png, write_video
+    from pdmd.sample import Sampler, load_source
+
+    announce(f"loading {model}")
+    loaded = load_source(source, steps, guidance, compute, negative_prompt)
+    path = _output(loaded, prompt, image, frames, len(seeds), out)
+    images = None if image is None else [read_video(image).frames[0]] * len(seeds)
+    if source.is_mixture and not seed:
+        from pdmd.modes import plot_samples
+
+        plot_samples(loaded, path)
+        print(visible(path))
+        return
+    if unconditional and len(seeds) > 1:
+        _write_sheet(loaded, seeds, frames, path)
+        print(visible(path))
+        return
+    with progress_bars() as bars:
+        if isinstance(loaded, Sampler):
+            loaded.progress = add_bar(bars, f"sampling {loaded.name}, step")
+        pixels = loaded.generate([prompt] * len(seeds), seeds, frames, images)
+    if len(seeds) > 1:
+        scale = max(1, 128 // pixels.shape[2])  # small frames are enlarged, to be seen
+        write_png(path, contact_sheet(list(pixels), columns=min(5, pixels.shape[1]), scale=scale))
+    elif pixels.shape[1] == 1:
+        write_png(path, pixels[0, 0])
+    else:
+        write_video(path, pixels[0], loaded.fps)
+    print(visible(path))
+
+
+def _write_sheet(model: Model, seeds: list[int], frames: int | None, path: Path) -> None:
+    """Write an unconditional model's images for these seeds into one picture, a row at a time."""
+    from pdmd.io.progress import add_bar, progress_bars
+    from pdmd.media import image_grid, write_png
+
+    images = []
+    with progress_bars() as bars:
+        progress = add_bar(bars, f"sampling {model.name}, image")
+        for start in range(0, len(seeds), ROW):
+            progress(start, len(seeds))
+            row = seeds[start : start + ROW]
+            images += list(model.generate([""] * len(row), row, frames)[:, 0])
+        progress(len(seeds), len(seeds))
+    write_png(path, image_grid(images, min(ROW, len(seeds)), scale=max(1, 96 // len(images[0]))))
+
+
+def _output(
+    model: Outline | Model, prompt: str, image: Path | None, frames: int | None, samples: int, out: Path | None
+) -> Path:
+    """The file for the samples of a prompt. Raises UserError if the model cannot make them, or not in such a file."""
+    from pdmd.domains import domain_of
+
+    if model.first_frames != (image is not None):
+        needs = "needs a first frame: give --image FILE" if model.first_frames else "takes no --image"
+        raise UserError(f"model {model.name} {needs}")
+    domain_of(model.domain).check_prompts([prompt], "--prompt")
+    what, suffix = ("an image", ".png") if samples > 1 or (frames or model.frames) == 1 else ("a clip", ".mp4")
+    path = out or Path(f"sample{suffix}")
+    if path.suffix != suffix:
+        raise UserError(f"--out {path}: {what} needs {suffix}")
+    if not path.parent.is_dir():
+        raise UserError(f"--out {path}: there is no folder {path.parent}")
+    check_place("--out", path)
+    return path

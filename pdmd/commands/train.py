@@ -1,0 +1,315 @@
+"""The command pdmd train, which cli.py puts on the command line."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from collections.abc import Sequence
+from contextlib import AbstractContextManager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from pdmd.errors import INTERRUPTED, Stopped, UserError, visible
+from pdmd.plan import METHODS
+from pdmd.teachers import UNCONDITIONAL
+
+if TYPE_CHECKING:
+    from pdmd.config import Config
+    from pdmd.run import Run
+    from pdmd.teachers import Teacher
+    from pdmd.train import Task
+
+#: The averaged weights start as the teacher's. A run gets a warning if they would end with a larger share of them.
+MOST_OF_START = 0.1
+
+
+def train(
+    method: Annotated[str | None, typer.Option(help=f"{', '.join(METHODS)}.  [the recipe's]")] = None,
+    teacher: Annotated[
+        str | None,
+        typer.Option(
+            help="sprites, sprites-i2v, mixture, or a diffusers folder or hub id of Wan, Qwen-Image, Z-Image, "
+            "FLUX.2-klein or an unconditional U-Net.  [sprites]"
+        ),
+    ] = None,
+    recipe: Annotated[
+        Path | None, typer.Option(help="A TOML file of settings, or paper for the paper's settings.  [the teacher's]")
+    ] = None,
+    student: Annotated[
+        str | None, typer.Option(help="full, or lora: adapters on the teacher's weights.  [the recipe's]")
+    ] = None,
+    fake: Annotated[
+        str | None, typer.Option(help="full or lora, for the fake-score network F.  [the recipe's]")
+    ] = None,
+    device: Annotated[str | None, typer.Option(help="The torch device: cpu, cuda, cuda:1.  [cpu]")] = None,
+    set_: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--set", metavar="KEY=VALUE", help="Override a setting of the recipe (docs/settings.md); repeatable."
+        ),
+    ] = None,
+    out: Annotated[Path | None, typer.Option(help="The run's folder.  [runs/TEACHER-METHOD]")] = None,
+    resume: Annotated[
+        bool,
+        typer.Option(
+            "--resume", help="Resume the run in --out. To train a finished run longer, add --set generator_steps=N."
+        ),
+    ] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Estimate the run's memory, time and cost without training.")
+    ] = False,
+    gpus: Annotated[
+        int, typer.Option(min=1, metavar="N", help="With --dry-run: the number of GPUs to estimate for.")
+    ] = 1,
+    processes: Annotated[
+        int, typer.Option(min=1, metavar="N", help="Train in N processes on this machine, each with a GPU of its own.")
+    ] = 1,
+    json: Annotated[
+        Path | None, typer.Option(help="With --dry-run: write its numbers as JSON to this file; - is standard output.")
+    ] = None,
+) -> None:
+    """Distil a teacher into a few-step student.
+
+    With --processes, or under torchrun, the processes share the batch and the weights.
+    """
+    if json and not dry_run:
+        raise UserError("--json writes the numbers of --dry-run; those of a run are in its metrics.jsonl")
+    options = {"student": student, "fake": fake, "device": device}
+    overrides = [*(f"{key}={value}" for key, value in options.items() if value), *(set_ or [])]
+    if not dry_run:
+        _check_not_under_srun()
+    if dry_run:
+        gpus = max(gpus, processes)
+    elif processes > 1 and "LOCAL_RANK" not in os.environ:
+        from pdmd.distributed.launcher import launch
+
+        raise typer.Exit(launch(sys.argv[1:], processes))
+    with _processes():
+        if resume:
+            if out is None:
+                raise UserError("--resume needs --out, the folder of the run to resume")
+            if method or recipe:
+                raise UserError("--resume takes the run's own settings; leave out --method and --recipe")
+            if not (out / "config.json").is_file():
+                raise UserError(f"{out} is not a run folder: it has no config.json")
+            _go_on(out, teacher, overrides)
+            return
+        from pdmd.config import make_config
+        from pdmd.io.files import as_json, check_new, check_place, json_output
+        from pdmd.teachers.sources.names import RUNS, check_name, check_planned
+
+        # Most bad input is refused before torch is loaded.
+        if teacher:
+            (check_planned if dry_run else check_name)(teacher)
+        if not dry_run:
+            check_new(out) if out else check_place("--out", RUNS, folder=True)
+        config = make_config(method, teacher, recipe, overrides)
+        if not dry_run:
+            if gpus > 1:
+                from pdmd.memory.advice import many_gpus
+
+                print(f"--gpus only counts with --dry-run. {many_gpus(gpus)}")
+            _begin(config, out, recipe)
+            return
+        with json_output(json) as write:
+            write(as_json(_dry_run(config, gpus)))
+
+
+def _dry_run(config: Config, gpus: int) -> dict[str, Any]:
+    """Print what a run would need, and return the numbers."""
+    from pdmd.distributed import processes
+    from pdmd.memory import advice, sizes
+    from pdmd.teachers.sources.names import is_unconditional
+    from pdmd.teachers.sources.published import HUB_IDS
+
+    processes.check_shares(config.batch, config.context, gpus)
+    if is_unconditional(config.teacher):
+        from pdmd.memory import unet
+
+        if gpus > 1:
+            raise UserError(f"the dry run times {config.teacher} on one device of this machine: leave out --gpus")
+        needs = unet.figures(config)
+        print(unet.dry_run(config, needs))
+        return needs
+    known = {hub_id: name for name, hub_id in HUB_IDS.items()}  # of these nothing is downloaded
+    size = sizes.find_size(known.get(config.teacher, config.teacher))
+    print(advice.dry_run(size, config, gpus))
+    if line := advice.free_student(config):
+        print(line, file=sys.stderr)
+    return advice.figures(size, config, gpus)
+
+
+def _check_not_under_srun() -> None:
+    """Raises UserError if srun started several copies of this command. Each would train the whole run by itself."""
+    tasks = os.environ.get("SLURM_STEP_NUM_TASKS", "1")
+    if tasks != "1" and "WORLD_SIZE" not in os.environ:
+        raise UserError(
+            f"srun started {tasks} tasks, and each would train alone; for one run use srun --ntasks-per-node=1 "
+            "torchrun ... -m pdmd train (docs/teachers.md), for separate runs set WORLD_SIZE=1"
+        )
+
+
+def _processes() -> AbstractContextManager[None]:
+    """Under torchrun: its processes joined, so that one of them reports an error for all. It loads torch."""
+    if "WORLD_SIZE" not in os.environ:
+        return contextlib.nullcontext()
+    from pdmd.distributed import processes
+
+    return processes.joined()
+
+
+def _begin(config: Config, out: Path | None, recipe: Path | None) -> None:
+    """Train a new run."""
+    print(visible(f"loading {config.teacher}"))  # it takes a while
+    from pdmd.distributed import processes
+    from pdmd.recipes import find_recipe
+    from pdmd.run import Run, new_folder
+    from pdmd.teachers.sources.names import RUNS
+
+    task = _load(config, folder=out or RUNS)  # before the folder is made: bad input leaves nothing behind
+    run = Run.create(processes.broadcast(out or new_folder(config)), task.config)
+    _train(run, task, False, find_recipe(recipe, config.teacher).name, recipe)
+
+
+def _go_on(folder: Path, teacher: str | None, overrides: Sequence[str]) -> None:
+    """Train an interrupted run to its end, or a finished run further. `teacher` is where its teacher lies now."""
+    from pdmd.config import resume_changes
+
+    changes = ({"teacher": teacher} if teacher else {}) | resume_changes(overrides)
+    print(visible(f"loading {folder}"))
+    from pdmd.run import Run
+    from pdmd.teachers.sources.model_files import has_student
+    from pdmd.training.checkpoints import last_step
+    from pdmd.training.resume import amended
+
+    with contextlib.closing(Run.reopen(folder)) as run:
+        config = amended(run, changes)
+        if has_student(run.student) and config.generator_steps == run.config.generator_steps:
+            print(visible(f"{folder} is finished: its student is {run.student}"))
+            print(f"to train it further, add --set generator_steps=N with N above {config.generator_steps}")
+            return
+        task = _load(config, str(run.begun_with.get("prompts", "")), checkpointed=last_step(run.checkpoints) > 0)
+        _train(run, task, True, "its own settings")
+
+
+def _load(config: Config, begun: str = "", folder: Path | None = None, checkpointed: bool = False) -> Task:
+    """The teacher and the prompts, after a look at whether the run fits this machine. `begun` is that of `Batches`, and
+    a new run has a `folder`."""
+    import torch
+
+    from pdmd.distributed import processes
+    from pdmd.memory import advice
+    from pdmd.memory.estimate import read_prompts
+    from pdmd.memory.sizes import read_size
+    from pdmd.prompt_files.prompt_summary import short_warning
+    from pdmd.teachers import check_device
+    from pdmd.teachers.sources.names import needs_few_steps
+    from pdmd.train import prepare
+    from pdmd.training.schedule import share_of_start
+
+    def warn(text: str) -> None:
+        print(f"warning: {visible(text)}")
+
+    if config.teacher == "mixture":  # on its tiny networks two threads mostly wait for each other
+        torch.set_num_threads(1)
+    check_device(config.device)
+    for model in filter(needs_few_steps, (config.teacher, *config.lora_files)):
+        warn(f"{model} is distilled already and needs few steps; distil its base model instead")
+    if not begun and (share := share_of_start(config)) > MOST_OF_START:
+        warn(
+            f"the run is short for ema={config.plan().ema:g}: {share:.0%} of the exported weights would be the "
+            "teacher's; add --set ema=0, or train more steps"
+        )
+    size = read_size(config.teacher)
+    if warning := size and advice.check(size, config):
+        warn(warning)
+    if folder and config.device == "cpu" and config.teacher != "mixture" and torch.cuda.is_available():
+        print("a GPU stands idle: add --device cuda to train on it")
+    if folder and size:
+        for line in advice.outlook(size, config):
+            print(line)
+        if student := advice.free_student(config):
+            print(student)
+        for warning in filter(None, (advice.check_disk(size, config, folder), advice.check_download(size, config))):
+            warn(warning)
+        if config.prompts and size.domain == "open" and (warning := short_warning(read_prompts(config.prompts))):
+            warn(warning)
+    worth_tuning = bool(folder and size and config.tune and advice.long_run_seconds(size, config))
+    tune = (lambda text: print(visible(text))) if processes.broadcast(worth_tuning) else None
+    if tune and size and not processes.any_rank(not advice.should_keep_attention(size, config)):
+        config = replace(config, keep_attention=True)
+        print("there is room to keep attention's output: training with keep_attention=true")
+    task = prepare(config, warn, begun, checkpointed, tune)
+    if size:
+        task.teacher.roomy = advice.holds_all(size, config)
+    return task
+
+
+def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | None = None) -> None:
+    """Train to the end, with a bar. `settings` says where the run's settings come from."""
+    from rich.progress import TextColumn
+
+    from pdmd import train as trainer
+    from pdmd.distributed import processes
+    from pdmd.io.progress import add_joint_bar, log_line, progress_bars
+    from pdmd.training.schedule import stage_name
+
+    config = task.config
+    print(visible(f"training {config.method} from {config.teacher} into {run.folder}, by {settings}"))
+    if config.fake == "full" and config.plan().has_fake:
+        print(f"the critic F is trained in full, at a learning rate of {config.fake_lr:g}")
+    with progress_bars(processes.rank() > 0, TextColumn("{task.fields[figures]}")) as progress:
+        bar, moved = progress.add_task("starting", total=config.generator_steps, figures=""), ""
+
+        def report(step: int, total: int, stage: int, row: dict[str, float]) -> None:
+            nonlocal moved
+            moved = f"  moved {row['moved']:.0%}" if "moved" in row else moved
+            name, loss = ("F", row["fake_loss"]) if "fake_loss" in row else ("error", row["gradient"])
+            figures = f"{name} {loss:.3f}  |g| {row['gradient_norm']:.3f}{moved}"
+            if "probe/fidelity" in row:
+                figures += f"  fidelity {row['probe/fidelity']:.2f}  distance {row['probe/distance']:.2f}"
+            progress.update(bar, completed=step, total=total, description=f"{stage_name(stage)}, step", figures=figures)
+
+        def warn(text: str) -> None:
+            log_line(progress, f"warning: {text}")
+
+        try:
+            trainer.train(
+                run, task, resume, report, warn, partial(add_joint_bar, progress), partial(log_line, progress)
+            )
+        except (trainer.Interrupted, Stopped) as stop:
+            progress.stop()
+            if processes.rank() == 0:
+                where = f"interrupted at step {stop}" if isinstance(stop, trainer.Interrupted) else "interrupted"
+                print(f"{where}; go on with: pdmd train --resume --out {visible(run.folder)}", file=sys.stderr)
+            raise typer.Exit(INTERRUPTED) from None
+    if processes.rank() == 0:
+        _say_what_next(run, task.teacher, recipe)
+
+
+def _say_what_next(run: Run, teacher: Teacher, recipe: Path | None) -> None:
+    """Print where the finished student is, and commands to try with it."""
+    from pdmd.domains import domain_of
+
+    print(f"student: {visible(run.student)}")
+    sample = f'pdmd sample {run.folder} --prompt "..."'
+    models = f"--model {run.folder} --with-teacher"
+    if teacher.domain == "mixture":
+        from pdmd import modes
+
+        print(f"samples: {modes.plot_run(run.folder)}")
+        commands = modes.next_commands(run.folder, run.config.method, recipe)
+    elif teacher.domain == UNCONDITIONAL:
+        commands = [f"pdmd sample {run.folder} --out sheet.png", f"pdmd bench {models}"]
+    elif teacher.first_frames:
+        frames = "" if domain_of(teacher.domain).renderer else " --first-frames DIR"
+        commands = [f"{sample} --image FILE", f"pdmd bench --suite motion-i2v {models}{frames}"]
+    else:
+        suite = "motion" if teacher.frames > 1 else "diversity"
+        commands = [sample, f"pdmd bench --suite {suite} {models}"]
+    print("next:   ", "\n         ".join(map(visible, commands)))

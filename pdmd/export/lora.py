@@ -1,0 +1,55 @@
+"""Exports a LoRA student as LoRA files for diffusers, PEFT, ComfyUI and other programs."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from pdmd.export.stored import Export, base_of, read_change
+from pdmd.teachers.runtime.lora import FineTune
+from pdmd.teachers.sources.model_files import read_student
+from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.students.pipeline_students import (
+    save_lora,
+)
+
+#: A LoRA file is written with the names of so many programs, at most.
+COPIES = 4
+
+
+def as_lora(source: ModelSource) -> Export:
+    """Write a LoRA student's files. It needs only small files of their base. Raises UserError if that is gone."""
+    student = source.student
+    assert student
+    assert student.lora
+    teacher, on = base_of(source, whole=False), student.lora.on
+    files = [source.whole() / file for file in student.lora.files]
+    changes = [read_change(file, teacher.experts[0].state_dict()) for file in files]
+    teacher.merged = [FineTune({}, {}) for _ in teacher.experts]
+    for base, change in zip(on, changes, strict=True):
+        teacher.merged[base].others.update(change.others)
+    size = sum(file.stat().st_size for file in files)
+    merged = any(change.others for change in changes)  # into whole differences, for ComfyUI
+
+    def write(to: Path) -> None:
+        save_lora(teacher, changes, on, student, to)
+        _write_for_peft(to)
+
+    return Export(write, (2 + merged) * size, COPIES * size)
+
+
+def _write_for_peft(folder: Path) -> None:
+    """Write the adapter of each expert again, as a folder for `PeftModel.from_pretrained`."""
+    from peft import LoraConfig
+    from safetensors.torch import load_file, save_file
+
+    student = read_student(folder)
+    for name in student.lora.files if student.lora else ():
+        tensors = {key.removeprefix("transformer."): x for key, x in load_file(folder / name).items()}
+        if not all(".lora_" in key for key in tensors):
+            continue  # PEFT has no differences of whole parameters
+        to = folder / f"{Path(name).stem}_peft"
+        to.mkdir()
+        save_file({f"base_model.model.{key}": x for key, x in tensors.items()}, to / "adapter_model.safetensors")
+        rank = len(next(x for key, x in tensors.items() if ".lora_A." in key))
+        layers = sorted({key.partition(".lora_")[0] for key in tensors})
+        LoraConfig(r=rank, lora_alpha=rank, target_modules=layers).save_pretrained(str(to))

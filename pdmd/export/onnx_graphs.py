@@ -1,0 +1,124 @@
+"""Writes a Wan model as ONNX graphs, for browsers and other runtimes. docs/export.md shows how to sample with them."""
+
+from __future__ import annotations
+
+import json
+import logging
+import warnings
+from collections.abc import Mapping
+from pathlib import Path
+
+import torch
+from torch import Tensor, nn
+
+from pdmd.errors import UserError
+from pdmd.io.files import without_path
+from pdmd.sample import Guided, Sampler, Student
+from pdmd.teachers.families.wan import Wan
+from pdmd.teachers.runtime.lora import plain
+
+#: Says how to sample: the noise levels, the graph of each step, guidance, and the shape of a latent.
+MODEL = "model.json"
+
+
+class VelocityGraph(nn.Module):
+    """v of a noisy latent x (1, z, t, h, w) at noise level t (1,), without guidance."""
+
+    def __init__(self, teacher: Wan, net: nn.Module) -> None:
+        super().__init__()
+        self.net, self._velocity = net, teacher.velocity
+
+    def forward(self, x: Tensor, t: Tensor, prompt: Tensor) -> Tensor:
+        return self._velocity(self.net, x, t, prompt)
+
+
+class TextEncoderGraph(nn.Module):
+    """The condition (1, length, width) of token numbers (1, length), with zeros after the end mark."""
+
+    def __init__(self, encoder: nn.Module, padding: int) -> None:
+        super().__init__()
+        self.encoder, self.padding = encoder, padding
+
+    def forward(self, tokens: Tensor) -> Tensor:
+        mask = tokens != self.padding
+        return self.encoder(tokens, mask.long()).last_hidden_state.float() * mask[..., None]
+
+
+class DecoderGraph(nn.Module):
+    """Frames (1, 3, frames, height, width) in [-1, 1] of a clean latent x."""
+
+    def __init__(self, teacher: Wan) -> None:
+        super().__init__()
+        self.vae, self._denormalised = teacher.pipeline.vae, teacher.denormalised
+
+    def forward(self, x: Tensor) -> Tensor:
+        return self.vae.decode(self._denormalised(x), return_dict=False)[0]
+
+
+def write(model: Sampler, folder: Path) -> None:
+    """Write a model's graphs, its tokenizer and MODEL into a folder. Raises UserError for any other family than Wan's
+    text to video."""
+    write_experts(model, folder)
+    write_shared(model, folder)
+
+
+def write_experts(model: Sampler, folder: Path) -> None:
+    """Write what a student does not share with its teacher: the graphs expert_1, expert_2 ..., and MODEL."""
+    teacher = model.teacher
+    if type(teacher) is not Wan:
+        raise UserError(f"{model.name}: only a text-to-video Wan can become ONNX graphs")
+    if isinstance(model, Student):
+        nets, grid, expert_of_step, guidance = model.experts, model.grid, model.expert_of_step, 1.0
+    elif isinstance(model, Guided) and len(teacher.experts) == 1:
+        nets, grid, guidance = teacher.experts, teacher.grid(model.steps), teacher.weights[0]
+        expert_of_step = [0] * model.steps
+    else:
+        raise UserError(f"{model.name} has several networks with separate guidance weights: export a student of it")
+    x = torch.zeros(1, *teacher.shape(teacher.frames))
+    prompt = teacher.encode([""])
+    for k, net in enumerate(nets, start=1):
+        save(
+            VelocityGraph(teacher, plain(net)),
+            {"x": x, "t": torch.ones(1), "prompt": prompt},
+            folder / f"expert_{k}.onnx",
+        )
+    about = {
+        "format": 1,
+        "name": model.name,
+        "grid": list(grid),
+        "experts": [k + 1 for k in expert_of_step],
+        "guidance": guidance,
+        "negative_prompt": teacher.no_prompt,
+        "latent": list(x.shape[1:]),
+        "fps": teacher.fps,
+        "model": without_path(model.identity),
+    }
+    (folder / MODEL).write_text(json.dumps(about, indent=1) + "\n")
+
+
+def write_shared(model: Sampler, folder: Path) -> None:
+    """Write what a teacher and its students share: the text encoder, the decoder, and the tokenizer."""
+    teacher = model.teacher
+    assert isinstance(teacher, Wan)
+    tokenizer = teacher.pipeline.tokenizer
+    tokens = tokenizer([""], padding="max_length", max_length=teacher.length, return_tensors="pt").input_ids
+    save(
+        TextEncoderGraph(teacher.pipeline.text_encoder, tokenizer.pad_token_id),
+        {"tokens": tokens},
+        folder / "prompt.onnx",
+    )
+    save(DecoderGraph(teacher), {"x": torch.zeros(1, *teacher.shape(teacher.frames))}, folder / "pixels.onnx")
+    tokenizer.backend_tokenizer.save(str(folder / "tokenizer.json"))  # pads to the length of its last call
+
+
+def save(module: nn.Module, inputs: Mapping[str, Tensor], path: Path) -> None:
+    """Write a module as a graph for inputs of these shapes."""
+    logging.getLogger("onnxscript").setLevel(logging.ERROR)  # it warns of each operation that it leaves as it is
+    with torch.no_grad(), warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # torch's own, about its own code
+        program = torch.onnx.export(
+            module.eval(), tuple(inputs.values()), dynamo=True, verbose=False, input_names=list(inputs),
+            output_names=["out"],
+        )  # fmt: skip
+    assert program
+    program.save(path)

@@ -1,0 +1,221 @@
+"""Unconditional U-Nets in diffusers' format, such as google/ddpm-cifar10-32: no prompts, and pixels for latents.
+
+ddpm_schedule.py turns their predictions into velocities. ddpm_students.py writes and reads their students.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import torch
+from diffusers import UNet2DModel
+from torch import Tensor, nn
+
+from pdmd.distributed import processes
+from pdmd.errors import UserError, first_line
+from pdmd.flow import time_grid
+from pdmd.io.checksums import json_sha256, known_sha256
+from pdmd.io.files import parse_json, refuse_pointers
+from pdmd.teachers.families.ddpm_schedule import Schedule, radius
+from pdmd.teachers.interface import UNCONDITIONAL, Compute, Lora, Prompts, Teacher, check_device
+from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.pipeline_folder import fetch, variant
+
+#: The most steps of a student. Its time embedding is rewritten for its scheduler, which needs independent embeddings.
+MOST_STEPS = 16
+WEIGHTS = "diffusion_pytorch_model*"
+SCHEDULER = "scheduler_config.json"
+
+
+class Ddpm(Teacher):
+    """A U-Net with its noise schedule. Latents are the pixels, (n, channels, H, W) from -1 to 1. `folder` is where its
+    weights are, and `spec` what `load_teacher` finds it by."""
+
+    domain = UNCONDITIONAL
+    frames = 1
+    fps = 1
+    guidance = 1.0
+    steps = 50  # as diffusers' DDIMPipeline
+    shift = 1.0
+
+    def __init__(self, unet: Any, schedule: Schedule, spec: str, folder: Path, compute: Compute) -> None:
+        self.unet, self.schedule, self.compute = unet.eval().requires_grad_(False), schedule, compute
+        self.spec, self.name, self.folder = spec, Path(spec).name, folder
+        self.device = torch.device(compute.device)
+
+    def on_device(self, unet: Any) -> Any:
+        """The U-Net, ready to run. In bfloat16 its convolutions are faster with the channels last."""
+        if self.compute.checkpointing:
+            unet.enable_gradient_checkpointing()
+        if self.compute.dtype == "bfloat16" and processes.world_size() == 1:  # FSDP shards only contiguous weights
+            unet.to(memory_format=torch.channels_last)
+        if self.compute.compile:
+            unet.compile()
+        return unet.to(self.device)
+
+    def frozen(self, unet: Any) -> Any:
+        """A U-Net that is not trained, on the device and in the run's precision."""
+        return self.on_device(nn.Module.to(unet, getattr(torch, self.compute.dtype)))
+
+    @cached_property
+    def _frozen(self) -> Any:
+        return self.frozen(copy.deepcopy(self.unet))  # students start from the float32 weights
+
+    def shape(self, frames: int) -> tuple[int, ...]:
+        if frames != 1:
+            raise UserError(f"{self.name} makes single images, not {frames} frames")
+        return (self.unet.config.in_channels, *image_size(self.unet.config))
+
+    def grid(self, steps: int) -> tuple[float, ...]:
+        return time_grid(steps, self.shift)
+
+    def from_noise(self, z: Tensor, t: float) -> Tensor:
+        return radius(t) * z
+
+    def check_student(self, grid: Sequence[float], lora: bool) -> None:
+        if lora:
+            raise UserError(f"teacher {self.name} is a U-Net and takes no LoRA: leave student and fake at full")
+        most = min(MOST_STEPS, self.unet.config.block_out_channels[0] // 4)
+        if len(grid) - 1 > most:
+            raise UserError(f"a student of {self.name} can have at most {most} steps, not {len(grid) - 1}")
+        if grid[1] >= self.schedule.top:
+            raise UserError(
+                f"the student's second step starts at noise level {grid[1]:.3f}, but {self.name} cannot tell levels "
+                f"above {self.schedule.top:.3f} apart; lower shift or steps"
+            )
+
+    def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:
+        return self.on_device(copy.deepcopy(self.unet).requires_grad_(True))
+
+    def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Any) -> Tensor:
+        levels = t.float().view(-1, 1, 1, 1)
+        with torch.autocast(self.device.type, torch.bfloat16, enabled=self.compute.dtype == "bfloat16"):
+            output = net(x / radius(levels), self.schedule.timesteps(t), return_dict=False)[0]
+        return self.schedule.velocity(output.float().contiguous(), x, levels)
+
+    @torch.no_grad()
+    def guided(self, x: Tensor, t: Tensor, cond: Any) -> Tensor:
+        """The teacher's own velocity. There are no prompts, so there is no guidance."""
+        return self.velocity(self._frozen, x, t, cond)
+
+    def encode(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None = None) -> Tensor:
+        return torch.zeros(len(prompts), 1)
+
+    def decode(self, x: Tensor) -> np.ndarray:
+        pixels = (x.detach().float().cpu() / 2 + 0.5).clamp(0, 1).mul(255).round().byte()
+        return pixels.expand(-1, 3, -1, -1).permute(0, 2, 3, 1)[:, None].contiguous().numpy()
+
+    def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
+        return Prompts([""])
+
+    def identity(self) -> dict[str, Any]:
+        return {"kind": "teacher", "family": "ddpm", "path": str(self.folder), "sha256": self._sha256}
+
+    @cached_property
+    def _sha256(self) -> str:
+        """One hash over the weights and the schedule. Levels are rounded because CPUs differ in their last digits."""
+        weights = [known_sha256(file) for file in weight_files(part_folder(self.folder, "unet"))]
+        return json_sha256([weights, self.schedule.prediction, self.schedule.levels[::100].round(3).tolist()])
+
+
+def image_size(config: Any) -> tuple[int, int]:
+    """The height and width of a U-Net's images."""
+    size = config.sample_size
+    return (size, size) if isinstance(size, int) else (size[0], size[1])
+
+
+def part_folder(folder: Path, part: str) -> Path:
+    """The folder of a pipeline's part. Early pipelines, google/ddpm-cifar10-32 among them, have no subfolders."""
+    return folder / part if (folder / part).is_dir() else folder
+
+
+def weight_files(folder: Path) -> list[Path]:
+    """The files that diffusers loads a U-Net from: safetensors if there are any."""
+    return sorted(folder.glob(f"{WEIGHTS}.safetensors")) or sorted(folder.glob(f"{WEIGHTS}.bin"))
+
+
+def check_compute(name: str, compute: Compute) -> None:
+    """Raises UserError if the device is not available, and for settings that only transformers have."""
+    check_device(compute.device)
+    if compute.offload or compute.attention != Compute.attention:
+        raise UserError(f"{name} is a U-Net: leave out offload and attention")
+
+
+def check_unet(config: Any, where: object) -> None:
+    """Raises UserError unless the U-Net makes grey or RGB images of a stated size from noise and a timestep alone."""
+    if config.sample_size is None:
+        problem = "states no sample_size; add the side of its images to its config.json"
+    elif config.in_channels not in (1, 3) or config.out_channels != config.in_channels:
+        problem = f"takes {config.in_channels} channels and returns {config.out_channels}; pdmd needs 1 or 3 for both"
+    elif config.num_class_embeds or config.class_embed_type:
+        problem = "takes class labels; pdmd distils U-Nets without conditions"
+    elif config.time_embedding_type != "positional":
+        problem = f"has a {config.time_embedding_type} time embedding; pdmd needs a positional one"
+    else:
+        return
+    raise UserError(f"the U-Net of {where} {problem}")
+
+
+def read_unet(folder: Path) -> Any:
+    """The U-Net in a folder, in float32. Raises UserError if its files are missing or damaged."""
+    files = weight_files(folder)
+    if not files:
+        raise UserError(f"{folder} has no weights of a U-Net (diffusion_pytorch_model.safetensors): download it again")
+    refuse_pointers(files)
+    try:
+        unet, loaded = UNet2DModel.from_pretrained(
+            folder, variant=variant(folder), use_safetensors=files[0].suffix != ".bin", output_loading_info=True
+        )
+        if loaded["missing_keys"]:
+            raise ValueError(f"it has no {min(loaded['missing_keys'])}")
+    except Exception as error:  # whatever a damaged folder makes diffusers raise
+        raise UserError(f"cannot load the U-Net in {folder}, try to download it again: {first_line(error)}") from None
+    check_unet(unet.config, folder)
+    return unet.eval().requires_grad_(False)
+
+
+def read_schedule(folder: Path, side: int | None) -> Schedule:
+    """The schedule of the pipeline in a folder; see `Schedule.read`. Raises UserError if it cannot be read."""
+    path = part_folder(folder, "scheduler") / SCHEDULER
+    try:
+        return Schedule.read(parse_json(path.read_bytes()), side)
+    except (OSError, ValueError, TypeError, RuntimeError, UserError) as error:
+        raise UserError(f"cannot read {path}: {first_line(error)}") from None
+
+
+def load(source: ModelSource, compute: Compute) -> Ddpm:
+    """The teacher in a folder or on the hub. Raises UserError if it cannot be loaded, and for a student."""
+    if source.student:
+        raise UserError(
+            f"{source.name} is a student and only works at its own steps; to train it further, name its teacher and "
+            f"add --set start_from={source.name}"
+        )
+    check_compute(source.name, compute)
+    folder = source.folder if source.folder.exists() else _download(source.name)
+    unet = read_unet(part_folder(folder, "unet"))
+    return Ddpm(unet, read_schedule(folder, max(image_size(unet.config))), source.spec, folder, compute)
+
+
+def blank(spec: str, compute: Compute) -> Ddpm:
+    """A teacher of the same size with random weights, to measure time and memory. Downloads only small files. Raises
+    UserError if they cannot be read."""
+    check_compute(spec, compute)
+    folder = Path(spec) if Path(spec).exists() else fetch(spec, ["*.json"])
+    try:
+        with torch.random.fork_rng(devices=()):
+            unet = UNet2DModel.from_config(UNet2DModel.load_config(part_folder(folder, "unet")))
+    except (OSError, ValueError, TypeError) as error:
+        raise UserError(f"cannot read the configuration of {spec}: {first_line(error)}") from None
+    check_unet(unet.config, spec)
+    return Ddpm(unet, read_schedule(folder, max(image_size(unet.config))), spec, folder, compute)
+
+
+def _download(hub_id: str) -> Path:
+    """The folder of a model on the hub. Many repositories hold their weights twice; one copy is fetched."""
+    folder = fetch(hub_id, ["*.json", f"*{WEIGHTS}.safetensors"])
+    return folder if weight_files(part_folder(folder, "unet")) else fetch(hub_id, [f"*{WEIGHTS}.bin"])

@@ -1,0 +1,92 @@
+"""FLUX.2-klein-base: text to image, 4B and 9B."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+import torch
+from diffusers import Flux2KleinPipeline
+from diffusers.pipelines.flux2.pipeline_flux2_klein import compute_empirical_mu
+from torch import Tensor, nn
+
+from pdmd.flow import time_grid
+from pdmd.teachers.families.images import PATCH, ImageTeacher, pack, unpack
+from pdmd.teachers.families.pipeline import ComfyUI
+from pdmd.teachers.runtime.embeddings import Rows
+from pdmd.teachers.sources.model_files import Settings
+from pdmd.teachers.sources.published import PUBLISHED
+
+
+class Flux2Klein(ImageTeacher):
+    """A FLUX.2-klein teacher. Its time shift depends on the number of steps."""
+
+    family = "flux2-klein"
+    pipeline_class = Flux2KleinPipeline
+    text_width = "joint_attention_dim"
+    adapted_layers = (
+        r"transformer_blocks\.\d+\.(attn\.(to_(q|k|v|out\.0)|add_(q|k|v)_proj|to_add_out)|ff(_context)?\.linear_(in|out))"
+        r"|single_transformer_blocks\.\d+\.attn\.(to_qkv_mlp_proj|to_out)"
+    )
+    comfyui_prefix = "transformer."
+    template_tokens = 12
+    stock_dtype = "torch.bfloat16"  # the stock pipeline does not convert latents for its autoencoder
+
+    @property
+    def is_9b(self) -> bool:
+        return self.pipeline.transformer.config.num_attention_heads > 24
+
+    @property
+    def licence(self) -> str:  # type: ignore[override]
+        """The 4B model has Apache's licence, the 9B model one for non-commercial use."""
+        return "other" if self.is_9b else "apache-2.0"
+
+    @property
+    def comfyui(self) -> ComfyUI:
+        """The 9B model has a larger text encoder."""
+        text = "qwen_3_8b_fp8mixed.safetensors" if self.is_9b else "qwen_3_4b.safetensors"
+        return ComfyUI(text, "flux2", "flux2-vae.safetensors", "EmptyFlux2LatentImage")
+
+    @staticmethod
+    def defaults(pipeline: Any) -> Settings:
+        base = PUBLISHED["flux.2-klein-base-4b"].settings
+        return replace(base, guidance=1.0, steps=4) if pipeline.config.get("is_distilled") else base
+
+    @property
+    def stock_arguments(self) -> dict[str, Any]:
+        return super().stock_arguments | {"max_sequence_length": self.length}
+
+    @property
+    def shift(self) -> float:
+        return self._shift(self.steps)
+
+    def _shift(self, steps: int) -> float:
+        if self.settings.shift or not self.pipeline.scheduler.config.use_dynamic_shifting:
+            return super().shift
+        return math.exp(compute_empirical_mu(math.prod(side // self.multiple for side in self.size), steps))
+
+    def grid(self, steps: int) -> tuple[float, ...]:
+        return time_grid(steps, self._shift(steps))
+
+    def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Tensor) -> Tensor:
+        one = x[:1, :, 0, ::PATCH, ::PATCH]  # positions are the same for all samples
+        ids = self.pipeline._prepare_latent_ids(one), self.pipeline._prepare_text_ids(cond[:1])
+        image, text = (x.to(self.device) for x in ids)
+        made = self.run(net, pack(x), encoder_hidden_states=cond, timestep=t, img_ids=image, txt_ids=text)
+        return unpack(made, x.shape)
+
+    def embed(self, prompts: list[str]) -> list[Rows]:
+        made, _ = self.pipeline.encode_prompt(
+            prompts, self.pipeline.text_encoder.device, max_sequence_length=self.length
+        )
+        return [{"embeds": embeds.float()} for embeds in made]
+
+    def collate(self, rows: Sequence[Rows]) -> Tensor:
+        return torch.stack([row["embeds"] for row in rows])
+
+    def denormalised(self, x: Tensor) -> Tensor:
+        vae = self.pipeline.vae
+        std = (vae.bn.running_var + vae.config.batch_norm_eps).sqrt()
+        return unpack(pack(x) * std + vae.bn.running_mean, x.shape)[:, :, 0]

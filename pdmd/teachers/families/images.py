@@ -1,0 +1,75 @@
+"""What the teachers of single images have in common: size and time shift."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, ClassVar
+
+from diffusers.pipelines.qwenimage.pipeline_qwenimage import calculate_shift
+from torch import Tensor
+
+from pdmd.errors import UserError
+from pdmd.flow import time_grid
+from pdmd.teachers.families.pipeline import PipelineTeacher, check_size
+from pdmd.teachers.sources.model_files import Settings
+
+#: The side of the square of latent pixels that becomes one token.
+PATCH = 2
+
+
+def pack(x: Tensor) -> Tensor:
+    """Latents (n, z, 1, h, w) as tokens (n, h/2 w/2, 4 z), each a patch of 2 x 2."""
+    n, z, _, h, w = x.shape
+    patches = x.view(n, z, h // PATCH, PATCH, w // PATCH, PATCH).permute(0, 2, 4, 1, 3, 5)
+    return patches.reshape(n, h // PATCH * (w // PATCH), z * PATCH**2)
+
+
+def unpack(tokens: Tensor, shape: Sequence[int]) -> Tensor:
+    """Tokens (n, h/2 w/2, 4 z) as latents of shape (n, z, 1, h, w)."""
+    n, z, _, h, w = shape
+    patches = tokens.view(n, h // PATCH, w // PATCH, z, PATCH, PATCH).permute(0, 3, 1, 4, 2, 5)
+    return patches.reshape(n, z, 1, h, w)
+
+
+class ImageTeacher(PipelineTeacher):
+    """A teacher of single images. Latents are (z, 1, height / 8, width / 8)."""
+
+    #: How many latent pixels the transformer takes as the channels of one: those of a patch, if latents are packed.
+    packed: ClassVar[int] = PATCH**2
+
+    def __init__(self, pipeline: Any, name: str, folder: Path, settings: Settings) -> None:
+        """Raises UserError if the size does not fit, or the transformer's channels."""
+        super().__init__(pipeline, name, folder, settings)
+        self.multiple = pipeline.vae_scale_factor * PATCH
+        check_size(self)
+        z, taken = self.shape(1)[0], pipeline.transformer.config.in_channels / self.packed
+        if z != taken:
+            raise UserError(f"{folder}: the autoencoder has {z} latent channels, the transformer takes {taken:g}")
+
+    @property
+    def shift(self) -> float:
+        """The scheduler's own; exp(mu) where its shift grows with the number of tokens."""
+        config = self.pipeline.scheduler.config
+        if self.settings.shift or not config.use_dynamic_shifting:
+            return super().shift
+        tokens = math.prod(side // self.multiple for side in self.size)
+        mu = calculate_shift(
+            tokens, config.base_image_seq_len, config.max_image_seq_len, config.base_shift, config.max_shift
+        )
+        return {"exponential": math.exp(mu), "linear": mu}[config.time_shift_type]
+
+    def grid(self, steps: int) -> tuple[float, ...]:
+        """The shifted grid, stretched so that its last point before 0 is the scheduler's `shift_terminal`."""
+        times = time_grid(steps, self.shift)
+        terminal = self.pipeline.scheduler.config.shift_terminal
+        if not terminal or steps == 1 or self.settings.shift:
+            return times
+        stretch = (1 - terminal) / (1 - times[-2])
+        return (*(1 - (1 - t) * stretch for t in times[:-1]), 0.0)
+
+    def shape(self, frames: int) -> tuple[int, ...]:
+        if frames != 1:
+            raise UserError(f"frames {frames}: teacher {self.name} makes single images")
+        return super().shape(frames)

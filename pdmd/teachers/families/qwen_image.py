@@ -1,0 +1,87 @@
+"""Qwen-Image: text to image, with guidance that keeps the length of the conditional prediction."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import torch
+from diffusers import QwenImagePipeline
+from torch import Tensor, nn
+
+from pdmd.errors import UserError
+from pdmd.flow import guide
+from pdmd.teachers.families.images import PATCH, ImageTeacher, pack, unpack
+from pdmd.teachers.families.pipeline import ComfyUI
+from pdmd.teachers.runtime.embeddings import Rows, Text
+from pdmd.teachers.sources.model_files import Settings
+from pdmd.teachers.sources.published import PUBLISHED
+
+
+def guide_rescaled(v_cond: Tensor, v_uncond: Tensor, w: float) -> Tensor:
+    """The standard form, each token (..., channels) rescaled to the length of the conditional one's
+    (`true_cfg_scale` of diffusers' QwenImagePipeline)."""
+    v = guide(v_cond, v_uncond, w)
+    return v * (v_cond.norm(dim=-1, keepdim=True) / v.norm(dim=-1, keepdim=True))
+
+
+class QwenImage(ImageTeacher):
+    """A Qwen-Image teacher. The packing of latents stays in here."""
+
+    family = "qwen-image"
+    pipeline_class = QwenImagePipeline
+    template_tokens = 5  # those behind the prompt
+    unstated_prompt = " "
+    prompts_at_once = 64
+    text_width = "joint_attention_dim"
+    comfyui = ComfyUI(
+        "qwen_2.5_vl_7b_fp8_scaled.safetensors", "qwen_image", "qwen_image_vae.safetensors", "EmptySD3LatentImage"
+    )
+    adapted_layers = (
+        r"transformer_blocks\.\d+\."
+        r"(attn\.(to_(q|k|v|out\.0)|add_(q|k|v)_proj|to_add_out)|(img|txt)_mlp\.net\.(0\.proj|2))"
+    )
+
+    def __init__(self, pipeline: Any, name: str, folder: Path, settings: Settings) -> None:
+        super().__init__(pipeline, name, folder, settings)
+        z, net = pipeline.vae.config.z_dim, pipeline.transformer.config
+        if z != net.out_channels:
+            raise UserError(
+                f"{folder}: the autoencoder has {z} latent channels, the transformer makes {net.out_channels}"
+            )
+        if net.guidance_embeds:
+            raise UserError(f"{folder}: a transformer that takes its guidance as an input is not supported")
+
+    @staticmethod
+    def defaults(pipeline: Any) -> Settings:
+        return PUBLISHED["qwen-image"].settings
+
+    @property
+    def stock_arguments(self) -> dict[str, Any]:
+        return {"height": self.size[0], "width": self.size[1], "true_cfg_scale": 1.0}
+
+    def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Text) -> Tensor:
+        return unpack(self._tokens(net, x, t, cond), x.shape)
+
+    def _tokens(self, net: nn.Module, x: Tensor, t: Tensor, cond: Text) -> Tensor:
+        """The velocity as the network gives it, packed, float32."""
+        patches, length = (1, x.shape[-2] // PATCH, x.shape[-1] // PATCH), cond.embeds.shape[1]
+        return self.run(
+            net,
+            pack(x),
+            timestep=t,
+            encoder_hidden_states=cond.embeds,
+            encoder_hidden_states_mask=torch.arange(length, device=x.device) < cond.lengths.to(x.device)[:, None],
+            img_shapes=[[patches]] * len(x),
+        )
+
+    def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Text) -> Tensor:
+        if w == 1:
+            return self.velocity(net, x, t, cond)
+        none = self._tokens(net, x, t, self.unprompted(len(x)))
+        v = guide_rescaled(self._tokens(net, x, t, cond), none, w)
+        return unpack(v, x.shape)
+
+    def embed(self, prompts: list[str]) -> list[Rows]:
+        embeds, masks = self.pipeline._get_qwen_prompt_embeds(prompts, device=self.pipeline.text_encoder.device)
+        return [{"embeds": e[m][: self.length].float()} for e, m in zip(embeds, masks.bool(), strict=True)]

@@ -1,0 +1,193 @@
+"""Wan text-to-video pipelines: Wan2.1, Wan2.2 with its two experts, Wan2.2-TI2V-5B, and `sprites`."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, ClassVar
+
+import torch
+from diffusers import FlowMatchEulerDiscreteScheduler, WanPipeline
+from torch import Tensor, nn
+from torch.nn.functional import pad
+
+from pdmd.errors import UserError
+from pdmd.flow import guide, shift_of
+from pdmd.teachers.families.pipeline import ComfyUI, PipelineTeacher, check_size
+from pdmd.teachers.runtime.embeddings import Rows
+from pdmd.teachers.sources.model_files import Settings
+from pdmd.teachers.sources.published import PUBLISHED, Blueprint
+
+#: The transformer's clock: it takes 1000 t.
+CLOCK = 1000.0
+#: The time shift of the schedulers in Wan's diffusers folders. TI2V-5B's has 5, as its makers do.
+FOLDER_SHIFT = 3.0
+
+
+def scheduler_shift(pipeline: Any) -> float:
+    """The time shift that a Wan pipeline's scheduler has: Euler's `shift`, or UniPC's `flow_shift`."""
+    config = pipeline.scheduler.config
+    return float(config.get("shift") or config.flow_shift)
+
+
+def settings_of(pipeline: Any, names: Sequence[str]) -> Settings:
+    """The settings of the published model that a pipeline is, of these names. One of another size has those of the
+    first that is built alike, without the negative prompt of Wan's makers. The shift of its own scheduler holds if it
+    is not the one of Wan's folders."""
+    net = {"num_attention_heads": pipeline.transformer.config.num_attention_heads}
+    own = Blueprint("", dict(pipeline.config), net, {}, {}, {}).alike
+    models = {PUBLISHED[name].blueprint.alike: PUBLISHED[name].settings for name in names}
+    if own in models:
+        return models[own] if scheduler_shift(pipeline) == FOLDER_SHIFT else replace(models[own], shift=0.0)
+    near = [settings for alike, settings in models.items() if (alike[0] is None, alike[1]) == (own[0] is None, own[1])]
+    return replace((near or [*models.values()])[0], shift=0.0, negative_prompt="")
+
+
+class Wan(PipelineTeacher):
+    """A Wan text-to-video teacher. Latents are (z, 1 + (frames - 1) / 4, height / 8, width / 8), or with
+    TI2V-5B's autoencoder a sixteenth of height and width.
+
+    With two experts, `transformer` makes the velocity at t >= boundary and `transformer_2` below it,
+    each with its own guidance weight.
+    """
+
+    family = "wan"
+    pipeline_class = WanPipeline
+    text_width = "text_dim"
+    adapted_layers = r"blocks\.\d+\.(attn[12]\.to_(q|k|v|out\.0)|ffn\.net\.(0\.proj|2))"
+    comfyui_names: ClassVar = {
+        "condition_embedder.time_embedder.linear_1": "time_embedding.0",
+        "condition_embedder.time_embedder.linear_2": "time_embedding.2",
+        "condition_embedder.text_embedder.linear_1": "text_embedding.0",
+        "condition_embedder.text_embedder.linear_2": "text_embedding.2",
+        "condition_embedder.time_proj": "time_projection.1",
+        "attn1.": "self_attn.", "attn2.": "cross_attn.", "to_out.0": "o", "to_": "", "net.0.proj": "0", "net.2": "2",
+        "norm2": "norm3",
+        "proj_out": "head.head", ".scale_shift_table.diff": ".diff_m", "scale_shift_table.diff": "head.diff_m",
+    }  # fmt: skip
+
+    def __init__(self, pipeline: Any, name: str, folder: Path, settings: Settings) -> None:
+        boundary = pipeline.config.boundary_ratio
+        if pipeline.transformer is None or (pipeline.transformer_2 is None) != (boundary is None):
+            raise UserError(f"{folder}: needs a transformer, and transformer_2 together with boundary_ratio or neither")
+        experts = [net for net in (pipeline.transformer, pipeline.transformer_2) if net is not None]
+        super().__init__(pipeline, name, folder, settings, experts, [] if boundary is None else [boundary])
+        vae, net = pipeline.vae.config, pipeline.transformer.config
+        needed = (vae.z_dim + self.given_channels, vae.z_dim)
+        for config in (expert.config for expert in experts):
+            if (has := (config.in_channels, config.out_channels or config.in_channels)) != needed:
+                raise UserError(
+                    f"{folder}: the autoencoder has {vae.z_dim} latent channels, the transformer takes {has[0]} and "
+                    f"makes {has[1]}, not {needed[0]} and {needed[1]}"
+                )
+            if config.text_dim != net.text_dim:
+                raise UserError(f"{folder}: its transformers take prompts {net.text_dim} and {config.text_dim} wide")
+        self.multiple = vae.scale_factor_spatial * net.patch_size[1]
+        check_size(self)
+
+    @staticmethod
+    def defaults(pipeline: Any) -> Settings:
+        # TI2V-5B's pipeline gives the network a noise level for each token, for clips that start from an image. From
+        # text alone they are all the same, and one is enough.
+        return settings_of(pipeline, ("wan2.1-14b", "wan2.1-1.3b", "wan2.2-t2v-a14b", "wan2.2-ti2v-5b"))
+
+    @property
+    def given_channels(self) -> int:
+        """The number of channels that the transformer takes besides the noisy latent."""
+        return 0
+
+    @property
+    def is_5b(self) -> bool:
+        """Whether it is built as Wan2.2-TI2V-5B is: with an autoencoder of its own, and from images with a first frame
+        in place of a noisy one, where other models see it beside the latent."""
+        return bool(self.pipeline.config.expand_timesteps)
+
+    @property
+    def comfyui(self) -> ComfyUI:
+        vae, latent = "wan_2.1_vae.safetensors", "EmptyHunyuanLatentVideo"
+        if self.is_5b:
+            vae, latent = "wan2.2_vae.safetensors", "Wan22ImageToVideoLatent"
+        elif self.first_frames:
+            latent = "WanImageToVideo"
+        return ComfyUI("umt5_xxl_fp8_e4m3fn_scaled.safetensors", "wan", vae, latent, "ModelSamplingSD3")
+
+    @property
+    def in_lightx2v(self) -> bool:
+        return not self.is_5b
+
+    @property
+    def stock_arguments(self) -> dict[str, Any]:
+        return super().stock_arguments | {"num_frames": self.frames, "max_sequence_length": self.length}
+
+    @property
+    def shift(self) -> float:
+        return self.settings.shift or scheduler_shift(self.pipeline)
+
+    def shape(self, frames: int) -> tuple[int, ...]:
+        """(channels, frames, height, width) of the latent of a clip with 1 + 4 k frames."""
+        vae = self.pipeline.vae.config
+        if frames < 1 or (frames - 1) % vae.scale_factor_temporal:
+            raise UserError(f"frames {frames}: teacher {self.name} makes 1 + {vae.scale_factor_temporal} k frames")
+        return super().shape(frames)
+
+    def tokens(self, frames: int) -> int:
+        return math.prod(self.shape(frames)[1:]) // math.prod(self.pipeline.transformer.config.patch_size)
+
+    def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Any) -> Tensor:
+        return self.run(net, x, CLOCK * t, cond)
+
+    def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Any) -> Tensor:
+        """See `flow.guide`. Both velocities are computed in one call."""
+        if w == 1:
+            return self.velocity(net, x, t, cond)
+        both = self.velocity(net, x.repeat(2, *[1] * (x.ndim - 1)), t.repeat(2), self.beside_no_prompt(cond))
+        v_cond, v_uncond = both.chunk(2)
+        return guide(v_cond, v_uncond, w)
+
+    def beside_no_prompt(self, cond: Any) -> Any:
+        """The conditions, followed by the negative prompt's condition as many times."""
+        return torch.cat([cond, self._no_prompt.expand(len(cond), -1, -1)])
+
+    def embed(self, prompts: list[str]) -> list[Rows]:
+        """The embedding (length, dim) of each prompt, up to its end mark, as in WanPipeline."""
+        device = self.pipeline.text_encoder.device
+        made = self.pipeline._get_t5_prompt_embeds(prompts, max_sequence_length=self.length, device=device)
+        # Behind its end mark the pipeline sets a prompt to zero, which the encoder gives for no token.
+        return [{"embeds": row[: int(row.any(-1).sum())].float()} for row in made]
+
+    def collate(self, rows: Sequence[Rows]) -> Tensor:
+        """Embeddings (n, length, dim) with zeros after the end mark, as in WanPipeline."""
+        return torch.stack([pad(row["embeds"], (0, 0, 0, self.length - len(row["embeds"]))) for row in rows])
+
+    def student_parts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> dict[str, Any]:
+        """A WanPipeline holds one or two experts, with the boundary between them."""
+        two = len(experts) == 2
+        return {
+            "transformer": experts[0],
+            "transformer_2": experts[1] if two else None,
+            "boundary_ratio": bounds[0] if two else None,
+            "expand_timesteps": self.is_5b,
+        }
+
+    def scheduler(self, grid: Sequence[float]) -> Any:
+        """FlowMatchEulerDiscreteScheduler with a shift k' and a terminal: WanPipeline passes it no levels.
+
+        It shifts u_j = 1 - j (1 - s) / (N - 1), where s = k' / (999 + k') is the shifted 1 / 1000, and stretches the
+        result linearly, so that its last is the terminal; with r = N (1 - s) / (N - 1), 1 - t_j is proportional to
+        (j / N) / (1 - (1 - 1 / k') r j / N). The grid of shift k has 1 - 1 / k in place of (1 - 1 / k') r: k' is the
+        smaller root of 999 (k' - 1) = R k' (999 + k'), R = (1 - 1 / k) (N - 1) / N. Raises UserError where none is
+        real: a shift beyond any in use.
+        """
+        n = len(grid) - 1
+        if n == 1:
+            return FlowMatchEulerDiscreteScheduler(shift=1.0)
+        last = CLOCK - 1
+        ratio = (1 - 1 / shift_of(grid)) * (n - 1) / n
+        root = (last * (1 - ratio)) ** 2 - 4 * last * ratio
+        if root < 0:
+            raise UserError(f"no scheduler of diffusers gives {n} steps of shift {shift_of(grid):.3g}: lower shift")
+        return FlowMatchEulerDiscreteScheduler(
+            shift=2 * last / (last * (1 - ratio) + math.sqrt(root)), shift_terminal=grid[-2]
+        )

@@ -1,0 +1,176 @@
+"""Wan image-to-video pipelines without an image encoder: Wan2.2-I2V-A14B, and Wan2.2-TI2V-5B from an image."""
+
+from __future__ import annotations
+
+import hashlib
+import math
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property, partial
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import torch
+from diffusers import WanImageToVideoPipeline
+from PIL import Image
+from torch import Tensor, nn
+
+from pdmd.domains import domain_of
+from pdmd.errors import UserError
+from pdmd.flow import velocity_from_x0
+from pdmd.io.progress import Update
+from pdmd.teachers.families.wan import CLOCK, Wan, settings_of
+from pdmd.teachers.interface import Pictured, Prompts
+from pdmd.teachers.runtime.embeddings import Embeddings, Rows
+from pdmd.teachers.sources.model_files import Settings
+
+#: Clips of small frames are encoded together, up to so many pixels.
+PIXELS_AT_ONCE = 2**20
+
+
+@dataclass(frozen=True)
+class FirstFrames:
+    """A condition: prompt embeddings (n, length, dim), and what is given of the clip.
+
+    For A14B these are channels (n, c, t, h, w) that the transformer sees beside the noisy latent: a mask, which is 1
+    for the first frame, and the latent of a clip that is grey after its first frame. For TI2V-5B it is the latent
+    (n, z, 1, h, w) of the first frame, which the transformer sees in place of a noisy one.
+
+    `given` stays in the CPU's memory, because a network needs only the rows of one batch at a time.
+    """
+
+    embeds: Tensor
+    given: Tensor
+
+    def __len__(self) -> int:
+        return len(self.embeds)
+
+    def to(self, device: torch.device) -> FirstFrames:
+        return FirstFrames(self.embeds.to(device), self.given)
+
+    def __getitem__(self, index: Any) -> FirstFrames:
+        rows = index.cpu() if isinstance(index, Tensor) else index
+        return FirstFrames(self.embeds[index], self.given[rows])
+
+
+def masked(latent: Tensor, stride: int) -> Tensor:
+    """The given channels of the normalised latents (n, z, t, h, w) of first frames: a mask of `stride` channels, one
+    for each frame in a step of the latent's time, 1 where the frame is given; then the latents."""
+    mask = latent.new_zeros(len(latent), stride, *latent.shape[2:])
+    mask[:, :, 0] = 1
+    return torch.cat([mask, latent], dim=1)
+
+
+class WanI2V(Wan):
+    """A Wan image-to-video teacher. Each prompt needs an image, and every clip has the teacher's own length."""
+
+    family = "wan-i2v"
+    pipeline_class = WanImageToVideoPipeline
+    first_frames = True
+
+    def __init__(self, pipeline: Any, name: str, folder: Path, settings: Settings) -> None:
+        """Raises UserError if the pipeline's parts do not fit together, or if it has an image encoder (Wan2.1)."""
+        super().__init__(pipeline, name, folder, settings)
+        if pipeline.image_encoder is not None or pipeline.transformer.config.image_dim is not None:
+            raise UserError(f"{folder}: an image-to-video Wan with an image encoder (Wan2.1) is not supported")
+
+    @staticmethod
+    def defaults(pipeline: Any) -> Settings:
+        return settings_of(pipeline, ("wan2.2-i2v-a14b", "wan2.2-ti2v-5b-i2v"))
+
+    @property
+    def given_channels(self) -> int:
+        vae = self.pipeline.vae.config
+        return 0 if self.is_5b else vae.scale_factor_temporal + vae.z_dim
+
+    def shape(self, frames: int) -> tuple[int, ...]:
+        if frames != self.frames:
+            raise UserError(f"frames {frames}: teacher {self.name} extends a first frame to {self.frames} frames")
+        return super().shape(frames)
+
+    @torch.no_grad()
+    def encode(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None = None) -> FirstFrames:
+        """Raises UserError unless there is an image for each prompt."""
+        if images is None:
+            images = [prompt.image for prompt in prompts if isinstance(prompt, Pictured)]
+        if len(images) != len(prompts):
+            raise UserError(f"teacher {self.name} needs a first frame with every prompt")
+        images = [np.asarray(image) for image in images]  # pictures of PIL, as diffusers takes them, fit too
+        if self.embeddings is None:
+            rows = list(self._first_frames(images, range(len(images))))
+        else:
+            rows = self._stored.rows(*self._by_key(images), self.device)
+        return FirstFrames(super().encode(prompts), torch.stack([row["given"] for row in rows]))
+
+    @torch.no_grad()
+    def store(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None, progress: Update | None) -> bool:
+        """First frames, too: the autoencoder takes seconds for each."""
+        if self.embeddings is not None and images is not None:
+            self._stored.add(*self._by_key(images), self.device, progress)
+        return super().store(prompts, images, progress)
+
+    @cached_property
+    def _stored(self) -> Embeddings:
+        """What the autoencoder makes of first frames, in the folder of the prompts' embeddings."""
+        assert self.embeddings
+        return self.embeddings.beside("vae")
+
+    def _by_key(self, images: Sequence[np.ndarray]) -> tuple[list[str], Callable[[list[str]], Iterator[Rows]]]:
+        """For each first frame what decides its tensors, beside the autoencoder; and what makes these tensors of it."""
+        own = f"{self.frames} {self.size} {self.is_5b}"
+        keys = [f"{own} {image.shape} {hashlib.sha256(image.tobytes()).hexdigest()}" for image in images]
+        numbers = {key: i for i, key in enumerate(keys)}
+        return keys, lambda missing: self._first_frames(images, [numbers[key] for key in missing])
+
+    def _first_frames(self, images: Sequence[np.ndarray], numbers: Sequence[int]) -> Iterator[Rows]:
+        """`given` of the images with these numbers; small ones are encoded together. `images` may read each from its
+        file, and all of them would fill the memory."""
+        n = max(1, PIXELS_AT_ONCE // (self.frames * math.prod(self.size)))
+        for i in range(0, len(numbers), n):
+            some = [images[number] for number in numbers[i : i + n]]
+            yield from ({"given": x} for x in self.with_room(partial(self._given, some)))
+
+    def _given(self, images: Sequence[np.ndarray]) -> Tensor:
+        """What `FirstFrames` has of these first frames, uint8 (H, W, 3) each of any size, on the CPU, as
+        WanImageToVideoPipeline makes it."""
+        vae, (height, width), processor = self.pipeline.vae, self.size, self.pipeline.video_processor
+        first = torch.cat([processor.preprocess(Image.fromarray(x), height=height, width=width) for x in images])
+        grey = 0 if self.is_5b else self.frames - 1
+        clip = torch.cat([first[:, :, None], first.new_zeros(len(first), 3, grey, height, width)], dim=2)
+        latent = vae.encode(clip.to(self.device, vae.dtype)).latent_dist.mode().float().cpu()
+        mean, std = (torch.tensor(x).view(1, -1, 1, 1, 1) for x in (vae.config.latents_mean, vae.config.latents_std))
+        latent = (latent - mean) / std
+        return latent if self.is_5b else masked(latent, vae.config.scale_factor_temporal)
+
+    @cached_property
+    def _no_prompt(self) -> Tensor:
+        """The embedding of the negative prompt. A sample keeps its own first frame."""
+        return super().encode([self.no_prompt]).to(self.device)
+
+    def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: FirstFrames) -> Tensor:
+        given = cond.given.to(x)
+        if not self.is_5b:
+            return self.run(net, torch.cat([x, given], dim=1), CLOCK * t, cond.embeds)
+        frames = x.shape[2]
+        levels = t[:, None].repeat(1, frames)  # of each latent frame
+        levels[:, 0] = 0
+        levels = levels.repeat_interleave(self.tokens(self.frames) // frames, dim=1)  # of each token
+        v = self.run(net, torch.cat([given, x[:, :, 1:]], dim=2), CLOCK * levels, cond.embeds)
+        # The first frame's velocity leads straight to the given latent, so every sample starts with it.
+        return torch.cat([velocity_from_x0(x[:, :, :1], given, t), v[:, :, 1:]], dim=2)
+
+    def beside_no_prompt(self, cond: FirstFrames) -> FirstFrames:
+        """Both halves have the sample's first frame."""
+        return FirstFrames(super().beside_no_prompt(cond.embeds), cond.given.repeat(2, 1, 1, 1, 1))
+
+    def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
+        """n prompts of a test world, each with a first frame that it describes."""
+        renderer = domain_of(self.domain).renderer
+        if renderer is None:
+            raise UserError(
+                f"teacher {self.name} trains on prompts with first frames: give --set prompts=FILE.jsonl, "
+                'one {"text": ..., "image": FILE} a line'
+            )
+        pairs = renderer.training_pairs(n, seed, image)
+        return Prompts([text for text, _ in pairs], [frame for _, frame in pairs])

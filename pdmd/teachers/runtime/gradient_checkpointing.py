@@ -1,0 +1,51 @@
+"""Gradient checkpointing: the backward pass computes each block again, in place of keeping its activations."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from typing import Any
+
+from torch import nn
+from torch.utils.checkpoint import CheckpointPolicy, checkpoint, create_selective_checkpoint_contexts
+
+from pdmd.teachers.runtime.lora import active_adapters, layers_of, switched
+
+Context = AbstractContextManager[Any]
+
+
+def checkpoint_blocks(net: Any, keep_attention: bool = False) -> None:
+    """Recompute each block with the adapter that was active in its forward pass.
+
+    On clips, self-attention is most of a block's work, and its output is no larger than the block's input. So it can
+    pay to keep that output: `keep_attention`.
+    """
+
+    def run(block: nn.Module, *args: Any) -> Any:
+        layers = layers_of(block).values()
+        adapter = next(iter(active_adapters(layers)), None)
+
+        def contexts() -> tuple[Context, Context]:
+            if not keep_attention:
+                return nullcontext(), switched(layers, adapter)
+            keeping, reusing = create_selective_checkpoint_contexts(_keep_self_attention)
+            return keeping, _both(switched(layers, adapter), reusing)
+
+        return checkpoint(block, *args, use_reentrant=False, context_fn=contexts)
+
+    net.enable_gradient_checkpointing(run)
+
+
+def _keep_self_attention(context: Any, operator: Any, *args: Any, **kwargs: Any) -> CheckpointPolicy:
+    """Keep what torch's fused attention kernels return. Attention to a prompt has few keys and is cheap to repeat."""
+    if operator.name().startswith("aten::_scaled_dot_product"):
+        query, key = args[:2]
+        if key.shape[-2] == query.shape[-2]:
+            return CheckpointPolicy.MUST_SAVE
+    return CheckpointPolicy.PREFER_RECOMPUTE
+
+
+@contextmanager
+def _both(first: Context, second: Context) -> Iterator[None]:
+    with first, second:
+        yield

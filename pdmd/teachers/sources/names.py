@@ -1,0 +1,243 @@
+"""Which model a name means, and what its folder says of it. Nothing is loaded; only hub ids leave this machine."""
+
+from __future__ import annotations
+
+import difflib
+import re
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import UserError
+from pdmd.io.files import parse_json
+from pdmd.teachers.interface import EMBEDDED, UNCONDITIONAL
+from pdmd.teachers.sources.model_files import Settings, StudentFile, has_student, read_settings, read_student
+from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED
+
+RUNS = Path("runs")  # the folder of runs without --out
+STUDENT = "student"  # the finished student's folder inside a run's
+#: The teachers that ship with pdmd as folders.
+SHIPPED = {
+    name: Path(__file__).parents[2] / "sprites" / folder
+    for name, folder in {"sprites": "teacher", "sprites-i2v": "teacher_i2v"}.items()
+}
+HUB_ID = re.compile(r"[A-Za-z0-9][\w.-]*/[A-Za-z0-9][\w.-]*", re.ASCII)
+#: The classes of pipelines that make images without a prompt, with a U-Net.
+UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
+#: Names of models and LoRA files that were made for a few steps. FLUX.2-klein-4B was, FLUX.2-klein-base-4B was not.
+FEW_STEP = re.compile(r"turbo|lightning|lightx2v|fastwan|schnell|distill|klein-\d", re.IGNORECASE)
+#: What earlier versions had for published models where today's settings are others. Runs that they began keep it.
+NO_PROMPT = {name: {"negative_prompt": ""} for name in PUBLISHED if name.startswith("wan")}
+OTHER_DEFAULTS: dict[str, dict[str, dict[str, Any]]] = {
+    "0.1.0": NO_PROMPT | {"wan2.1-1.3b": {"negative_prompt": "", "guidance": 5.0}},
+    "0.2.0": NO_PROMPT,
+}
+UNKNOWN = Settings(domain="", frames=0, fps=0, height=0, width=0, guidance=0.0, steps=0)
+
+
+def check_name(name: str) -> None:
+    """Raises UserError, with the nearest names, unless `name` is an embedded teacher, a path that exists, or can be a
+    hub id: owner/name, where the owner is not a folder here."""
+    path = Path(name)
+    parent = path.parent
+    if name in EMBEDDED or path.exists():
+        return
+    if HUB_ID.fullmatch(name) and parent != RUNS and not parent.is_dir():
+        return
+    if path.name == name:
+        published = HUB_IDS | {hub_id.partition("/")[2].lower(): hub_id for hub_id in HUB_IDS.values()}
+        if alike := difflib.get_close_matches(name.lower(), published, n=1, cutoff=0.7):
+            raise UserError(f"no model {name!r} here; on the hub it is called {published[alike[0]]}")
+        problem = f"no model {name!r}: give {', '.join(EMBEDDED)}, a folder, or a hub id (owner/name)"
+        known = [*EMBEDDED, *_folders(RUNS)]
+    else:
+        problem, known = f"there is no folder {name}", _folders(parent)
+    if near := difflib.get_close_matches(name, known, cutoff=0):
+        raise UserError(f"{problem}; the nearest here: {', '.join(near)}")
+    raise UserError(f"{problem}; {parent} {'has no folders' if parent.is_dir() else 'does not exist either'}")
+
+
+def check_planned(name: str) -> None:
+    """Raises UserError, with the nearest names, unless `name` is a published size or can be a teacher's."""
+    if name == "mixture":
+        raise UserError("teacher mixture needs no GPU: it trains on a CPU in a minute")
+    try:
+        if name not in PUBLISHED:
+            check_name(name)
+    except UserError as error:
+        raise UserError(f"{error}; or a published size: {', '.join(PUBLISHED)}") from None
+
+
+def needs_few_steps(name: str) -> bool:
+    """Whether a model or a LoRA file says that it is distilled already: by its name, or in its model_index.json."""
+    try:
+        if parse_json((Path(name) / "model_index.json").read_bytes()).get("is_distilled"):
+            return True
+    except (OSError, ValueError, AttributeError):
+        pass  # loading it says what is wrong
+    return bool(FEW_STEP.search(Path(name).name))
+
+
+def is_unconditional(name: str) -> bool:
+    """Whether a teacher's folder or hub id holds an unconditional U-Net."""
+    return _pipeline_class(name) in UNET_PIPELINES
+
+
+def makes_only_images(name: str) -> bool:
+    """Whether a teacher belongs to a published family that makes images from prompts."""
+    of_images = [model.blueprint.pipeline for model in PUBLISHED.values() if model.settings.frames == 1]
+    return _pipeline_class(name) in of_images
+
+
+def _pipeline_class(name: str) -> str:
+    """The class of a teacher's pipeline. Only for unknown models is model_index.json read, from the folder or the hub.
+    Empty for a built-in teacher, and if the file cannot be read: loading the model will say why."""
+    if name in EMBEDDED:
+        return ""
+    for short_name, model in PUBLISHED.items():
+        if name in (short_name, HUB_IDS.get(short_name)):
+            return model.blueprint.pipeline
+    index = Path(name) / "model_index.json"
+    try:
+        if not Path(name).exists():
+            check_name(name)
+            from pdmd.teachers.sources.pipeline_folder import find_index  # it takes a second to import
+
+            index = find_index(name)
+        return str(parse_json(index.read_bytes())["_class_name"])
+    except (UserError, OSError, ValueError, KeyError, TypeError):
+        return ""
+
+
+def lora_paths(text: str) -> list[str]:
+    """The files in a list with commas. A comma only separates files after a file ending, so names may have commas."""
+    return re.split(r"(?<=\.safetensors)\s*,\s*", text.strip()) if text else []
+
+
+def relocated(path: str, near: Path) -> str:
+    """A folder or file that may have moved together with the folder `near`, as when a project is moved or copied to
+    another machine. If the absolute `path` is gone, this looks for its longest ending below each folder above `near`.
+    Whoever loads the result has to compare its checksum."""
+    old = Path(path)
+    if not old.is_absolute() or old.exists():
+        return path
+    for first in range(1, len(old.parts)):
+        for parent in near.resolve().parents:
+            candidate = parent.joinpath(*old.parts[first:])
+            if candidate.exists() and not near.resolve().is_relative_to(candidate):
+                return str(candidate)
+    return path
+
+
+def _folders(parent: Path) -> list[str]:
+    return [str(path) for path in parent.glob("[!.]*") if path.is_dir()]
+
+
+@dataclass(frozen=True)
+class ModelSource:
+    """What a model's name means: the student in `folder`, or without `student` a teacher. Of a student on the hub the
+    folder has only the small files, until `whole` fetches the others."""
+
+    name: str
+    folder: Path
+    student: StudentFile | None = None
+
+    @property
+    def is_mixture(self) -> bool:
+        """Whether it is the teacher `mixture` or a student of it."""
+        return (self.student.teacher.get("kind") if self.student else self.name) == "mixture"
+
+    @property
+    def is_unconditional(self) -> bool:
+        """Whether it is an unconditional U-Net or a student of one."""
+        return self.student.teacher.get("family") == "ddpm" if self.student else is_unconditional(self.name)
+
+    @property
+    def spec(self) -> str:
+        """What `load_teacher` finds the model by, from any folder."""
+        return str(self.folder.resolve()) if self.name not in EMBEDDED and Path(self.name).exists() else self.name
+
+    def whole(self) -> Path:
+        """The folder with all of its files."""
+        if not self.student or Path(self.name).exists():
+            return self.folder
+        from pdmd.teachers.sources.pipeline_folder import fetch
+
+        return fetch(self.name)
+
+
+def find_model(name: str) -> ModelSource:
+    """Asks the hub whether a model there is a student. Raises UserError if there is no such model, if a run is not
+    finished, or if a student cannot be read."""
+    check_name(name)
+    path = Path(name)
+    if name in EMBEDDED:
+        return ModelSource(name, SHIPPED.get(name, path))
+    if not path.exists():
+        from pdmd.teachers.sources.pipeline_folder import find_student  # it takes a second to import
+
+        folder = find_student(name)
+        return ModelSource(name, folder, read_student(folder)) if folder else ModelSource(name, path)
+    is_run = (path / "config.json").is_file() and not (path / "model_index.json").exists()  # early pipelines have both
+    folder = path / STUDENT if is_run else path
+    if has_student(folder):
+        return ModelSource(name, folder, _with_base_found(read_student(folder), folder))
+    if is_run:
+        raise UserError(f"run {path} is not finished; resume it with: pdmd train --resume --out {path}")
+    return ModelSource(name, folder)
+
+
+def _with_base_found(student: StudentFile, folder: Path) -> StudentFile:
+    """The student in a folder, with the present place of its base if it is a LoRA student."""
+    if not student.lora:
+        return student
+    return replace(student, lora=replace(student.lora, base=relocated(student.lora.base, folder)))
+
+
+@dataclass(frozen=True)
+class Outline:
+    """What a model makes; `pdmd.sample.Model` explains the fields."""
+
+    name: str
+    domain: str
+    frames: int
+    first_frames: bool
+
+
+def outline(source: ModelSource) -> Outline | None:
+    """What a model makes, from the small files in its folder. None if only loading it tells."""
+    name = Path(source.name).name
+    if source.is_mixture:
+        return Outline(name, domain="mixture", frames=1, first_frames=False)
+    if source.is_unconditional:
+        return Outline(name, domain=UNCONDITIONAL, frames=1, first_frames=False)
+    try:
+        if source.student and source.student.lora:
+            return outline(replace(find_model(source.student.lora.base), name=source.name))
+        settings = read_settings(source.folder, UNKNOWN)
+        pipeline = str(parse_json((source.folder / "model_index.json").read_bytes())["_class_name"])
+    except (UserError, OSError, ValueError, KeyError, TypeError, RecursionError):
+        return None  # loading it says what is wrong
+    if UNKNOWN.domain == settings.domain or UNKNOWN.frames == settings.frames:
+        return None
+    return Outline(name, settings.domain, settings.frames, first_frames="ImageToVideo" in pipeline)
+
+
+def earlier_settings(spec: str, version: str) -> dict[str, Any]:
+    """The `guidance` and `negative_prompt` that an earlier version of pdmd had for a teacher, by embedded name, folder
+    or hub id. Those that are the same today are left out, and those that the teacher's folder states."""
+    if spec in EMBEDDED or version not in OTHER_DEFAULTS or is_unconditional(spec):
+        return {}
+    from pdmd.teachers.sources.pipeline_folder import read_blueprint, settings_folder
+
+    try:
+        check_name(spec)
+        own = read_blueprint(spec)
+        name = next(name for name, model in PUBLISHED.items() if own.same_model(model.blueprint))
+        today = PUBLISHED[name].settings
+        earlier = replace(today, **OTHER_DEFAULTS[version].get(name, {}))
+        taken = read_settings(settings_folder(spec), earlier)
+    except (UserError, StopIteration):
+        return {}  # loading it says what is wrong
+    values = {key: getattr(taken, key) for key in ("guidance", "negative_prompt")}
+    return {key: value for key, value in values.items() if getattr(earlier, key) == value != getattr(today, key)}

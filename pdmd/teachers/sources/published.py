@@ -1,0 +1,201 @@
+"""The published models: what each is built from, known without a download, and how its makers sample it.
+
+docs/teachers.md says where the settings are from, and where pdmd differs.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Any
+
+from pdmd.teachers.sources.model_files import Settings
+
+
+@dataclass(frozen=True)
+class Blueprint:
+    """What a pipeline is built from: the name of diffusers' class, its own `options`, as model_index.json has them, and
+    the configurations of its parts, as their config.json has them. What they leave out is the default of the class."""
+
+    pipeline: str
+    options: dict[str, Any]
+    transformer: dict[str, Any]
+    vae: dict[str, Any]
+    scheduler: dict[str, Any]
+    text_encoder: dict[str, Any]
+
+    @property
+    def boundary(self) -> float | None:
+        """The noise level between its two experts; None if it has one."""
+        return self.options.get("boundary_ratio")
+
+    @property
+    def alike(self) -> tuple[Any, ...]:
+        """What tells the Wan models apart: the boundary, whether noise levels go by token, and the heads."""
+        heads = self.transformer.get("num_attention_heads", WAN_HEADS)
+        return self.boundary, bool(self.options.get("expand_timesteps")), heads
+
+    def same_model(self, other: Blueprint) -> bool:
+        return (self.pipeline, self.alike) == (other.pipeline, other.alike)
+
+    @property
+    def experts(self) -> int:
+        return 1 if self.boundary is None else 2
+
+
+@dataclass(frozen=True)
+class Published:
+    """A published model. `hub_id` is empty where another row has it. Without a `shift` in pdmd's `settings` that of the
+    scheduler in the model's folder holds. `comfyui` has its transformers' files in ComfyUI's templates."""
+
+    hub_id: str
+    settings: Settings
+    blueprint: Blueprint
+    comfyui: tuple[str, ...] = ()
+
+
+#: The heads of attention of Wan2.1-14B, which are the default of diffusers' class.
+WAN_HEADS = 40
+#: The two halves of an autoencoder of images, and diffusers' names of their blocks.
+WAYS = {"down": "DownEncoder", "up": "UpDecoder"}
+
+#: The text encoders: Wan's; those of Z-Image and FLUX.2-klein-4B, of FLUX.2-klein-9B, of Qwen-Image. `_class_name` is
+#: transformers' class, as model_index.json has it.
+UMT5_XXL = {"_class_name": "UMT5EncoderModel", "vocab_size": 256384, "d_model": 4096, "d_ff": 10240} | {
+    "num_layers": 24, "num_heads": 64,
+}  # fmt: skip
+QWEN3_4B = {"_class_name": "Qwen3ForCausalLM", "vocab_size": 151936, "hidden_size": 2560, "intermediate_size": 9728} | {
+    "num_hidden_layers": 36, "num_attention_heads": 32, "num_key_value_heads": 8, "tie_word_embeddings": True,
+}  # fmt: skip
+QWEN3_8B = QWEN3_4B | {"hidden_size": 4096, "intermediate_size": 12288, "tie_word_embeddings": False}
+QWEN25_VL_7B = {
+    "_class_name": "Qwen2_5_VLForConditionalGeneration",
+    "text_config": {
+        "vocab_size": 152064, "hidden_size": 3584, "intermediate_size": 18944, "num_hidden_layers": 28,
+        "num_attention_heads": 28, "num_key_value_heads": 4,
+        "rope_scaling": {"type": "default", "rope_type": "default", "mrope_section": [16, 24, 24]},
+    },
+    "vision_config": {"hidden_size": 1280, "intermediate_size": 3420, "out_hidden_size": 3584},
+}  # fmt: skip
+
+
+def _wan(pipeline: str = "WanPipeline", boundary: float | None = None, **transformer: int) -> Blueprint:
+    """A Wan pipeline. The defaults of its classes are Wan2.1-14B's."""
+    scheduler = {"_class_name": "UniPCMultistepScheduler", "flow_shift": 3.0, "use_flow_sigmas": True}
+    net = {"_class_name": "WanTransformer3DModel", "num_layers": 40, **transformer}
+    vae = {"_class_name": "AutoencoderKLWan", "z_dim": 16, "scale_factor_temporal": 4, "scale_factor_spatial": 8}
+    return Blueprint(pipeline, {"boundary_ratio": boundary}, net, vae, scheduler, UMT5_XXL)
+
+
+def _wan_5b(pipeline: str = "WanPipeline") -> Blueprint:
+    """Wan2.2-TI2V-5B, whose autoencoder is its own."""
+    made = _wan(pipeline, num_attention_heads=24, ffn_dim=14336, num_layers=30, in_channels=48, out_channels=48)
+    sizes = {"z_dim": 48, "base_dim": 160, "decoder_base_dim": 256, "scale_factor_spatial": 16}
+    pixels = {"in_channels": 12, "out_channels": 12, "patch_size": 2, "is_residual": True}
+    normal = {"latents_mean": [0.0] * 48, "latents_std": [1.0] * 48}  # the published ones do not change what it takes
+    return replace(made, options={"expand_timesteps": True}, vae=made.vae | sizes | pixels | normal)
+
+
+def _blocks(*channels: int) -> dict[str, Any]:
+    """The blocks of an autoencoder of images, in its configuration."""
+    kinds = {f"{way}_block_types": [f"{name}Block2D"] * len(channels) for way, name in WAYS.items()}
+    return {"block_out_channels": channels, **kinds}
+
+
+def _klein(double: int, single: int, encoder: dict[str, Any], **transformer: int) -> Blueprint:
+    counts = {"num_layers": double, "num_single_layers": single, "guidance_embeds": False}
+    net = {"_class_name": "Flux2Transformer2DModel", **counts, **transformer}
+    vae = {"_class_name": "AutoencoderKLFlux2", "latent_channels": 32, "block_out_channels": [128, 256, 512, 512]}
+    scheduler = {"_class_name": "FlowMatchEulerDiscreteScheduler", "use_dynamic_shifting": True}
+    return Blueprint("Flux2KleinPipeline", {}, net, vae, scheduler, encoder)
+
+
+#: What Wan's makers guide away from: `sample_neg_prompt` in `wan/configs/shared_config.py` of Wan2.1 and Wan2.2.
+WAN_NEGATIVE = (
+    "色调艳丽，过曝，静态，细节模糊不清，字幕，风格，作品，画作，画面，静止，整体发灰，最差质量，低质量，"
+    "JPEG压缩残留，丑陋的，残缺的，多余的手指，画得不好的手部，画得不好的脸部，畸形的，毁容的，形态畸形的肢体，"
+    "手指融合，静止不动的画面，杂乱的背景，三条腿，背景人很多，倒着走"
+)
+CLIP = Settings("open", frames=81, fps=16, height=480, width=832, guidance=5.0, steps=50, negative_prompt=WAN_NEGATIVE)
+IMAGE = Settings(domain="open", frames=1, fps=1, height=1024, width=1024, guidance=4.0, steps=50)
+TI2V = replace(CLIP, frames=121, fps=24, height=704, width=1280, shift=5.0)
+
+#: By the names that `--dry-run` takes.
+PUBLISHED = {
+    "wan2.1-1.3b": Published(
+        "Wan-AI/Wan2.1-T2V-1.3B-Diffusers",
+        replace(CLIP, guidance=6.0, shift=8.0),
+        _wan(num_attention_heads=12, ffn_dim=8960, num_layers=30),
+        ("wan2.1_t2v_1.3B_fp16.safetensors",),
+    ),
+    "wan2.1-14b": Published(
+        "Wan-AI/Wan2.1-T2V-14B-Diffusers", replace(CLIP, shift=3.0), _wan(), ("wan2.1_t2v_14B_fp8_scaled.safetensors",)
+    ),
+    "wan2.2-t2v-a14b": Published(
+        "Wan-AI/Wan2.2-T2V-A14B-Diffusers",
+        replace(CLIP, guidance=(4.0, 3.0), steps=40, shift=12.0),
+        _wan(boundary=0.875),
+        ("wan2.2_t2v_high_noise_14B_fp8_scaled.safetensors", "wan2.2_t2v_low_noise_14B_fp8_scaled.safetensors"),
+    ),
+    "wan2.2-ti2v-5b": Published(
+        "Wan-AI/Wan2.2-TI2V-5B-Diffusers", TI2V, _wan_5b(), ("wan2.2_ti2v_5B_fp16.safetensors",)
+    ),
+    "wan2.2-ti2v-5b-i2v": Published("", TI2V, _wan_5b("WanImageToVideoPipeline")),
+    "wan2.2-i2v-a14b": Published(
+        "Wan-AI/Wan2.2-I2V-A14B-Diffusers",
+        replace(CLIP, guidance=3.5, steps=40, shift=3.0),
+        _wan("WanImageToVideoPipeline", 0.9, in_channels=36, out_channels=16),
+        ("wan2.2_i2v_high_noise_14B_fp8_scaled.safetensors", "wan2.2_i2v_low_noise_14B_fp8_scaled.safetensors"),
+    ),
+    "qwen-image": Published(
+        "Qwen/Qwen-Image",
+        replace(IMAGE, negative_prompt=" "),
+        Blueprint(
+            "QwenImagePipeline",
+            {},
+            {"_class_name": "QwenImageTransformer2DModel", "num_layers": 60},
+            {"_class_name": "AutoencoderKLQwenImage", "z_dim": 16, "temperal_downsample": [False, True, True]},
+            {"_class_name": "FlowMatchEulerDiscreteScheduler", "use_dynamic_shifting": True},
+            QWEN25_VL_7B,
+        ),
+        ("qwen_image_fp8_e4m3fn.safetensors",),
+    ),
+    "z-image": Published(
+        "Tongyi-MAI/Z-Image",
+        replace(IMAGE, guidance=5.0),
+        Blueprint(
+            "ZImagePipeline",
+            {},
+            {"_class_name": "ZImageTransformer2DModel", "n_layers": 30},
+            {"_class_name": "AutoencoderKL", "latent_channels": 16, "shift_factor": 0.1159}
+            | _blocks(128, 256, 512, 512),
+            {"_class_name": "FlowMatchEulerDiscreteScheduler", "shift": 6.0},
+            QWEN3_4B,
+        ),
+        ("z_image_bf16.safetensors",),
+    ),
+    "flux.2-klein-base-4b": Published(
+        "black-forest-labs/FLUX.2-klein-base-4B",
+        IMAGE,
+        _klein(5, 20, QWEN3_4B, num_attention_heads=24, joint_attention_dim=7680),
+        ("flux-2-klein-base-4b.safetensors",),
+    ),
+    "flux.2-klein-base-9b": Published(
+        "black-forest-labs/FLUX.2-klein-base-9B",
+        IMAGE,
+        _klein(8, 24, QWEN3_8B, num_attention_heads=32, joint_attention_dim=12288),
+        ("flux-2-klein-base-9b-fp8.safetensors",),
+    ),
+}
+HUB_IDS = {name: model.hub_id for name, model in PUBLISHED.items() if model.hub_id}
+#: Few-step students that others have published, by the hub id of their base.
+FREE_STUDENTS = {
+    HUB_IDS["wan2.1-1.3b"]: "FastVideo/FastWan2.1-T2V-1.3B-Diffusers",
+    HUB_IDS["wan2.1-14b"]: "lightx2v/Wan2.1-T2V-14B-StepDistill-CfgDistill",
+    HUB_IDS["wan2.2-t2v-a14b"]: "lightx2v/Wan2.2-Lightning",
+    HUB_IDS["wan2.2-i2v-a14b"]: "lightx2v/Wan2.2-Lightning",
+    HUB_IDS["wan2.2-ti2v-5b"]: "FastVideo/FastWan2.2-TI2V-5B-FullAttn-Diffusers",
+    HUB_IDS["qwen-image"]: "lightx2v/Qwen-Image-Lightning",
+    HUB_IDS["z-image"]: "Tongyi-MAI/Z-Image-Turbo",
+    HUB_IDS["flux.2-klein-base-4b"]: "black-forest-labs/FLUX.2-klein-4B",
+    HUB_IDS["flux.2-klein-base-9b"]: "black-forest-labs/FLUX.2-klein-9B",
+}

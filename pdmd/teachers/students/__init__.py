@@ -1,0 +1,1 @@
+"""A student's folder: its weights, its model card, and its files for other programs."""

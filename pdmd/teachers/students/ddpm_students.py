@@ -1,0 +1,86 @@
+"""Students of unconditional U-Nets on disk: a folder that diffusers' DDIMPipeline samples in the student's steps.
+
+DDIM tells the U-Net evenly spaced timesteps, but the student was trained with the teacher's timesteps for its noise
+levels. So the first layer of the saved U-Net's time embedding is rewritten to treat the former as the latter.
+"""
+
+from __future__ import annotations
+
+import copy
+import json
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import diffusers
+import torch
+from torch import Tensor, nn
+
+from pdmd.io.files import without_path
+from pdmd.teachers.families.ddpm import Ddpm, check_compute, read_schedule, read_unet
+from pdmd.teachers.families.ddpm_schedule import Schedule
+from pdmd.teachers.interface import Compute
+from pdmd.teachers.sources.model_files import CARD, StudentFile
+from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.students.model_card import forget_path, public_name, unconditional_card
+
+
+def expert_names(count: int) -> list[str]:
+    """The folders of a student's experts. The stock pipeline loads only the first."""
+    return ["unet", *(f"expert_{k}" for k in range(2, count + 1))]
+
+
+@torch.no_grad()
+def retime(unet: Any, old: Tensor, new: Tensor) -> None:
+    """Make the U-Net do at the timesteps `new` (N,) what it did at `old` (N,), by the smallest change to one layer."""
+    layer = unet.time_embedding.linear_1
+    old_waves, new_waves = unet.time_proj(old).double(), unet.time_proj(new).double()
+    missing = layer.weight.double() @ (old_waves - new_waves).T
+    layer.weight += (missing @ torch.linalg.pinv(new_waves.T)).to(layer.weight.dtype)
+
+
+def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], to: Path) -> None:
+    """Write a student's folder. `grid` has its noise levels in training, `steps` the number of each step's expert."""
+    scheduler = teacher.schedule.scheduler_for(grid)
+    scheduler.save_pretrained(to / "scheduler")
+    scheduler.set_timesteps(len(steps))
+    trained_at = teacher.schedule.timesteps(torch.tensor(grid[:-1]))
+    for name, expert in zip(expert_names(len(experts)), experts, strict=True):
+        unet = copy.deepcopy(teacher.unet)  # on the CPU, and in the layout that safetensors needs
+        unet.load_state_dict(expert.state_dict())
+        retime(unet, trained_at, scheduler.timesteps.float())
+        unet.save_pretrained(to / name)
+        forget_path(to / name / "config.json")
+    index = {
+        "_class_name": "DDIMPipeline",
+        "_diffusers_version": diffusers.__version__,
+        "scheduler": ["diffusers", "DDIMScheduler"],
+        "unet": ["diffusers", "UNet2DModel"],
+    }
+    (to / "model_index.json").write_text(json.dumps(index, indent=2) + "\n")
+    levels = Schedule.read(scheduler.config, None).levels[scheduler.timesteps.numpy()]
+    identity = without_path(teacher.identity()) | {"name": public_name(teacher.spec)}
+    student = StudentFile([*levels.tolist(), 0.0], list(steps), identity)
+    student.write(to)
+    card = unconditional_card(student, teacher.shape(1), expert_names(len(experts)))
+    (to / CARD).write_text(card, encoding="utf-8")
+
+
+def load_experts(source: ModelSource, compute: Compute) -> tuple[Ddpm, list[nn.Module]]:
+    """What runs a student, and its experts. Raises UserError if a file is missing or damaged."""
+    assert source.student
+    folder, compute = source.whole(), replace(compute, checkpointing=False)
+    check_compute(source.name, compute)
+    experts = [read_unet(folder / name) for name in expert_names(source.student.expert_count)]
+    runner = Ddpm(experts[0], read_schedule(folder, None), source.spec, folder, compute)
+    return runner, [runner.frozen(expert) for expert in experts]
+
+
+def trained_weights(teacher: Ddpm, source: ModelSource, expert: int) -> dict[str, Tensor]:
+    """The weights of one of a student's experts as they were in training, with the teacher's timesteps."""
+    assert source.student
+    folder, levels = source.whole(), torch.tensor(source.student.grid[:-1])
+    unet = read_unet(folder / expert_names(source.student.expert_count)[expert])
+    retime(unet, read_schedule(folder, None).timesteps(levels), teacher.schedule.timesteps(levels))
+    return dict(unet.state_dict())

@@ -1,0 +1,219 @@
+"""What a student's folder tells the public: its model card, and its teacher's name without private paths."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import visible
+from pdmd.flow import shift_of
+from pdmd.io.files import parse_json
+from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.sources.model_files import StudentFile
+from pdmd.teachers.sources.names import HUB_ID, SHIPPED, STUDENT
+
+#: The first diffusers whose pipelines know `dtype`. Before 0.39 it also samples Z-Image at other noise levels.
+DIFFUSERS = "0.40"
+#: What diffusers and transformers call the folder that a part was loaded from.
+PATHS = {"_name_or_path", "name_or_path"}
+
+HEAD = """---
+license: {licence}
+{base}library_name: diffusers
+pipeline_tag: {tag}
+tags: [few-step, distribution-matching, pdmd{lora}]
+---
+
+# A {steps}-step student of {name}
+
+Distilled with pdmd, by {experts}. Sample without guidance.
+
+| | |
+|---|---|
+| noise levels | {grid} |
+| time shift | {shift:.4g} |
+| boundaries between experts | {bounds} |
+| size | {height} x {width}, {frames} |
+| licence | {licence}, that of the family's published weights |
+{fine_tune}
+"""
+PIPELINE = """## Load it
+
+{words} First run `{install}`. Then, with diffusers {diffusers} or newer:
+
+    import torch
+    from diffusers import {pipeline}
+    pipe = {pipeline}.from_pretrained(FOLDER, dtype={dtype}).to("cuda")
+    {saved}
+
+The scheduler gives exactly the noise levels above at {steps} steps, and at no other number.
+"""
+BESIDE = """## Load it
+
+The stock pipeline has no place for all experts: diffusers loads the first alone and makes wrong samples with it. This
+routes each step to its expert, by `student.json`. {words}
+
+    from pdmd.sample import load_model
+    pixels = load_model(FOLDER).generate([PROMPT], seeds=[0]{images})  # uint8 (n, frames, H, W, 3)
+"""
+LORA = """## Load it
+
+{needs}
+
+Whatever the program: {steps} steps by Euler's method, a time shift of {shift:.4g}, a strength of 1, no guidance.
+{words}
+{programs}
+### pdmd
+
+One copy of the base serves all experts:
+
+    from pdmd.sample import load_model
+    pixels = load_model(FOLDER).generate([PROMPT], seeds=[0]{images})  # uint8 (n, frames, H, W, 3)
+
+### Others
+
+A folder `expert_K_peft` is for PEFT. DiffSynth-Studio reads `expert_K_comfyui.safetensors`, or if it is there,
+`expert_K_diffsynth.safetensors`. The files' metadata has the steps of each expert.
+"""
+UNCONDITIONAL = """---
+{base}library_name: diffusers
+pipeline_tag: unconditional-image-generation
+tags: [few-step, pdmd]
+---
+
+# A {steps}-step student of {name}
+
+Distilled with pdmd. It makes images of {height} x {width} pixels without a prompt, and has its teacher's licence. Its
+noise levels are {grid}.
+
+## Load it
+
+{usage}"""
+ONE_UNET = """FOLDER is this folder. The student works with exactly {steps} steps, and with no other number.
+
+    from diffusers import DDIMPipeline
+    pipe = DDIMPipeline.from_pretrained(FOLDER)
+    pipe(num_inference_steps={steps}).images[0].save("image.png")
+"""
+SEVERAL_UNETS = """The student has several U-Nets, and each makes some of its steps. diffusers' pipeline loads only the
+first and makes wrong samples with it, so run the steps yourself. FOLDER is this folder.
+
+    import torch
+    from diffusers import DDIMScheduler, UNet2DModel
+    scheduler = DDIMScheduler.from_pretrained(FOLDER, subfolder="scheduler")
+    scheduler.set_timesteps({steps})
+    unets = [UNet2DModel.from_pretrained(FOLDER, subfolder=name) for name in {folders}]
+    x = torch.randn({shape})
+    with torch.no_grad():
+        for t, expert in zip(scheduler.timesteps, {experts}):
+            x = scheduler.step(unets[expert](x, t).sample, t, x).prev_sample
+    image = (x / 2 + 0.5).clamp(0, 1)
+"""
+#: What LoRA files need, if their base is on the hub, ships with pdmd, or neither.
+ON_HUB = "These LoRA files fit `{}` on the hub, and no other model."
+SHIPPED_BASE = (
+    "These LoRA files fit `{}`, which ships with pdmd, and no other model. BASE is the folder `pdmd/sprites/{}`."
+)
+ELSEWHERE = """**These LoRA files need the model that they were trained on**, in a folder called `{}`, here BASE.
+Publish it too, or say where it is. To use them with pdmd, write that folder, or its hub id, into `student.json` as
+`base`, and delete `SHA256SUMS`."""
+
+
+def public_name(spec: str) -> str:
+    """The name of a teacher without its path: its hub id (owner/name), "sprites", or the name of its folder. `spec` is
+    what `load_teacher` finds it by, with a whole path."""
+    path = Path(spec)
+    if spec in SHIPPED or HUB_ID.fullmatch(spec):
+        return spec
+    if cached := re.search(r"models--([\w.-]+?)--([\w.-]+)[/\\]snapshots", spec):
+        return f"{cached[1]}/{cached[2]}"
+    for name, folder in SHIPPED.items():
+        if path.parts[-2:] == folder.parts[-2:]:
+            return name
+    return (path.parent if path.name == STUDENT else path).name  # a run's student has the run's name
+
+
+def stated_name(teacher: Mapping[str, Any]) -> str:
+    """The public name of the `teacher` in a student.json. Earlier versions wrote its path alone."""
+    return visible(teacher.get("name") or public_name(f"/{teacher.get('path')}"))
+
+
+def forget_path(config: Path) -> None:
+    """Remove from a part's configuration where it was loaded from, which is nobody's business."""
+    content = parse_json(config.read_bytes())
+    if PATHS & content.keys():
+        kept = {key: value for key, value in content.items() if key not in PATHS}
+        config.write_text(json.dumps(kept, indent=2) + "\n")
+
+
+def saved(teacher: PipelineTeacher, call: str) -> list[str]:
+    """Lines that write what a call of the stock pipeline makes into a file."""
+    if teacher.frames == 1:
+        return [f'{call}.images[0].save("image.png")']
+    written = f'export_to_video({call}.frames[0], "clip.mp4", fps={teacher.fps})'
+    return ["from diffusers.utils import export_to_video", written]
+
+
+def install(teacher: PipelineTeacher, *more: str) -> str:
+    """The command that installs what the stock pipeline and `saved` need besides torch and diffusers. Without the last
+    two, diffusers samples a clip and then cannot write it."""
+    clip = ["ftfy", "imageio", "imageio-ffmpeg"] if teacher.frames > 1 else []
+    return " ".join(["pip install transformers accelerate", *more, *clip])
+
+
+def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: str = "") -> str:
+    """Markdown with the front matter of a model card. `kind` is "pipeline" (stock), "beside" or "lora". `programs` says
+    how others open LoRA files."""
+    name, grid, bounds = stated_name(student.teacher), student.grid, student.bounds
+    on_hub, shipped = HUB_ID.fullmatch(name), SHIPPED.get(name)
+    n, image, from_image = len(bounds) + 1, teacher.frames == 1, teacher.first_frames
+    asked = "image=IMAGE, prompt=PROMPT" if from_image else "prompt=PROMPT"
+    arguments = ", ".join(f"{key}={value}" for key, value in teacher.stock_arguments.items())
+    call = f"pipe({asked}, num_inference_steps={len(grid) - 1}, {arguments})"
+    values = {
+        "licence": teacher.licence,
+        "fine_tune": "",
+        "base": f'base_model: "{name}"\n' if on_hub else "",  # the hub takes nothing but its own ids
+        "needs": (ON_HUB if on_hub else SHIPPED_BASE if shipped else ELSEWHERE).format(name, shipped and shipped.name),
+        "tag": "text-to-image" if image else "image-to-video" if from_image else "text-to-video",
+        "images": ", images=[IMAGE]" if from_image else "",
+        "lora": ", lora" if kind == "lora" else "",
+        "steps": len(grid) - 1,
+        "name": name,
+        "experts": "one network" if n == 1 else f"{n} experts, each for its own noise levels",
+        "grid": ", ".join(f"{t:.6g}" for t in grid),
+        "shift": shift_of(grid),
+        "bounds": ", ".join(f"{t:.6g}" for t in bounds) or "none",
+        "height": teacher.size[0],
+        "width": teacher.size[1],
+        "frames": "single images" if image else f"{teacher.frames} frames at {teacher.fps} a second",
+        "words": "FOLDER is this folder, PROMPT your text" + (", IMAGE its first frame." if from_image else "."),
+        "saved": "\n    ".join(saved(teacher, call)),
+        "pipeline": teacher.pipeline_class.__name__,
+        "dtype": teacher.stock_dtype,
+        "diffusers": DIFFUSERS,
+        "install": install(teacher),
+        "programs": programs,
+    }
+    if own := teacher.fine_tune:
+        values["fine_tune"] = f"| the teacher's own LoRA | {', '.join(own['files'])}, strength {own['strength']:g} |\n"
+    return (HEAD + {"pipeline": PIPELINE, "beside": BESIDE, "lora": LORA}[kind]).format(**values)
+
+
+def unconditional_card(student: StudentFile, shape: Sequence[int], folders: Sequence[str]) -> str:
+    """The model card for the student of an unconditional U-Net. `shape` is (channels, height, width), and `folders`
+    hold its experts."""
+    name, steps = stated_name(student.teacher), len(student.experts)
+    usage = ONE_UNET if student.expert_count == 1 else SEVERAL_UNETS
+    return UNCONDITIONAL.format(
+        base=f'base_model: "{name}"\n' if HUB_ID.fullmatch(name) else "",
+        name=name,
+        steps=steps,
+        height=shape[1],
+        width=shape[2],
+        grid=", ".join(f"{t:.4g}" for t in student.grid),
+        usage=usage.format(steps=steps, shape=(1, *shape), folders=json.dumps(folders), experts=student.experts),
+    )

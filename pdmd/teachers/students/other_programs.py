@@ -1,0 +1,203 @@
+"""How other programs sample a LoRA student as pdmd does: the files that they open, and what the model card says."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from pdmd.flow import shift_of
+from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.sources.model_files import StudentFile
+from pdmd.teachers.sources.names import HUB_ID, SHIPPED
+from pdmd.teachers.sources.published import PUBLISHED
+from pdmd.teachers.students.model_card import DIFFUSERS, install, saved, stated_name
+
+COMFYUI = """
+### ComfyUI
+
+Copy the files `expert_K_comfyui.safetensors` into `models/loras`, and drag `comfyui.json` into the window. Write a
+prompt and press Run.
+"""
+#: ComfyUI patches the parameters of a module only if that has no modules of its own: `_load_list` in its ModelPatcher.
+TABLES = """It leaves out what the teacher's own LoRA changes in tables of scales and shifts, so its samples differ from
+pdmd's.
+"""
+#: ComfyUI's nodes that take a first frame into the latent, or hand it to the transformer beside one.
+IN_PLACE_OF_NOISE, BESIDE_NOISE = "Wan22ImageToVideoLatent", "WanImageToVideo"
+STOCK = """
+### diffusers
+
+First run `{1}`. Then, with diffusers {0} or newer:
+
+{2}
+"""
+MERGE = """
+### diffusers
+
+It has no place for these files. `pdmd export FOLDER DIR --format diffusers` merges them into the base.
+"""
+LIGHTX2V = """
+### LightX2V
+
+In this folder. BASE is the folder of {2}:
+
+    python -m lightx2v.infer --model_cls {0} --task {1} --model_path BASE --config_json lightx2v.json \\
+        --prompt PROMPT --save_result_path clip.mp4
+"""
+
+
+def other_programs(teacher: PipelineTeacher, student: StudentFile, on: Sequence[int]) -> tuple[dict[str, Any], str]:
+    """Files by their names, with their content for JSON, and Markdown that says how to use them. `on` has the number of
+    the transformer under each expert."""
+    files, name = dict[str, Any](), stated_name(student.teacher)
+    text = _for_diffusers(teacher, name, student, on)
+    if name not in SHIPPED and teacher.comfyui:  # the others do not have what ships with pdmd
+        files["comfyui.json"] = workflow(teacher, name, student, on)
+        tables = any("scale_shift_table" in part for tuned in teacher.merged for part in tuned.others)
+        text = COMFYUI + TABLES * tables + text
+        if teacher.in_lightx2v and _one_each(teacher, on):
+            files["lightx2v.json"] = _lightx2v(teacher, student)
+            kind = "wan2.1_distill" if len(on) == 1 else "wan2.2_moe_distill"
+            task = "i2v --image_path IMAGE" if teacher.first_frames else "t2v"
+            text += LIGHTX2V.format(kind, task, _makers_base(name))
+    first = [student.experts.index(k) + 1 for k in range(student.expert_count)]  # step of each expert, from 1
+    changes = "".join(f"Expert {k} takes over at step {step}.\n" for k, step in enumerate(first, 1) if step > 1)
+    return files, changes + text
+
+
+def _makers_base(name: str) -> str:
+    """What to call the base as its makers published it, before it was made a diffusers folder."""
+    return f"`{name.removesuffix('-Diffusers')}`" if HUB_ID.fullmatch(name) else "the base as its makers published it"
+
+
+def _one_each(teacher: PipelineTeacher, on: Sequence[int]) -> bool:
+    return list(on) == list(range(len(teacher.experts)))
+
+
+def _for_diffusers(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequence[int]) -> str:
+    """Lines that sample the student with the stock pipeline."""
+    if not (_one_each(teacher, on) or len(teacher.experts) == 1) or any(tuned.others for tuned in teacher.merged):
+        return MERGE
+    kind, steps = teacher.pipeline_class.__name__, len(student.experts)
+    scheduler = teacher.scheduler(student.grid)
+    usual = type(scheduler)().config
+    stated = {key: x for key, x in scheduler.config.items() if key[0] != "_" and x != usual[key]}
+    asked = {"num_inference_steps": steps, **teacher.stock_arguments}
+    before = []
+    if len(teacher.experts) > 1:
+        before = [f"pipe.register_to_config(boundary_ratio={student.bounds[0]:.6g})"]
+    elif len(on) > 1:
+        asked["callback_on_step_end"] = "next_expert"
+        before = [
+            f"experts = {[f'expert_{k + 1}' for k in student.experts]}  # of each step",
+            "def next_expert(pipe, step, t, kwargs):",
+            f"    pipe.set_adapters(experts[min(step + 1, {steps - 1})])",
+            "    return kwargs",
+            "pipe.set_adapters(experts[0])",
+        ]
+    for k, place in reversed(list(enumerate(on, 1))):
+        where = ", load_into_transformer_2=True" if place else ""
+        file = f'weight_name="expert_{k}.safetensors", adapter_name="expert_{k}"'
+        before.insert(0, f"pipe.load_lora_weights(FOLDER, {file}{where})")
+    base, image = repr(name) if HUB_ID.fullmatch(name) else "BASE", "image=IMAGE, " if teacher.first_frames else ""
+    lines = [
+        "import torch",
+        f"from diffusers import {type(scheduler).__name__}, {kind}",
+        f"pipe = {kind}.from_pretrained({base}, dtype={teacher.stock_dtype})",
+        f"pipe.scheduler = {type(scheduler).__name__}({_call(stated)})",
+        *before,
+        'pipe.to("cuda")',
+        *saved(teacher, f"pipe({image}prompt=PROMPT, {_call(asked)})"),
+    ]
+    return STOCK.format(DIFFUSERS, install(teacher, "peft"), "\n".join(f"    {line}" for line in lines))
+
+
+def _call(arguments: dict[str, Any]) -> str:
+    return ", ".join(f"{key}={x}" for key, x in arguments.items())
+
+
+def _lightx2v(teacher: PipelineTeacher, student: StudentFile) -> dict[str, Any]:
+    """The settings of LightX2V's runs with distilled LoRAs. Its levels are those of the student before the shift."""
+    n, files = len(student.experts), [f"expert_{k + 1}_comfyui.safetensors" for k in range(student.expert_count)]
+    made: dict[str, Any] = {
+        "infer_steps": n,
+        "denoising_step_list": [round(1000 * (1 - i / n)) for i in range(n)],
+        "sample_shift": round(shift_of(student.grid), 6),
+        "enable_cfg": False,
+        "sample_guide_scale": 1.0,
+        "target_height": teacher.size[0],
+        "target_width": teacher.size[1],
+        "target_video_length": teacher.frames,
+        "text_len": 512,
+        "self_attn_1_type": "torch_sdpa",
+        "cross_attn_1_type": "torch_sdpa",
+        "cross_attn_2_type": "torch_sdpa",
+        "lora_configs": [{"path": file, "strength": 1.0} for file in files],
+    }
+    if teacher.first_frames:
+        made["use_image_encoder"] = False  # Wan2.2 has none
+    if len(files) == 2:
+        made["boundary_step_index"] = student.experts.index(1)
+        for lora, place in zip(made["lora_configs"], ("high_noise_model", "low_noise_model"), strict=True):
+            lora["name"] = place
+    return made
+
+
+def workflow(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequence[int]) -> dict[str, Any]:
+    """A workflow in the form that ComfyUI's window and its server take. One sampler for each expert makes its steps."""
+    parts, nodes = teacher.comfyui, dict[str, Any]()
+    assert parts
+
+    def add(kind: str, title: str, **inputs: Any) -> list[Any]:
+        """Add a node, and return its first output."""
+        nodes[str(len(nodes) + 1)] = {"class_type": kind, "_meta": {"title": title}, "inputs": inputs}
+        return [str(len(nodes)), 0]
+
+    size = {"width": teacher.size[1], "height": teacher.size[0], "batch_size": 1}
+    if teacher.frames > 1:
+        size["length"] = teacher.frames
+    vae = add("VAELoader", "Autoencoder", vae_name=parts.vae)
+    text = add("CLIPLoader", "Text encoder", clip_name=parts.text, type=parts.text_type)
+    prompt = negative = add("CLIPTextEncode", "Prompt", clip=text, text="")
+    leaf = name.rpartition("/")[2]
+    published = {model.hub_id.rpartition("/")[2]: model.comfyui for model in PUBLISHED.values() if model.hub_id}
+    files = published.get(leaf) or [f"{leaf}_{k + 1}.safetensors" for k in range(len(teacher.experts))]
+    bases = [add("UNETLoader", "Base model", unet_name=file, weight_dtype="default") for file in files]
+    # the last in its column, because it grows with its picture
+    image = {"start_image": add("LoadImage", "First frame", image="first_frame.png")} if teacher.first_frames else {}
+    in_place = parts.latent == IN_PLACE_OF_NOISE
+    if parts.latent == BESIDE_NOISE:
+        prompt = add(parts.latent, "Size", positive=prompt, negative=prompt, vae=vae, **size, **image)
+        negative, latent = [prompt[0], 1], [prompt[0], 2]
+    else:
+        latent = add(parts.latent, "Size", **({"vae": vae, **size, **image} if in_place else size))
+    last = student.expert_count - 1
+    if keeps := in_place and image and last:
+        first_frame = add("LatentCut", "First frame alone", samples=latent, dim="t", index=0, amount=1)
+    for k, place in enumerate(on):
+        model = add(
+            "LoraLoaderModelOnly",
+            f"Expert {k + 1}",
+            model=bases[place],
+            lora_name=f"expert_{k + 1}_comfyui.safetensors",
+            strength_model=1.0,
+        )
+        if k and keeps:  # the sampler before has left noise on the first frame
+            latent = add(
+                "ReplaceVideoLatentFrames", "First frame again", destination=latent, source=first_frame, index=0
+            )
+        steps = [i for i, expert in enumerate(student.experts) if expert == k]
+        model = add(parts.shift, "Time shift", model=model, shift=shift_of(student.grid))
+        latent = add(
+            "KSamplerAdvanced", f"Steps of expert {k + 1}", model=model, positive=prompt, negative=negative,
+            latent_image=latent, add_noise="disable" if k else "enable", noise_seed=0, steps=len(student.experts),
+            cfg=1.0, sampler_name="euler", scheduler="simple", start_at_step=steps[0], end_at_step=steps[-1] + 1,
+            return_with_leftover_noise="disable" if k == last else "enable",
+        )  # fmt: skip
+    pixels = add("VAEDecode", "Decode", samples=latent, vae=vae)
+    if teacher.frames > 1:
+        video = add("CreateVideo", "Frames to video", images=pixels, fps=float(teacher.fps))
+        add("SaveVideo", "Save", video=video, filename_prefix="video/pdmd", format="auto", codec="auto")
+    else:
+        add("SaveImage", "Save", images=pixels, filename_prefix="pdmd")
+    return nodes

@@ -1,0 +1,41 @@
+"""What may change when a run is resumed: where its files lie, how it is computed, and how long it trains."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from pdmd.config import Config, check_files, resolved
+from pdmd.errors import UserError
+from pdmd.run import Run
+from pdmd.teachers.sources.model_files import has_student
+from pdmd.training.checkpoints import last_step
+
+
+def amended(run: Run, changes: Mapping[str, Any]) -> Config:
+    """The run's settings with `changes` (see `config.resume_changes`). Added updates go to the last phase.
+
+    Raises UserError if a file is missing, or if the run cannot be given this length."""
+    config = run.config
+    total = changes.get("generator_steps", config.generator_steps)
+    if total != config.generator_steps:
+        _check_length(run, total)
+        if len(config.plan().stages) > 1 and not config.phase_steps:
+            config = replace(config, early_steps=config.stage_lengths[0])
+    config = resolved(replace(config, **changes))
+    if changes.keys() & {"prompts", "teacher_lora"}:
+        check_files(config)
+    config.plan()
+    return config
+
+
+def _check_length(run: Run, total: int) -> None:
+    done = last_step(run.checkpoints)
+    if has_student(run.student) and done < run.config.generator_steps:
+        raise UserError(
+            f"{run.folder} has lost its last checkpoint; to train its student further, start a new run with "
+            f"--set start_from={run.folder}"
+        )
+    if total <= done:
+        raise UserError(f"{run.folder} has made {done} updates; generator_steps counts all of them, so set more")

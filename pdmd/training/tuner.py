@@ -1,0 +1,138 @@
+"""Before a long run: which way to compute a transformer's blocks is the fastest on this device?
+
+One block runs forward and backward on inputs of the real size, with each attention backend, compiled and not. A way
+only counts if its output and its gradient agree with those of plain torch.
+"""
+
+from __future__ import annotations
+
+import copy
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+from torch.utils._pytree import tree_leaves, tree_map_only
+
+from pdmd.distributed import sharding
+from pdmd.errors import first_line
+from pdmd.teachers.interface import Compute, Cond
+from pdmd.teachers.runtime.runner import ATTENTION, Runner
+
+#: The largest relative error against plain torch that counts as rounding, by dtype.
+TOLERANCE = {"float32": 1e-3, "bfloat16": 3e-2}
+#: Plain torch is tested best, so another way has to be this much faster to be chosen.
+LEAST_GAIN = 1.05
+REPEATS = 3
+
+
+@dataclass(frozen=True)
+class Trial:
+    """How a way to compute did: its `seconds` for one block, or the `problem` that rules it out."""
+
+    compute: Compute
+    seconds: float = float("inf")
+    problem: str = ""
+
+    @property
+    def name(self) -> str:
+        return f"attention={self.compute.attention} compile={str(self.compute.compile).lower()}"
+
+
+def trials(teacher: Runner, cond: Cond) -> list[Trial]:
+    """Try every way that the teacher's device has, plain torch first. `cond` is the condition of one sample."""
+    plain = teacher.compute
+    block, args, kwargs = _block_and_inputs(teacher, cond)
+    backends = ["torch", *ATTENTION] if teacher.device.type == "cuda" else ["torch"]
+    reference, seconds = _timed(_prepared(block, plain), args, kwargs, plain)
+    done = [Trial(plain, seconds)]
+    for attention in backends:
+        for compiled in False, True:
+            compute = replace(plain, attention=attention, compile=compiled)  # type: ignore[arg-type]
+            if compute == plain:
+                continue
+            try:
+                results, seconds = _timed(_prepared(block, compute), args, kwargs, compute)
+            except Exception as error:  # a missing kernel or compiler may raise anything
+                done.append(Trial(compute, problem=first_line(error)))
+                continue
+            agrees = all(_agrees(x, exact, plain) for x, exact in zip(results, reference, strict=True))
+            done.append(Trial(compute, seconds) if agrees else Trial(compute, problem="its results differ"))
+    return done
+
+
+def fastest(done: list[Trial]) -> Trial:
+    """The way to use. The first trial is that of plain torch."""
+    best = min(done, key=lambda trial: trial.seconds)
+    return best if done[0].seconds >= LEAST_GAIN * best.seconds else done[0]
+
+
+def in_words(done: list[Trial]) -> list[str]:
+    """One line for each way, and one for the choice."""
+    lines = []
+    for trial in done[1:]:
+        outcome = f"not used: {trial.problem}" if trial.problem else f"{done[0].seconds / trial.seconds:.2f} times"
+        lines.append(f"speed of a block with {trial.name}: {outcome}")
+    return [*lines, f"training with {fastest(done).name}"]
+
+
+class _ReachedError(Exception):
+    """Stops a forward pass at the block whose inputs were wanted."""
+
+
+def _block_and_inputs(teacher: Runner, cond: Cond) -> tuple[nn.Module, Any, Any]:
+    """A block from the middle of the teacher's first transformer, and what it gets for one sample of the real size."""
+    net = teacher.experts[0]
+    blocks = sharding.blocks_of(net)
+    block = blocks[len(blocks) // 2]
+
+    def stop(module: nn.Module, args: Any, kwargs: Any) -> None:
+        raise _ReachedError(args, kwargs)
+
+    x = torch.randn(1, *teacher.shape(teacher.frames), generator=torch.Generator().manual_seed(0)).to(teacher.device)
+    with torch.no_grad(), block.register_forward_pre_hook(stop, with_kwargs=True):
+        try:
+            teacher.velocity(net, x, x.new_full((1,), 0.9), cond)
+        except _ReachedError as reached:
+            return block, *reached.args
+    raise AssertionError("a transformer runs all of its blocks")
+
+
+def _prepared(block: nn.Module, compute: Compute) -> nn.Module:
+    """A copy of the block that computes in this way. Raises an error of diffusers if the backend is not installed."""
+    block = copy.deepcopy(block).to(compute.device)
+    if backend := ATTENTION.get(compute.attention):
+        from diffusers.models import attention_dispatch
+
+        name = attention_dispatch.AttentionBackendName(backend)
+        attention_dispatch._check_attention_backend_requirements(name)
+        attention_dispatch._maybe_download_kernel_for_backend(name)
+        sharding.keep_dtype(block)
+        for module in block.modules():
+            processor: Any = getattr(module, "processor", None)
+            if hasattr(processor, "_attention_backend"):
+                processor._attention_backend = name
+    if compute.compile:
+        block.compile()
+    return block
+
+
+def _timed(block: Callable[..., Any], args: Any, kwargs: Any, compute: Compute) -> tuple[list[Tensor], float]:
+    """The block's outputs and the gradient of its first input, and the best time of a forward and a backward pass."""
+    seconds = []
+    for _ in range(1 + REPEATS):  # the first pass compiles
+        fresh_args, fresh_kwargs = tree_map_only(Tensor, Tensor.detach, (args, kwargs))
+        hidden = next(x for x in tree_leaves((fresh_args, fresh_kwargs)) if isinstance(x, Tensor)).requires_grad_()
+        start = time.perf_counter()
+        with torch.autocast(hidden.device.type, torch.bfloat16, enabled=compute.dtype == "bfloat16"):
+            outputs = [x.float() for x in tree_leaves(block(*fresh_args, **fresh_kwargs))]
+        (gradient,) = torch.autograd.grad(sum(x.pow(2).sum() for x in outputs), hidden)
+        float(gradient.sum())  # reading a value waits for a GPU
+        seconds.append(time.perf_counter() - start)
+    return [*(x.detach() for x in outputs), gradient.float()], min(seconds[1:])
+
+
+def _agrees(x: Tensor, exact: Tensor, compute: Compute) -> bool:
+    return bool((x - exact).norm() <= TOLERANCE[compute.dtype] * exact.norm())

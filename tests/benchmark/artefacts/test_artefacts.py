@@ -1,0 +1,220 @@
+"""What a careful viewer would see at a glance is found, named, and judged by an exact test."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable
+from dataclasses import replace
+from fractions import Fraction
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+from pdmd.benchmark.artefacts.clip_statistics import ClipStatistics
+from pdmd.benchmark.artefacts.detectors import ARTEFACTS, Samples, find_artefacts
+from pdmd.benchmark.compare import compare
+from pdmd.benchmark.compare.align.comparable import with_same_ids
+from pdmd.benchmark.compare.gate_files import default_gates
+from pdmd.benchmark.compare.judge.artefact_counts import certainly_more, chance, count_artefacts
+from pdmd.benchmark.results.saved import read_saved
+from pdmd.errors import UserError
+from pdmd.media import read_video, write_video
+from tests.support.real_motion import leaves
+from tests.support.two_folders import measured
+from tests.support.viewer_students import BASES, FAULTY, SOUND
+
+EXAMPLES = Path(__file__).parents[3] / "examples/base"
+T = np.arange(33)
+RNG = np.random.default_rng(0)
+PICTURES = [cv2.GaussianBlur(leaves(RNG, 200, 320).astype(np.uint8), (0, 0), 0.6) for _ in range(3)]
+
+
+def scene(ground: int = 0, thing: int = 1) -> np.ndarray:
+    """Part of one picture moves over another, uint8 (33, 200, 320, 3)."""
+    frames = np.stack([PICTURES[ground]] * len(T))
+    for t, frame in zip(T, frames, strict=True):
+        frame[40:150, 4 * t : 4 * t + 120] = PICTURES[thing][40:150, 100:220]
+    return frames
+
+
+def zoomed(picture: np.ndarray, by: float) -> np.ndarray:
+    matrix = np.array([[by, 0, 160 * (1 - by)], [0, by, 100 * (1 - by)]])
+    return cv2.warpAffine(picture, matrix, (320, 200), flags=cv2.INTER_CUBIC, borderMode=cv2.BORDER_REFLECT)
+
+
+def brighter(frames: np.ndarray, by: np.ndarray) -> np.ndarray:
+    return (frames * by.reshape(-1, 1, 1, 1)).clip(0, 255).astype(np.uint8)
+
+
+def vivid(frames: np.ndarray) -> np.ndarray:
+    grey = frames.mean(axis=-1, keepdims=True)
+    return (grey + 2 * (frames - grey)).clip(0, 255).astype(np.uint8)
+
+
+CHANGES: dict[str, Callable[[np.ndarray], np.ndarray]] = {
+    "": lambda f: f,
+    "blank": lambda f: f * 0,
+    "still": lambda f: f[T * 0],
+    "halted": lambda f: f[np.minimum(T, 16)],
+    "jerky": lambda f: f[T // 2 * 2],
+    "dead": lambda f: np.stack([zoomed(f[0], 1.01**t) for t in T]),
+    "cut": lambda f: np.concatenate([f[:17], scene(2, 0)[17:]]),
+    "flicker": lambda f: brighter(f, 0.9 + RNG.normal(0, 0.04, len(T))),
+    "noisy": lambda f: (f + RNG.normal(0, 5, f.shape[:3])[..., None]).clip(0, 255).astype(np.uint8),
+    "soft": lambda f: np.stack([cv2.GaussianBlur(frame, (0, 0), 1.5) for frame in f]),
+    "garish": vivid,
+    "pale": lambda f: f[..., 1:2].repeat(3, axis=-1),
+}
+
+
+def signs(frames: np.ndarray) -> dict[str, str]:
+    noticed = ClipStatistics(frames, Fraction(16))
+    assert sum(1 for _ in noticed) == len(frames)
+    return {"id": "a", "seed": "0", **{name: str(sign) for name, sign in noticed.signs().items()}}
+
+
+def seen(base: dict[str, str], student: np.ndarray) -> list[str]:
+    """What is odd about a student's clip beside one with the base's signs, from what matters most."""
+    return [name for name, found in find_artefacts(Samples([signs(student)], [base])).items() if found.any()]
+
+
+@pytest.fixture(scope="module")
+def scene_signs() -> dict[str, str]:
+    return signs(scene())
+
+
+@pytest.mark.parametrize("fault", CHANGES)
+def test_a_fault_is_seen_and_no_other(scene_signs, fault: str) -> None:
+    assert seen(scene_signs, CHANGES[fault](scene())) == ([fault] if fault else [])
+
+
+@pytest.fixture(scope="module")
+def film() -> np.ndarray:
+    """A second and a half of a real film."""
+    return np.stack([*read_video(EXAMPLES / "a_squirrel_hides_from_a_bird.mp4").frames])[:25]
+
+
+@pytest.fixture(scope="module")
+def film_signs(film) -> dict[str, str]:
+    return signs(film)
+
+
+@pytest.mark.parametrize("student", FAULTY)
+def test_faults_of_few_step_students_are_seen(film, film_signs, student: str) -> None:
+    fault, change = FAULTY[student]
+    assert fault in seen(film_signs, change(film, np.random.default_rng(0)))
+
+
+@pytest.mark.parametrize("student", SOUND)
+def test_a_sound_student_may_look_different(film, film_signs, student: str) -> None:
+    assert not seen(film_signs, SOUND[student](film, np.random.default_rng(0)))
+
+
+@pytest.mark.parametrize("base", BASES)
+def test_a_student_may_be_better_than_its_base(film, base: str) -> None:
+    assert not seen(signs(BASES[base](film, np.random.default_rng(0))), film)
+
+
+def test_twins_and_strangers_are_found_by_their_thumbnails() -> None:
+    looks = ["".join(f"{level:x}" for level in RNG.integers(0, 16, 64)) for _ in range(4)]
+    base, collapsed, mixed = (
+        [{"id": key, "look": looks[i]} for key, i in zip("abcd", order, strict=True)]
+        for order in ([0, 1, 2, 3], [0, 0, 2, 3], [0, 2, 1, 3])
+    )
+    twin, repeat, stranger = (ARTEFACTS[name].find for name in ("twin", "repeat", "stranger"))
+    seeds = [{**sample, "id": "a"} for sample in collapsed]
+    assert repeat(Samples(seeds, base)).tolist() == [True, True, False, False]
+    assert twin(Samples(collapsed, base)).tolist() == [True, True, False, False]
+    assert stranger(Samples(mixed, base)).tolist() == [False, True, True, False]
+    assert not (twin(Samples(base, base)) | stranger(Samples(base, base))).any()
+
+
+def test_portraits_that_look_alike_are_no_strangers() -> None:
+    """A sound student may draw what looks like the base's for another prompt, if all prompts look alike."""
+    rng = np.random.default_rng(0)
+    face = rng.normal(0, 5, 64)
+
+    def portrait() -> str:
+        levels = (7.5 + face + rng.normal(0, 0.9, 64)).clip(0, 15)
+        return "".join(f"{level:x}" for level in levels.round().astype(int))
+
+    base, student = ([{"id": str(i), "look": portrait()} for i in range(40)] for _ in "ab")
+    assert ARTEFACTS["twin"].find(Samples(base, base)).any()
+    assert not ARTEFACTS["stranger"].find(Samples(student, base)).any()
+
+
+def test_a_count_without_enough_differences_does_not_hide_another() -> None:
+    assert chance(5, 0) == 1 / 32
+    assert certainly_more({"still": (5, 0), "cut": (1, 0), "noisy": (2, 2)}, 0.05) == {"still"}
+    assert certainly_more({"still": (5, 0), "cut": (3, 4)}, 0.05) == set()
+    assert certainly_more({"still": (4, 0)}, 0.05) == set()
+
+
+def test_clips_that_stand_still_are_counted_and_named(tmp_path) -> None:
+    for folder, still in (("base", 0), ("student", 5)):
+        (tmp_path / folder).mkdir()
+        for i in range(8):
+            frames = scene(i % 3, (i + 1) % 3)[i::5, ::2, ::2]
+            write_video(tmp_path / folder / f"clip {i}.mp4", frames * 0 + frames[0] if i < still else frames, 16)
+    files = measured([tmp_path / "base", tmp_path / "student"], out=tmp_path / "out", quiet=True)
+    answer = compare(*files)
+    assert "still" in answer.failed
+    assert "5 of 8 clips stand still" in answer.summary[0]
+    assert "still: 5 of 8 clips stand still (base: 0): clip 0.mp4, clip 1.mp4, clip 2.mp4 and 2 more: FAILED" in str(
+        answer
+    )
+    old, new, gates = *map(read_saved, files), default_gates("motion")
+    few = replace(new, items=[*old.items[:2], *new.items[2:5], *old.items[5:]])
+    (count,) = [count for count in count_artefacts(with_same_ids(old, few), gates) if count.name == "still"]
+    assert (count.base, count.student, count.notable, count.status) == (0, 3, True, "passed")
+    fewest = with_same_ids(replace(old, items=old.items[:1]), replace(new, items=new.items[:1]))
+    (count,) = [count for count in count_artefacts(fewest, gates) if count.name == "still"]
+    assert (count.student, count.notable, count.status) == (1, True, "undecided")
+    twice = replace(old, items=[{**row, "seed": seed} for row in old.items for seed in "01"])
+    assert count_artefacts(with_same_ids(old, twice), gates) == count_artefacts(with_same_ids(old, old), gates)
+    both = with_same_ids(old, new)
+    allowed = count_artefacts(both, replace(gates, allow=("still",)))
+    assert [count.status for count in allowed if count.name == "still"] == ["passed"]
+    lenient = tmp_path / "lenient.toml"  # as users wrote them before there were counts
+    lenient.write_text("[gate.optical_flow_dis]\nmargin = 0.95\n")
+    answer = compare(*files, lenient)
+    assert not answer.failed
+    assert "but 5 of 8 clips stand still" in answer.summary[0]
+    with pytest.raises(UserError, match="did you mean 'still'"):
+        count_artefacts(both, replace(gates, allow=("stil",)))
+    older = replace(old, items=[{key: value for key, value in row.items() if key != "look"} for row in old.items])
+    assert count_artefacts(with_same_ids(older, new), gates) == ()
+
+
+def test_noise_does_not_count_as_motion(tmp_path) -> None:
+    """Film grain is all that moves more in one student. The other one has half of the motion."""
+    rng = np.random.default_rng(0)
+    for i in range(2):
+        ground, thing = (cv2.GaussianBlur(PICTURES[i % 3], (0, 0), by) for by in (40, 0.5))
+        for folder, speed, noise in (("base", 4, 0), ("grainy", 4, 6), ("slow", 2, 6)):
+            frames = np.stack([ground] * 5)
+            for t, frame in enumerate(frames):
+                frame[40:150, speed * t + i : speed * t + 120 + i] = thing[40:150, 100:220]
+            frames = frames.repeat(2, axis=1).repeat(2, axis=2)
+            frames = (frames + rng.normal(0, noise, frames.shape[:3])[..., None]).clip(0, 255).astype(np.uint8)
+            write_video(tmp_path / folder / f"clip {i}.mp4", frames, 16)
+    folders = [tmp_path / name for name in ("base", "grainy", "slow")]
+    base, *students = measured(folders, out=tmp_path / "out", quiet=True)
+    changes = [change.change for new in students for change in compare(base, new).changes if "flow" in change.metric]
+    assert changes == pytest.approx([0, -0.5], abs=0.05)
+    shutil.rmtree(folders[0])  # as of a baseline without clips
+    assert "optical flow (DIS): no pair can be compared: undecided" in str(compare(base, students[0]))
+
+
+def test_a_single_folder_is_told_all_faults_that_need_no_base(tmp_path, cli, capsys) -> None:
+    """`pdmd bench --media` names them as `pdmd compare` does."""
+    (tmp_path / "clips").mkdir()
+    first, second = scene(0, 1)[:12, ::2, ::2], scene(2, 0)[:12, ::2, ::2]
+    write_video(tmp_path / "clips/cut.mp4", np.concatenate([first, 255 - second]), 16)
+    write_video(tmp_path / "clips/jerky.mp4", second.repeat(2, axis=0), 16)
+    assert cli("bench", "--media", tmp_path / "clips", "--quiet", "--out", tmp_path / "out") == 0
+    said = capsys.readouterr().out
+    assert "1 of 2 clips jump to another scene: cut.mp4" in said
+    assert "1 of 2 clips repeat frames: jerky.mp4" in said

@@ -1,0 +1,204 @@
+"""What `pdmd bench` answers: how much faster a student is than its own teacher, and what it keeps."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+from dataclasses import asdict, replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+from pdmd import stopwatch
+from pdmd.benchmark import stats
+from pdmd.benchmark.media import timed
+from pdmd.benchmark.media.generate import ALONE, Generation
+from pdmd.benchmark.results.result import load
+from pdmd.benchmark.speed import Speed, read_speed, speedup
+from pdmd.benchmark.suites import MOTION, load_prompts
+from pdmd.io.progress import no_progress
+from pdmd.sample import load_model
+from tests.support import tiny_pipelines
+from tests.teachers.test_fine_tune import own as write_fine_tune
+
+SHORT = [f"--set={x}" for x in ("batch=2", "fits=1", "pool=2", "prompt_count=4", "probe_every=0", "generator_steps=2")]
+TEACHER = Speed(80, 8.0, 0.5, 1.5, 16, 8, "a GPU", "bfloat16", "today", "0" * 64)
+STUDENT = replace(TEACHER, network_calls=4, denoising_seconds=0.5)
+
+
+def result_of(folder: Path, name: str, suite: str = "motion"):
+    return load(folder / "bench" / suite / name / "result.json")
+
+
+def test_the_speedup_in_words() -> None:
+    assert str(speedup(TEACHER, STUDENT)) == "20 times fewer calls, 16 times as fast (4 with text encoder and decoder)"
+    assert str(speedup(STUDENT, STUDENT)) == "as many calls, 1 times as fast"
+    assert str(speedup(STUDENT, TEACHER)).startswith("20 times as many calls, 0.062 times as fast")
+    assert speedup(TEACHER, None) is None
+
+
+@pytest.mark.parametrize("other", [{"hardware": "a CPU"}, {"dtype": "float32"}, {"batch_size": 1}])
+def test_times_under_other_conditions_are_not_compared(other) -> None:
+    faster = speedup(TEACHER, replace(STUDENT, **other))
+    assert (faster.network_calls, faster.denoising) == (20, None)
+    assert "times are not compared" in str(faster)
+
+
+def test_a_damaged_record_is_no_speed() -> None:
+    assert read_speed(asdict(TEACHER) | {"from a newer version": 1}) == TEACHER
+    for damage in {"denoising_seconds": 0}, {"network_calls": "many"}, {"decoder_seconds": float("nan")}:
+        assert read_speed(asdict(TEACHER) | damage) is None
+
+
+def test_the_interval_of_a_share_that_is_kept_covers_the_truth() -> None:
+    rng, covered = np.random.default_rng(0), 0
+    for _ in range(500):
+        base = rng.gamma(4, size=21)
+        interval = stats.ratio_interval(0.9 * base + rng.normal(0, 0.3, 21), base)
+        covered += interval.low <= 0.9 <= interval.high
+    assert 0.92 < covered / 500 < 0.98
+
+
+@pytest.mark.parametrize("family", tiny_pipelines.FAMILIES)
+def test_the_stated_network_calls_are_those_that_are_made(tiny, family) -> None:
+    model, rows = load_model(str(tiny(family)), steps=5), []
+    for net in model.teacher.experts:
+        net.register_forward_pre_hook(lambda net, arguments: rows.append(len(arguments[0])))
+    prompts = ["a red circle", "a cross"]
+    model.generate(prompts, [0, 1], images=tiny_pipelines.images(prompts) if model.first_frames else None)
+    assert sum(rows) == 2 * model.network_calls
+
+
+def test_the_parts_are_timed_apart_after_a_warm_up_and_never_from_the_cache(wan_folder, tmp_path, monkeypatch) -> None:
+    """The clock only moves when a network runs, and the first call of each takes far longer."""
+    model, clock, seen = load_model(str(wan_folder), steps=3), [0.0], set()
+    monkeypatch.setattr(stopwatch.time, "perf_counter", lambda: clock[0])
+
+    def takes(method: str, seconds: float) -> None:
+        original = getattr(model.teacher, method)
+
+        def slow(*arguments):
+            clock[0] += seconds if method in seen else 1000
+            seen.add(method)
+            return original(*arguments)
+
+        monkeypatch.setattr(model.teacher, method, slow)
+
+    takes("embed", 0.25)
+    takes("guided", 2)
+    takes("decode", 1)
+    generation = Generation(MOTION, load_prompts(MOTION, "sprites", limit=4), model, batch_size=2)
+    first = timed.generate_and_time(generation, tmp_path, no_progress, ALONE)
+    assert (first.network_calls, first.samples, first.denoising_seconds, first.decoder_seconds) == (6, 4, 3, 0.5)
+    assert 0.125 <= first.text_encoder_seconds <= 0.25  # the negative prompt is encoded, too
+    again = timed.generate_and_time(generation, tmp_path, no_progress, ALONE, first)
+    assert (again.samples, again.denoising_seconds) == (2, 3)
+
+    slow, before = replace(first, denoising_seconds=600.0), clock[0]
+    assert timed.generate_and_time(generation, tmp_path, no_progress, ALONE, slow) == slow
+    assert clock[0] == before
+    elsewhere = replace(slow, hardware="another GPU")
+    assert timed.generate_and_time(generation, tmp_path, no_progress, ALONE, elsewhere).denoising_seconds == 3
+
+
+@pytest.fixture
+def run(cli, wan_folder, tmp_path, capfd) -> Path:
+    """A student of a fine-tune, with a guidance and a negative prompt of its own."""
+    shutil.copytree(wan_folder, tmp_path / "base")
+    (file,) = write_fine_tune(tmp_path / "base", tmp_path / "mine")
+    own = f"teacher_lora={file}", "teacher_lora_strength=0.5", "guidance=2.5", "negative_prompt=blurred"
+    assert cli("train", "--teacher", "base", "--out", "run", *SHORT, *(f"--set={setting}" for setting in own)) == 0
+    printed = capfd.readouterr().out
+    assert "pdmd bench --suite motion --model run --with-teacher" in printed
+    assert "version" not in printed
+    return tmp_path / "run"
+
+
+def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the_answer(run, cli, capfd) -> None:
+    home = run.parent
+    assert cli("bench", "--model", "run", "--limit", 4, "--quiet") == 0
+    alone = capfd.readouterr().out
+    assert alone.startswith("run: 4 network calls and ")
+    assert re.search(r"add --with-teacher: its samples take about [\d.]+ s\.", alone)
+    assert "by RAFT did not run; optical flow (DIS) and dynamic degree (DIS) stand in. Add --fetch" in alone
+
+    assert cli("bench", "--model", "run", "--with-teacher", "--steps", 6, "--limit", 4, "--quiet") == 0
+    printed = capfd.readouterr().out
+    teacher = result_of(home, "base").generation["model"]
+    assert (teacher["guidance"], teacher["negative_prompt"], teacher["fine_tune"]["strength"]) == (2.5, "blurred", 0.5)
+    answer = f"run against base: {speedup(result_of(home, 'base').speed, result_of(home, 'run').speed)}"
+    assert "3 times fewer calls" in answer
+    assert printed.startswith(answer)
+    assert "--with-teacher" not in printed
+    assert (home / "bench/motion/report.md").read_text().startswith(f"# motion\n\n**{answer}")
+    page = re.sub("<[^>]+>", "", (home / "bench/motion/report.html").read_text().partition("</h1>")[2])
+    assert page.strip().startswith(answer)
+
+
+def test_a_student_that_has_left_its_run_finds_its_teacher_or_says_what_is_missing(run, cli, refused) -> None:
+    home = run.parent
+    assert cli("export", "run", "shared") == 0
+    command = "bench", "--model", "shared", "--with-teacher", "--steps", 2, "--limit", 2, "--quiet"
+    assert "cannot find expert_1.safetensors, the fine-tune" in refused(*command)
+    shutil.copy(home / "mine" / "expert_1.safetensors", home)
+    (home / "base").rename(home / "moved")
+    assert "cannot find the folder base" in refused(*command)
+    (home / "moved").rename(home / "base")
+
+    settings = json.loads((home / "base/pdmd.json").read_text())
+    (home / "base/pdmd.json").write_text(json.dumps(settings | {"width": 2 * settings["width"], "guidance": 9}))
+    assert cli(*command) == 0
+    student, teacher = result_of(home, "shared"), result_of(home, "base")
+    assert teacher.generation["model"]["guidance"] == 2.5
+    assert teacher.metric("optical_flow_dis").details["size"] == student.metric("optical_flow_dis").details["size"]
+
+
+def test_a_teacher_that_has_changed_is_refused(run, refused) -> None:
+    from safetensors.torch import load_file, save_file
+
+    file = run.parent / "mine" / "expert_1.safetensors"
+    save_file({name: torch.zeros_like(x) for name, x in load_file(file).items()}, file)
+    assert "is not what run was distilled from" in refused("bench", "--model", "run", "--with-teacher")
+    assert "--with-teacher needs a student" in refused("bench", "--model", "base", "--with-teacher")
+
+
+def test_time_is_a_gate_only_if_a_gates_file_asks(run, cli, capfd) -> None:
+    home = run.parent
+    assert cli("bench", "--model", "run", "--with-teacher", "--steps", 2, "--limit", 2, "--quiet") == 0
+
+    def verdict(student: Speed | None, gates: str) -> tuple[int, dict]:
+        for name, speed in ("base", TEACHER), ("run", student):
+            path = home / "bench/motion" / name / "result.json"
+            content = json.loads(path.read_text())
+            content["provenance"]["speed"] = speed and asdict(speed)
+            path.write_text(json.dumps(content))
+        (home / "gates.toml").write_text(f"{gates}\n[gate.fidelity]\nmargin = 0.9\noptional = true\n")
+        files = (
+            "--gates",
+            "gates.toml",
+            "--json",
+            "c.json",
+            "--junit",
+            "c.xml",
+            "--html",
+            "c.html",
+            "--markdown",
+            "c.md",
+        )
+        code = cli("compare", "bench/motion/base", "bench/motion/run", *files)
+        return code, json.loads((home / "c.json").read_text())
+
+    code, comparison = verdict(replace(STUDENT, denoising_seconds=100.0), "")
+    assert (code, comparison["speedup"]["denoising"]) == (0, 0.08)
+    assert verdict(STUDENT, "min_speedup = 15")[0] == 0
+    code, comparison = verdict(STUDENT, "min_speedup = 17")
+    assert code == 1
+    assert comparison["failures"][0].startswith("speed: 20 times fewer calls, 16 times as fast")
+    assert 'name="speed"' in (home / "c.xml").read_text()
+    for untimed in None, replace(STUDENT, hardware="a CPU"):
+        code, comparison = verdict(untimed, "min_speedup = 2")
+        assert code == 1
+        assert "cannot be judged" in comparison["failures"][0]

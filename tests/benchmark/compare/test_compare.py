@@ -1,0 +1,588 @@
+"""Two results on disk to a verdict: what is refused, what fails a gate, what people and CI get to read."""
+
+from __future__ import annotations
+
+import csv
+import json
+import re
+import xml.etree.ElementTree as ET
+from collections.abc import Callable, Mapping, Sequence
+from io import StringIO
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+from rich.console import Console
+from typer.testing import CliRunner
+
+import pdmd
+from pdmd import cli
+from pdmd.benchmark.compare import compare
+from pdmd.benchmark.compare.accept import accept
+from pdmd.benchmark.compare.joint_report import joint_report
+from pdmd.benchmark.compare.judge.comparison import Comparison
+from pdmd.benchmark.compare.judge.gates import FAILED, NOT_MEASURED
+from pdmd.benchmark.compare.render import comparison_page as page
+from pdmd.benchmark.compare.render import formats, words
+from pdmd.benchmark.paired_tests import FLOW_FLOOR, UNDECIDED
+from pdmd.benchmark.results import result
+from pdmd.benchmark.scores.items import PromptScore, outcome
+from pdmd.errors import UserError
+
+N = 60
+PROMPT = 'a "red" <circle> | & *moving*\x07 ünd 圆'
+CODEC = {"codec": "libx264", "crf": 12}
+FLOW_ESTIMATOR = {"name": "dis-1", "opencv": "5.0", "device": "cpu"}
+
+
+def flow(seed: int, n: int = N) -> dict[str, np.ndarray]:
+    """One model's motion results: seeded noise over the prompts' own levels."""
+    levels, noise = np.random.default_rng(0), np.random.default_rng(seed)
+    level, still = np.exp(0.8 * levels.normal(size=n) - 2.7), levels.random(n) < 0.1
+    values = np.where(still, 0, level * np.exp(0.2 * noise.normal(size=n)))
+    fidelity = np.clip(np.round(4 * (0.9 + 0.1 * noise.normal(size=n))) / 4, 0, 1)
+    return {"fidelity": fidelity, "optical_flow_dis": values, "dynamic_degree_dis": (values > 0.08).astype(float)}
+
+
+def write(
+    folder: Path,
+    values: Mapping[str, Sequence[float] | np.ndarray],
+    suite: str = "motion",
+    change: Callable[[dict[str, Any]], None] = lambda content: None,
+    rows: Callable[[list[list[object]]], None] = lambda rows: None,
+) -> Path:
+    """A result folder with one clip a prompt; `change` edits the result, `rows` the rows of items.csv."""
+    folder.mkdir(parents=True)
+    n = len(next(iter(values.values())))
+    metrics = [
+        outcome(name, [PromptScore((), {name: float(x)}) for x in v], n, f"estimator of {name}", {})
+        for name, v in values.items()
+    ]
+    generation = {
+        "suite": {"name": suite, "version": 1, "seeds": [0], "own_noise": True},
+        "model": {"name": folder.name, "steps": 4, "guidance": 1.0},
+        "prompts": {"file": "p.jsonl", "version": 1, "sha256": "ab" * 32, "domain": "sprites", "n": n},
+        "media": {"fps": "8", "frames": None, "video": CODEC, "image": "PNG", "batch_size": 8},
+    }
+    provenance = {"created": "2026-11-21", "git": {"commit": "c" * 40, "changed": False}, "flow": FLOW_ESTIMATOR}
+    saved = result.Result(1, suite, folder.name, generation, provenance, n, tuple(metrics), (), {})
+    result.save(saved, folder / "result.json")
+    edited = json.loads((folder / "result.json").read_text())
+    change(edited)
+    (folder / "result.json").write_text(json.dumps(edited))
+    table: list[list[object]] = [
+        [f"m{i:03}", i, PROMPT, f"media/m{i:03}-{i}.mp4", 17, 64, 64, "8", *(v[i] for v in values.values()), ""]
+        for i in range(n)
+    ]
+    rows(table)
+    with (folder / "items.csv").open("w", encoding="utf-8", newline="") as f:
+        head = ["id", "seed", "prompt", "file", "frames", "height", "width", "fps", *values, "problems"]
+        csv.writer(f).writerows([head, *table])
+    return folder
+
+
+@pytest.fixture
+def old(tmp_path: Path) -> Path:
+    return write(tmp_path / "old", flow(1))
+
+
+def status(comparison: Comparison) -> dict[str, str]:
+    return {o.metric: o.status for o in comparison.outcomes}
+
+
+def verdicts(comparison: Comparison) -> dict[str, str]:
+    return {c.metric: c.verdict for c in comparison.changes}
+
+
+def test_a_result_against_itself_is_the_same(old) -> None:
+    comparison = compare(old, old)
+    assert comparison.passed
+    assert verdicts(comparison) == dict.fromkeys(flow(1), "same within margin")
+    assert all(c.change == 0 for c in comparison.changes)
+    assert [c.test.p for c in comparison.changes] == [1, 1, 1]
+    assert status(comparison)["optical_flow"] == NOT_MEASURED
+
+
+def test_prompts_are_joined_by_id_whatever_their_order(old, tmp_path) -> None:
+    turned = compare(old, write(tmp_path / "new", flow(1), rows=lambda rows: rows.reverse()))
+    assert all(m.old == m.new for c in turned.changes for m in c.prompts)
+    assert turned.passed
+
+
+def test_the_change_is_new_against_old_on_the_metric_s_scale(old, tmp_path) -> None:
+    values = flow(1)
+    values["optical_flow_dis"] += values["optical_flow_dis"] > FLOW_FLOOR
+    comparison = compare(old, write(tmp_path / "new", values))
+    change = next(c for c in comparison.changes if c.metric == "optical_flow_dis")
+    before, after = flow(1)["optical_flow_dis"], values["optical_flow_dis"]
+    moves = before > FLOW_FLOOR
+    logs = np.log(after[moves] / before[moves])
+    assert (change.n, change.judged.n) == (N, moves.sum())
+    assert change.change == pytest.approx(np.exp(logs.sum() / N) - 1)
+    assert change.judged.change == pytest.approx(np.exp(logs.mean()) - 1)
+    for seen in change, change.judged:
+        assert 0 < seen.interval.low < seen.change < seen.interval.high
+    assert change.verdict == "better"
+    assert change.old == pytest.approx(before.mean())
+    assert words.metric_legend(comparison).endswith("not the change of the two means.")
+    assert change.prompts[0].loss == 0  # still clips did not move
+    assert change.prompts[-1].loss == min(m.loss for m in change.prompts) < -1
+    assert comparison.passed
+
+
+def test_clips_that_stop_are_a_loss_of_their_own_and_part_of_the_change(old, tmp_path) -> None:
+    values = flow(1)
+    stopped = np.flatnonzero(values["optical_flow_dis"] > FLOW_FLOOR)[:20]
+    values["optical_flow_dis"][stopped] = 0
+    comparison = compare(old, write(tmp_path / "new", values))
+    change = next(c for c in comparison.changes if c.metric == "optical_flow_dis")
+    assert (comparison.failed, change.verdict) == (["optical_flow_dis"], "worse")
+    assert (change.judged.change, change.judged.stopped) == (0, 20)
+    assert change.change < -0.4
+    assert any(f"over all {N} prompts: -4" in note for note in words.notes(comparison))
+
+
+def test_motion_gained_by_breaking_up_is_no_gain(old, tmp_path) -> None:
+    values = flow(2)
+    values["optical_flow_dis"] = 3 * values["optical_flow_dis"]
+    values["fidelity"] = np.maximum(values["fidelity"] - 0.25, 0)
+    gates = tmp_path / "g.toml"
+    gates.write_text("[gate.optical_flow_dis]\nmargin = 0.2\n")  # fidelity comes along
+    comparison = compare(old, write(tmp_path / "new", values), gates)
+    assert status(comparison) == {"fidelity": FAILED, "prompt_match": NOT_MEASURED, "optical_flow_dis": UNDECIDED}
+    assert verdicts(comparison)["optical_flow_dis"] == "undecided"
+    assert any("fidelity failed" in note for note in comparison.notes)
+
+
+def test_fidelity_is_gated_unless_neither_result_has_it(tmp_path) -> None:
+    values = {"optical_flow_dis": flow(1)["optical_flow_dis"]}
+    old, new = write(tmp_path / "a", values), write(tmp_path / "b", values)
+    comparison = compare(old, new)
+    assert comparison.passed
+    assert status(comparison)["fidelity"] == NOT_MEASURED
+    assert any("look at them" in note for note in words.notes(comparison))
+    assert status(compare(write(tmp_path / "c", flow(1)), new))["fidelity"] == FAILED  # the old one has it
+
+
+@pytest.mark.parametrize(
+    ("rows", "says"),
+    [
+        (lambda rows: rows.pop(3), f"1 of {N} are missing"),
+        (lambda rows: rows.append(rows[3]), "m003-3 comes 2 times"),
+        (lambda rows: rows[3].__setitem__(9, "nan"), "m003-3 is 'nan', not a number"),
+        (lambda rows: rows[3].__setitem__(9, "inf"), "m003-3 is 'inf', not a number"),
+        (lambda rows: rows[3].__setitem__(9, ""), "m003-3 is missing (the video is torn)"),
+    ],
+)
+def test_a_sample_that_is_missing_twice_or_no_number_fails_the_gate(old, tmp_path, rows, says: str) -> None:
+    def why(content: dict[str, Any]) -> None:
+        content["problems"] = {"m003-3": {"optical_flow_dis": "the video is torn"}}
+
+    new = write(tmp_path / "new", flow(1), change=why, rows=rows)
+    for comparison in (compare(old, new), compare(new, old)):
+        gate = next(o for o in comparison.outcomes if o.metric == "optical_flow_dis")
+        assert gate.status == FAILED
+        assert says in gate.reason
+        assert verdicts(comparison)["optical_flow_dis"] == "undecided"
+    both = compare(new, new)
+    assert status(both)["optical_flow_dis"] == FAILED
+
+
+def test_prompt_values_come_from_prompts_csv_where_it_has_them(tmp_path) -> None:
+    rng = np.random.default_rng(0)
+    values = {"fidelity": np.full(21, 0.5), "lpips": rng.uniform(0.5, 0.6, 21)}
+    folders = []
+    for name, shift in (("old", 0.0), ("new", -0.1)):
+        folder = write(tmp_path / name, values | {"lpips": values["lpips"] + shift}, "diversity")
+        with (folder / "items.csv").open("w", encoding="utf-8") as f:  # 8 samples a prompt, which carry no LPIPS
+            f.write("id,seed,prompt,file,frames,height,width,fps,problems\n")
+            f.writelines(f"m{i:03},{8 * i + s},text,m{i}-{s}.png,1,64,64,,\n" for i in range(21) for s in range(8))
+        with (folder / "prompts.csv").open("w", encoding="utf-8") as f:
+            f.write("id,fidelity,lpips\n")
+            f.writelines(f"m{i:03},0.5,{v + shift!r}\n" for i, v in enumerate(map(float, values["lpips"])))
+        folders.append(folder)
+    comparison = compare(*folders)
+    change = next(c for c in comparison.changes if c.metric == "lpips")
+    assert change.n == 21
+    assert change.change == pytest.approx(-0.1)
+    assert change.verdict == "worse"
+    assert change.prompts[0].old_file.endswith("-0.png")
+    assert status(comparison)["lpips"] == FAILED
+
+
+def put(*keys: str) -> Callable[[dict[str, Any], Any], None]:
+    """Sets a place in a result to a value."""
+
+    def change(content: dict[str, Any], value: Any) -> None:
+        for key in keys[:-1]:
+            content = content[int(key)] if key.isdigit() else content[key]
+        content[keys[-1]] = value
+
+    return change
+
+
+@pytest.mark.parametrize(
+    ("place", "value", "says"),
+    [
+        (put("suite"), "motion-i2v", ("suite", "motion", "motion-i2v")),
+        (put("generation", "suite", "version"), 2, ("suite version", "1", "2")),
+        (put("generation", "suite", "seeds"), [1], ("seeds", "[0]", "[1]")),
+        (put("generation", "suite", "own_noise"), False, ("noise", "true", "false")),
+        (put("generation", "prompts", "sha256"), "cd" * 32, ("sha256", "ab" * 32, "cd" * 32)),
+        (put("generation", "prompts", "n"), 10, ("number of prompts", str(N), "10")),
+        (put("generation", "media", "fps"), "24", ("frames a second", "8", "24")),
+        (put("generation", "media", "video"), {"codec": "vp9"}, ("codec", "libx264", "vp9")),
+        (put("provenance", "flow", "sha256"), "aa", ("sha256 of the flow estimator", "null", "aa")),
+        (put("metrics", "1", "estimator"), "RAFT", ("estimator of optical_flow_dis", "estimator of", "RAFT")),
+        (put("metrics", "1", "direction"), "lower", ("direction of optical_flow_dis", "higher", "lower")),
+    ],
+)
+def test_what_measures_something_else_is_refused_and_both_values_named(old, tmp_path, place, value, says) -> None:
+    new = write(tmp_path / "new", flow(1), change=lambda content: place(content, value))
+    with pytest.raises(UserError, match="not comparable") as caught:
+        compare(old, new)
+    assert all(text in str(caught.value) for text in says)
+    assert "\n" not in str(caught.value)
+
+
+def test_another_release_of_a_library_is_the_same_estimator(old, tmp_path) -> None:
+    def newer(content: dict[str, Any]) -> None:
+        content["provenance"]["flow"]["opencv"] = "5.1"
+        content["metrics"][1]["estimator"] += " of 5.1"
+
+    named = write(
+        tmp_path / "named",
+        flow(1),
+        change=lambda row: put("metrics", "1", "estimator")(row, "estimator of optical_flow_dis of 5.0"),
+    )
+    comparison = compare(named, write(tmp_path / "new", flow(1), change=newer))
+    assert comparison.passed
+    assert any("opencv 5.0 and 5.1" in note for note in comparison.notes)
+
+
+def test_large_seeds_are_exact(tmp_path) -> None:
+    def seeded(first: int) -> Callable[[list[list[object]]], None]:
+        return lambda rows: [row.__setitem__(1, first + i) for i, row in enumerate(rows)]
+
+    old, new = (write(tmp_path / str(i), flow(1), rows=seeded(2**64 - 100 + i)) for i in range(2))
+    write(tmp_path / "small", flow(1))
+    with pytest.raises(UserError, match=f"seeds of prompt m000 differ, .{2**64 - 100}. and .{2**64 - 99}."):
+        compare(old, new)
+    assert pdmd.results(tmp_path)["seed"][:N].tolist() == [2**64 - 100 + i for i in range(N)]
+
+
+def test_other_noise_is_compared_on_demand_and_another_number_of_seeds_never(old, tmp_path) -> None:
+    def reseeded(content: dict[str, Any]) -> None:
+        content["generation"]["suite"]["seeds"] = [1]
+
+    def shift(rows: list[list[object]]) -> None:
+        for row in rows:
+            row[1] = int(str(row[1])) + 1
+
+    new = write(tmp_path / "new", flow(1), change=reseeded, rows=shift)
+    words = ["compare", str(old), str(new)]
+    assert isinstance(CliRunner().invoke(cli.app, words).exception, UserError)
+    assert CliRunner().invoke(cli.app, [*words, "--other-noise"]).exit_code == 0
+
+    def of(n: int) -> Path:
+        details = put("metrics", "0", "details")
+        return write(tmp_path / str(n), flow(1), change=lambda content: details(content, {"seeds_a_prompt": n}))
+
+    one, other = of(7), of(8)
+    with pytest.raises(UserError, match=r"number of seeds a prompt of fidelity differs, 7 in .*, 8 in"):
+        compare(one, other, same_noise=False)
+
+
+@pytest.mark.parametrize(
+    ("column", "value", "says"),
+    [
+        (2, "another prompt", "text of prompt m005"),
+        (6, 128, "128x64 at 8 fps"),
+        (7, "24", "64x64 at 24 fps"),
+    ],
+)
+def test_samples_of_another_kind_are_refused_from_their_rows_alone(old, tmp_path, column, value, says: str) -> None:
+    new = write(tmp_path / "new", flow(1), rows=lambda rows: rows[5].__setitem__(column, value))
+    with pytest.raises(UserError, match="not comparable") as caught:
+        compare(old, new)
+    assert says in str(caught.value)
+
+
+def test_models_steps_guidance_and_commit_may_differ_and_a_prompt_be_unknown(old, tmp_path) -> None:
+    def other(content: dict[str, Any]) -> None:
+        content["generation"]["model"] |= {"steps": 40, "guidance": 3.0, "sha256": "f"}
+        content["generation"]["media"]["batch_size"] = 4
+        content["generation"]["prompts"]["version"] = 7  # their sha256 tells them apart
+        content["provenance"] |= {"git": None, "created": "later", "flow": FLOW_ESTIMATOR | {"device": "cuda"}}
+
+    assert compare(
+        old, write(tmp_path / "new", flow(1), "motion", other, lambda rows: rows[5].__setitem__(2, ""))
+    ).passed
+
+
+@pytest.mark.parametrize(
+    ("spoil", "says"),
+    [
+        (lambda f: (f / "result.json").write_text((f / "result.json").read_text()[:900]), "not valid JSON"),
+        (lambda f: edit(f, put("schema_version"), 99), "upgrade pdmd"),
+        (lambda f: (f / "result.json").write_text("[]"), "no schema_version"),
+        (lambda f: (f / "result.json").unlink(), "cannot read the result"),
+        (lambda f: (f / "items.csv").unlink(), "a result needs this file"),
+        (lambda f: (f / "items.csv").write_text("id,seed\n"), "no column 'prompt'"),
+        (lambda f: (f / "items.csv").write_bytes((f / "items.csv").read_bytes()[:-30]), "cut short"),
+        (lambda f: (f / "items.csv").write_bytes(b"\xff\xfe"), "not a valid CSV"),
+        (lambda f: edit(f, put("metrics", "0", "value"), 0.123), "from different runs"),
+        (lambda f: edit(f, put("generation"), ["model"]), "generation = .* is not a table; run the benchmark again"),
+    ],
+)
+def test_a_spoilt_result_is_one_clear_line(old, tmp_path, spoil, says: str) -> None:
+    new = write(tmp_path / "new", flow(2))
+    spoil(new)
+    for pair in ((old, new), (new, old)):
+        with pytest.raises(UserError, match=says) as caught:
+            compare(*pair)
+        assert "\n" not in str(caught.value)
+
+
+def edit(folder: Path, place: Callable[[dict[str, Any], Any], None], value: Any) -> None:
+    content = json.loads((folder / "result.json").read_text())
+    place(content, value)
+    (folder / "result.json").write_text(json.dumps(content))
+
+
+def test_gates_that_do_not_fit_are_one_clear_line(old, tmp_path) -> None:
+    def says(text: str) -> str:
+        (tmp_path / "g.toml").write_text(text)
+        with pytest.raises(UserError) as caught:
+            compare(old, old, tmp_path / "g.toml")
+        return str(caught.value)
+
+    assert "did you mean 'optical_flow_dis'" in says("[gate.optical_flow_diss]\nmargin = 0.1\n")
+    assert "nothing to compare" in says("[gate.lpips]\nmargin = 0.1\noptional = true\n")
+    assert "for the suite 'diversity'" in says("suite = 'diversity'\n[gate.fidelity]\nmargin = 0.1\n")
+    own = write(tmp_path / "own", flow(1), "mine")
+    with pytest.raises(UserError, match="no default gates for the suite 'mine'"):
+        compare(own, own)
+
+
+def test_markdown_is_inert_and_holds_the_numbers(old, tmp_path) -> None:
+    values = flow(2)
+    values["optical_flow_dis"] = 0.5 * values["optical_flow_dis"]
+    comparison = compare(old, write(tmp_path / "new*_|", values))
+    text = formats.markdown(comparison)
+    assert "FAILED: optical" in text.splitlines()[0]
+    assert "<circle>" not in text
+    assert "*moving*" not in text.replace("\\*", "")
+    for change in comparison.changes:
+        assert f"{change.new:.4g}" in text
+    assert "more than the 20 % allowed: FAILED" in text
+    assert len(text) < 65536  # what a pull request's comment holds
+    widths = {line.count(" | ") for line in text.splitlines() if line.startswith("| ")}
+    assert widths <= {3, 4, 5}
+
+
+def test_every_column_of_the_page_has_its_heading(old) -> None:
+    table = page.page(compare(old, old), None).partition("<h2>Metrics</h2>")[2].partition("</table>")[0]
+    head, body = table.split("</thead>")
+    assert head.count("<th") - 1 == body.partition("</tr>")[0].count("<td") + 1  # <thead>, and the row's own heading
+
+
+def test_control_characters_in_names_do_not_reach_the_terminal(old, tmp_path, capsys) -> None:
+    def rename(content: dict[str, Any]) -> None:
+        content["model"] = "new \x1b[31m\x9b"
+
+    formats.show(compare(old, write(tmp_path / "new", flow(1), change=rename)))
+    assert "new ⟨U+001B⟩[31m⟨U+009B⟩ against" in " ".join(capsys.readouterr().out.split())
+
+
+def test_a_small_terminal_has_room_for_the_change(old, tmp_path) -> None:
+    console = Console(width=60, file=StringIO(), force_terminal=True, color_system=None)
+    formats.show(compare(old, write(tmp_path / "new", flow(2))), console)
+    lines = console.file.getvalue().splitlines()
+    assert max(map(len, lines)) <= 60
+    assert next(line for line in lines if line.startswith("metric")).split() == ["metric", "base", "student", "change"]
+    assert not any(line.strip() == ")" for line in lines)
+
+
+def test_junit_is_well_formed_whatever_the_names_hold(old, tmp_path) -> None:
+    def why(content: dict[str, Any]) -> None:
+        content["problems"] = {"m003-3": {"optical_flow_dis": 'torn at <0> & "1"\x0b\x00'}}
+
+    new = write(tmp_path / "new", flow(1), change=why, rows=lambda rows: rows[3].__setitem__(9, ""))
+    root = ET.fromstring(formats.junit(compare(old, new)).encode())
+    suite = root.find("testsuite")
+    assert suite is not None
+    cases = {case.get("name"): case for case in suite.iter("testcase")}
+    assert (suite.get("tests"), suite.get("failures"), suite.get("skipped")) == ("11", "1", "8")
+    failure = cases["optical_flow_dis"].find("failure")
+    assert failure is not None
+    assert 'torn at <0> & "1"⟨U+000B⟩⟨U+0000⟩' in failure.get("message", "")
+    assert cases["optical_flow"].find("skipped") is not None
+    assert cases["fidelity"].find("failure") is None
+
+
+def run(*arguments: object) -> tuple[int, str]:
+    """`pdmd` as the entry point runs it: exit code and what it printed."""
+    done = CliRunner().invoke(cli.app, list(map(str, arguments)), env={"COLUMNS": "80"})
+    if isinstance(done.exception, UserError):
+        return 2, str(done.exception)
+    return done.exit_code, done.output
+
+
+def test_exit_codes_and_files(old, tmp_path) -> None:
+    values = flow(2)
+    worse = write(tmp_path / "worse", values | {"fidelity": np.maximum(values["fidelity"] - 0.25, 0)})
+    out = [tmp_path / "out" / name for name in ("c.md", "c.xml", "c.json")]
+    options = [*zip(("--markdown", "--junit", "--json"), out, strict=True)]
+    code, text = run("compare", old, worse / "result.json", *(part for pair in options for part in pair))
+    assert code == 1
+    assert "FAILED: fidelity" in text
+    assert "- fidelity: 0.26 worse (0.22 to 0.31), more than the 0.07 allowed: FAILED" in text.splitlines()  # whole
+    assert out[0].read_text().startswith("## motion")
+    assert ET.fromstring(out[1].read_bytes()).tag == "testsuites"
+    written = json.loads(out[2].read_text())
+    assert written["passed"] is False
+    assert written["failures"] == ["fidelity: 0.26 worse (0.22 to 0.31), more than the 0.07 allowed: FAILED"]
+    assert run("compare", old, write(tmp_path / "same", flow(2)))[0] == 0
+    assert run("compare", old, tmp_path / "nowhere")[0] == 2
+
+
+def test_undecided_is_one_word_for_people_and_programs(tmp_path) -> None:
+    old, new = (write(tmp_path / name, {key: x[:9] for key, x in flow(i).items()}) for i, name in enumerate("ab"))
+    said = [tmp_path / name for name in ("c.md", "c.xml", "c.json")]
+    options = "--markdown", said[0], "--junit", said[1], "--json", said[2]
+    code, text = run("compare", old, new, *options)
+    assert code == 0
+    assert re.match("motion: b against a: undecided, compare about [0-9]+0 prompts", text)
+    assert run("compare", old, new, "--fail-if-undecided")[0] == 1
+    assert "undecided" in said[0].read_text().splitlines()[0]
+    assert "undecided" in ET.fromstring(said[1].read_bytes()).find(".//skipped[@message]/..").find("skipped").get(
+        "message"
+    )
+    written = json.loads(said[2].read_text())
+    assert (written["verdict"], written["passed"], written["failures"]) == ("undecided", False, [])
+    assert accept(old, new, "why").entry["comparison"] == "gates undecided"
+
+
+def test_a_change_that_two_prompts_leave_open_is_unknown(tmp_path) -> None:
+    metrics = {"fidelity": [1.0, 1.0]}
+    sides = [write(tmp_path / str(i), metrics | {"optical_flow_dis": x}) for i, x in enumerate(([5, 0.02], [0.02, 2]))]
+    (tmp_path / "g.toml").write_text("level = 0.999\n[gate.optical_flow_dis]\nmargin = 0.2\n")
+    code, text = run("compare", *sides, "--gates", tmp_path / "g.toml", "--json", tmp_path / "c.json")
+    assert code == 0
+    assert "optical flow (DIS): unknown change in 2 prompts, too few to judge: undecided" in text
+    assert json.loads((tmp_path / "c.json").read_text())["changes"][1]["interval"]["high"] > 1e5
+
+
+def test_a_joint_report_goes_on_with_the_base_first(tmp_path) -> None:
+    kinds = {"student": "student", "teacher": "teacher"}
+    results = [
+        write(tmp_path / name, flow(1), change=lambda row, kind=kind: put("generation", "model", "kind")(row, kind))
+        for name, kind in kinds.items()
+    ]
+    report = joint_report(results, tmp_path / "both")[0].read_text()
+    assert "student against teacher:" in report
+    assert report.endswith("`pdmd compare ../teacher ../student`\n")
+
+
+def test_accept_replaces_the_baseline_and_writes_whose_and_why(old, tmp_path) -> None:
+    before = (old / "result.json").read_bytes()
+    values = flow(2)
+    new = write(tmp_path / "new", values | {"fidelity": np.maximum(values["fidelity"] - 0.25, 0)})
+    code, text = run("compare", old, new, "--accept", "--reason", "the renderer changed")
+    assert code == 0
+    assert "FAILED: fidelity" in text
+    accepted = result.load(old / "result.json")
+    (entry,) = accepted.provenance["accepted"]
+    assert entry["reason"] == "the renderer changed"
+    assert entry["replaced"]["model"] == "old"
+    assert entry["comparison"] == "gates failed: fidelity"
+    assert accepted.metrics == result.load(new / "result.json").metrics
+    assert (old / "items.csv").read_bytes() == (new / "items.csv").read_bytes()
+    assert verdicts(compare(old, new)) == dict.fromkeys(values, "same within margin")
+    assert before != (old / "result.json").read_bytes()
+
+
+def test_accept_keeps_the_history_and_needs_no_comparable_baseline(old, tmp_path) -> None:
+    first = accept(tmp_path / "base", old, "the first")
+    assert first.entry["replaced"] is None
+    assert first.comparison is None
+    second = write(tmp_path / "v2", flow(2), change=lambda content: put("generation", "suite", "version")(content, 2))
+    done = accept(tmp_path / "base", second, "new prompts")
+    assert "suite version differs" in done.entry["comparison"]
+    history = result.load(tmp_path / "base" / "result.json").provenance["accepted"]
+    assert [entry["reason"] for entry in history] == ["the first", "new prompts"]
+    assert compare(tmp_path / "base", second).passed
+    with pytest.raises(UserError, match="reason"):
+        accept(tmp_path / "base", second, "  ")
+    with pytest.raises(UserError, match="is of the suite 'motion'"):
+        accept(tmp_path / "base", write(tmp_path / "other", flow(1), "diversity"), "why")
+    with pytest.raises(UserError, match="both the baseline"):
+        accept(tmp_path / "base", tmp_path / "base", "why")
+    (tmp_path / "g.toml").write_text("[gate.fidelity]\n")
+    with pytest.raises(UserError, match="margin is missing"):
+        accept(tmp_path / "base", second, "why", tmp_path / "g.toml")
+    assert [e["reason"] for e in result.load(tmp_path / "base" / "result.json").provenance["accepted"]] == [
+        "the first",
+        "new prompts",
+    ]
+
+
+def test_a_slow_slide_is_judged_against_the_first_baseline(old, tmp_path) -> None:
+    """Each step loses 10 % of the motion, which a gate of 20 % lets pass. The third fails until it is accepted."""
+    values, base = flow(1), tmp_path / "base"
+
+    def slower(step: int) -> Path:
+        moved = values | {"optical_flow_dis": values["optical_flow_dis"] * 0.9**step}
+        return write(tmp_path / f"v{step}", moved)
+
+    accept(base, old, "the first")
+    for step in (1, 2):
+        assert accept(base, slower(step), "a new teacher").entry["comparison"] == "gates passed"
+    third = slower(3)
+    assert compare(tmp_path / "v2", third).passed
+    comparison = compare(base, third)
+    assert (comparison.passed, comparison.failed) == (False, ["optical_flow_dis"])
+    lost = "since the first baseline (2026-11-21): 27 % less motion (all prompts alike), more than the 20 % allowed"
+    assert f"optical flow (DIS): {lost}: FAILED" in comparison.summary
+    assert json.loads(formats.as_json(comparison))["failures"] == [f"optical_flow_dis: {lost}: FAILED"]  # as in 0.3.0
+    suites = ET.fromstring(formats.junit(comparison))
+    assert [suite.get("failures") for suite in (suites, *suites)] == ["1", "0", "1"]
+    assert suites[1].find(".//failure").get("message") == lost.partition(": ")[2]
+    names = [(case.get("classname"), case.get("name")) for case in suites.iter("testcase")]
+    assert len({*names}) == len(names)  # of two alike, GitLab shows one
+    assert json.loads(formats.as_json(comparison))["first"]["old"]["model"] == "old"
+    assert accept(base, third, "slower scenes are wanted").anew == "this one, since a gate failed"
+    assert compare(base, third).first is None
+    assert compare(base, slower(4)).passed
+
+
+def test_a_loss_since_the_first_baseline_can_be_undecided(old, tmp_path) -> None:
+    def moved(factor: float) -> dict[str, np.ndarray]:
+        values = flow(1)
+        spread = np.exp(0.9 * np.tile([-1, 1], N // 2))
+        return values | {"optical_flow_dis": values["optical_flow_dis"] * factor * spread}
+
+    accept(tmp_path / "base", old, "the first")
+    accept(tmp_path / "base", write(tmp_path / "v1", moved(0.75)), "the second")
+    comparison = compare(tmp_path / "base", write(tmp_path / "v2", moved(0.7)))
+    assert re.search(r"undecided, compare about \d+0 prompts$", comparison.summary[0])
+    assert comparison.first.summary[0] == comparison.summary[0].replace("v1", "old")
+    cases = ET.fromstring(formats.junit(comparison)).iter("testcase")
+    own, first = (case for case in cases if case.get("name") == "optical_flow_dis")
+    assert "allowed: passed; loss" in own.findtext("system-out", "")
+    skipped = first.find("skipped")
+    assert skipped is not None
+    assert skipped.get("message", "").endswith("allowed: undecided")
+
+
+def test_a_first_baseline_that_cannot_be_compared_is_a_note(old, tmp_path) -> None:
+    accept(tmp_path / "base", old, "the first")
+    accept(tmp_path / "base", write(tmp_path / "v1", flow(1)), "the second")
+    (tmp_path / "base" / "first" / "result.json").write_text("{")
+    comparison = compare(tmp_path / "base", old)
+    assert comparison.passed
+    assert any(note.startswith("the first baseline is left out: ") for note in comparison.notes)
+    code, text = run("compare", tmp_path / "base", write(tmp_path / "v2", flow(1)), "--accept", "--reason", "again")
+    assert (code, "from now on, small losses add up from the one before" in text) == (0, True)

@@ -1,0 +1,315 @@
+"""`pdmd compare` on folders of videos and images, and the benchmark's functions in Python."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+import pdmd
+from pdmd.benchmark.artefacts.detectors import ARTEFACTS
+from pdmd.benchmark.compare.gate_files import default_gates
+from pdmd.benchmark.compare.judge.comparison import Comparison
+from pdmd.benchmark.compare.pair.sides import suite_of
+from pdmd.benchmark.compare.render.next_step import REMEDIES
+from pdmd.benchmark.media.matching.prompts import match
+from pdmd.benchmark.request import distinct_names
+from pdmd.benchmark.results.result import load
+from pdmd.benchmark.results.saved import read_saved
+from pdmd.benchmark.run import Request, run_suite
+from pdmd.benchmark.suites import SUITES, get_suite, load_prompts
+from pdmd.errors import UserError
+from pdmd.media import write_png, write_video
+
+TEXTURE = np.random.default_rng(0).integers(0, 256, (24, 24, 3), np.uint8)
+
+
+def moving(speed: int, start: int) -> np.ndarray:
+    """A textured square that moves `speed` pixels a frame over grey, uint8 (5, 64, 96, 3)."""
+    frames = np.full((5, 64, 96, 3), 128, np.uint8)
+    for i, frame in enumerate(frames):
+        left = start + speed * i
+        frame[20:44, left : left + 24] = TEXTURE
+    return frames
+
+
+def clips(folder: Path, speed: int, names: list[str]) -> Path:
+    folder.mkdir(parents=True)
+    for start, name in enumerate(names):
+        write_video(folder / f"{name}.mp4", moving(speed, start), 8)
+    return folder
+
+
+NAMES = [f"clip {i}" for i in range(8)]
+
+
+def test_two_folders_of_clips_are_measured_and_compared(cli, tmp_path, capsys) -> None:
+    clips(tmp_path / "base/clips", 6, NAMES)
+    clips(tmp_path / "student/clips", 3, NAMES)
+    assert cli("compare", "base/clips", "student/clips") == 1
+    said = " ".join(capsys.readouterr().out.split())
+    assert "student-clips against base-clips: FAILED" in said
+    assert "less motion" in said
+    assert "more than the 20 % allowed: FAILED" in said
+    assert "8 pairs of files with the same name" in said
+    assert (tmp_path / "bench/motion/compare.html").is_file()
+    assert cli("compare", "bench/motion/base-clips", "bench/motion/student-clips") == 1
+    assert " ".join(capsys.readouterr().out.split()) in said
+    assert cli("compare", "student/clips", "bench/motion/base-clips") == 0  # a folder and a result: more motion
+
+
+def test_a_student_that_made_the_base_s_files_is_told(cli, tmp_path, capsys) -> None:
+    clips(tmp_path / "base", 6, NAMES[:3])
+    shutil.copytree(tmp_path / "base", tmp_path / "student")
+    assert cli("compare", "base", "student") == 0
+    first, *others = capsys.readouterr().out.splitlines()
+    assert first.endswith("passed; both folders hold the same files: was the student's LoRA applied?")
+    assert "- dynamic degree (DIS): no change: passed" in others
+
+
+def test_a_result_keeps_what_its_clips_had(cli, tmp_path, capsys) -> None:
+    """The student writes its clips into the folder that the baseline was measured in."""
+    clips(tmp_path / "clips", 6, NAMES)
+    assert cli("bench", "--media", "clips", "--quiet") == 0
+    assert cli("compare", "baseline", "bench/motion/clips", "--accept", "--reason", "a good one") == 0
+    capsys.readouterr()
+    assert cli("compare", "baseline", "bench/motion/clips") == 0
+    assert "optical flow (DIS): no change: passed" in capsys.readouterr().out
+    shutil.rmtree(tmp_path / "clips")
+    clips(tmp_path / "clips", 2, NAMES)
+    assert cli("compare", "baseline", "clips") == 1
+    assert "the same files" not in capsys.readouterr().out
+    with pytest.raises(UserError, match=r"clip 0\.mp4 was changed since it was measured"):
+        (saved := read_saved(tmp_path / "baseline")).file_of(saved.items[0])
+
+
+def test_what_cannot_be_judged_is_refused_before_it_is_measured(cli, tmp_path, capsys) -> None:
+    clips(tmp_path / "base", 6, NAMES[:2])
+    clips(tmp_path / "student", 3, NAMES[:2])
+    (tmp_path / "broken.toml").write_text("suite = motion")
+    (tmp_path / "images.toml").write_text("suite = 'diversity'\n[gate.lpips]\nmargin = 0.1")
+    (tmp_path / "lpips.toml").write_text("[gate.lpips]\nmargin = 0.1")
+    for gates, said in {
+        "nosuch.toml": "cannot read the gates",
+        "broken.toml": "not TOML",
+        "images.toml": "are for the suite 'diversity'",
+        "lpips.toml": "there is a gate for 'lpips', but no such metric",
+    }.items():
+        assert cli("compare", "base", "student", "--gates", gates) == 2
+        assert said in capsys.readouterr().err
+    assert cli("compare", "base", "student", "--junit", "base") == 2
+    assert "base: no file can be written there" in capsys.readouterr().err
+    assert not (tmp_path / "bench").exists()
+
+
+def test_flow_is_measured_like_that_of_an_old_result(cli, refused, tmp_path, capfd) -> None:
+    clips(tmp_path / "base", 6, NAMES[:3])
+    clips(tmp_path / "student", 6, NAMES[:3])
+    assert cli("bench", "--media", "base", "--flow", "dis-1", "--out", "old") == 0
+    capfd.readouterr()
+    assert cli("compare", "old/base", "student") == 0
+    assert "flow is measured by dis-1, as in old/base/result.json" in " ".join(capfd.readouterr().err.split())
+    assert load(tmp_path / "bench/motion/student/result.json").provenance["flow"]["name"] == "dis-1"
+    assert cli("bench", "--media", "student", "--out", "new") == 0
+    before = (tmp_path / "new/student/result.json").read_bytes()
+    assert cli("compare", "old/base", "new/student") == 0
+    assert "flow is measured by dis-1" in capfd.readouterr().err
+    assert (tmp_path / "new/student/result.json").read_bytes() == before
+    (tmp_path / "student").rename(tmp_path / "gone")
+    assert "measure new/student again, with pdmd bench --flow dis-1" in refused("compare", "old/base", "new/student")
+    assert cli("compare", "new/student", "base") == 0
+    assert "flow is measured" not in capfd.readouterr().err
+
+
+def test_a_student_that_lacks_clips_of_its_base_fails(tmp_path) -> None:
+    base = clips(tmp_path / "base", 6, [f"m{i:03}" for i in range(1, 9)])
+    student = clips(tmp_path / "student", 6, [f"m{i:03}" for i in range(1, 7)])
+    comparison = pdmd.compare(base, student, out=tmp_path / "out", quiet=True)
+    assert not comparison.passed
+    assert comparison.failed == ["missing"]
+    assert "2 of 8 clips are missing (base: 0): m007, m008" in str(comparison)
+    assert "prompts on both sides: 6 (base: 8, student: 6, suite: 220)" in comparison.notes
+    assert not pdmd.compare(student, base, out=tmp_path / "out", quiet=True).failed  # a base may have fewer
+
+
+def test_damaged_clips_and_pairs_of_other_sizes_are_left_out_and_named(tmp_path) -> None:
+    names = [f"clip {i:02}" for i in range(20)]
+    base, student = (clips(tmp_path / name, 6, names) for name in ("base", "student"))
+    (student / "clip 07.mp4").write_bytes(b"torn")
+    write_video(student / "clip 03.mp4", moving(6, 0)[:, :, :80], 8)
+    comparison = pdmd.compare(base, student, out=tmp_path / "out", quiet=True)
+    assert not comparison.failed
+    notes = "\n".join(comparison.notes)
+    assert "left out: student: no value for 1 of 20 samples: clip 07.mp4" in notes
+    assert "1 of them left out for another size or frame rate: clip 03.mp4 is 96x64" in notes
+    (student / "clip 08.mp4").write_bytes(b"torn")
+    assert not pdmd.compare(base, student, out=tmp_path / "out", quiet=True).passed
+
+
+def test_seeds_count_one_by_one(tmp_path) -> None:
+    """Half of the base's clips move faster, so a seed without its partner would change the mean."""
+    base, student, one = (tmp_path / name for name in ("base", "student", "one"))
+    animals = "ant bee cat cow dog elk fox hen owl pig".split()
+    for seed in range(2):
+        clips(base if seed else one, 3 + 3 * seed, [f"{animal}_seed{seed}" for animal in animals])
+    shutil.copytree(one, base, dirs_exist_ok=True)
+    shutil.copytree(base, student)
+
+    def compared(old: Path, new: Path) -> Comparison:
+        return pdmd.compare(old, new, out=tmp_path / "out", quiet=True)
+
+    (student / "cat_seed1.mp4").write_bytes(b"torn")
+    for comparison, note in (
+        (compared(base, student), "left out: student: no value for 1 of 20 samples: cat-1 is missing"),
+        (compared(one, base), "only seeds that both sides have are compared; left out: 10 samples of the student"),
+    ):
+        assert not comparison.failed
+        assert {(change.n, change.change) for change in comparison.changes} == {(10, 0)}
+        assert note in "\n".join(comparison.notes)
+    (student / "cat_seed0.mp4").write_bytes(b"torn")
+    assert compared(base, student).failed == ["missing"]  # a tenth, though of one prompt
+    assert not compared(base, one).failed
+
+
+def test_folders_without_a_pair_of_one_format_are_refused_before_measuring(cli, tmp_path, capsys) -> None:
+    for side, rate in ("base", 8), ("student", 12):
+        write_video(tmp_path / side / "clip.mp4", moving(6, 0), rate)
+    assert cli("compare", "base", "student") == 2
+    assert "no pair has the same size and frame rate" in capsys.readouterr().err
+    assert not (tmp_path / "bench").exists()
+
+
+def test_files_named_after_prompts_of_the_embedded_world_are_of_its_domain(tmp_path) -> None:
+    suite = get_suite("motion")
+    texts = [prompt.text for prompt in load_prompts(suite, "sprites", limit=2).prompts]
+    assert match(clips(tmp_path / "by text", 6, texts), suite).domain == "sprites"
+    assert match(clips(tmp_path / "by id", 6, ["m001", "m002"]), suite).domain == "open"  # both domains have these
+
+
+def test_folders_without_a_common_name_are_refused(cli, tmp_path, capsys) -> None:
+    clips(tmp_path / "base", 6, ["a", "b"])
+    clips(tmp_path / "student", 6, ["c", "d"])
+    assert cli("compare", "base", "student") == 2
+    assert "no prompt or file name is in both" in capsys.readouterr().err
+
+
+def test_images_are_compared_without_a_network(cli, tmp_path, capsys) -> None:
+    """A sound student draws other pictures. Another repeats its first one for each prompt."""
+    rng = np.random.default_rng(0)
+    for folder, kind in (("base", "png"), ("sound", "webp"), ("repeats", "png")):
+        (tmp_path / folder).mkdir()
+        for animal in "cat", "dog", "cow", "hen", "pig", "ant":
+            pictures = [cv2.resize(rng.integers(0, 256, (4, 4, 3), np.uint8), (96, 96)) for _ in range(2)]
+            for seed, picture in enumerate(pictures[:1] * 2 if folder == "repeats" else pictures):
+                cv2.imwrite(str(tmp_path / folder / f"{animal}_{seed}.{kind}"), picture)
+    assert suite_of([tmp_path / "base"]) == "diversity"
+    assert cli("compare", "base", "sound") == 0
+    assert "--fetch would add DINOv3 similarity" in capsys.readouterr().out.replace("\n", " ")
+    shutil.copytree(tmp_path / "base", tmp_path / "more")
+    for file in (tmp_path / "base").iterdir():
+        shutil.copy(file, tmp_path / "more" / f"old {file.name}")
+    assert cli("compare", "base", "more") == 0  # images for further prompts do not make the others more alike
+    assert "likeness of pictures: no change: passed" in capsys.readouterr().out
+    assert cli("compare", "base", "repeats") == 1
+    said = capsys.readouterr().out.replace("\n", " ")
+    assert "FAILED: 12 of 12 images look like another seed's, likeness of pictures" in said
+
+
+def test_python_compares_and_measures(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    base, student = clips(tmp_path / "base", 4, NAMES), clips(tmp_path / "student", 2, NAMES)
+    comparison = pdmd.compare(base, student, out=tmp_path / "results", quiet=True)
+    assert not comparison.passed
+    assert "less motion" in str(comparison)
+    fast, slow = (pdmd.optical_flow_dis(folder / "clip 0.mp4") for folder in (base, student))
+    assert fast == pytest.approx(2 * slow, rel=0.2)
+    assert pdmd.optical_flow_dis(moving(2, 0)) == pytest.approx(slow, rel=0.1)
+
+
+def test_fetching_is_not_offered_for_diversity_among_single_images(cli, tmp_path, capsys) -> None:
+    for i, name in enumerate(("base", "student")):
+        (tmp_path / name).mkdir()
+        for animal in "cat", "dog", "cow":
+            cv2.imwrite(str(tmp_path / name / f"{animal}.png"), np.full((64, 64, 3), 9 * i, np.uint8))
+    cli("compare", "base", "student")
+    (offered,) = re.findall("--fetch would add .*", capsys.readouterr().out)
+    assert "imaging quality" in offered
+    assert "DINOv3" not in offered
+
+
+def test_a_metric_says_what_it_needs(tmp_path) -> None:
+    with pytest.raises(UserError, match="give weights=FILE, or download them with fetch=True"):
+        pdmd.optical_flow(moving(3, 0))
+    with pytest.raises(UserError, match="two or more images of one size"):
+        pdmd.lpips([moving(0, 0)[0]])
+    with pytest.raises(UserError, match="an array of pixels is uint8"):
+        pdmd.optical_flow_dis(moving(3, 0) / 255)
+    with pytest.raises(UserError, match=r"single frame|one frame"):
+        pdmd.optical_flow_dis(moving(3, 0)[:1])
+
+
+def test_results_of_folders_of_one_name_are_both_kept(tmp_path, monkeypatch, make_renderer) -> None:
+    out = tmp_path / "out"
+    for side in ("base", "student"):
+        clips(tmp_path / side / "my:videos", 6, NAMES[:1])
+    monkeypatch.chdir(tmp_path / "base")
+    run_suite(Request(get_suite("motion"), [], out, media=[Path("my:videos")], quiet=True, reports=False))
+    monkeypatch.chdir(tmp_path / "student")
+    assert distinct_names([Path("my:videos")], out) == ["student-my-videos"]
+    assert distinct_names([tmp_path / "base/my:videos"], out) == ["my-videos"]
+    with pytest.raises(UserError, match="my-videos holds the result of another folder; give another --out"):
+        Request(get_suite("motion"), [make_renderer("my-videos")], out)
+    shutil.rmtree(tmp_path / "base")  # its result may be replaced
+    assert distinct_names([tmp_path / "student/my:videos"], out) == ["my-videos"]
+
+
+def test_a_report_has_pictures_of_a_folder_whose_name_is_not_utf_8(tmp_path) -> None:
+    folder = tmp_path / os.fsdecode(b"caf\xe9")
+    for i in range(4):
+        write_png(folder / f"cat_{i}.png", np.full((32, 32, 3), i, np.uint8))
+    (path,) = run_suite(Request(get_suite("diversity"), [], tmp_path / "out", media=[folder], quiet=True))
+    assert path.with_name("seeds.png").is_file()
+
+
+def test_a_folder_may_be_called_first_frames(tmp_path) -> None:
+    folder = clips(tmp_path / "mine" / "first-frames", 6, NAMES[:1])
+    request = Request(get_suite("motion"), [], tmp_path / "out", media=[folder])
+    assert request.names == ["mine-first-frames"]
+
+
+def test_every_answer_says_what_to_do_after_a_failure(cli, tmp_path, capfd) -> None:
+    clips(tmp_path / "base", 4, NAMES)
+    clips(tmp_path / "student", 0, NAMES)
+    assert cli("compare", "base", "student", "--json", "a.json", "--markdown", "a.md", "--html", "a.html") == 1
+    answers = [capfd.readouterr().out, *((tmp_path / f"a.{end}").read_text() for end in ("json", "md", "html"))]
+    assert all("the student moves too little: train with a higher guidance" in answer for answer in answers)
+
+
+def test_every_fault_and_default_gate_has_a_remedy() -> None:
+    gated = {gate.metric.removesuffix("_dis") for suite in SUITES for gate in default_gates(suite).gates}
+    assert {*ARTEFACTS, *gated} <= set(" ".join(REMEDIES.values()).split())
+
+
+def test_a_first_look_may_lack_clips_and_copies_of_the_base_are_named(tmp_path) -> None:
+    base, student = clips(tmp_path / "base", 4, NAMES), clips(tmp_path / "student", 5, NAMES[:5])
+    shutil.copy(base / "clip 0.mp4", student)
+    (tmp_path / "gates.toml").write_text(
+        'suite = "motion"\nallow = ["missing"]\n[gate.optical_flow_dis]\nmargin = 0.2\n'
+    )
+    comparison = pdmd.compare(base, student, tmp_path / "gates.toml", out=tmp_path / "out", quiet=True)
+    assert comparison.failed == []
+    assert "1 of the student's files are identical to the base's: clip 0.mp4" in comparison.notes
+
+
+def test_frames_directly_in_a_folder_are_one_clip(tmp_path) -> None:
+    for side, speed in ("base", 4), ("student", 0):
+        for number, frame in enumerate(moving(speed, 0), start=1):
+            write_png(str(tmp_path / side / f"frame_{number:04}.png"), frame)
+    comparison = pdmd.compare(tmp_path / "base", tmp_path / "student", out=tmp_path / "out", quiet=True)
+    assert comparison.suite == "motion"
+    assert "1 of 1 clips stand still" in str(comparison)

@@ -1,0 +1,90 @@
+"""What a comparison says in words agrees with its numbers."""
+
+from __future__ import annotations
+
+import numpy as np
+import pytest
+
+from pdmd.benchmark.compare.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
+from pdmd.benchmark.compare.judge.changes import change_of
+from pdmd.benchmark.compare.judge.gates import decide
+from pdmd.benchmark.compare.render import words
+from pdmd.benchmark.metrics.table import spec
+from pdmd.benchmark.paired_tests import PairedValues
+
+N = 60
+SPREAD = np.tile([-1.0, 1.0], N // 2)
+
+
+def said(metric: str, old: np.ndarray, new: np.ndarray, margin: float, require: str = NOT_WORSE) -> str:
+    """The answer on one gated metric."""
+    pair = PairedValues(metric, spec(metric).direction, old, new)
+    (outcome,) = decide(Gates("here", (Gate(metric, margin, require),)), {metric: pair}, {})
+    return str(words.answer(change_of(pair, 0.95, margin), outcome))
+
+
+@pytest.mark.parametrize(
+    ("factor", "spread", "margin", "expected"),
+    [
+        (0.64, 0.2, 0.2, "36 % less motion (33 to 39), more than the 20 % allowed: FAILED"),
+        (0.9, 0.2, 0.2, "10 % less motion (5.2 to 15), within the 20 % allowed: passed"),
+        (0.85, 0.5, 0.2, "15 % less motion (3.2 to 25), perhaps more than the 20 % allowed: undecided"),
+        (0.75, 0.5, 0.2, "25 % less motion (15 to 34), probably more than the 20 % allowed: undecided"),
+        (1.0, 0.2, 0.2, "no clear change (5.1 % less to 5.3 % more motion), within the 20 % allowed: passed"),
+        (1.5, 0.2, 0.2, "50 % more motion (42 to 58): passed"),
+        (1.0, 0.0, 0.2, "no change: passed"),
+    ],
+)
+def test_motion_in_words(factor: float, spread: float, margin: float, expected: str) -> None:
+    old = np.full(N, 0.5)
+    new = factor * old * np.exp(spread * SPREAD)
+    assert said("optical_flow_dis", old, new, margin) == f"optical flow (DIS): {expected}"
+
+
+def test_lower_is_better_is_turned_into_diversity() -> None:
+    old = np.full(N, 0.5)
+    less = said("dinov3_similarity", old, old + 0.1 + 0.1 * SPREAD, 0.03)
+    assert less == "DINOv3 similarity: 0.1 less diverse (0.074 to 0.13), more than the 0.03 allowed: FAILED"
+    unclear = said("dinov3_similarity", old, old + 0.005 + 0.05 * SPREAD, 0.03)
+    assert "no clear change (0.018 less to 0.008 more diverse)" in unclear
+
+
+@pytest.mark.parametrize("require", [NOT_WORSE, NON_INFERIOR])
+def test_a_verdict_that_the_interval_leaves_open_names_its_test(require: str) -> None:
+    """The test is one-sided: its limit lies at 1.67 standard errors, the interval's end at 2."""
+    side = 1 if require == NOT_WORSE else -1
+    new = 0.5 - 0.05 - side * 1.8 * 0.1 / np.sqrt(N) + 0.1 * SPREAD
+    text = "more than the 0.05 allowed: FAILED" if side > 0 else "within the 0.05 allowed: passed"
+    assert said("fidelity", np.full(N, 0.5), new, 0.05, require).endswith(f", by a one-sided test {text}")
+
+
+def test_losses_without_spread() -> None:
+    exact = said("steadiness_dis", np.ones(10), np.full(10, 0.95), 0.05)
+    assert exact == "steadiness (DIS): 0.05 less steady (all prompts alike), within the 0.05 allowed: passed"
+    few = said("words_right", np.ones(5), np.full(5, 0.9), 0.08)
+    assert few == "words right: 0.1 worse (all prompts alike), probably more than the 0.08 allowed: undecided"
+
+
+def test_a_non_inferior_gate_says_what_was_shown() -> None:
+    old = np.full(N, 0.5)
+    new = old - 0.05 + 0.05 * SPREAD
+    assert said("fidelity", old, new, 0.07, NON_INFERIOR).endswith("within the 0.07 allowed: passed")
+    assert said("fidelity", old, new, 0.055, NON_INFERIOR).endswith("perhaps more than the 0.055 allowed: FAILED")
+
+
+def test_a_gate_without_numbers_says_why() -> None:
+    (outcome,) = decide(Gates("here", (Gate("lpips", 0.1),)), {}, {"lpips": "m003-3 is missing"})
+    assert str(words.answer(None, outcome)) == "LPIPS: cannot be judged: m003-3 is missing: FAILED"
+
+
+@pytest.mark.parametrize(
+    ("value", "scale", "text"),
+    [
+        (12.345, "ratio", "1230 %"),
+        (-0.0945, "ratio", "-9.45 %"),
+        (0.12, "share", "12 points"),
+        (-0.0, "difference", "0"),
+    ],
+)
+def test_amounts(value: float, scale: str, text: str) -> None:
+    assert words.amount(value, scale) == text

@@ -1,0 +1,90 @@
+"""The rule for numbers in names, on names of no known tool: any fields, in any order, with any separators."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass
+
+import pytest
+
+from pdmd.benchmark.media.matching.pairing import JointTable, joint_table
+from tests.benchmark.media.test_pairing import paired, samples
+
+NOUNS = "cat dog cow hen pig ant fox owl elk bee yak emu".split()
+VERBS = "runs sits jumps sleeps eats waits".split()
+PLACES = ["at night", "in 1969", "under 3 trees", "on a hill", "by the sea"]
+TRIALS = 400
+
+
+@dataclass(frozen=True)
+class Trial:
+    """What each file of two folders shows, as (prompt, seed), and the form of their names."""
+
+    base: dict[str, tuple[int, int]]
+    student: dict[str, tuple[int, int]]
+    form: str
+
+
+def random_trial(number: int) -> Trial:
+    """Two runs of one script. Each has a time, a counter and a number of processes of its own, and may lose files."""
+    rng = random.Random(number)
+    prompts, seeds = rng.randint(6, 24), rng.sample(range(rng.choice([4, 10**6])), rng.choice([1, 1, 2, 4]))
+    texts = rng.sample([f"a {noun} {verb} {place}" for noun in NOUNS for verb in VERBS for place in PLACES], prompts)
+    fields = [rng.choice(["{text}", "{prompt}", "{prompt:04}", "p{prompt}"])]
+    if len(seeds) > 1 or rng.random() < 0.3:
+        fields.append(rng.choice(["{seed}", "seed{seed}", "seed_{seed}"]))
+    for choices in ["rank{rank}", "gpu_{rank}", "{rank}"], ["{time}"], ["{count}", "{count:05}"], ["{kind}", "c{kind}"]:
+        if rng.random() < 0.35:
+            fields.append(rng.choice(choices))
+    rng.shuffle(fields)
+    form = fields[0] + "".join(rng.choice(["_", "-", " ", "__", "_", "/"]) + field for field in fields[1:]) + ".png"
+
+    def run(day: int) -> dict[str, tuple[int, int]]:
+        wanted = [(prompt, seed) for prompt in range(prompts) for seed in sorted(seeds)]
+        first, ranks, lost = rng.choice([0, 0, 1, 7, 500]), rng.choice([1, 2, 4]), rng.sample(wanted, number % 3)
+        files = {}
+        for place, (prompt, seed) in enumerate(sample for sample in wanted if sample not in lost):
+            time = f"202612{day:02}_10{place // 60:02}{place % 60:02}"
+            values = {"rank": place % ranks, "time": time, "count": first + place, "kind": prompt % 3}
+            files[form.format(text=texts[prompt], prompt=prompt, seed=seed, **values)] = prompt, seed
+        return files
+
+    return Trial(run(1), run(rng.choice([1, 2])), form)
+
+
+def outcome(trial: Trial, table: JointTable) -> str:
+    """ "right" if all partners were found; "said" if the answer names what is unclear or missing; else "wrong"."""
+    base = {(sample.id, sample.seed): trial.base[sample.file] for sample in table.sides[0]}
+    student = {(sample.id, sample.seed): trial.student[sample.file] for sample in table.sides[1]}
+    found = base.keys() & student.keys()
+    if any(base[key] != student[key] for key in found):
+        return "said" if any("unclear" in line or "by their order" in line for line in table.readings) else "wrong"
+    if len(found) == len(set(trial.base.values()) & set(trial.student.values())):
+        return "right"
+    return "said" if table.readings or any(table.alone) else "wrong"
+
+
+def test_pairs_are_right_or_the_answer_says_what_is_unclear() -> None:
+    outcomes: dict[str, list[tuple[int, str]]] = {"right": [], "said": [], "wrong": []}
+    for number in range(TRIALS):
+        trial = random_trial(number)
+        table = joint_table(samples(sorted(trial.base)), samples(sorted(trial.student)))
+        outcomes[outcome(trial, table)].append((number, trial.form))
+    assert outcomes["wrong"] == []
+    assert len(outcomes["right"]) >= 0.9 * TRIALS, outcomes["said"]
+
+
+@pytest.mark.parametrize(
+    ("base", "student", "line"),
+    [
+        ("rank{half}_{i:04}", "rank{third}_{i:04}", "in rank0_0000.png, rank0 does not count, 0000 tells the prompt"),
+        ("{noun}-{half}", "{noun}-{half}", "in cat-0.png, 0 is the seed; if these files show different prompts, list"),
+        ("clip_{i}", "clip_{i}", "in clip_0.png, 0 tells the prompt; if it is a seed, put _seed before it"),
+    ],
+)
+def test_one_line_says_how_names_were_read(base: str, student: str, line: str) -> None:
+    def names(form: str) -> list[str]:
+        return [form.format(i=i, half=i % 2, third=i % 3, noun=NOUNS[i // 2]) + ".png" for i in range(12)]
+
+    (said,) = paired(names(base), names(student)).readings
+    assert said.startswith(f"names: {line}")

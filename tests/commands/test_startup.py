@@ -1,0 +1,291 @@
+"""How a command starts: what it imports, what it refuses at once, and what Ctrl-C does meanwhile."""
+
+import importlib.util
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import typer
+from typer.testing import CliRunner
+
+from pdmd import _torchvision
+from pdmd.cli import app
+from pdmd.commands import doctor
+from pdmd.errors import Stopped
+from pdmd.io import command
+from pdmd.io.command import run_command
+from tests.support.two_folders import write_clips
+
+#: Libraries that take long to import.
+SLOW = {"torch", "numpy", "scipy", "pandas", "matplotlib", "rich", "diffusers", "transformers"}
+
+HELP = """
+import sys
+from pdmd.__main__ import main
+for words in ["--help"], ["--version"], ["train", "--help"], ["reproduce", "--help"]:
+    sys.argv = ["pdmd", *words]
+    try:
+        main()
+    except SystemExit as end:
+        assert not end.code
+print(*{name.split(".")[0] for name in sys.modules}, file=sys.stderr)
+"""
+
+
+@pytest.mark.parametrize("command", ["", *typer.main.get_command(app).commands])  # type: ignore[attr-defined]
+def test_h_is_help_and_fits_80_columns(command: str, monkeypatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    short, long = (CliRunner().invoke(app, [*command.split(), option]).stdout for option in ("-h", "--help"))
+    assert short == long
+    usage, *others = short.splitlines()
+    assert usage.startswith("Usage: ")
+    assert max(map(len, (usage, *others))) <= 80
+    assert not [line for line in others if line.endswith("...")]  # a summary that is cut
+
+
+REFUSED = """
+import sys
+from pdmd.__main__ import main
+for words in sys.stdin.read().splitlines():
+    sys.argv = ["pdmd", *words.split("|")]
+    try:
+        main()
+    except SystemExit as end:
+        assert end.code == 2
+    assert "torch" not in sys.modules, words
+"""
+#: Bad input, and what is said about it, which names what is known.
+BAD = {
+    "train|--method|fased": "no method 'fased': did you mean 'phased'? (known: dmd, few-step, stepwise, sgts, ",
+    "train|--teacher|runs/nope": "there is no folder runs/nope; runs does not exist either",
+    "train|--set|batch=0": "--set: batch = 0 is out of range: 1 to 1000000000",
+    "train|--set|prompts=nope": "cannot read prompts nope: there is no such file",
+    "train|--out|there": "there already exists; add --resume to continue it, or choose another --out",
+    "train|--set|learning_rate=1": "unknown key 'learning_rate'",
+    "train|--recipe|none.toml": "cannot read recipe none.toml",
+    "train|--resume|--out|there": "there is not a run folder: it has no config.json",
+    "train|--resume|--out|begun|--method|dmd": "--resume takes the run's own settings",
+    "train|--teacher|wan2.1-2b|--dry-run": "or a published size: wan2.1-1.3b",
+    "train|--teacher|mixture|--dry-run": "needs no GPU",
+    "sample|sprites": "--prompt is missing; say what the sample shows",
+    "sample|sprites|--prompt||--out|x.png": "--out x.png: a clip needs .mp4",  # an empty prompt is a prompt
+    "sample|begun|--prompt|x": "is not finished",
+    "sample|mixture|--prompt|x|--out|x.gif": "needs .png",
+    "sample|sprites|--prompt|a red dog": "has no word 'dog'.*: a any asphalt .* yellow$",
+    "sample|sprites|--prompt|a circle|--out|x.png": "--out x.png: a clip needs .mp4",
+    "sample|sprites|--prompt|a circle|--steps|0": "--steps 0: it must be from 1 to 1000",
+    "sample|sprites|--prompt|a circle|--dtype|half": "dtype 'half': known: float32, bfloat16",
+    "sample|sprites|--prompt|a circle|--device|tpu": r"device 'tpu' cannot be used here: .*known: cpu, cuda",
+    "bench|--suite|speed": "no suite 'speed': known: motion, motion-i2v, diversity, text, camera, all",
+    "bench|--model|./nope": "there is no folder ./nope; the nearest here: there",
+    "bench|--media|nope": "--media nope: there is no such folder",
+    "bench|--limit|0": "--limit 0: it must be at least 1",
+    "bench|--batch-size|0": "--batch-size 0: it must be at least 1",
+    "bench|--domain|opne": "--domain opne: did you mean 'open'",
+    "bench|--model|sprites|--domain|open": "add --media",
+    "bench|--clips": "--clips is for --suite diversity",
+    "bench|--model|sprites|--weights|raff=x": "did you mean 'raft'",
+    "bench|--model|sprites|--suite|all|--prompts|x": "--prompts belongs to one suite",
+    "bench|prepare": "the only action is prepare-i2v",
+    "prompts|motoin": "did you mean 'motion'",
+    "prompts|motion|--domain|world": "--domain world: known: sprites, open",
+    "prompts|motion|--format|yaml": "--format yaml: known: text, csv, jsonl",
+    "prompts|motion|--out|p.json": "--out p.json: it must end in .txt, .csv, .jsonl, or add --format",
+    "compare|there|there|--accept": "--accept and --reason TEXT go together",
+    "compare|there|there|--reason|why": "--accept and --reason TEXT go together",
+    "report|nope": "there is no result nope",
+    "export|sprites|there": "there already exists; name a new folder",
+    "export|sprites|graphs|--format|onnx|--dtype|bfloat16": "leave out --dtype",
+    "reproduce|table2|--seeds|0": "--seeds 0: it must be at least 1",
+    "reproduce|table9": "there is no table 'table9': did you mean 'table",
+}
+
+INTERRUPTED_IMPORT = """
+import os, signal, sys
+class CtrlC:
+    def find_spec(self, name, path, target=None):
+        if name == sys.argv[-1]:
+            os.kill(os.getpid(), signal.SIGINT)
+sys.meta_path.insert(0, CtrlC())
+from pdmd.__main__ import main
+sys.argv[0:1] = ["pdmd", "sample", "mixture", "--prompt"]
+main()
+"""
+
+
+def python(code: str, *words: str, **options: Any) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([sys.executable, "-c", code, *words], capture_output=True, text=True, timeout=300, **options)
+
+
+def test_help_imports_no_slow_library() -> None:
+    done = python(HELP)
+    assert done.returncode == 0, done.stderr
+    modules = set(done.stderr.split())
+    assert "typer" in modules
+    assert not modules & SLOW
+
+
+def test_bad_input_is_refused_before_torch_is_imported(tmp_path) -> None:
+    for name, content in {"there/notes.txt": "mine", "begun/config.json": '{"version": 1, "config": {}}'}.items():
+        (tmp_path / name).parent.mkdir()
+        (tmp_path / name).write_text(content)
+    before = sorted(tmp_path.rglob("*"))
+    done = python(REFUSED, input="\n".join(BAD), cwd=tmp_path)
+    assert done.returncode == 0, done.stderr
+    for line, said in zip(done.stderr.splitlines(), BAD.values(), strict=True):
+        assert re.search(said if "*" in said else re.escape(said), line)
+    assert sorted(tmp_path.rglob("*")) == before
+
+
+@pytest.mark.parametrize(
+    ("running", "own", "used"), [(1, None, None), (2, None, "passive"), (2, "active", "active"), ("", None, None)]
+)
+def test_threads_sleep_while_they_wait_beside_other_work(tmp_path, monkeypatch, running, own, used) -> None:
+    monkeypatch.setattr(command, "LOAD", tmp_path / "loadavg")
+    command.LOAD.write_text(f"0.50 0.40 0.30 {running}/148 4711")
+    monkeypatch.setattr(os, "environ", {"OMP_WAIT_POLICY": own} if own else {})
+    run_command(lambda: None)
+    assert os.environ.get("OMP_WAIT_POLICY") == used
+
+
+def test_letters_that_standard_output_lacks_are_escaped() -> None:
+    env = os.environ | {"PYTHONIOENCODING": "cp1252"}  # as on Windows, if the output goes to a file
+    done = python(
+        "from pdmd.io.command import run_command; run_command(lambda: print('caf\u00e9 \u732b'))",
+        env=env,
+        encoding="cp1252",
+    )
+    assert (done.returncode, done.stdout) == (0, "café \\u732b\n")
+
+
+def test_a_reader_that_has_enough_changes_no_exit_code() -> None:
+    """As `pdmd compare base student | head -1`, which must not say that a gate failed."""
+    code = (
+        "import sys; from pdmd.io.command import run_command;"
+        "run_command(lambda: (print('a'), print('b', file=sys.stderr), sys.exit(5)))"
+    )
+    for closed in ("stdout", "stderr"):
+        process = subprocess.Popen([sys.executable, "-c", code], **{closed: subprocess.PIPE})
+        getattr(process, closed).close()
+        assert process.wait() == 5
+
+
+@pytest.mark.parametrize(
+    ("words", "key"),
+    [
+        ("train --teacher wan2.1-1.3b --dry-run --gpus 8", "memory_bytes"),
+        ("bench --media base --quiet", str(Path("bench/motion/base/result.json"))),
+        ("compare base student", "verdict"),
+    ],
+)
+def test_json_goes_to_a_file_or_alone_to_standard_output(tmp_path, cli, capsys, words: str, key: str) -> None:
+    write_clips(tmp_path)
+    assert cli(*words.split(), "--json", "-") == 0
+    out, err = capsys.readouterr()
+    assert json.loads(out)[key]
+    assert cli(*words.split(), "--json", "a.json") == 0
+    assert json.loads((tmp_path / "a.json").read_text())[key]
+    said = capsys.readouterr().out.splitlines()
+    assert said
+    assert said[0] in err
+
+
+def test_a_missing_library_ends_a_command_in_one_line(monkeypatch, capsys) -> None:
+    monkeypatch.setitem(sys.modules, "torch", None)
+    with pytest.raises(SystemExit) as end:
+        run_command(lambda: importlib.import_module("torch"))
+    assert end.value.code == 2
+    assert capsys.readouterr().err == (
+        "pdmd: this needs torch, which is not installed; in a clone of pdmd: pip install -c constraints.txt -e .\n"
+    )
+
+
+WITHOUT_FCNTL = """
+import asyncio, subprocess, sys, tempfile, types  # they ask for msvcrt themselves, to tell the system
+sys.modules["fcntl"] = None
+sys.modules["msvcrt"] = msvcrt = types.ModuleType("msvcrt")
+msvcrt.LK_NBLCK = 2
+msvcrt.locked = []
+def locking(file, mode, size):
+    if msvcrt.locked:
+        raise PermissionError(13, "Permission denied")
+    msvcrt.locked.append((mode, size))
+msvcrt.locking = locking
+from pathlib import Path
+import pdmd.cli  # every command
+from pdmd.errors import UserError
+from pdmd.io.files import claim
+with claim(Path("folder")):
+    try:
+        claim(Path("folder"))
+    except UserError as error:
+        print(error)
+"""
+
+
+def test_every_command_starts_and_folders_are_locked_without_fcntl_as_on_windows(tmp_path) -> None:
+    done = python(WITHOUT_FCNTL, cwd=tmp_path)
+    assert done.returncode == 0, done.stderr
+    assert done.stdout == "another process is using folder; wait until it ends, or choose another --out\n"
+
+
+@pytest.mark.parametrize("module", ["typer", "torch"])
+def test_ctrl_c_during_an_import_ends_in_one_line(module: str) -> None:
+    done = python(INTERRUPTED_IMPORT, module)
+    assert (done.returncode, done.stderr) == (130, "pdmd: interrupted\n")
+
+
+def test_ctrl_c_that_a_library_turns_into_its_own_error(capsys) -> None:
+    def half_imported() -> None:
+        try:
+            os.kill(os.getpid(), signal.SIGINT)
+        except Stopped:
+            raise AttributeError("partially initialized module") from None
+
+    with pytest.raises(SystemExit) as end:
+        run_command(half_imported)
+    assert end.value.code == 130
+    assert capsys.readouterr().err == "pdmd: interrupted\n"
+
+
+@pytest.mark.parametrize("library", ["_C.so", "_C_stable.so"])
+def test_torchvisions_own_operators_are_loaded_whatever_their_file_is_called(tmp_path, monkeypatch, library) -> None:
+    """If pdmd declared them beside torchvision's own, torch would end the process."""
+    import torch
+
+    (tmp_path / library).touch()
+    found = SimpleNamespace(submodule_search_locations=[str(tmp_path)])
+    monkeypatch.setattr(importlib.util, "find_spec", lambda name: found)
+    loaded: list[Any] = []
+    monkeypatch.setattr(torch.ops, "load_library", loaded.append)
+    _torchvision.declare_missing_operators()
+    assert loaded == [tmp_path / library]
+
+
+def test_the_doctor_says_what_does_not_work_and_what_does(cli, capsys, monkeypatch) -> None:
+    assert cli("doctor") == 0
+    assert "ok    teacher      sprites generates 64 x 64 pixels" in capsys.readouterr().out
+    monkeypatch.setattr(doctor, "_teacher", lambda: 1 / 0)
+    assert cli("doctor") == 1
+    said = capsys.readouterr().out
+    assert "FAIL  teacher      ZeroDivisionError: division by zero" in said
+    assert "ok    video        wrote and read H.264: 5 frames" in said
+
+
+@pytest.mark.skipif(not shutil.which("bash"), reason="needs bash")
+def test_a_shell_completes_commands_and_options(tmp_path) -> None:
+    script = """source ~/.bashrc
+complete() { COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _pdmd_completion pdmd; echo "${COMPREPLY[*]}"; }
+complete pdmd tr; complete pdmd compare --fe"""
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    run = {"env": os.environ | {"HOME": str(tmp_path), "PATH": path}, "capture_output": True, "text": True}
+    assert subprocess.run(["pdmd", "--install-completion", "bash"], **run).returncode == 0
+    assert subprocess.run(["bash", "-c", script], **run).stdout.split() == ["train", "--fetch"]

@@ -1,0 +1,378 @@
+"""Two processes train as one does: the same losses, checkpoints for any number of processes, and one that is killed."""
+
+import contextlib
+import itertools
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from datetime import timedelta
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+from pdmd.config import make_config
+from pdmd.distributed import processes
+from pdmd.errors import UserError
+from pdmd.io.checksums import SUMS, sha256
+from pdmd.run import Run
+from pdmd.sample import load_model
+from pdmd.teachers.load import load_teacher
+from pdmd.train import Interrupted, check_tokens, prepare, train
+from pdmd.training import checkpoints, validation_metrics
+from pdmd.training import state as states
+from pdmd.training.training_prompts import EncodedPrompts
+from tests.support import tiny_pipelines
+from tests.support.forks import DONE, KILLED, Process, train_together
+from tests.support.hostile_inputs import flipped
+
+SMALL = (
+    "dtype=float32 checkpointing=false accumulate=1 generator_steps=4 batch=4 fits=1 prompt_count=4 probe_every=0 "
+    "checkpoint_every=2 keep=9"
+).split()
+LORA = ("student=lora", "student_rank=2")
+#: name -> method, teacher, settings. The teacher `wan`, in FOLDER, has two experts.
+RUNS = {
+    "mixture": ("phased", "mixture", (*SMALL, "batch=16", "pool=31", "ema=0.5", "lr=1e-4")),
+    "full": ("few-step", "wan", (*SMALL, "generator_steps=2", "student=full", "fake=full")),
+    "lora": ("phased", "wan", (*SMALL, *LORA, "fake=lora", "fake_rank=2", "pool=5", "checkpointing=true", "ema=0.5")),
+    "half": ("few-step", "wan", (*SMALL, *LORA, "generator_steps=2", "fake=lora", "fake_rank=2", "dtype=bfloat16")),
+    "context": ("few-step", "wan", (*SMALL, "generator_steps=2", "student=full", "fake=full", "context={size}")),
+    "context-lora": (
+        "phased",
+        "wan",
+        (*SMALL, *LORA, "fake=lora", "fake_rank=2", "pool=5", "checkpointing=true", "accumulate=2", "context={size}"),
+    ),
+    "warm": ("phased", "wan", (*SMALL, *LORA, "fake=lora", "fake_rank=2", "pool=4", "phases=3", "warm_start=1")),
+    "judged": ("phased", "mixture", (*SMALL, "batch=16", "pool=16", "probe_every=1")),
+    "paper": ("phased", "wan", (*SMALL, *LORA, "fake=full", "pool=0", "accumulate=2", "checkpointing=true")),
+}
+CUT = 3  # a run is stopped or killed after this step, the first one of the second phase
+
+
+def start(folder: Path, name: str, run: str) -> Run:
+    """Create the run RUNS[run] in `folder / name`."""
+    method, teacher, settings = RUNS[run]
+    settings = [setting.format(size=processes.world_size()) for setting in settings]
+    teacher = str(folder / teacher) if teacher == "wan" else teacher
+    return Run.create(folder / name, make_config(method, teacher, None, settings))
+
+
+def finish(run: Run, resume: bool = False, at_cut: Callable[[], object] = lambda: None) -> None:
+    """Train a run to its end, and call `at_cut` after step CUT."""
+
+    def report(step: int, *_: object) -> None:
+        if step == CUT:
+            at_cut()
+
+    train(run, prepare(run.config), resume, report, lambda text: None)
+
+
+def signal_last(number: int) -> Callable[[], object]:
+    """A function that sends a signal to the last process only."""
+    return lambda: os.kill(os.getpid(), number) if processes.rank() == processes.world_size() - 1 else None
+
+
+def faults(folder: Path) -> None:
+    """Stop a run, finish the run `begun`, and kill one."""
+    try:
+        finish(start(folder, "stopped", "lora"), at_cut=signal_last(signal.SIGTERM))
+    except Interrupted as interrupted:
+        print(f"stopped at {interrupted}", flush=True)
+    finish(Run.reopen(folder / "begun"), resume=True)
+    finish(start(folder, "killed", "mixture"), at_cut=signal_last(signal.SIGKILL))
+
+
+def disagree(folder: Path) -> None:
+    """Finish a run whose processes see its samples get better and worse. If each decided by itself whether to keep a
+    student, which all of them write together, they would wait for each other."""
+    seen = itertools.count(1)
+    validation_metrics.ValidationMetrics.gap = lambda *_: 1 / next(seen) if processes.rank() else float(next(seen))
+    signal.alarm(300)  # instead of half a day
+    finish(start(folder, "judged", "judged"))
+    signal.alarm(0)
+
+
+def two_train(folder: Path, *works: str | Callable[[Path], object]) -> tuple[str, list[str]]:
+    """Train runs of RUNS, or do something else, in two processes. Returns how they ended and the lines that they
+    printed."""
+
+    def share() -> None:
+        for one in works:
+            one(folder) if callable(one) else finish(start(folder, f"two-{one}", one))
+
+    def work() -> None:
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)  # the others get it if one is killed; they end by themselves
+        with (folder / "output.txt").open("w") as file, contextlib.redirect_stdout(file):
+            train_together(2, share)
+
+    ended = Process(work).end()
+    return ended, (folder / "output.txt").read_text().splitlines()
+
+
+def same_losses(a: Path, b: Path, within: float = 1e-5) -> None:
+    """Two runs logged the same figures, but for the time and this relative difference."""
+    rows, expected = ([json.loads(x) for x in (run / "metrics.jsonl").read_text().splitlines()] for run in (a, b))
+    for row, other in zip(rows, expected, strict=True):
+        assert row.keys() == other.keys()
+        for name in row.keys() - {"seconds"}:
+            assert row[name] == pytest.approx(other[name], rel=within, abs=1e-9), (name, row["step"])
+
+
+def save_as_before(state: states.State, folder: Path, keep: int) -> None:
+    """Write the checkpoint that one process of an earlier version wrote."""
+    path = folder / f"step-{state.step:06d}.pt"
+    folder.mkdir(exist_ok=True)
+    content = {"experts": [net.state_dict() for net in state.experts], "fake": state.fake.net.state_dict()}
+    content |= {"expert": state.expert.optimizer.state_dict(), "fake_optimizer": state.fake.optimizer.state_dict()}
+    pools = {frames: vars(pool) for frames, pool in state.pools.items()}
+    torch.save({"version": 1, "step": state.step, **content, "average": state.ema, "pools": pools}, path)
+    path.with_suffix(".json").write_text(json.dumps({"sha256": sha256(path), "version": 1, "step": state.step}))
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory) -> Path:
+    """Two runs of one process, a mixture's and a Wan's with LoRA, and the second once more, by an earlier version and
+    stopped in the middle."""
+    folder = tmp_path_factory.mktemp("parallel")
+    tiny_pipelines.wan_two(folder / "wan")
+    finish(start(folder, "one-mixture", "mixture"))
+    finish(start(folder, "one-lora", "lora"))
+    with pytest.MonkeyPatch.context() as earlier:
+        earlier.setattr(checkpoints, "save", save_as_before)
+        with pytest.raises(Interrupted):
+            finish(start(folder, "begun", "lora"), at_cut=signal_last(signal.SIGTERM))
+    return folder
+
+
+@pytest.fixture(scope="module")
+def two_processes(folder) -> tuple[str, list[str]]:
+    """Two processes train four runs, go on with the stopped one, and are stopped and killed themselves."""
+    return two_train(folder, "mixture", "half", "warm", disagree, faults)
+
+
+def same_student(a: Path, b: Path) -> None:
+    x, y = (load_model(str(run)).latents(["a cross"], [0], None) for run in (a, b))
+    torch.testing.assert_close(x, y, rtol=0, atol=1e-4)
+
+
+def test_two_processes_log_the_losses_of_one_and_write_its_student(folder, two_processes):
+    same_losses(folder / "two-mixture", folder / "one-mixture")
+    same_student(folder / "two-mixture", folder / "one-mixture")
+
+
+def test_two_processes_exchange_weights_in_bfloat16(folder, two_processes):
+    """As they do by the default recipe. One and two processes round in another order."""
+    finish(start(folder, "one-half", "half"))
+    same_losses(folder / "two-half", folder / "one-half", within=0.02)
+
+
+def test_two_processes_share_a_warm_start(folder, two_processes):
+    """Three experts start as the teacher's two networks, so one of them is copied from another's shards."""
+    finish(start(folder, "one-warm", "warm"))
+    same_losses(folder / "two-warm", folder / "one-warm", within=1e-3)
+    same_student(folder / "two-warm", folder / "one-warm")
+
+
+def test_processes_that_disagree_about_the_best_student_do_not_wait_for_each_other(folder, two_processes):
+    assert (folder / "judged" / "student" / "student.json").is_file()
+
+
+def test_a_signal_to_one_process_saves_all_and_one_process_goes_on(folder, two_processes):
+    """Two processes logged the steps before the signal."""
+    run = folder / "stopped"
+    assert f"stopped at {CUT}" in two_processes[1]
+    assert checkpoints.step_of(checkpoints.newest(run / "checkpoints")) == CUT
+    assert checkpoints.list_checkpoints(run / "checkpoints")[-1].is_dir()
+    finish(Run.reopen(run), resume=True)
+    same_losses(run, folder / "one-lora")
+
+
+def test_two_processes_go_on_where_one_of_an_earlier_version_stopped(folder, two_processes):
+    run = folder / "begun"
+    assert {path.suffix for path in checkpoints.list_checkpoints(run / "checkpoints")} == {".pt", ""}
+    same_losses(run, folder / "one-lora")
+    same_student(run, folder / "one-lora")
+
+
+def test_a_killed_process_ends_the_run_with_one_line_and_leaves_the_checkpoint(folder, two_processes):
+    ended, lines = two_processes
+    assert ended == KILLED
+    (line,) = [line for line in lines if line.startswith("refused: ")]
+    assert "another process of this run has ended" in line
+    assert "--resume" in line
+    assert checkpoints.step_of(checkpoints.newest(folder / "killed" / "checkpoints")) < CUT + 1
+    finish(Run.reopen(folder / "killed"), resume=True)
+    same_losses(folder / "killed", folder / "one-mixture")
+
+
+def test_a_damaged_checkpoint_or_one_of_another_teacher_is_one_line(folder, two_processes):
+    run = Run.reopen(folder / "two-mixture")
+    run.close()
+    task = prepare(run.config)
+    experts = states.begin(task.teacher, run.config).experts
+    checkpoint = checkpoints.newest(run.checkpoints)
+    parts = sorted(checkpoint.iterdir())
+    assert len(parts) == 5  # a file from each process, the version, the samples to start from, and the checksums
+    for part in parts:
+        whole = part.read_bytes()
+        for at in np.random.default_rng(0).integers(0, len(whole), 20):
+            part.write_bytes(flipped(whole, at))
+            with pytest.raises(UserError, match=r"is damaged.*; delete those after step-0+2, which is whole") as caught:
+                checkpoints.newest(run.checkpoints)
+            assert part.name in str(caught.value) or part.name == SUMS
+        part.write_bytes(whole)
+    state = states.begin_stage(task.teacher, run.config, [*experts, *experts], 1, 0)
+    with pytest.raises(UserError, match="does not fit this teacher"):
+        checkpoints.load(state, checkpoint)
+    for part in checkpoint.glob("*.safetensors"):
+        part.write_bytes(part.read_bytes()[: part.stat().st_size // 2])
+    with pytest.raises(UserError, match="is damaged") as caught:
+        checkpoints.load(states.begin_stage(task.teacher, run.config, experts, 1, 0), checkpoint)
+    assert len(str(caught.value).splitlines()) == 1
+
+
+def test_a_batch_that_does_not_share_out_is_one_line(monkeypatch):
+    monkeypatch.setattr(processes, "world_size", lambda: 2)
+    with pytest.raises(UserError, match="batch = 3 cannot be split evenly over 2 processes"):
+        processes.check_shares(3, 1, processes.world_size())
+
+
+def test_neighbours_that_share_tokens_have_the_same_rows(monkeypatch):
+    monkeypatch.setattr(processes, "world_size", lambda: 4)
+    split = processes.RowSplit(2)
+    rows = []
+    for rank in range(4):
+        monkeypatch.setattr(processes, "rank", lambda rank=rank: rank)
+        rows.append(list(range(6))[split.own(6)])
+    assert rows == [[0, 1, 2], [0, 1, 2], [3, 4, 5], [3, 4, 5]]
+    with pytest.raises(UserError, match="batch = 3 cannot be split evenly over 2 groups of 2 processes"):
+        processes.check_shares(3, 2, 4)
+
+
+def test_a_process_reads_only_its_own_prompts(wan_folder, monkeypatch):
+    task = prepare(make_config("phased", str(wan_folder), None, SMALL))
+    read, phase, read_all = [], task.config.plan().phases[0], EncodedPrompts.read
+
+    def draw():
+        return task.batches.draw(None, phase, 5, torch.Generator().manual_seed(0))
+
+    whole = draw()
+    monkeypatch.setattr(EncodedPrompts, "read", lambda bank, rows: read.append(len(rows)) or read_all(bank, rows))
+    monkeypatch.setattr(processes, "world_size", lambda: 2)
+    monkeypatch.setattr(processes, "rank", lambda: 1)
+    own = draw()
+    assert read == [2]
+    for name in ("start", "cond", "t", "eps"):
+        assert torch.equal(getattr(own, name), getattr(whole, name)[2:])
+
+
+def test_tokens_that_do_not_share_out_are_one_line(tmp_path):
+    def refused(teacher, *settings):
+        with pytest.raises(UserError) as caught:
+            check_tokens(load_teacher(teacher), make_config("phased", teacher, None, settings), [5, 1])
+        return str(caught.value)
+
+    wan = str(tiny_pipelines.wan(tmp_path / "wan"))
+    assert refused(wan, "context=3") == "context = 3 does not divide the 8 tokens of a sample"
+    assert refused(wan, "context=8") == "context = 8 does not divide the 4 tokens of a sample"
+    assert refused(wan, "context=2", "compile=true") == "context does not work with compile; leave one of them out"
+    assert "cannot split its tokens over processes" in refused("mixture", "context=2")
+    with pytest.raises(UserError, match="context = 2 does not divide 1 processes"):
+        prepare(make_config("phased", wan, None, ["context=2"]))
+
+
+@pytest.mark.slow
+def test_the_command_under_torchrun(tmp_path):
+    """Only one process prints, and there is one student."""
+    run, settings = tmp_path / "run", ["--set", "generator_steps=3", "--set", "batch=4", "--out"]
+    command = [sys.executable, "-m", "torch.distributed.run", "--standalone", "--nproc-per-node", "2", "-m", "pdmd"]
+
+    def train(*words: object) -> subprocess.CompletedProcess:
+        words = ("train", "--method", "phased", "--teacher", "mixture", *words, *settings, run)
+        env = {**os.environ, "OMP_NUM_THREADS": "1"}
+        return subprocess.run([*command, *map(str, words)], env=env, capture_output=True, text=True, timeout=300)
+
+    refused = train("--set", "context=2")
+    assert refused.returncode != 0
+    (line,) = [line for line in refused.stderr.splitlines() if line.startswith("pdmd: ")]
+    assert line == "pdmd: context = 2: teacher mixture cannot split its tokens over processes"
+    assert not run.exists()
+    done = train()
+    assert done.returncode == 0, done.stderr
+    assert load_model(str(run)).latents([""], [0], None).shape == (1, 2)
+    assert checkpoints.list_checkpoints(run / "checkpoints")[-1].is_dir()
+    assert done.stdout.count(str(run / "student")) == 1
+
+
+@pytest.mark.slow
+def test_networks_of_two_experts_in_two_processes(tmp_path):
+    """Student and F are whole networks, LoRA, or one of each. The processes share out rows or tokens."""
+    tiny_pipelines.wan_two(tmp_path / "wan")
+    names = [name for name, (_, teacher, _) in RUNS.items() if teacher == "wan" and name != "half"]
+    for name in names:
+        finish(start(tmp_path, f"one-{name}", name))
+    ended, lines = two_train(tmp_path, *names)
+    assert ended == DONE, lines
+    for name in names:
+        same_losses(tmp_path / f"two-{name}", tmp_path / f"one-{name}")
+        x, y = (load_model(str(tmp_path / f"{n}-{name}")).latents(["a cross"], [0], None) for n in ("one", "two"))
+        torch.testing.assert_close(x, y, rtol=0, atol=1e-3)
+
+
+@pytest.mark.parametrize(
+    ("variables", "gpus", "own"),
+    [
+        ({"LOCAL_RANK": "3"}, 8, 3),
+        ({"LOCAL_RANK": "3"}, 1, 0),  # the cluster shows each process a GPU of its own
+        ({"RANK": "11"}, 8, 3),  # started without torchrun
+    ],
+)
+def test_each_process_takes_a_gpu_that_it_sees(monkeypatch, variables: dict[str, str], gpus: int, own: int) -> None:
+    monkeypatch.delenv("LOCAL_RANK", raising=False)
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    assert processes.own_gpu(gpus) == own
+
+
+def test_more_processes_than_gpus_are_refused(monkeypatch) -> None:
+    monkeypatch.setenv("LOCAL_RANK", "4")
+    with pytest.raises(UserError, match="4 GPUs"):
+        processes.own_gpu(4)
+
+
+def test_a_process_says_whom_it_waits_for(monkeypatch, capfd) -> None:
+    """As in a shell on a cluster, which has the variables of a job."""
+    with socket.socket() as free:
+        free.bind(("127.0.0.1", 0))
+        port = free.getsockname()[1]
+    about = {"WORLD_SIZE": "2", "RANK": "0", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(port)}
+    for name, value in about.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr(processes, "SILENCE", 0.1)
+    monkeypatch.setattr(processes, "MEETING", timedelta(seconds=0.3))
+    with pytest.raises(UserError, match="unset WORLD_SIZE"):
+        processes.meet()
+    assert "waiting for the other processes of this run (WORLD_SIZE=2, RANK=0" in capfd.readouterr().err
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs process groups")
+def test_ctrl_c_with_several_processes_saves_and_exits_with_130(tmp_path):
+    """torchrun would end with a traceback and exit code 1."""
+    run = tmp_path / "run"
+    words = "train --teacher mixture --processes 2 --set generator_steps=100000 --set batch=4 --set probe_every=0"
+    command = [sys.executable, "-m", "pdmd", *words.split(), "--out", str(run)]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, start_new_session=True) as started:
+        while started.poll() is None and not list(run.glob("checkpoints/step-*")):
+            time.sleep(0.1)
+        os.killpg(started.pid, signal.SIGINT)  # as a terminal does
+        said = started.communicate(timeout=120)[1]
+    assert started.returncode == 130, said
+    assert "Traceback" not in said
+    assert said.count(f"interrupted at step {checkpoints.last_step(run / 'checkpoints')};") == 1

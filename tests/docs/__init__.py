@@ -1,0 +1,1 @@
+"""Tests that the manual, the examples and the reports say what the code does."""

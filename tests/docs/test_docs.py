@@ -1,0 +1,73 @@
+"""The documentation says what the code says: settings, commands, links."""
+
+import dataclasses
+import importlib.util
+import re
+import runpy
+import shlex
+from pathlib import Path
+
+import pytest
+import typer
+
+from pdmd.cli import app
+from pdmd.config import Config
+from tests.scripts.settings_page import page, sections
+
+ROOT = Path(__file__).resolve().parents[2]
+PAGES = [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("reports/**/*.md"), ROOT / "prompts" / "README.md"]
+
+
+def test_the_settings_page_is_up_to_date():
+    text = (ROOT / "docs" / "settings.md").read_text(encoding="utf-8")
+    assert text == page(), "run: python -m tests.scripts.settings_page > docs/settings.md"
+
+
+def test_every_setting_has_a_sentence():
+    described = {key: sentence for section in sections().values() for key, sentence in section.items()}
+    assert list(described) == [field.name for field in dataclasses.fields(Config)]
+    assert all(sentence.endswith(".") for sentence in described.values())
+
+
+def anchors(page: Path) -> set[str]:
+    """The anchors of a page's headings, as GitHub and mkdocs write them; "" for the page itself."""
+    headings = re.findall(r"^#+ (.*)", page.read_text(encoding="utf-8"), re.MULTILINE) if page.suffix == ".md" else ()
+    return {"", *(re.sub(r"[^\w\- ]", "", heading.lower()).strip().replace(" ", "-") for heading in headings)}
+
+
+@pytest.mark.parametrize("path", PAGES, ids=lambda path: str(path.relative_to(ROOT)))
+def test_links_lead_to_files_and_headings(path):
+    links = re.findall(r"""(?:\]\(|src=")([^)#\s"]*)#?([^)\s"]*)""", path.read_text(encoding="utf-8"))
+    inside = [(path.parent / to if to else path, anchor) for to, anchor in links if "://" not in to]
+    assert [f"{to}#{anchor}" for to, anchor in inside if not to.exists() or anchor not in anchors(to)] == []
+
+
+def test_pictures_in_the_manual_are_markdown():
+    """The website moves each page into a folder, and corrects paths only in Markdown's links."""
+    assert [path.name for path in ROOT.glob("docs/*.md") if "<img" in path.read_text(encoding="utf-8")] == []
+
+
+def test_commands_and_their_options_exist():
+    commands = typer.main.get_command(app).commands
+    wrong, seen = [], set()
+    for path in PAGES:
+        text = path.read_text(encoding="utf-8").replace("\\\n", " ")
+        for line in re.findall(r"^ {4}(?:[^#\n]* )?pdmd (?=[a-z])(.*)", text, re.MULTILINE):
+            name, *words = shlex.split(line, comments=True)
+            options = {option for param in commands[name].params for option in param.opts} if name in commands else ()
+            wrong += [f"{path.name}: pdmd {name} {word}" for word in words if word[:2] == "--" and word not in options]
+            wrong += [f"{path.name}: pdmd {name}"] * (name not in commands)
+            seen.add(name)
+    assert wrong == []
+    assert seen == set(commands) - {"doctor"}
+
+
+def test_modules_that_are_run_exist():
+    named = {name for path in PAGES for name in re.findall(r"-m (pdmd\.[\w.]+)", path.read_text(encoding="utf-8"))}
+    assert named
+    assert [name for name in sorted(named) if importlib.util.find_spec(name) is None] == []
+
+
+def test_files_that_nox_tests_exist():
+    sessions = runpy.run_path(str(ROOT / "noxfile.py"))
+    assert [path for path in sessions["VERSIONS"] + sessions["TORTURE"] if not (ROOT / path).is_file()] == []

@@ -1,0 +1,56 @@
+"""reports/licences/README.md lists all that an installation of pdmd brings along, and all that nox installs."""
+
+import re
+from importlib.metadata import Distribution, PackageNotFoundError, distribution
+from pathlib import Path
+
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+ROOT = Path(__file__).resolve().parents[2]
+LONGEST = 60  # characters of a licence in the page; some packages state the whole text
+
+
+def listed() -> dict[str, list[str]]:
+    """Package -> version, licence, and what it is for."""
+    text = (ROOT / "reports" / "licences" / "README.md").read_text(encoding="utf-8")
+    cells = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| ")]
+    return {name: rest for name, *rest in cells if name not in ("package", "---")}
+
+
+def licence(package: Distribution) -> str:
+    """The licence that a package's metadata states: its expression, else its classifiers, else the first line of the
+    licence's text."""
+    metadata = package.metadata
+    classifiers = [c.rpartition(" :: ")[2] for c in metadata.get_all("Classifier", []) if c.startswith("License ::")]
+    paths = [f"{folder}{name}" for name in metadata.get_all("License-File") or [] for folder in ("licenses/", "")]
+    content = next(filter(None, map(package.read_text, paths)), "")
+    lines = ("".join(metadata.get_all("License") or []) or content).strip().splitlines()
+    expression = "".join(metadata.get_all("License-Expression") or [])
+    stated = expression or ", ".join(classifiers) or (lines[0] if lines else "")
+    return re.sub(r"\s+", " ", stated.replace("|", "/"))[:LONGEST] or "not stated"
+
+
+def test_every_package_that_pdmd_brings_along_is_listed():
+    packages, waiting = dict[str, Distribution](), ["pdmd"]
+    while waiting:
+        name = canonicalize_name(waiting.pop())
+        if name not in packages:
+            packages[name] = distribution(name)
+            needs = map(Requirement, packages[name].requires or ())
+            waiting += [need.name for need in needs if need.marker is None or need.marker.evaluate({"extra": ""})]
+    rows = [f"| {name} | {x.version} | {licence(x)} | |" for name, x in packages.items() if name not in listed()]
+    assert [row for row in rows if not row.startswith("| pdmd |")] == []
+
+
+def test_a_licence_is_what_the_package_says():
+    compared = set()
+    for name, (version, stated, _) in listed().items():
+        try:
+            package = distribution(name)
+        except PackageNotFoundError:
+            continue
+        if package.version == version:
+            assert licence(package) == stated, name
+            compared.add(name)
+    assert compared

@@ -1,0 +1,97 @@
+"""docs/teachers.md says how models are sampled and what they take, and docs/teachers.md promises no smaller GPU."""
+
+import json
+import re
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from pdmd.config import make_config
+from pdmd.memory import estimate, sizes
+from pdmd.memory.machine import MARGIN
+from pdmd.teachers.sources.published import PUBLISHED, WAN_NEGATIVE, Published
+from tests.support.simulation.run import simulate
+
+#: What a GPU is sold as -> the GB that it has. Smaller ones count in GiB; error correction takes a part of larger ones.
+CARDS = {24: 25.8, 32: 34.2, 48: 48.0, 80: 80.0}
+find_size = cache(sizes.find_size)
+DOCS = Path(__file__).resolve().parents[2] / "docs"
+#: Name -> moment -> GB of one GPU by the default recipe, as the simulation counts them. To renew it, 8 minutes:
+#: python tests/docs/test_teachers_page.py
+SIMULATED = Path(__file__).with_name("simulated.json")
+
+
+def test_the_page_says_how_pdmd_samples_and_what_a_run_takes_of_the_cpu():
+    rows = re.findall(r"^\| `(\S+)` \|(.*)\|$", (DOCS / "teachers.md").read_text(encoding="utf-8"), re.MULTILINE)
+    cells = {(name, row.count("|")): [cell.strip() for cell in row.split("|")] for name, row in rows}
+    for name, model in PUBLISHED.items():
+        assert cells[name, 7] == constants(model)
+        config = make_config(teacher=name, overrides=["device=cuda"])
+        assert cells[name, 1][0] == f"{estimate.needs(find_size(name), config)['cpu'] / 1e9:.0f}"
+
+
+def test_the_manual_says_what_every_published_model_takes_of_which_gpu():
+    text = (DOCS / "teachers.md").read_text(encoding="utf-8")
+    rows = re.findall(r"^\| `(\S+)` \| (\d+) GB \| (\d+) \| \d+ \| (\d+) \|", text, re.MULTILINE)
+    assert {name: tuple(map(int, figures)) for name, *figures in rows} == {
+        name: (card(name), round(max(taken(name).values())), round(shared(name))) for name in PUBLISHED
+    }
+
+
+@pytest.mark.parametrize("name", PUBLISHED)
+def test_the_estimate_is_near_the_simulation(name):
+    """At every moment of a run, for every family."""
+    assert taken(name) == pytest.approx(json.loads(SIMULATED.read_text())[name], rel=0.2)
+
+
+def constants(model: Published) -> list[str]:
+    """The cells of a model's row: its size, frames, frames a second, steps, shift, guidance, boundary, and negative
+    prompt."""
+    own, boundary = model.settings, model.blueprint.boundary
+    shift = own.shift or model.blueprint.scheduler.get("shift")
+    weights = own.guidance if isinstance(own.guidance, tuple) else (own.guidance,)
+    return [
+        f"{own.height} x {own.width}",
+        str(own.frames),
+        str(own.fps) if own.frames > 1 else "",
+        str(own.steps),
+        f"{shift:g}" if shift else "by size",
+        ", ".join(f"{w:g}" for w in weights),
+        f"{boundary:g}" if boundary else "",
+        {"": "empty", " ": "a blank", WAN_NEGATIVE: "Wan's"}[own.negative_prompt],
+    ]
+
+
+@cache
+def taken(name: str) -> dict[str, float]:
+    """GB of one GPU by moment, for `phased`, which needs more than `trajectory`."""
+    moments = estimate.memory_by_stage(find_size(name), make_config("phased", name, overrides=["device=cuda"]))
+    return {moment: size / estimate.GB for moment, size in moments.items()}
+
+
+def card(name: str) -> int:
+    """The smallest card that is enough."""
+    return next(sold for sold, there in CARDS.items() if max(taken(name).values()) <= there * (1 - MARGIN))
+
+
+def shared(name: str) -> float:
+    """GB of each of 8 GPUs by the paper's recipe."""
+    config = make_config("phased", name, Path("paper"), ["device=cuda"])
+    return estimate.peak(find_size(name), config, 8) / 1e9
+
+
+def simulated(name: str) -> dict[str, float]:
+    """GB by moment."""
+    return {moment: round(size / 1e9, 1) for moment, size in simulate(make_config("phased", name)).items()}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", PUBLISHED)
+def test_the_simulation_still_finds_the_same(name):
+    assert simulated(name) == pytest.approx(json.loads(SIMULATED.read_text())[name], rel=0.02)
+
+
+if __name__ == "__main__":
+    rows = (f" {json.dumps(name)}: {json.dumps(simulated(name))}" for name in PUBLISHED)
+    SIMULATED.write_text("{\n" + ",\n".join(rows) + "\n}\n")

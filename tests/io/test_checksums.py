@@ -1,0 +1,108 @@
+"""One checksum for a model, however its files were fetched, and no second reading of large files."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from pathlib import Path
+
+import pytest
+
+from pdmd.config import make_config
+from pdmd.errors import UserError
+from pdmd.io import checksums
+from pdmd.io.checksums import known_sha256, sha256
+from pdmd.run import Run
+from pdmd.teachers.sources.pipeline_folder import folder_sha256, has_sha256
+
+CONTENT = b"weights"
+DIGEST = hashlib.sha256(CONTENT).hexdigest()
+
+
+@pytest.fixture
+def reads(monkeypatch) -> list[Path]:
+    """The files that are read as a whole."""
+    read: list[Path] = []
+    monkeypatch.setattr(checksums, "sha256", lambda path: read.append(path) or sha256(path))
+    return read
+
+
+def pipeline(folder: Path) -> Path:
+    """A pipeline's folder with two parts; its files need not be loaded."""
+    for part in "transformer", "vae":
+        (folder / part).mkdir(parents=True)
+        (folder / part / "model.safetensors").write_bytes(part.encode())
+    index = {"_class_name": "X", "transformer": ["diffusers", "X"], "vae": ["diffusers", "X"]}
+    (folder / "model_index.json").write_text(json.dumps(index))
+    return folder
+
+
+def test_a_single_file_with_the_same_weights_does_not_count(tmp_path) -> None:
+    folder = pipeline(tmp_path / "klein")
+    only_parts = folder_sha256(folder)
+    (folder / "flux-2-klein.safetensors").write_bytes(b"all")
+    (folder / "original").mkdir()
+    (folder / "original" / "model.safetensors").write_bytes(b"all")
+    assert folder_sha256(folder) == only_parts
+    for expert in "transformer_2", "expert_3":  # a student's, which the stock pipeline does not know
+        before = folder_sha256(folder)
+        (folder / expert).mkdir()
+        (folder / expert / "model.safetensors").write_bytes(b"more")
+        assert folder_sha256(folder) != before
+
+
+def earlier_sha256(folder: Path) -> str:
+    """The hash of a folder as earlier versions computed it."""
+    digest = hashlib.sha256()
+    for file in sorted([*folder.glob("*.safetensors"), *folder.glob("*/*.safetensors")]):
+        digest.update(str(file.relative_to(folder)).encode() + bytes.fromhex(sha256(file)))
+    return digest.hexdigest()
+
+
+def test_a_run_of_an_earlier_version_goes_on_with_the_same_files(tmp_path) -> None:
+    folder = pipeline(tmp_path / "klein")
+    assert folder_sha256(folder) == earlier_sha256(folder)
+    (folder / "flux-2-klein.safetensors").write_bytes(b"all")
+    before, now = ({"path": str(folder), "sha256": of(folder)} for of in (earlier_sha256, folder_sha256))
+    assert before != now
+    assert has_sha256(folder, before["sha256"])
+    run = Run.create(tmp_path / "run", make_config(teacher="mixture"))
+    assert run.note_or_compare(before, "") == run.note_or_compare(now, "") == []
+    (folder / "vae" / "model.safetensors").write_bytes(b"other")
+    with pytest.raises(UserError, match="not started with the same teacher"):
+        run.note_or_compare({"path": str(folder), "sha256": folder_sha256(folder)}, "")
+    run.close()
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_the_hubs_cache_says_the_checksum(tmp_path, reads, shared: bool) -> None:
+    """As huggingface_hub lays it out. In a cache with shared blobs each blob is a link in turn, to a file that is named
+    by a hash of another kind."""
+    repository = tmp_path / "models--owner--name"
+    blob, file = repository / "blobs" / DIGEST, repository / "snapshots" / "0" / "model.safetensors"
+    blob.parent.mkdir(parents=True)
+    file.parent.mkdir(parents=True)
+    if shared:
+        target = tmp_path / "blobs" / "ff" / ("f" * 64)
+        target.parent.mkdir(parents=True)
+        target.write_bytes(CONTENT)
+        blob.symlink_to(f"../../blobs/ff/{target.name}")
+    else:
+        blob.write_bytes(CONTENT)
+    file.symlink_to(f"../../blobs/{DIGEST}")
+    assert known_sha256(file) == DIGEST
+    assert reads == []
+
+
+def test_a_large_file_is_read_once_until_it_changes(tmp_path, monkeypatch, reads) -> None:
+    monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setattr(checksums, "LARGE", 1)
+    file = tmp_path / "model.safetensors"
+    file.write_bytes(CONTENT)
+    assert [known_sha256(file) for _ in range(3)] == [DIGEST] * 3
+    assert len(reads) == 1
+    file.write_bytes(CONTENT * 2)
+    assert known_sha256(file) == sha256(file)
+    for note in (tmp_path / "cache" / "checksums").iterdir():
+        note.write_text("damaged")
+    assert known_sha256(file) == sha256(file)

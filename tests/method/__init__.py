@@ -1,0 +1,1 @@
+"""Tests of the five files of the method: flow, plan, rollout, loss and step."""

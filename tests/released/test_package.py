@@ -1,0 +1,214 @@
+"""The package as users install it: the files in the wheel, and its commands in a new environment."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tomllib
+import venv
+import zipfile
+from importlib import metadata
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+from pdmd.version import __version__
+from tests.support.two_folders import write_clips
+
+ROOT = Path(__file__).resolve().parents[2]
+#: Folder of the checkout -> where its files lie in the wheel.
+FOLDERS = {"pdmd": "pdmd", "benchmark": "pdmd/benchmark", "prompts": "pdmd/prompts", "docs": "pdmd/docs"}
+NO_SOURCE = shutil.ignore_patterns("__pycache__", "*.py[co]", ".*")
+ONLY_IN_A_CHECKOUT = "pdmd/docs/live/", "pdmd/docs/website.css"
+
+
+def run(*command: str | Path, cwd: Path, timeout: float = 900) -> str:
+    """Run a command and return its output. If the command fails, the test fails and shows the output."""
+    env = {k: v for k, v in os.environ.items() if k not in {"PYTHONPATH", "PYTHONHOME"}}
+    # Both streams in one file, not a pipe: a child that outlives its parent could hold a pipe open for ever.
+    log = cwd / "output.txt"
+    with log.open("w") as out:
+        code = subprocess.run(
+            [*map(str, command)], cwd=cwd, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=out, timeout=timeout
+        ).returncode
+    text = log.read_text(errors="replace")
+    assert code == 0, f"{' '.join(map(str, command))}: exit status {code}\n{text}"
+    return text
+
+
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The wheel, built from a copy of the sources: build/ and *.egg-info of earlier builds cannot leak into it."""
+    source = tmp_path_factory.mktemp("source")
+    for folder in *FOLDERS, "reports", "examples":
+        shutil.copytree(ROOT / folder, source / folder, ignore=NO_SOURCE)
+    for name in ("pyproject.toml", "README.md", "CONTRIBUTING.md", "LICENSE"):
+        shutil.copy(ROOT / name, source)
+    out = tmp_path_factory.mktemp("wheel")
+    # No build isolation: isolation would fetch setuptools anew; the dev extra brings it.
+    pip_wheel = [sys.executable, "-m", "pip", "wheel", "--no-deps", "--no-build-isolation", "--no-index"]
+    run(*pip_wheel, "--wheel-dir", out, source, cwd=source)
+    (built,) = out.glob("*.whl")
+    return built
+
+
+@pytest.fixture(scope="module")
+def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The bin folder of an empty environment that the wheel was installed into.
+
+    Installing torch and the rest again would take minutes, so the running interpreter's packages are appended
+    to its path. They come after the environment's own, and an editable install there does not reach through:
+    Python runs the .pth files of the environment's own site-packages only.
+    """
+    env = tmp_path_factory.mktemp("empty") / "env"
+    venv.create(env, with_pip=False)
+    scripts = env / ("Scripts" if os.name == "nt" else "bin")
+    python = scripts / "python"
+    work = tmp_path_factory.mktemp("install")
+    run(sys.executable, "-m", "pip", "--python", python, "install", "--no-deps", "--no-index", wheel, cwd=work)
+    own = run(python, "-c", "import sysconfig; print(sysconfig.get_path('purelib'))", cwd=work).strip()
+    outer = [p for p in sys.path if Path(p).name in {"site-packages", "dist-packages"}]
+    (Path(own) / "outer.pth").write_text("\n".join(outer) + "\n")
+    return scripts
+
+
+def expected_files() -> set[str]:
+    """Every file of the folders that users need, where the wheel should have it."""
+    files = set()
+    for folder, inside in FOLDERS.items():
+        for path in (ROOT / folder).rglob("*"):
+            parts = path.relative_to(ROOT / folder).parts
+            junk = any(p.startswith(".") or p == "__pycache__" for p in parts) or path.suffix in {".pyc", ".pyo"}
+            name = "/".join((inside, *parts))
+            if path.is_file() and not junk and not name.startswith(ONLY_IN_A_CHECKOUT):
+                files.add(name)
+    return files
+
+
+def test_wheel_holds_every_file_and_no_generic_top_level_name(wheel: Path) -> None:
+    with zipfile.ZipFile(wheel) as archive:
+        names = set(archive.namelist())
+    expected = expected_files()
+    assert {"pdmd/py.typed", "pdmd/benchmark/__init__.py", "pdmd/prompts/sprites/motion.jsonl"} <= expected
+    missing = sorted(expected - names)
+    assert not missing, f"not in the wheel, see packages and package-data in pyproject.toml: {missing}"
+    (info,) = {name.split("/")[0] for name in names} - {"pdmd"}  # neither benchmark nor prompts nor tests
+    assert info.endswith(".dist-info")
+    assert f"{info}/licenses/LICENSE" in names
+    strange = sorted(n for n in names - expected if not n.startswith((info, "pdmd/docs/more/")))
+    assert not strange, f"in the wheel, not in the checkout: {strange}"
+
+
+def test_the_links_of_the_installed_manual_lead_to_files(wheel: Path, tmp_path: Path) -> None:
+    """People read the pages there too, since messages name them."""
+    with zipfile.ZipFile(wheel) as archive:
+        archive.extractall(tmp_path)
+    links = []
+    for page in (tmp_path / "pdmd/docs").rglob("*.md"):
+        paths = re.findall(r"""(?:\]\(|src=")(?!https?:)([^)#\s"]+)""", page.read_text(encoding="utf-8"))
+        links += [page.parent / path for path in paths]
+    assert [link for link in links if not link.exists()] == []
+    assert {tmp_path / "pdmd/flow.py", tmp_path / "pdmd/docs/more/reports/race/README.md"} <= {
+        *map(Path.resolve, links)
+    }
+
+
+def test_wheel_stands_before_the_checkout(installed: Path, tmp_path: Path) -> None:
+    code = (
+        "import importlib.resources as r, json, pdmd, pdmd.benchmark, sys;"
+        "prompts = str(r.files('pdmd.prompts') / 'sprites/motion.jsonl');"
+        "print(json.dumps([sys.prefix, pdmd.__file__, pdmd.benchmark.__file__, prompts]))"
+    )
+    prefix, *files = json.loads(run(installed / "python", "-c", code, cwd=tmp_path).splitlines()[-1])
+    for file in files:
+        assert Path(file).is_file()
+        assert Path(file).is_relative_to(prefix), f"{file} is not of the wheel"
+
+
+def test_a_short_training_from_another_folder(installed: Path, tmp_path: Path) -> None:
+    settings = ["--set", "generator_steps=4", "--set", "probe_every=0"]
+    run(installed / "pdmd", "train", "--teacher", "mixture", *settings, "--out", "X", cwd=tmp_path)
+    rows = [json.loads(line) for line in (tmp_path / "X" / "metrics.jsonl").read_text().splitlines()]
+    assert [row["step"] for row in rows] == [1, 2, 3, 4]
+    assert (tmp_path / "X" / "student").is_dir()
+
+
+def compare_only() -> list[str]:
+    """The packages that compare-only.txt asks for. Their versions are those of constraints.txt."""
+    return [line for line in (ROOT / "compare-only.txt").read_text().splitlines() if not line.startswith("#")]
+
+
+def test_compare_only_asks_for_a_part_of_what_pyproject_asks_for() -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    assert compare_only()
+    assert {*compare_only()} <= {Requirement(r).name for r in project["dependencies"]}
+
+
+HIDING = """
+import json, sys
+hidden, commands = map(json.loads, sys.argv[1:])
+sys.modules |= dict.fromkeys(hidden)
+from pdmd.__main__ import main
+for words in commands:
+    sys.argv = ["pdmd", *words]
+    try:
+        main()
+    except SystemExit as end:
+        assert not end.code, words
+"""
+
+
+def test_a_comparison_imports_only_what_compare_only_asks_for(tmp_path: Path) -> None:
+    """All other packages are hidden, as if they were not installed."""
+    wanted, needed = compare_only(), {"pdmd"}
+    while wanted:
+        if (name := canonicalize_name(wanted.pop())) not in needed:
+            needed.add(name)
+            asked = map(Requirement, metadata.requires(name) or [])
+            wanted += [r.name for r in asked if not r.marker or r.marker.evaluate({"extra": ""})]
+    modules = metadata.packages_distributions().items()
+    hidden = [module for module, names in modules if not needed & {*map(canonicalize_name, names)}]
+    assert {"torch", "matplotlib"} <= {*hidden}
+    hidden += ["scipy.stats", "scipy.optimize"]  # slow to import
+    write_clips(tmp_path)
+    bench = ["bench", "--media", "base", "--media", "student", "--out", "out"]
+    commands = [["compare", "base", "student"], bench, ["report", "out/base", "out/student"], ["history", "out"]]
+    said = run(sys.executable, "-c", HIDING, json.dumps(hidden), json.dumps(commands), cwd=tmp_path)
+    assert "no change" in said
+    assert (tmp_path / "out" / "base" / "report.html").is_file()
+    assert (tmp_path / "history" / "history.html").is_file()
+
+
+def test_the_citation_names_this_version() -> None:
+    assert f"\nversion: {__version__}\n" in (ROOT / "CITATION.cff").read_text()
+
+
+def test_constraints_pin_what_pyproject_asks_for() -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    asked = [Requirement(r) for r in [*project["dependencies"], *project["optional-dependencies"]["dev"]]]
+    lines = [re.sub(r"\s*#.*", "", line) for line in (ROOT / "constraints.txt").read_text().splitlines()]
+    pins = dict(line.split("==") for line in lines if line)
+    for requirement in asked:
+        pin = pins[canonicalize_name(requirement.name)]
+        assert requirement.specifier.contains(pin), f"{requirement} excludes the tested {pin}"
+    assert "+" not in pins["torch"], "a local version would bind the set to one kind of machine"
+
+
+def test_a_checkout_offers_each_module_under_one_name(tmp_path: Path) -> None:
+    """Two names would give two modules with different classes."""
+    code = (
+        "import importlib, sys; sys.path.insert(0, sys.argv[1]); import pdmd, pdmd.benchmark.suites, pdmd.prompts\n"
+        "for name in 'pdmd.pdmd', 'pdmd.tests', 'pdmd.noxfile', 'benchmark.suites':\n"
+        "    try: importlib.import_module(name)\n"
+        "    except ImportError: print('no', name)\n"
+        "print(pdmd.benchmark.__file__)"
+    )
+    *refused, home = run(sys.executable, "-c", code, ROOT, cwd=tmp_path).splitlines()
+    assert refused == ["no pdmd.pdmd", "no pdmd.tests", "no pdmd.noxfile", "no benchmark.suites"]
+    assert Path(home) == ROOT / "benchmark/__init__.py"

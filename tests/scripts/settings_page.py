@@ -1,0 +1,66 @@
+"""Print docs/settings.md from the fields of pdmd.config.Config, the comments beside them, and the recipes.
+
+python -m tests.scripts.settings_page > docs/settings.md
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+import textwrap
+
+from pdmd.config import Config, make_config
+from pdmd.recipes import COMPLETE_RECIPE_KEYS
+
+HEAD = """# Settings of `pdmd train`
+
+Set any of these with `--set key=value`, or collect them in a TOML file and pass it with `--recipe FILE`. The tables
+show the defaults for the built-in teacher `sprites` and for a teacher of your own, which are in
+[`pdmd/recipes/`](../pdmd/recipes). A dash means "not set": the method or the teacher decides.
+
+{exception}
+
+The **teacher** is the model that you distil, the **student** the fast model that you get. **F** is a helper network
+that learns what the student's samples look like now. A **phase** is a stretch of the student's sampling steps, and an
+**expert** is the network that makes them. **t** is a noise level, from 0 (a clean sample) to 1 (pure noise).
+[How it works](method.md) explains them in full.
+"""
+EXCEPTION = """What your file does not set keeps the default in these tables. Only a file that sets all of {}
+is used alone, as in earlier versions. A run says at its start which it does. Settings in a table
+with a method's name, such as `[trajectory]`, are for that method alone."""
+FIELD = re.compile(r"    (\w+): .*  # (.+)")
+HEADING = re.compile(r"    # (.+)")
+
+
+def sections() -> dict[str, dict[str, str]]:
+    """Heading -> setting -> its sentence, as the comments in Config have them."""
+    page: dict[str, dict[str, str]] = {}
+    for line in inspect.getsource(Config).partition("    def ")[0].splitlines():
+        if heading := HEADING.fullmatch(line):
+            page[heading[1]] = {}
+        elif field := FIELD.fullmatch(line):
+            page[list(page)[-1]][field[1]] = field[2]
+    return page
+
+
+def page() -> str:
+    """The whole page as Markdown."""
+    embedded, others = make_config(), make_config(teacher="DIR")
+    exception = EXCEPTION.format(", ".join(f"`{key}`" for key in COMPLETE_RECIPE_KEYS))
+    text = HEAD.format(exception=textwrap.fill(exception, 120))
+    for heading, settings in sections().items():
+        text += f"\n## {heading}\n\n| setting | `sprites` | your teacher | what it does |\n| --- | --- | --- | --- |\n"
+        for key, sentence in settings.items():
+            text += f"| `{key}` | {_cell(getattr(embedded, key))} | {_cell(getattr(others, key))} | {sentence} |\n"
+    return text
+
+
+def _cell(value: object) -> str:
+    """A default as one would write it after `--set key=`."""
+    if value in (None, "", ()):
+        return "–"
+    return str(value).lower() if isinstance(value, bool) else f"{value:g}" if isinstance(value, float) else str(value)
+
+
+if __name__ == "__main__":
+    print(page(), end="")

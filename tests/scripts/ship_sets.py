@@ -1,0 +1,48 @@
+"""Make the sets of google/ddpm-cifar10-32 that come with pdmd (benchmark/sets/shipped.py).
+
+python -m tests.scripts.ship_sets IMAGES [FILE...]     all sets, or those with these names, such as euler-50
+
+What a file already has is kept, and new images are cached, so the program can be stopped and started again.
+"""
+
+from __future__ import annotations
+
+import sys
+
+import numpy as np
+
+from pdmd.benchmark import features
+from pdmd.benchmark.results import provenance
+from pdmd.benchmark.sets import shipped
+from pdmd.benchmark.sets.images import generated
+from pdmd.benchmark.sets.unconditional import SECOND_DRAW, samplers_of
+from pdmd.io.progress import add_bar, progress_bars
+from pdmd.sample import Guided
+from pdmd.teachers import Teacher, load_teacher
+
+TEACHER = "google/ddpm-cifar10-32"
+BATCH = 8
+
+
+def sets_of(teacher: Teacher) -> dict[str, tuple[Guided, int]]:
+    """The sampler and the first seed of each set that a benchmark needs, by the name of its file."""
+    samplers = samplers_of(Guided(teacher))
+    sets = {"reference": (samplers.reference, 0), "second-draw": (samplers.reference, SECOND_DRAW)}
+    sets |= {f"euler-{steps}": (sampler, SECOND_DRAW) for steps, sampler in samplers.euler.items()}
+    return sets | {f"best-solver-{steps}": (sampler, SECOND_DRAW) for steps, sampler in samplers.best_solver.items()}
+
+
+def main(images: int, names: list[str]) -> None:
+    sets, encoder = sets_of(load_teacher(TEACHER)), features.load("dinov2", {}, fetch=True)
+    for name in names or sets:
+        sampler, first_seed = sets[name]
+        seeds = range(first_seed, first_seed + images)
+        with progress_bars() as bars:
+            drawn = generated(sampler, name, seeds, encoder, BATCH, add_bar(bars, name))
+        origin = {"teacher": TEACHER, "images": images, **provenance.record()}
+        recipe = shipped.sampler_record(sampler.identity, encoder.digest, first_seed)
+        shipped.write(f"cifar10-{name}", recipe, shipped.ShippedSet(drawn.embeddings, np.array(drawn.shown), origin))
+
+
+if __name__ == "__main__":
+    main(int(sys.argv[1]), sys.argv[2:])

@@ -1,0 +1,1 @@
+"""What the tests share: tiny models, made-up clips, simulated devices and failures."""

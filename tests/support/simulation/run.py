@@ -1,0 +1,221 @@
+"""A training run on a GPU that is not there: does it go through, and what does it take?
+
+The trainer's own step runs on fake CUDA tensors. What is on the wrong device, or of a wrong shape or dtype, raises as
+it would on a GPU. Not seen: gaps in the GPU's memory, kernels, and what travels between GPUs.
+"""
+
+from __future__ import annotations
+
+import gc
+import math
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, replace
+from itertools import islice, pairwise
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from pdmd import train
+from pdmd.benchmark.studies.gpu.blank import blank_teacher
+from pdmd.config import Config
+from pdmd.distributed import sharding
+from pdmd.draw import Batch
+from pdmd.memory.estimate import (
+    ACTIVATIONS,
+    AVERAGE,
+    DECODING,
+    ENCODING,
+    FAKE,
+    FIRST_FRAMES,
+    FROZEN,
+    GATHERED,
+    POOL,
+    SAMPLING,
+    SAVING,
+    STEP,
+    STUDENT,
+)
+from pdmd.memory.sizes import build_encoder
+from pdmd.plan import Phase
+from pdmd.teachers.interface import Prompts
+from pdmd.teachers.sources.names import SHIPPED
+from pdmd.teachers.sources.pipeline_folder import read_blueprint
+from pdmd.teachers.sources.published import Blueprint
+from pdmd.trainees import Trainee
+from pdmd.training import state as states
+from pdmd.training.batches import Batches
+from pdmd.training.state import State
+from tests.support.simulation.gpu import GPU, fake_gpu
+from tests.support.simulation.meter import Meter
+
+#: All blocks are alike, so a line through networks of so few leads to the whole one.
+FEW, MORE = 3, 4
+
+
+@dataclass(frozen=True)
+class Piece:
+    """What a piece of a step takes: `memory` has the bytes at its peak, by what they are for, `flops` its
+    floating-point operations for one sample."""
+
+    memory: dict[str, float]
+    flops: float
+
+    @property
+    def peak(self) -> float:
+        return sum(self.memory.values())
+
+    def towards(self, other: Piece, times: float) -> Piece:
+        """This piece plus `times` the difference between another one and it: linear extrapolation."""
+        sizes = {name: (self.memory.get(name, 0), size) for name, size in other.memory.items()}
+        memory = {name: few + times * (more - few) for name, (few, more) in sizes.items()}
+        return Piece(memory, self.flops + times * (other.flops - self.flops))
+
+
+class _FirstPart(Batch):
+    """A batch of which only the first part is computed."""
+
+    def parts(self, count: int) -> Iterator[tuple[Batch, float]]:
+        return islice(super().parts(count), 1)
+
+
+class _Batches(Batches):
+    """Batches whose rollouts take all steps of their phase. What they start from is not sampled."""
+
+    def level(self, phase: Phase, *step: int) -> float | None:
+        return (phase.low + phase.high) / 2 if self.config.fake_experts and self.teacher.bounds else None
+
+    def draw(self, state: State, phase: Phase, frames: int, rng: torch.Generator, level: float | None = None) -> Batch:
+        batch = super().draw(state, phase, frames, rng, level)
+        return _FirstPart(batch.start, batch.cond, phase.steps, batch.t, batch.eps)
+
+    def _simulate(
+        self, state: State, before: tuple[Phase, ...], z: Tensor, rows: Tensor, frames: int, at_once: int
+    ) -> Tensor:
+        return z
+
+
+def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Piece, Piece]:
+    """An update of F and one of the student, in the last phase, and a network's forward pass, with the memory of
+    sampling."""
+    config = replace(config, prompt_count=1)  # they all have one length
+    plan, meter = config.plan(), Meter()
+    flops, peaks = list[float](), list[dict[str, float]]()
+    stage = len(plan.stages) - 1
+    with fake_gpu(meter):
+        teacher = blank_teacher(spec, blueprint, config.compute)
+        if teacher.first_frames:  # a published teacher has no first frames of its own to train on
+            black = np.zeros((*teacher.size, 3), np.uint8)
+            teacher.training_prompts = lambda *_: Prompts(["a prompt"], [black])
+        batches = _Batches(teacher, config)
+        if config.context > 1:
+            train.check_tokens(teacher, config, [teacher.frames])
+        for net in teacher.experts:
+            sharding.shard(net, teacher.device, config.context)
+        state = states.begin(teacher, config, stage)
+        trainees = {STUDENT: state.expert, FAKE: state.fake}
+
+        def next_piece() -> None:
+            flops.append(meter.flops)
+            if config.accumulate > 1:  # all parts but the first add to the gradients that are there
+                make_gradients(trainees.values())
+            for name, trainee in trainees.items():
+                meter.name(name, tensors_of(trainee))
+            meter.name(POOL, (pool.x for pool in state.pools.values()))
+            meter.name(AVERAGE, (state.ema or {}).values())
+            peaks.append(meter.parts(ACTIVATIONS))
+            meter.restart()
+
+        make_gradients(trainees.values())
+        for trainee in trainees.values():
+            trainee.optimizer.step()  # makes its moments
+        meter.name(FROZEN, (p for net in teacher.experts for p in net.parameters()))
+        gc.collect()  # networks in the making hold on to memory in circles
+        batches.split = replace(batches.split, before_part=next_piece)
+        train.train_step(train.Task(config, teacher, batches), state, stage)
+        next_piece()
+        batch = batches.draw(state, plan.stages[stage][0], teacher.frames, torch.Generator())
+        ((part, _),) = batch.parts(config.accumulate)
+        with torch.no_grad():
+            teacher.velocity(state.expert.net, part.start, part.t, part.cond)
+        flops.append(meter.flops)
+        meter.restart()
+        teacher.guided(part.start, part.t, part.cond)
+        peaks.append(meter.parts(ACTIVATIONS))
+    fit, update, forward = (config.context / len(part) * (end - start) for start, end in pairwise(flops))
+    return Piece(peaks[1], fit), Piece(peaks[2], update), Piece(peaks[3], forward)
+
+
+def make_gradients(trainees: Iterable[Trainee]) -> None:
+    for p in (p for trainee in trainees for p in trainee.net.parameters() if p.grad is None):
+        p.grad = torch.zeros_like(p)
+
+
+def tensors_of(trainee: Trainee) -> list[Tensor]:
+    """The weights of a network in training, their gradients and the optimiser's moments."""
+    weights = list(trainee.net.parameters())
+    moments = [x for values in trainee.optimizer.state.values() for x in values.values()]
+    return [*weights, *(p.grad for p in weights if p.grad is not None), *moments]
+
+
+def simulate(config: Config) -> dict[str, float]:
+    """Bytes of one GPU at each moment of a run, whatever device is set. The teacher may also be a published size."""
+    spec = str(SHIPPED.get(config.teacher, config.teacher))
+    blueprint, short = read_blueprint(spec), replace(config, device="cuda", fits=1, image_every=0, compile=False)
+    moments, blocks = beside_steps(spec, blueprint, short), blocks_of(blueprint)
+    pieces = [measure(spec, with_blocks(blueprint, min(count, blocks)), short) for count in (FEW, MORE)]
+    times = max(0, blocks - FEW) / (MORE - FEW)
+    fit, update, forward = (few.towards(more, times) for few, more in zip(*pieces, strict=True))
+    step = max(fit, update, key=lambda piece: piece.peak).memory
+    lasting = {name: size for name, size in step.items() if name not in (ACTIVATIONS, GATHERED)}
+    if DECODING in moments:  # the networks in training are there, too
+        moments[DECODING] += sum(size for name, size in lasting.items() if name != FROZEN)
+    return {STEP: sum(step.values()), SAMPLING: forward.peak, SAVING: sum(lasting.values()), **moments}
+
+
+#: What diffusers' configurations call the number of blocks of a kind.
+COUNTS = ("num_layers", "num_single_layers", "n_layers")
+
+
+def blocks_of(blueprint: Blueprint) -> int:
+    """The number of transformer blocks; with several kinds, of the largest equal groups that they form."""
+    return math.gcd(*(blueprint.transformer.get(name, 0) for name in COUNTS))
+
+
+def with_blocks(blueprint: Blueprint, count: int) -> Blueprint:
+    """A copy with `count` transformer blocks, or groups of them."""
+    net, groups = blueprint.transformer, blocks_of(blueprint)
+    return replace(blueprint, transformer=net | {name: net[name] // groups * count for name in COUNTS if name in net})
+
+
+#: The tokens of a prompt, with those of a template around it.
+TOKENS = 550
+
+
+def beside_steps(spec: str, blueprint: Blueprint, config: Config) -> dict[str, float]:
+    """Bytes by moment. The transformers wait on the CPU. What a run keeps on the GPU while it trains is not counted."""
+    meter, moments = Meter(), dict[str, float]()
+    with fake_gpu(meter), torch.no_grad():
+        teacher = blank_teacher(spec, with_blocks(blueprint, 1), config.compute)
+        for net in teacher.experts:
+            net.cpu()
+
+        def measure(moment: str, run: Callable[[], object]) -> None:
+            gc.collect()  # networks in the making hold on to memory in circles
+            meter.restart()
+            run()
+            moments[moment] = sum(meter.parts("").values())
+
+        if config.probe_every:
+            measure(DECODING, lambda: teacher.decode(torch.zeros(1, *teacher.shape(teacher.frames), device=GPU)))
+        if teacher.first_frames:
+            clip = torch.zeros(1, 3, 1 if teacher.is_5b else teacher.frames, *teacher.size, device=GPU)
+            measure(FIRST_FRAMES, lambda: teacher.pipeline.vae.encode(clip))
+            del clip
+
+        def encode() -> None:
+            encoder, ids = build_encoder(blueprint).to(GPU), torch.zeros(1, TOKENS, dtype=torch.long).to(GPU)
+            encoder(input_ids=ids, attention_mask=torch.ones_like(ids), output_hidden_states=True)
+
+        measure(ENCODING, encode)
+    return moments

@@ -1,0 +1,69 @@
+"""What a model's name means, before anything is loaded."""
+
+import json
+
+import huggingface_hub
+import pytest
+
+from pdmd.errors import UserError
+from pdmd.sample import load_model
+from pdmd.teachers import load_teacher
+from pdmd.teachers.sources.names import check_name, find_model, outline
+
+
+@pytest.fixture
+def here(tmp_path, monkeypatch):
+    """The current folder, with a run and a folder of models."""
+    monkeypatch.chdir(tmp_path)
+    for folder in ("runs/sprites-phased", "runs/mixture-sgts", "models/wan"):
+        (tmp_path / folder).mkdir(parents=True)
+    return tmp_path
+
+
+@pytest.mark.parametrize("name", ["sprites", "mixture", "models/wan", "./models", "Wan-AI/Wan2.1-T2V-1.3B-Diffusers"])
+def test_what_can_be_a_model(here, name: str) -> None:
+    check_name(name)
+
+
+@pytest.mark.parametrize(
+    ("name", "said"),
+    [
+        ("spritez", "no model 'spritez': .*nearest here: sprites"),
+        ("sprites-phased", "nearest here: runs/sprites-phased"),
+        (
+            "runs/sprites-fased",
+            "no folder runs/sprites-fased; the nearest here: runs/sprites-phased, runs/mixture-sgts",
+        ),
+        ("models/nope", "nearest here: models/wan"),
+        ("wan2.1-1.3b", "no model 'wan2.1-1.3b' here; on the hub it is called Wan-AI/Wan2.1-T2V-1.3B-Diffusers"),
+        ("Wan2.2-T2V-A14B", "on the hub it is called Wan-AI/Wan2.2-T2V-A14B-Diffusers"),
+        ("./Wan-AI/Wan2.1", "no folder ./Wan-AI/Wan2.1; Wan-AI does not exist either"),
+        ("/none/such", "no folder /none/such; /none does not exist either"),
+        ("~/such", "no folder ~/such"),
+        ("a/b/c", "no folder a/b/c"),
+    ],
+)
+def test_a_path_that_does_not_exist_is_not_looked_up_on_the_hub(here, monkeypatch, name: str, said: str) -> None:
+    monkeypatch.setattr(huggingface_hub, "hf_hub_download", lambda *_: pytest.fail("the name left the machine"))
+    for look_up in (check_name, load_model, load_teacher):
+        with pytest.raises(UserError, match=said):
+            look_up(name)
+
+
+@pytest.mark.parametrize("name", ["sprites", "sprites-i2v", "mixture"])
+def test_an_outline_says_what_the_loaded_model_says(name: str) -> None:
+    expected, model = outline(find_model(name)), load_model(name)
+    assert expected
+    for field in ("name", "domain", "frames", "first_frames"):
+        assert getattr(expected, field) == getattr(model, field)
+
+
+def test_a_folder_that_does_not_say_enough_has_no_outline(here) -> None:
+    folder = here / "models" / "wan"
+    assert outline(find_model(str(folder))) is None
+    (folder / "model_index.json").write_text(json.dumps({"_class_name": "WanPipeline"}))
+    assert outline(find_model(str(folder))) is None
+    (folder / "pdmd.json").write_text(json.dumps({"domain": "open", "frames": "many"}))
+    assert outline(find_model(str(folder))) is None
+    (folder / "pdmd.json").write_text(json.dumps({"domain": "open", "frames": 5}))
+    assert outline(find_model(str(folder))).frames == 5
