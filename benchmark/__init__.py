@@ -1,18 +1,21 @@
-"""The benchmark: files in, numbers and reports out. It reads in the order in which a clip passes through:
+"""The benchmark: files in, numbers and reports out. These are its parts, in the order in which a clip passes them:
 
-api, *_command, commands   what people call
-request, run, measuring    one measurement, from prompts or a folder to result.json
-models, speed              a student with its own teacher; what a sample costs
-suites, media/             prompts and seeds; which file belongs to which prompt
-features/, scores/         what a network or optical flow sees; the numbers of a clip, a prompt and a suite
-metrics, metric_table      the formulas; every metric with its unit, its direction and what it needs
-faults                     what anybody can see in a sample
-results/                   result.json and the tables beside it
-compare/                   two sides -> a verdict, in five steps; sets/ does it for images without pairs
-report/                    numbers -> Markdown and pages
-stats, paired_tests        the intervals and tests behind them
+api.py, commands/                     the Python functions and the commands
+request.py, run.py, measuring.py      one run, from prompts or a folder to result.json
+models.py, speed.py                   loads a student with its teacher; the time that a sample takes
+suites.py, media/                     prompts and seeds; which file belongs to which prompt
+features/                             the networks and the estimators of optical flow
+metrics/                              one file for each metric, with its definition, formula and unit
+scores/                               applies the metrics to a folder of samples, in parallel and with a cache
+artefacts/                            detectors of visible artefacts, such as flicker or a clip that stands still
+results/                              result.json and the tables beside it
+pairs_or_sets.py, compare/, sets/     compares two models prompt by prompt, or as sets if their images have no pairs
+gates/                                each suite's default gates
+report/                               Markdown and HTML reports
+stats.py, paired_tests.py             confidence intervals and statistical tests
 
-You can skip reproduce/ (the paper's claims on the test world) and studies/ (single questions). Measuring uses neither.
+Measuring uses neither reproduce/ (the paper's claims on the built-in world) nor studies/ (single questions). compat.py
+keeps programs for earlier versions working.
 """
 
 if __name__ != "pdmd.benchmark":  # a second copy under another name would have classes of its own

@@ -38,9 +38,11 @@ T = TypeVar("T")
 def compare(
     base: Folder, student: Folder, gates: Folder | None = None, same_noise: bool = True, **settings: Any
 ) -> Comparison | SetComparison:
-    """Compare two folders of videos or images, or saved results. `print` shows the answer in words; `verdict` is
-    "passed", "undecided" or "failed". Without `same_noise`, the seeds may differ. Folders of images whose names have
-    nothing in common are compared as sets, and the verdict is "undecided".
+    """Compare two folders of videos or images, or two saved results.
+
+    Printing the comparison shows the answer in words, and its `verdict` is "passed", "undecided" or "failed". With
+    `same_noise=False`, the two models may have used different seeds. Folders of images whose names have nothing in
+    common are compared as sets, and the verdict is "undecided".
 
     `settings` are fields of `pdmd.benchmark.run.Request`, such as device="cuda", fetch=True or out="results/".
     """
@@ -55,8 +57,9 @@ def compare(
 def results(folder: Folder, **settings: Any) -> DataFrame:
     """Every sample's numbers as a pandas DataFrame: a row per sample, with its prompt, seed, file and each metric.
 
-    `folder` is a result, a folder that has some at any depth (then `result` says which one a row is from), or a folder
-    of videos or images, which is measured first with `settings` as in `compare`. Raises UserError if there is nothing.
+    `folder` is a result, or a folder with results at any depth; the column `result` then says which result a row is
+    from. A folder of videos or images is measured first, with `settings` such as device="cuda" or fetch=True. Raises
+    UserError if the folder has neither results nor samples.
     """
     from .results.saved import saved_in
     from .results.values import sample_frame
@@ -72,63 +75,74 @@ def results(folder: Folder, **settings: Any) -> DataFrame:
 
 
 def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
-    """The mean length of RAFT's optical flow over a clip, in pixels a frame. More is more motion.
+    """The mean length of RAFT's optical flow over a clip, in pixels a frame. Higher means more motion.
 
-    `weights` is a file; without it, the cached weights are used, which `fetch` downloads if they are missing. Raises
-    UserError if there are no weights, and for a single frame.
+    `weights` is a file; by default the cached weights are used, and `fetch` downloads them if they are missing. Raises
+    UserError if there are no weights, or if the clip has a single frame.
     """
     from .scores.flow_pass import mean_flow
 
-    estimator = _last("raft")(device, weights, fetch)
-    return _watched(clip, lambda frames, _: mean_flow(frames, estimator))
+    estimator = _cached_loader("raft")(device, weights, fetch)
+    return _measure_clip(clip, lambda frames, _: mean_flow(frames, estimator))
 
 
 def optical_flow_dis(clip: Clip) -> float:
-    """`optical_flow` by OpenCV's DIS, which needs no weights. The two are not comparable."""
+    """The mean length of the optical flow by OpenCV's DIS, in pixels a frame. DIS needs no weights, and its values are
+    not comparable with RAFT's."""
     from .features.dis import Dis
     from .scores.flow_pass import mean_flow
 
-    return _watched(clip, lambda frames, _: mean_flow(frames, Dis()))
+    return _measure_clip(clip, lambda frames, _: mean_flow(frames, Dis()))
 
 
 def dynamic_degree(
     clip: Clip, fps: float | None = None, device: str = "cpu", weights: Folder | None = None, fetch: bool = False
 ) -> bool:
-    """Whether VBench calls a clip dynamic. `fps` is needed for an array. Raises UserError like `optical_flow`."""
+    """Whether a clip is dynamic by VBench's rule. An array of frames needs `fps`.
+
+    `weights` is RAFT's file; by default the cached weights are used, and `fetch` downloads them if they are missing.
+    Raises UserError if there are no weights, or if the frame rate is unknown.
+    """
     from pdmd.media import as_fraction
 
     from .scores.flow_pass import dynamic_verdict
 
-    def measure(frames: Frames, stated: Fraction | None) -> bool:
-        if (rate := as_fraction(fps) if fps else stated) is None:
+    def measure(frames: Frames, file_fps: Fraction | None) -> bool:
+        frame_rate = as_fraction(fps) if fps else file_fps
+        if frame_rate is None:
             raise UserError("dynamic_degree: the clip has no frame rate; pass fps=")
-        estimator = _last("raft")(device, weights, fetch)
-        return dynamic_verdict(frames, rate, estimator).dynamic
+        estimator = _cached_loader("raft")(device, weights, fetch)
+        return dynamic_verdict(frames, frame_rate, estimator).dynamic
 
-    return _watched(clip, measure)
+    return _measure_clip(clip, measure)
 
 
 def dinov3_similarity(
     images: Sequence[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False
 ) -> float:
-    """The mean cosine similarity of all pairs of images, by DINOv3. Less is more diverse.
+    """The mean cosine similarity of DINOv3's embeddings over all pairs of images. Lower means more diverse.
 
-    `weights` and `fetch` as in `optical_flow`. Raises UserError if there are no weights or the images differ in size.
+    `weights` is a file or folder; by default the cached weights are used, and `fetch` downloads them if they are
+    missing. Raises UserError if there are no weights, or if the images differ in size.
     """
     from .metrics.common.inputs import SeedsView
     from .metrics.dinov3_similarity import dinov3_similarity
 
     pixels = _stacked("dinov3_similarity", images)
-    return _checked(dinov3_similarity, SeedsView("", pixels, _last("dinov3")(device, weights, fetch)))
+    return _checked(dinov3_similarity, SeedsView("", pixels, _cached_loader("dinov3")(device, weights, fetch)))
 
 
 def lpips(images: Sequence[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
-    """The mean LPIPS distance of all pairs of images. More is more diverse. Otherwise like `dinov3_similarity`."""
+    """The mean LPIPS distance over all pairs of images. Higher means more diverse.
+
+    `weights` is the file of AlexNet or VGG-16; by default the cached AlexNet is used, and `fetch` downloads it if it is
+    missing. Raises UserError if there are no weights, or if the images differ in size.
+    """
     from .metrics.common.inputs import SeedsView
     from .metrics.lpips import lpips
 
     pixels = _stacked("lpips", images)
-    return _checked(lpips, SeedsView("", pixels, _last("lpips_trunk")(device, weights, fetch)))
+    return _checked(lpips, SeedsView("", pixels, _cached_loader("lpips_trunk")(device, weights, fetch)))
 
 
 def prompt_match(
@@ -139,27 +153,28 @@ def prompt_match(
     weights: Folder | None = None,
     fetch: bool = False,
 ) -> float:
-    """How likely a vision-language model says that a clip or image shows the prompt, from 0 to 1.
+    """The probability, from 0 to 1, with which a vision-language model says that a clip or image shows the prompt.
 
-    `fps` is for an array of frames. `weights` is a folder. Otherwise like `optical_flow`.
+    `fps` is the frame rate of an array of frames. `weights` is the model's folder; by default the cached model is used,
+    and `fetch` downloads it if it is missing. Raises UserError if there are no weights.
     """
-    network = _last("qwen_vl")(device, weights, fetch)
-    return _watched(clip, lambda frames, stated: network.shows(prompt, frames, fps or stated))
+    network = _cached_loader("qwen_vl")(device, weights, fetch)
+    return _measure_clip(clip, lambda frames, file_fps: network.shows(prompt, frames, fps or file_fps))
 
 
 def _stacked(metric: str, images: Sequence[Clip]) -> np.ndarray:
     """The images' pixels, uint8 (n, H, W, 3)."""
     import numpy as np
 
-    pixels = [_watched(image, lambda frames, _: next(iter(frames))) for image in images]
+    pixels = [_measure_clip(image, lambda frames, _: next(iter(frames))) for image in images]
     if len(pixels) < 2 or len({image.shape for image in pixels}) > 1:
         raise UserError(f"{metric} needs two or more images of one size")
     return np.stack(pixels)
 
 
-def _watched(clip: Clip, measure: Callable[[Frames, Fraction | None], T]) -> T:
-    """What `measure` makes of a clip's frames and its frame rate. An image is a single frame. A file is read
-    meanwhile."""
+def _measure_clip(clip: Clip, measure: Callable[[Frames, Fraction | None], T]) -> T:
+    """Call `measure` with a clip's frames and frame rate. An image is a single frame, and a file is decoded while it is
+    measured."""
     import numpy as np
 
     from pdmd.media import read_through
@@ -180,15 +195,15 @@ def _checked(measure: Callable[..., T], *arguments: object) -> T:
 
 
 def free_networks() -> None:
-    """Free the memory of the networks. Until then the last ones stay loaded for the next call."""
-    _last.cache_clear()
+    """Free the memory of the networks, which otherwise stay loaded for the next call."""
+    _cached_loader.cache_clear()
     if torch := sys.modules.get("torch"):
         torch.cuda.empty_cache()
 
 
 @cache
-def _last(name: str) -> Callable[[str, Folder | None, bool], Any]:
-    """Loads a network of this name (features/weights.py), and keeps the last one in memory."""
+def _cached_loader(name: str) -> Callable[[str, Folder | None, bool], Any]:
+    """A function that loads the network of this name (features/weights.py) and caches the last one that it loaded."""
     return lru_cache(maxsize=1)(partial(_load, name))
 
 

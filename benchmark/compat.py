@@ -90,7 +90,7 @@ def as_request(
     clips: bool = False,
     **settings: Any,
 ) -> Request:
-    """The arguments that `run_suite` took in version 0.1.0, as a request."""
+    """Convert the arguments that `run_suite` took in version 0.1.0 to a request."""
     from dataclasses import replace
 
     from pdmd.media import LOSSLESS
@@ -107,12 +107,12 @@ def _accept_a_suite(run: Any) -> None:
     run_suite = run.run_suite
 
     @functools.wraps(run_suite)
-    def either(request: Request | Suite, *arguments: Any, **settings: Any) -> list[Path]:
+    def run_request_or_suite(request: Request | Suite, *arguments: Any, **settings: Any) -> list[Path]:
         from .suites import Suite
 
         return run_suite(as_request(request, *arguments, **settings) if isinstance(request, Suite) else request)
 
-    run.run_suite = either
+    run.run_suite = run_request_or_suite
 
 
 def _add_kept(dynamic_degree: Any) -> None:

@@ -33,7 +33,7 @@ from .results.saved import with_rows
 from .scores import world
 from .scores.content import embed_middles
 from .scores.images import Images
-from .scores.items import Scored, embedded, items_csv, prompts_csv
+from .scores.items import Scored, embeddings_of, items_csv, prompts_csv
 from .scores.motion import Motion
 from .scores.scorer import GPU_BYTES, metrics_for, sample_metrics
 from .speed import SPEED, Speed
@@ -41,8 +41,10 @@ from .suites import load_prompts
 
 
 def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
-    """Generate the samples of the request's models, then measure these and the `matched` media. Returns the path of
-    each result.json. Of several processes only the first measures, and the others return nothing."""
+    """Generate the samples of the request's models, then measure them and the `matched` folders.
+
+    Returns the path of each result.json. In a distributed run only rank 0 measures, and the other ranks return [].
+    """
     suite, out, shard = request.suite, request.out, request.shard
     networks = load_networks(request, matched) if shard.rank == 0 else {}
     generations = []
@@ -54,28 +56,31 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
         _announce(request, networks, folders)
     if suite.first_frames:
         generations = [with_first_frames(generation, request.first_frames, out, shard) for generation in generations]
-    shared = [] if request.reports else folders  # several comparisons may need one base: each measures it in turn
+    # Several comparisons may need the same base at once, so they lock its folder only while they measure it.
+    shared_folders = [] if request.reports else folders
     with ExitStack() as stack:
         if shard.rank == 0:
-            for name in request.names[: len(request.names) - len(shared)]:
+            for name in request.names[: len(request.names) - len(shared_folders)]:
                 stack.enter_context(claim(out / name))
         bars = stack.enter_context(progress_bars(request.quiet or shard.rank > 0))
-        share = f", process 1 of {shard.count}" if shard.count > 1 else ""
+        rank_note = f", process 1 of {shard.count}" if shard.count > 1 else ""
         speeds = {}
         for generation in generations:
             name = generation.model.name
-            bar = add_bar(bars, f"{name}: samples{share}")
+            bar = add_bar(bars, f"{name}: samples{rank_note}")
             speeds[name] = generate_and_time(generation, out / name, bar, shard, _earlier_speed(out / name))
         if shard.rank > 0:
             return []
         base = request.base or _teacher_of_a_world(request)
         generated = [replace(read_media(out / name, suite.name), speed=speed) for name, speed in speeds.items()]
-        everything = [*sorted(generated, key=lambda media: media.name != base), *folders]
-        what = f"measuring {'images' if suite.frames == 1 else 'clips'} of {', '.join(m.name for m in everything)}"
-        sizes = [len(media.samples) for media in everything]
-        for media, bar in zip(everything, add_joint_bar(bars, what, sizes), strict=True):
+        all_media = [*sorted(generated, key=lambda media: media.name != base), *folders]
+        description = (
+            f"measuring {'images' if suite.frames == 1 else 'clips'} of {', '.join(m.name for m in all_media)}"
+        )
+        sizes = [len(media.samples) for media in all_media]
+        for media, bar in zip(all_media, add_joint_bar(bars, description, sizes), strict=True):
             scorer = make_scorer(request, networks, media.domain)
-            with claim(out / media.name, log) if media in shared else nullcontext():
+            with claim(out / media.name, log) if media in shared_folders else nullcontext():
                 measure(media, scorer, out / media.name, out / base if base else None, bar, request.reports)
     return [out / name / "result.json" for name in request.names]
 
@@ -89,7 +94,7 @@ def _earlier_speed(folder: Path) -> Speed | None:
 
 
 def _announce(request: Request, networks: Mapping[str, Any], folders: Sequence[Media]) -> None:
-    """Say how each folder's files were matched. Raises UserError if nothing measures a metric that has a gate."""
+    """Log how each folder's files were matched. Raises UserError if a gate's metric cannot be measured."""
     for media in folders:
         names = make_scorer(request, networks, media.domain).names(media)
         for name in request.needed:
@@ -97,7 +102,7 @@ def _announce(request: Request, networks: Mapping[str, Any], folders: Sequence[M
                 raise UserError(
                     f"{media.folder}: there is a gate for {name!r}, but no such metric; {suggest(name, names)}"
                 )
-    if request.reports and not request.quiet:  # a comparison has said it already
+    if request.reports and not request.quiet:  # a comparison has logged it already
         for media in folders:
             log(f"{media.name}: {how_matched(media)}")
 
@@ -117,11 +122,12 @@ def delete_reports(folder: Path) -> None:
 
 
 def load_networks(request: Request, matched: Sequence[Media]) -> dict[str, Any]:
-    """The networks that a metric of the models' samples or of the `matched` media needs and whose weights are there, by
-    their names in metric_table.py.
+    """Load the networks that the metrics need, by name. Networks without weights are left out.
 
-    The vision-language model is slow on a CPU and takes most of a small GPU: there, only weights in `request.weights`
-    count. Raises UserError for bad weights, and if VBench is asked for but absent, or has no weights."""
+    The vision-language model is slow on a CPU and fills most of a small GPU, so on these devices it is loaded only if
+    `request.weights` names it. Raises UserError for bad weights, and if VBench is asked for but is not installed or has
+    no weights.
+    """
     suite, weights, device = request.suite, request.weights, request.device
     domains = {model.domain for model in request.models} | {media.domain for media in matched}
     metrics: set[str] = set()
@@ -158,9 +164,11 @@ def has_room(device: str) -> bool:
 
 
 def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> Motion | Images:
-    """What measures samples of a domain for a request."""
+    """The scorer for a domain's samples. Raises UserError if the suite mixes metrics that need different scorers."""
     if not any(spec(name).of_flow for name in request.suite.metrics):
         return Images(request.suite, networks, request.command)
+    if request.suite.compares_seeds:
+        raise UserError(f"suite {request.suite.name} has metrics of optical flow and of seeds; make two suites of it")
     dis = dis_version(request.flow or domain_of(domain).flow)
     return Motion(request.suite, {"dis": dis, **networks}, request.command)
 
@@ -173,10 +181,11 @@ def measure(
     progress: Update = no_progress,
     reports: bool = True,
 ) -> Result:
-    """Measure a folder of media. Write its result into `out`, with a report if `reports`. `base` is the folder of the
-    base model's result, which must be there already unless it is this one.
+    """Measure a folder of media and write its result into `out`, with reports if `reports` is set.
 
-    Raises UserError if nothing could be measured. Then items.csv says why, file by file."""
+    `base` is the folder of the base model's result, which must exist already unless it is `out`. Raises UserError if
+    nothing could be measured; items.csv then has the reason for each file.
+    """
     dinov2 = None if domain_of(media.domain).is_world else scorer.networks.get("dinov2")
 
     def half(number: int) -> Update:
@@ -226,17 +235,17 @@ def nothing_measured(scored: Scored, tried: Sequence[str]) -> str:
 
 
 def write_result(measured: Result, scored: Scored, reports: bool, folder: Path) -> None:
-    """Write the CSV files, the embeddings, the reports if asked for, and result.json last: if it is there, all are."""
+    """Write the CSV files, the embeddings and the reports. result.json comes last, so it marks a complete result."""
     write_text(folder / "items.csv", items_csv(scored.items))
     if scored.prompts:
         names = [metric.name for metric in measured.metrics if spec(metric.name).by_prompt]
         write_text(folder / "prompts.csv", prompts_csv(scored.prompts, names))
     for file in embeddings.WORLD, embeddings.DINOV3, embeddings.DINOV2:
-        embeddings.save(embedded(scored.items, file), folder / file)
+        embeddings.save(embeddings_of(scored.items, file), folder / file)
     if reports:
         saved = with_rows(folder / "result.json", measured)
         write_text(folder / "report.md", markdown(measured, write_picture(saved, folder), folder))
         write_text(folder / "report.html", results_page({measured.model: saved}, folder))
     else:
-        delete_reports(folder)  # of another measurement
+        delete_reports(folder)  # they describe an earlier measurement
     result.save(measured, folder / "result.json")

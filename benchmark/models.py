@@ -22,13 +22,13 @@ if TYPE_CHECKING:  # folders of media need no torch
     from pdmd.origin import Origin
     from pdmd.sample import Model
 
-#: Network calls of a teacher's sample, if its student does not record them: 40 steps with guidance.
-USUAL_CALLS = 80
+#: The network calls of a teacher's sample if its student does not record them: 40 steps with guidance.
+DEFAULT_TEACHER_CALLS = 80
 
 
 @dataclass(frozen=True)
 class Sampling:
-    """How models run. The other fields replace a teacher's own, unless they are None."""
+    """How models are sampled. `steps`, `guidance` and `negative_prompt` override a teacher's defaults unless None."""
 
     compute: Compute
     steps: int | None = None
@@ -37,17 +37,21 @@ class Sampling:
 
 
 def load_models(sources: Sequence[ModelSource], sampling: Sampling, with_teacher: bool) -> list[Model]:
-    """The models, in order. `with_teacher` adds the students' teacher at the end, unless it is among them.
+    """Load the models, in order. `with_teacher` appends the students' teacher, unless it is among the models.
 
-    Raises UserError if a model cannot be loaded, and if the students' teacher is gone or not the same for all."""
+    Raises UserError if a model cannot be loaded, if the teacher cannot be found, or if the students' teachers differ.
+    """
     from pdmd.sample import load_model
 
     students = [source for source in sources if source.student]
     origin = _common_origin(students, sampling) if with_teacher else None  # before minutes of loading
     models = []
     for source in sources:
-        own = Sampling(sampling.compute) if with_teacher and source.student else sampling  # the rest is the teacher's
-        models.append(load_model(source.name, own.steps, own.guidance, own.compute, own.negative_prompt))
+        # With --with-teacher, the steps, guidance and negative prompt are meant for the teacher alone.
+        options = Sampling(sampling.compute) if with_teacher and source.student else sampling
+        models.append(
+            load_model(source.name, options.steps, options.guidance, options.compute, options.negative_prompt)
+        )
     if origin is None:
         return models
     teacher = _load_teacher(origin, students[0], models[sources.index(students[0])], sampling)
@@ -59,26 +63,27 @@ def load_models(sources: Sequence[ModelSource], sampling: Sampling, with_teacher
 
 
 def _common_origin(students: Sequence[ModelSource], sampling: Sampling) -> Origin:
+    """The teacher that all students were distilled from. Raises UserError if their teachers differ."""
     from pdmd.origin import origin_of
 
-    replaced = {"guidance": sampling.guidance, "negative_prompt": sampling.negative_prompt}
-    replaced = {key: value for key, value in replaced.items() if value is not None}
+    overrides = {"guidance": sampling.guidance, "negative_prompt": sampling.negative_prompt}
+    overrides = {key: value for key, value in overrides.items() if value is not None}
     origins = [origin_of(student) for student in students]
     for student, origin in zip(students, origins, strict=True):
-        if _setup(student, origin, replaced) != _setup(students[0], origins[0], replaced):
+        if _teacher_identity(student, origin, overrides) != _teacher_identity(students[0], origins[0], overrides):
             raise UserError(
                 f"{students[0].name} and {student.name} differ in their teacher, its fine-tune or its guidance; "
                 "measure one at a time, or name a teacher with --model in place of --with-teacher"
             )
-    return replace(origins[0], **replaced)  # type: ignore[arg-type]
+    return replace(origins[0], **overrides)  # type: ignore[arg-type]
 
 
-def _setup(student: ModelSource, origin: Origin, replaced: Mapping[str, object]) -> dict[str, object]:
-    """What tells teachers apart, wherever their files are."""
+def _teacher_identity(student: ModelSource, origin: Origin, overrides: Mapping[str, object]) -> dict[str, object]:
+    """What identifies a student's teacher, wherever its files are."""
     assert student.student
     recorded = student.student.teacher
     setup = {key: recorded.get(key) for key in ("sha256", "fine_tune", "negative_prompt")}
-    return {**setup, "guidance": origin.guidance, **replaced}
+    return {**setup, "guidance": origin.guidance, **overrides}
 
 
 def _load_teacher(origin: Origin, source: ModelSource, student: Model, sampling: Sampling) -> Model:
@@ -102,7 +107,7 @@ def _same(first: Model, second: Model) -> bool:
 
 
 def how_to_compare(request: Request, sources: Sequence[ModelSource], results: Sequence[Result]) -> str:
-    """If students were measured without a teacher: how to get the comparison, and about how long that takes."""
+    """Advice for students that were measured without their teacher: how to add it, and about how long that takes."""
     if request.media or not sources or any(map(is_teacher, results)) or not sources[0].student:
         return ""
     advice = "To see what the student gains and keeps against its teacher, add --with-teacher"
@@ -110,7 +115,7 @@ def how_to_compare(request: Request, sources: Sequence[ModelSource], results: Se
     if speed is None:
         return f"{advice}."
     if not isinstance(calls, int) or not 0 < calls < 10**6:
-        calls = USUAL_CALLS
+        calls = DEFAULT_TEACHER_CALLS
     seconds = speed.seconds + speed.denoising_seconds * (calls / speed.network_calls - 1)
     samples = results[0].expected * len(request.suite.seeds) / request.shard.count
     return f"{advice}: its samples take about {duration(samples * seconds)}."

@@ -1,4 +1,4 @@
-"""A metric's values in two results, prompt by prompt: on which scale they are compared, and with what verdict."""
+"""Paired tests of a metric in two results, prompt by prompt: the scale on which they are compared, and the verdict."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ from . import stats
 from .metrics.table import spec
 from .stats import Cells, Interval, PValue
 
-#: Pixels a frame. A clip with less flow stands still. In the embedded world's 440 rendered clips, all that stand still
-#: have less, by a factor of 1000, and all that move have more.
+#: Pixels a frame. A clip with less flow stands still. Of the built-in world's 440 rendered clips, the still ones are
+#: below it by a factor of 1000, and the moving ones are all above it.
 FLOW_FLOOR = 0.01
-#: Prompts that can prove a loss. If half of all prompts lose and half gain as much, fewer than 4 all lose too often.
+#: The fewest prompts that can prove a loss. With fewer, all prompts lose too often by chance.
 FEWEST = 4
-MOST_GAIN = float(np.log(1e6))  # bounds of two or three uneven prompts can lie beyond all numbers, and end here
-CERTAIN = 1e6  # standard errors: beyond, scipy's noncentral t is NaN; here it is 0 or 1
-POWER = 0.8  # chance at which an effect counts as detectable
+MAX_LOG_GAIN = float(np.log(1e6))  # keeps the bounds of two or three very different prompts finite
+MAX_NONCENTRALITY = 1e6  # beyond it scipy's noncentral t is NaN; at it the probability is 0 or 1
+POWER = 0.8  # the probability of detection at which an effect counts as detectable
 BETTER, SAME, WORSE, UNDECIDED = "better", "same within margin", "worse", "undecided"
 
 
 class Difference:
     """The scale of most metrics: how far the mean drops from `first` to `second`, float64 (n,), one value per prompt.
 
-    Gates decide by `beyond` and `bound`. `p_value` decides nothing; readers may want it. Drops and margins are numbers
-    on the scale: `inner` converts them from the way in which people state them, and `stated` converts them back.
+    Gates decide by `margin_p_value` and `bound`; `p_value` is only reported. Drops and margins are numbers on this
+    scale. `inner` converts a drop as users state it to the scale, and `stated` converts it back.
     """
 
     name = "difference"
@@ -59,29 +59,33 @@ class Difference:
         return stats.sign_flip(self.drops)
 
     def power(self, drop: float, margin: float, alpha: float) -> float:
-        """The chance that the bound at 1 - alpha exceeds the margin if `drop` is the true mean, for this n and
+        """The probability that the bound at 1 - alpha exceeds the margin if the true mean is `drop`, for this n and
         spread."""
         if stats.all_equal(self.drops):
             return float(stats.t_margin_p_value(np.full(len(self.drops), drop), margin) <= alpha)
         return t_power(self.drops, drop - margin, alpha)
 
     def detectable(self, margin: float, alpha: float) -> float:
-        """The smallest true drop that a gate at alpha finds with a chance of POWER, for this n and spread."""
+        """The smallest true drop that a gate at level alpha detects with probability POWER, for this n and spread."""
         step = self._step(margin)
         while self.power(margin + step, margin, alpha) < POWER:
             step *= 2
         return stats.root(lambda drop: self.power(drop, margin, alpha) - POWER, margin, margin + step)
 
     def needed(self, margin: float, alpha: float) -> int:
-        """About how many prompts will show, with a chance of POWER, on which side of the margin the mean drop lies: at
-        least twice as many as now. One that seems nearer to the margin than half of it counts as half a margin away."""
+        """About how many prompts it takes to show, with probability POWER, on which side of the margin the mean drop
+        lies.
+
+        The result is at least twice the present number. A mean drop that is closer to the margin than half the margin
+        counts as half a margin away.
+        """
         mean = float(self.drops.mean())
-        if stats.all_equal(self.drops):  # as many more have to be
+        if stats.all_equal(self.drops):  # no spread: this many prompts with the same drop are needed
             needed = math.log(alpha) / math.log(margin / mean if mean > margin else 1 - margin)
         else:
-            away = max(abs(margin - mean), margin / 2)
-            errors = special.ndtri(1 - alpha) + special.ndtri(POWER)
-            needed = (errors * self.drops.std(ddof=1) / away) ** 2
+            distance = max(abs(margin - mean), margin / 2)
+            z = special.ndtri(1 - alpha) + special.ndtri(POWER)
+            needed = (z * self.drops.std(ddof=1) / distance) ** 2
         return max(math.ceil(needed), 2 * len(self.drops))
 
     def _step(self, margin: float) -> float:
@@ -98,8 +102,8 @@ class Difference:
 
 
 class Ratio(Difference):
-    """Differences of the logarithm of flow, where one that stands still has FLOW_FLOOR. People state the share that is
-    lost."""
+    """The scale of optical flow: differences of logarithms, in which a still clip counts as FLOW_FLOOR. Users state a
+    drop as the share of the flow that is lost."""
 
     name = "ratio"
 
@@ -113,17 +117,17 @@ class Ratio(Difference):
 
     @staticmethod
     def stated(drop: float) -> float:
-        return float(-np.expm1(min(-drop, MOST_GAIN)))
+        return float(-np.expm1(min(-drop, MAX_LOG_GAIN)))
 
 
 class MeanShare(Difference):
-    """Differences of shares of which each is over several seeds."""
+    """The scale of shares if each value is a mean over several seeds."""
 
     name = "share"
 
 
 class Share(MeanShare):
-    """Differences of shares: each value is yes (1) or no (0)."""
+    """The scale of shares if each value is yes (1) or no (0)."""
 
     @cached_property
     def cells(self) -> Cells:
@@ -168,24 +172,24 @@ class Share(MeanShare):
 
 @dataclass(frozen=True)
 class StoppedPrompts:
-    """How many of `n` prompts have lost all motion: `count` is those that stop, less those that start. `differ` do
-    either."""
+    """How many of `n` prompts have lost all motion. `count` is the number of prompts that stop minus the number that
+    start to move, and `differ` is their sum."""
 
     count: int
     differ: int
     n: int
 
     def margin_p_value(self, margin: float) -> float:
-        """p-value of "their share is within the margin": the sign test and the binomial test both have to reject it."""
+        """p-value of "the share of stopped prompts is within the margin", by the sign test and the binomial test."""
         by_chance = special.bdtr((self.differ - self.count) // 2, self.differ, 0.5)
         return float(max(by_chance, special.bdtrc(self.count - 1, self.n, margin)))
 
     def bound(self, level: float) -> float:
-        """Lower confidence bound of their share (Clopper and Pearson)."""
+        """The lower confidence bound of the share of stopped prompts (Clopper and Pearson)."""
         return float(special.betaincinv(self.count, self.n - self.count + 1, 1 - level))
 
     def within(self, margin: float) -> float:
-        """p-value of "it is not within the margin". If none has stopped, there is nothing to prove: 0."""
+        """p-value of "the share of stopped prompts exceeds the margin". It is 0 if no prompt has stopped."""
         return float(special.bdtr(self.count, self.n, margin)) if self.count > 0 else 0.0
 
 
@@ -196,15 +200,16 @@ def t_power(drops: np.ndarray, distance: float, alpha: float) -> float:
     """The chance that Student's one-sided test at alpha rejects if the true mean lies `distance` beyond the margin and
     the spread is that of `drops`: a tail of the noncentral t distribution."""
     n, sd = len(drops), drops.std(ddof=1)
-    reach = np.clip(distance * np.sqrt(n) / sd, -CERTAIN, CERTAIN)
-    limit = special.stdtrit(n - 1, 1 - alpha)
-    below = special.nctdtr(n - 1, reach, limit)
-    return float(reach > limit if np.isnan(below) else 1 - below)  # scipy gives NaN for some of the tiniest tails
+    noncentrality = np.clip(distance * np.sqrt(n) / sd, -MAX_NONCENTRALITY, MAX_NONCENTRALITY)
+    critical_t = special.stdtrit(n - 1, 1 - alpha)
+    below = special.nctdtr(n - 1, noncentrality, critical_t)
+    return float(
+        noncentrality > critical_t if np.isnan(below) else 1 - below
+    )  # scipy gives NaN for some of the tiniest tails
 
 
 def scale_of(metric: str, first: np.ndarray, second: np.ndarray) -> type[Difference]:
-    """The scale of a metric. Share needs a yes or no for each prompt. With several seeds, a prompt's mean can be
-    neither."""
+    """The scale of a metric. `Share` needs a yes or no for each prompt, so means over several seeds get `MeanShare`."""
     scale = SCALES[spec(metric).scale]
     if scale is Share and not np.isin(np.concatenate([first, second]), (0.0, 1.0)).all():
         return MeanShare
@@ -213,11 +218,13 @@ def scale_of(metric: str, first: np.ndarray, second: np.ndarray) -> type[Differe
 
 @dataclass(frozen=True)
 class PairedValues:
-    """A metric's values in the base and the student, float64 (n,), over the prompts `ids` that have it in both.
+    """A metric's values in the base and the student, float64 (n,), for the prompts `ids` that have a value in both.
 
-    `direction` says which values are better: "higher" or "lower". `same`: both results are of the same files. `problem`
-    is what the other prompts lack, and `left_out` names damaged samples, which do not count as a problem.
-    `base_against_itself`: the base's values come from comparing each of its samples with itself.
+    direction            which values are better: "higher" or "lower"
+    same                 whether both results measured the same files
+    problem              why the other prompts have no pair of values
+    left_out             the damaged samples, which do not count as a problem
+    base_against_itself  whether the base's values come from comparing each of its samples with itself
     """
 
     metric: str
@@ -249,14 +256,14 @@ class PairedValues:
 
     @cached_property
     def moving(self) -> tuple[np.ndarray, np.ndarray]:
-        """Which prompts move in the base and in the student. On other scales than that of flow, all do."""
-        least = FLOW_FLOOR if self.scale is Ratio else -math.inf
-        return self.base > least, self.student > least
+        """Which prompts move in the base, and which in the student. For metrics other than optical flow, all do."""
+        floor = FLOW_FLOOR if self.scale is Ratio else -math.inf
+        return self.base > floor, self.student > floor
 
     @cached_property
     def judged(self) -> PairedValues:
-        """The pairs whose mean change is judged: those that move on both sides, since a clip that stands still has no
-        ratio to one that moves. An exact test judges how many have `stopped`."""
+        """The pairs whose mean change is judged: the prompts that move on both sides. A still clip has no ratio to a
+        moving one, so stopped prompts are counted and tested separately."""
         both = self.moving[0] & self.moving[1]
         if self.same or both.all():
             return self

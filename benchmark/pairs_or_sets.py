@@ -30,9 +30,10 @@ def as_pairs_or_sets(
     needs_pairs: bool = False,
     **settings: Any,
 ) -> Comparison | SetComparison:
-    """`compare_sides`, or a comparison of sets if that finds no pairs and nothing `needs_pairs`, as gates and votes do.
+    """Compare two folders or results prompt by prompt, or as sets if they are folders of images without pairs.
 
-    Raises UserError like `compare_sides`, and if sets cannot be compared because the weights of DINOv2 are missing.
+    Gates, votes and `needs_pairs` rule out the comparison as sets. Raises UserError if the two sides cannot be
+    compared, and if a comparison of sets lacks the weights of DINOv2.
     """
     gates = read_gates(gates_file) if gates_file else None
     try:
@@ -44,7 +45,7 @@ def as_pairs_or_sets(
 
 
 def _is_set(folder: Path) -> bool:
-    """Whether a path is a folder of enough images."""
+    """Whether a path is a folder with enough images for a comparison of sets."""
     return not is_result(folder) and not has_videos(folder) and len(media_files(folder, images=True).files) >= FEWEST
 
 

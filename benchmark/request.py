@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 DYNAMIC_DEGREE = "pdmd", "vbench"  # its implementations
-NO_FOLDER = str.maketrans("\\:", "--")  # what cannot be part of a folder's name everywhere
+SAFE_FOLDER_NAME = str.maketrans("\\:", "--")  # replaces characters that Windows refuses
 
 
 @dataclass(frozen=True)
@@ -38,10 +38,10 @@ class Request:
     models: Sequence[Model]
     out: Path  # each model and folder of media gets a subfolder
     media: Sequence[Path] = ()  # folders of media by other tools, which are only read
-    domain: str | None = None  # whose prompts `media` shows; None: see media/matching.py
+    domain: str | None = None  # whose prompts `media` shows; None: detected from the files
     prompts: Path | None = None  # a prompt file to use instead of the suite's
     limit: int | None = None  # only the first prompts
-    first_frames: Path | None = None  # None: rendered, which works for the embedded world only
+    first_frames: Path | None = None  # None: rendered, which works for the built-in world only
     batch_size: int = BATCH_SIZE
     codec: Codec = CODEC
     weights: Mapping[str, Path] = field(default_factory=dict)  # files by network (features/weights.py)
@@ -52,9 +52,9 @@ class Request:
     quiet: bool = False  # no progress bars
     base: str | None = None  # the base model's folder in `out`, if it was measured before
     reports: bool = True  # report.md and report.html beside the numbers
-    needed: Sequence[str] = ()  # metrics by which `media` will be judged: refused at once if nothing measures them
-    shard: Shard = ALONE  # this process's share of the samples
-    command: str = field(default_factory=provenance.command)  # what reports say to run again
+    needed: Sequence[str] = ()  # the metrics with gates; the run fails early if one cannot be measured
+    shard: Shard = ALONE  # the samples that this rank generates
+    command: str = field(default_factory=provenance.command)  # the command that repeats the run, for reports
 
     def __post_init__(self) -> None:
         weights.check_paths(self.weights)
@@ -100,7 +100,7 @@ class Request:
         return [model.name for model in self.models] + self.media_names
 
     def match_media(self, alone: bool = True) -> list[Media]:
-        """The folders of `media`, matched to prompts. Raises UserError like `match`."""
+        """The folders of `media`, matched to prompts. Raises UserError if a folder's files cannot be matched."""
         settings = self.suite, self.prompts, self.limit, self.domain
         return [match(folder, *settings, alone, others=self.media) for folder in self.media]
 
@@ -114,12 +114,14 @@ def _suite_in(folder: Path) -> str | None:
 
 
 def distinct_names(folders: Sequence[Path], out: Path | None = None) -> list[str]:
-    """The name of each folder. If two have the same, the names of their parents come first: a-clips, b-clips. The same
-    goes for a name that is taken in `out`: by the result of another folder or of a model, or by first frames."""
-    parts = [folder.resolve().parts[1:] for folder in folders]
+    """A distinct name for each folder. Equal names get their parents' names as a prefix: a-clips, b-clips.
+
+    So does a name that is already taken in `out`, by the result of another folder, by a model or by the first frames.
+    """
+    paths = [folder.resolve().parts[1:] for folder in folders]
     names: list[str] = []
-    for depth in range(1, max(map(len, parts), default=0) + 1):
-        names = [readable_name("-".join(part[-depth:])).translate(NO_FOLDER) for part in parts]
+    for depth in range(1, max(map(len, paths), default=0) + 1):
+        names = [readable_name("-".join(parts[-depth:])).translate(SAFE_FOLDER_NAME) for parts in paths]
         taken = out and any(_is_taken(out / name, folder) for name, folder in zip(names, folders, strict=True))
         if len({*names, FOLDER}) > len(names) and not taken:
             return names
@@ -127,8 +129,11 @@ def distinct_names(folders: Sequence[Path], out: Path | None = None) -> list[str
 
 
 def _is_taken(place: Path, folder: Path | None) -> bool:
-    """Whether `place` has the result of another folder that still exists. For a `folder`, not for a model (None), also
-    whether it has a model's."""
+    """Whether writing to `place` would overwrite an unrelated result. `folder` is what will be measured, or None for a
+    model.
+
+    The result of another folder counts as long as that folder exists. A model's result counts only against a folder.
+    """
     file = place / "result.json"
     try:
         other = result.media_folder(result.load(file), file)

@@ -14,24 +14,26 @@ from .request import Request
 
 
 def run_suite(request: Request) -> list[Path]:
-    """Generate, measure and report. Returns the paths of all result.json: the models', then those of the media.
+    """Generate, measure and report. Returns the path of each result.json: first the models', then the folders'.
 
     Each model gets out/NAME/ with media/, manifest.jsonl, generation.json, items.csv, result.json, report.md with its
     pictures, and report.html; for diversity also prompts.csv. Several models on the same prompts also get a joint
-    out/report.md and report.html. Samples that are already there are kept. Of several processes, each generates its
-    share; the first one measures, and the others return nothing.
-    Raises UserError for bad input, before any sample is made, and if another process works in one of the folders.
+    out/report.md and report.html. Existing samples are reused. In a distributed run each rank generates its shard; rank
+    0 measures, and the other ranks return [].
+
+    Raises UserError for bad input, before any sample is generated, and if another process works in one of the folders.
     """
     paths, _ = run_and_compare(request)
     return paths
 
 
 def run_and_compare(request: Request) -> tuple[list[Path], list[DifferenceInWords]]:
-    """`run_suite`. Also returns how the results differ from their base, if there are several that can be compared."""
+    """Generate, measure and report. Returns the path of each result.json, and how the results differ from their base if
+    there are several that can be compared."""
     paths = run_matched(request, request.match_media())
     if len(paths) < 2 or not request.reports:
         return paths, []
-    delete_reports(request.out)  # of other results, perhaps
+    delete_reports(request.out)  # they may describe other results
     try:
         saved = base_first(paths)
         differences = against_base(saved)

@@ -14,14 +14,14 @@ from pdmd.io.strict import Count, Range, read
 #: The key of a model's speed in a result's provenance, and the name of the gate on it.
 SPEED = "speed"
 #: A part of sampling is named if it takes more than this share of the time. Some models have no text encoder.
-SHOWN = 0.001
+MIN_SHARE_SHOWN = 0.001
 Seconds = Annotated[float, Range(0, 10**9)]
 
 
 @dataclass(frozen=True)
 class Speed:
-    """What one sample costs. The seconds are means over `samples` that were generated after a warm-up, at the time
-    `measured`. `first_sample` is the hash of all that determines the suite's first sample, the model included."""
+    """What one sample costs. The seconds are means over `samples` samples after a warm-up, and `measured` is the date.
+    `first_sample` is the hash of everything that determines the first sample of the suite, including the model."""
 
     network_calls: Count
     denoising_seconds: Annotated[float, Range(1e-9, 10**9)]
@@ -48,13 +48,15 @@ class Speed:
         return f"{_calls(self.network_calls)} and {_rounded(self.seconds)} s a sample"
 
     def in_detail(self) -> str:
-        """The same with the seconds of each part, and where they were measured."""
+        """The calls and seconds of a sample, with the seconds of each part and the hardware."""
         parts = {
             "denoising": self.denoising_seconds,
             "text encoder": self.text_encoder_seconds,
             "decoder": self.decoder_seconds,
         }
-        listed = [f"{part} {_rounded(seconds)}" for part, seconds in parts.items() if seconds > SHOWN * self.seconds]
+        listed = [
+            f"{part} {_rounded(seconds)}" for part, seconds in parts.items() if seconds > MIN_SHARE_SHOWN * self.seconds
+        ]
         return f"{self} ({', '.join(listed)}) on {self.conditions}"
 
 
@@ -88,9 +90,9 @@ class Speedup:
             calls = f"{_rounded(1 / self.network_calls)} times as many calls"
         if self.denoising is None or self.end_to_end is None:
             return f"{calls} ({self.problem})"
-        whole = _rounded(self.end_to_end)
-        with_all = "" if whole == _rounded(self.denoising) else f" ({whole} with text encoder and decoder)"
-        return f"{calls}, {_rounded(self.denoising)} times as fast{with_all}"
+        end_to_end = _rounded(self.end_to_end)
+        note = "" if end_to_end == _rounded(self.denoising) else f" ({end_to_end} with text encoder and decoder)"
+        return f"{calls}, {_rounded(self.denoising)} times as fast{note}"
 
 
 def speedup(base: Speed | None, student: Speed | None) -> Speedup | None:

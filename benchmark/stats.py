@@ -15,12 +15,12 @@ from scipy import special  # optimize and stats take longer to import than a com
 
 LEVEL = 0.95
 RESAMPLES, SEED = 9999, 0
-EXACT_LIMIT = 21  # differences up to which all 2^n signs are counted; beyond, signs are sampled
+EXACT_LIMIT = 21  # up to this many differences all 2^n signs are enumerated; for more, signs are sampled
 TIE = 1e-9  # of the sum of absolute differences: sums this close to the observed one count as equal
 ROUNDING = 1e-9  # differences of values or logarithms of flow that lie this close are equal
-BLOCK = 2**21  # numbers that are drawn at once, so that memory does not grow with prompts times resamples
-SYMMETRIC = 1e-6  # skewness below which its correction would only add rounding errors
-SURE = 8.0  # standard deviations beyond which p-values are not told apart
+BLOCK = 2**21  # random numbers sampled at once, so that memory does not grow with prompts times resamples
+MIN_SKEWNESS = 1e-6  # skewness below which its correction would only add rounding errors
+MAX_Z = 8.0  # standard deviations beyond which p-values are not told apart
 
 
 @dataclass(frozen=True)
@@ -91,10 +91,11 @@ def hall_interval(values: ArrayLike, level: float = LEVEL) -> Interval | None:
     6n equals t / sqrt(n) to second order. The limits are its inverse at both quantiles.
     """
     x = _checked(values)
-    if (plain := t_interval(x, level)) is None or np.ptp(x) == 0:
+    plain = t_interval(x, level)
+    if plain is None or np.ptp(x) == 0:
         return plain
     n, s, g = len(x), x.std(ddof=1), ((x - x.mean()) ** 3).mean() / x.std() ** 3
-    if abs(g) < SYMMETRIC:
+    if abs(g) < MIN_SKEWNESS:
         return plain
     y = special.stdtrit(n - 1, [(1 + level) / 2, (1 - level) / 2]) / np.sqrt(n)
     low, high = x.mean() - s * 3 / g * (np.cbrt(1 + g * (y - g / (6 * n))) - 1)
@@ -129,7 +130,7 @@ def newcombe_margin_p_value(cells: Cells, margin: float) -> float:
     def gap(z: float) -> float:
         return (_newcombe(cells, z)[side] - margin) * (-1) ** side
 
-    z = SURE if gap(SURE) > 0 else root(gap, 0.0, SURE)
+    z = MAX_Z if gap(MAX_Z) > 0 else root(gap, 0.0, MAX_Z)
     return float(special.ndtr(z if side else -z))
 
 
@@ -174,12 +175,12 @@ def sign_flip(differences: ArrayLike) -> PValue:
     x = x[x != 0]
     if len(x) <= EXACT_LIMIT:
         return PValue(_exact_sign_flip(x), "sign flip, exact")
-    rng, reached, above = np.random.default_rng(SEED), abs(x.sum()) - TIE * abs(x).sum(), 1
+    rng, observed, as_extreme = np.random.default_rng(SEED), abs(x.sum()) - TIE * abs(x).sum(), 1
     rows = max(4, BLOCK // len(x) // 4 * 4)  # a generator draws 4 bytes at a time: so signs do not depend on the blocks
     for start in range(0, RESAMPLES, rows):
         signs = rng.integers(0, 2, (min(rows, RESAMPLES - start), len(x)), np.int8) * 2 - 1
-        above += int((abs(signs @ x) >= reached).sum())
-    return PValue(above / (RESAMPLES + 1), f"sign flip, {RESAMPLES} draws, seed {SEED}")
+        as_extreme += int((abs(signs @ x) >= observed).sum())
+    return PValue(as_extreme / (RESAMPLES + 1), f"sign flip, {RESAMPLES} draws, seed {SEED}")
 
 
 def _exact_sign_flip(x: np.ndarray) -> float:
@@ -187,10 +188,10 @@ def _exact_sign_flip(x: np.ndarray) -> float:
 
     The sums of both halves are sorted and matched, which needs 2^(n/2) numbers instead of 2^n.
     """
-    reached = abs(x.sum()) - TIE * abs(x).sum()
+    observed = abs(x.sum()) - TIE * abs(x).sum()
     left, right = _signed_sums(x[: len(x) // 2]), np.sort(_signed_sums(x[len(x) // 2 :]))
-    above = (len(right) - np.searchsorted(right, reached - left)).sum()
-    return min(1.0, 2 * int(above) / 2 ** len(x))  # the sums are symmetric about zero
+    as_extreme = (len(right) - np.searchsorted(right, observed - left)).sum()
+    return min(1.0, 2 * int(as_extreme) / 2 ** len(x))  # the sums are symmetric about zero
 
 
 def _signed_sums(x: np.ndarray) -> np.ndarray:
@@ -242,10 +243,12 @@ def holm(p_values: Sequence[float], alpha: float) -> list[Step]:
 
 
 def root(f: Callable[[float], float], low: float, high: float) -> float:
-    """Where f crosses zero between two numbers at which it has different signs, by halving."""
+    """The zero of f between two numbers at which f has different signs, by bisection."""
     rises = f(low) < 0
-    while low < (middle := (low + high) / 2) < high:
+    middle = (low + high) / 2
+    while low < middle < high:
         low, high = (middle, high) if (f(middle) < 0) == rises else (low, middle)
+        middle = (low + high) / 2
     return middle
 
 

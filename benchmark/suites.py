@@ -56,10 +56,10 @@ class Suite:
     """A benchmark suite.
 
     prompt_files   a model's domain -> a file in prompts/
-    metrics        what it measures, beside the metrics that all suites have (metric_table.py). If one of them comes
-                   from optical flow, samples are measured as clips, else as images
-    seeds          of each prompt's samples
-    frames         of each sample; None for the model's own length
+    metrics        names from metrics/table.py, besides the metrics that every suite has. With a metric of optical flow,
+                   the samples are measured as clips, otherwise as images
+    seeds          the seeds of each prompt's samples
+    frames         the length of each sample; None for the model's own length
     first_frames   whether each clip starts from an image that its prompt describes
     """
 
@@ -73,7 +73,7 @@ class Suite:
 
     @property
     def compares_seeds(self) -> bool:
-        """Whether it compares the samples of a prompt, so that one alone says nothing."""
+        """Whether the suite compares a prompt's samples with each other, and so needs several seeds."""
         from .metrics.table import compares_seeds  # imports OpenCV, which `pdmd --help` does not wait for
 
         return any(map(compares_seeds, self.metrics))
@@ -89,14 +89,21 @@ NO_PROMPTS = "none"  # instead of a domain: each file is an item of its own
 FIRST_FRAMES = "motion-i2v"  # the suite that `pdmd bench prepare-i2v` makes first frames for
 PROMPT_VERSION = 2  # of all shipped files, in results; a changed file has another sha256
 
+
+def shipped_prompt_files(name: str) -> dict[str, str]:
+    """A suite's prompt files by domain: prompts/WORLD/NAME for each test world that has one, then prompts/NAME."""
+    worlds = sorted(folder.name for folder in files("pdmd.prompts").iterdir() if folder.joinpath(name).is_file())
+    return {world: f"{world}/{name}" for world in worlds} | {"open": name}
+
+
 MOTION = Suite(
     name="motion",
-    prompt_files={"sprites": "sprites/motion.jsonl", "open": "motion.jsonl"},
+    prompt_files=shipped_prompt_files("motion.jsonl"),
     metrics=("fidelity", "optical_flow", "dynamic_degree", "steadiness", "frechet_sprites"),
 )
 DIVERSITY = Suite(
     name="diversity",
-    prompt_files={"sprites": "sprites/diversity.jsonl", "open": "diversity.jsonl"},
+    prompt_files=shipped_prompt_files("diversity.jsonl"),
     metrics=(
         "fidelity",
         "dinov3_similarity",
@@ -118,15 +125,21 @@ SUITES = {
         replace(
             MOTION,
             name=FIRST_FRAMES,
-            prompt_files={"sprites": "sprites/motion_i2v.jsonl", "open": "motion_i2v.jsonl"},
+            prompt_files=shipped_prompt_files("motion_i2v.jsonl"),
             first_frames=True,
         ),
         DIVERSITY,
-        Suite(name="text", prompt_files={"open": "text.jsonl"}, metrics=("words_right",), seeds=(0, 1), frames=1),
+        Suite(
+            name="text",
+            prompt_files=shipped_prompt_files("text.jsonl"),
+            metrics=("words_right",),
+            seeds=(0, 1),
+            frames=1,
+        ),
         replace(
             MOTION,
             name="camera",
-            prompt_files={"open": "camera.jsonl"},
+            prompt_files=shipped_prompt_files("camera.jsonl"),
             metrics=("camera_followed", *MOTION.metrics),
         ),
     )
@@ -148,10 +161,10 @@ def get_suite(name: str, clips: bool = False) -> Suite:
 
 
 def suites_for(domains: Iterable[str], first_frames: bool, clips: bool) -> list[Suite]:
-    """The suites with prompts for all of these domains whose clips start from first frames, or do not. Without `clips`,
-    those of images.
+    """The suites that have prompts for all of these domains and match `first_frames`. Without `clips`, only suites of
+    images count.
 
-    Raises UserError if there is none.
+    Raises UserError if there is no such suite.
     """
     wanted = set(domains)
     suites = [s for s in SUITES.values() if s.first_frames == first_frames and wanted <= set(s.prompt_files)]
@@ -212,9 +225,9 @@ def first_frames_record(prompts: PromptSet) -> dict[str, Any]:
 
 
 def parse_prompts(content: bytes, name: str, domain: str, version: int) -> PromptSet:
-    """The prompts in a file of any kind that `read_rows` reads. Raises UserError, naming file and line."""
+    """The prompts in a file of text, JSON or a table. Raises UserError for a bad row, naming the file and the line."""
     prompts: list[Prompt] = []
-    places: dict[str, str] = {}
+    line_of_id: dict[str, str] = {}
     rows = parse_rows(content, name)
     for (where, row), id in zip(rows, _ids([row for _, row in rows]), strict=True):
         for key, value in (("id", id), ("text", row["text"])):
@@ -226,11 +239,11 @@ def parse_prompts(content: bytes, name: str, domain: str, version: int) -> Promp
         image = row.get("image")
         if image is not None and (not isinstance(image, str) or not image.strip()):
             raise UserError(f"{where}: 'image' must be a non-empty string")
-        if not _fits_id(id):
+        if not _is_valid_id(id):
             raise UserError(f"{where}: id {id!r} names a file; use letters, digits, - and _ only")
-        if id in places:
-            raise UserError(f"{where}: id {id!r} is already on {places[id]}; ids must differ")
-        places[id] = where.rpartition(", ")[2]
+        if id in line_of_id:
+            raise UserError(f"{where}: id {id!r} is already on {line_of_id[id]}; ids must differ")
+        line_of_id[id] = where.rpartition(", ")[2]
         prompts.append(Prompt(id, row["text"], tuple(tags), len(prompts), image))
     return PromptSet(name, domain, version, _sha256(content), tuple(prompts))
 
@@ -243,18 +256,18 @@ def _sha256(content: bytes) -> str:
 
 
 def _ids(rows: Sequence[Mapping[str, Any]]) -> list[Any]:
-    """The prompts' ids. Where a file has none, they are the names of the files that its column file_name lists, with
-    their folders if names repeat; else p001, p002 and so on."""
+    """The prompts' ids. If the file has no ids, they are the file names in its column file_name, with their folders if
+    names repeat. Without that column they are p001, p002 and so on."""
     if any("id" in row for row in rows):
         return [row.get("id") for row in rows]
     paths = [PurePosixPath(str(row.get("file_name", ""))) for row in rows]
     stems = [path.stem for path in paths]
     with_folders = ["_".join(path.parent.name.split()) + f"_{path.stem}" for path in paths]
     for names in stems, with_folders:
-        if all(stems) and all(map(_fits_id, names)) and len({*names}) == len(names):
+        if all(stems) and all(map(_is_valid_id, names)) and len({*names}) == len(names):
             return names
     return [f"p{number:03}" for number in range(1, len(rows) + 1)]
 
 
-def _fits_id(text: str) -> bool:
+def _is_valid_id(text: str) -> bool:
     return text != "" and all(c.isalnum() or c in "-_" for c in text)

@@ -1,1 +1,4 @@
-"""Visible artefacts, such as a clip that stands still. detectors.py finds them in the statistics of each sample."""
+"""Visible artefacts, such as flicker or a clip that stands still.
+
+clip_statistics.py and frame_statistics.py compute the statistics of a sample, and detectors.py finds artefacts in them.
+"""

@@ -1,10 +1,10 @@
-"""Faults that anybody can see in a sample, such as a clip that stands still, and how their signs give them away.
+"""Detectors of visible artefacts, such as a clip that stands still. They work on the statistics in items.csv.
 
-To add a fault, write a function that finds it and add a row to ARTEFACTS. Reports, comparisons and gates take it from
-there. If it needs a new sign, measure that in scores/signs.py (clips) or scores/frame_signs.py (single frames), and
-raise READING in scores/cache.py. Name the sign in `needs`, since older results lack it.
+To add an artefact, write a function that detects it and add a row to ARTEFACTS. Reports, comparisons and gates pick it
+up from there. If it needs a new statistic, compute that in clip_statistics.py or frame_statistics.py, raise
+STATISTICS_VERSION in scores/cache.py, and name the statistic in `needs`, since older results lack it.
 
-The repository's reports/viewer/README.md says where each limit comes from.
+reports/viewer/README.md in the repository says where each threshold comes from.
 """
 
 from __future__ import annotations
@@ -75,14 +75,15 @@ def looks(rows: Sequence[Row]) -> np.ndarray:
 
 @dataclass(frozen=True)
 class Artefact:
-    """What anybody may see in a sample. `says` completes "5 of 20 clips", and `find` tells which samples have it (n,).
+    """A visible artefact. `says` completes the sentence "5 of 20 clips ...", and `find` returns which samples have it
+    (n,).
 
-    paired         a sample shows it only beside its partner, which may happen to two sound samples too
-    in_base        what finds it in the base's samples, if that is not `find`
-    sure           no sound sample looks like this, so it needs no proof if most samples have it
-    rare           sound samples hardly ever have it, so two cases are worth a word if the base has none
-    in_twos        samples have it together, so two of them are only one piece of evidence
-    needs          a column that older results lack. Without it in both results, nobody knows
+    paired         it is detected relative to the partner, so two good samples may differ in this way too
+    in_base        the detector for the base's samples, if that is not `find`
+    sure           no good sample looks like this, so it needs no statistical test if most samples have it
+    rare           good samples hardly ever have it, so two cases are reported if the base has none
+    in_twos        samples have it in pairs, so two of them are only one piece of evidence
+    needs          a column that older results lack. Unless both results have it, the artefact is not counted
     """
 
     says: str
@@ -147,8 +148,8 @@ def soft(samples: Samples) -> np.ndarray:
 
 def hard(samples: Samples) -> np.ndarray:
     """Samples with harder edges than their partners, unless the partners are blurred."""
-    own, partner = samples.own("sudden"), samples.partner("sudden")
-    return (own > partner + 0.25) & (own + partner > 1.95)
+    hardness, partner_hardness = samples.own("sudden"), samples.partner("sudden")
+    return (hardness > partner_hardness + 0.25) & (hardness + partner_hardness > 1.95)
 
 
 def plastic(samples: Samples) -> np.ndarray:
@@ -164,8 +165,8 @@ def sharpened(samples: Samples) -> np.ndarray:
 
 
 def garish(samples: Samples) -> np.ndarray:
-    """Samples with stronger colours than their partners and most films, of which more are clipped. Colour alone is no
-    fault."""
+    """Samples with stronger colours than their partners and than most films, and with more clipped pixels. Strong
+    colour alone is no artefact."""
     strong = samples.own("hues") > np.maximum(VIVID, 1.45 * samples.partner("hues"))
     return strong & (samples.own("burnt") > samples.partner("burnt") + 0.07)
 
@@ -229,15 +230,15 @@ def strangers(samples: Samples) -> np.ndarray:
     return by_cosines(samples.looks, looks(samples.partners), is_stranger)
 
 
-def above(sign: str, limit: float) -> Callable[[Samples], np.ndarray]:
-    return lambda samples: samples.own(sign) > limit
+def above(statistic: str, limit: float) -> Callable[[Samples], np.ndarray]:
+    return lambda samples: samples.own(statistic) > limit
 
 
-def below(sign: str, limit: float) -> Callable[[Samples], np.ndarray]:
-    return lambda samples: samples.own(sign) < limit
+def below(statistic: str, limit: float) -> Callable[[Samples], np.ndarray]:
+    return lambda samples: samples.own(statistic) < limit
 
 
-#: What a careful viewer would notice, by name. What matters most comes first.
+#: The artefacts by name, the most serious first.
 ARTEFACTS = {
     "blank": Artefact("show nothing", blank, sure=True, rare=True),
     "static": Artefact("are pure noise", static, sure=True, rare=True),
@@ -269,12 +270,15 @@ ARTEFACTS = {
 
 
 def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarray]:
-    """Which samples have each fault (n,), by the fault's name. They are the `student`'s samples, or else the base's. A
-    sample that shows nothing, or pure noise, has no other fault."""
-    has = {}
-    for name, fault in ARTEFACTS.items():
-        has[name] = fault.find(samples) if student else (fault.in_base or fault.find)(samples)
+    """Which samples have each artefact (n,), by its name. `student` is False for the base's samples. A sample that is
+    blank or pure noise has no other artefact."""
+    detected = {}
+    for name, artefact in ARTEFACTS.items():
+        detected[name] = artefact.find(samples) if student else (artefact.in_base or artefact.find)(samples)
     if student:
-        has["stranger"] &= ~has["twin"]
-    shows_nothing = has["blank"] | has["static"]
-    return {name: has[name] if fault.sure else has[name] & ~shows_nothing for name, fault in ARTEFACTS.items()}
+        detected["stranger"] &= ~detected["twin"]
+    shows_nothing = detected["blank"] | detected["static"]
+    return {
+        name: detected[name] if artefact.sure else detected[name] & ~shows_nothing
+        for name, artefact in ARTEFACTS.items()
+    }

@@ -1,6 +1,7 @@
-"""What a careful viewer notices in a single frame, as numbers: its tone, its texture, and lines that no camera makes.
+"""Statistics of a single frame: its tone, its texture, and lines that no camera makes.
 
-They only serve to find faults: faults.py has the limits, and signs.py says what a new sign needs.
+They only serve to detect artefacts (detectors.py). If you change or add a statistic, raise STATISTICS_VERSION in
+scores/cache.py.
 """
 
 from __future__ import annotations
@@ -12,34 +13,37 @@ import numpy as np
 
 CROP = 320  # pixels: the largest side of the middle of a frame, where texture is measured
 BLOCK, CLIPPED = 16, (12, 243)  # pixels a side; a darker or lighter block hides its noise
-LEAST = 1e-3  # squared grey levels: keeps logarithms finite
-SLOPELESS = np.array([[1, -2, 1], [-2, 4, -2], [1, -2, 1]], np.float32) / 6  # Immerkaer 1996: keeps noise, not slopes
-EDGES = 95  # percentile of the slopes above which they are edges
-BAR = 20  # grey levels: a black bar is not lighter
-PLACES = 64  # along the short side, at which tone is measured
+EPSILON = 1e-3  # squared grey levels: keeps logarithms finite
+#: Keeps noise and removes slopes (Immerkaer 1996).
+NOISE_KERNEL = np.array([[1, -2, 1], [-2, 4, -2], [1, -2, 1]], np.float32) / 6
+EDGE_PERCENTILE = 95  # percentile of the slopes above which they are edges
+BAR_LEVEL = 20  # grey levels: a black bar is not lighter
+TONE_SAMPLES = 64  # pixels along the short side at which tone is measured
 LUMA = np.array([0.299, 0.587, 0.114], np.float32)  # Rec. 601
-FULL, VIVID = (2, 253), 60  # grey levels: a channel that is clipped; the range of the channels in a strong colour
+CLIPPED_CHANNEL = 2, 253  # grey levels at which a channel counts as clipped
+VIVID = 60  # grey levels: the range of the channels in a strong colour
 BLACK, WHITE = 6, 250  # grey levels
-LIT = 120  # grey levels: lighter places show the colour of the light
-LINES = 240  # rows, or columns, that are enough to find lines and grids
+LIT_LEVEL = 120  # grey levels: lighter pixels show the colour of the light
+SCAN_LINES = 240  # rows, or columns, that are enough to find lines and grids
 CELLS = 8, 16  # pixels a side of the cells that codecs and decoders of latents have
-FAINT, STEP = 12, 3  # grey levels: a wider step does not count for more; a line has wider ones than its surroundings
+MAX_STEP = 12  # grey levels: larger steps between pixels are clipped to this
+LINE_STEP = 3  # grey levels by which the steps along a line exceed the steps beside it
 
 
 def frame_statistics(frame: np.ndarray) -> dict[str, float]:
-    """The signs of a frame, uint8 (H, W, 3), by name. Black bars do not count."""
+    """The statistics of a frame, uint8 (H, W, 3), by name. Black bars do not count."""
     grey, inner = cv2.cvtColor(np.ascontiguousarray(frame), cv2.COLOR_RGB2GRAY), between_bars(frame)
-    whole = part = steps(grey)
+    all_steps = inner_steps = steps(grey)
     if grey[inner].shape != grey.shape:
-        part = steps(grey[inner])
-    return texture(grey[inner]) | tone(frame[inner]) | {"grid": grid(whole), "line": line(part)}
+        inner_steps = steps(grey[inner])
+    return texture(grey[inner]) | tone(frame[inner]) | {"grid": grid(all_steps), "line": line(inner_steps)}
 
 
 def between_bars(frame: np.ndarray) -> tuple[slice, slice]:
     """The rows and columns of a frame between its black bars; all of them if that is less than half of it."""
-    step = max(1, min(frame.shape[:2]) // PLACES)
-    rows = np.flatnonzero(frame[:, ::step].reshape(len(frame), -1).max(axis=1) > BAR)
-    columns = np.flatnonzero(frame[::step].max(axis=0).max(axis=1) > BAR)
+    step = max(1, min(frame.shape[:2]) // TONE_SAMPLES)
+    rows = np.flatnonzero(frame[:, ::step].reshape(len(frame), -1).max(axis=1) > BAR_LEVEL)
+    columns = np.flatnonzero(frame[::step].max(axis=0).max(axis=1) > BAR_LEVEL)
     if len(rows) and len(columns):
         inner = slice(rows[0], rows[-1] + 1), slice(columns[0], columns[-1] + 1)
         if 2 * frame[inner].size > frame.size:
@@ -48,28 +52,31 @@ def between_bars(frame: np.ndarray) -> tuple[slice, slice]:
 
 
 def texture(grey: np.ndarray) -> dict[str, float]:
-    """Of a picture in shades of grey: the noise in grey levels (SD), from the calmest tenth of all blocks. How soft it
-    is, as the power by which differences grow from 1 to 2 pixels (`fineness`) and from 2 to 4: up to 1.6 in sharp
-    photographs, 2 if nothing small is left. Blocks of strong compression are soft inside, but have sharp edges: that
-    shows in the first power. And how sudden its edges are, as their curvature beside their slope."""
+    """The texture of a greyscale picture.
+
+    noise     its standard deviation in grey levels, from the calmest tenth of all blocks
+    fineness  the power by which squared differences grow from a distance of 1 pixel to 2: up to 1.6 in sharp
+              photographs, 2 without fine detail. It shows the sharp edges of compression blocks, which are soft inside
+    softness  the same power from 2 pixels to 4
+    sudden    how hard the edges are: their curvature over their slope
+    """
     edges = [max((side - CROP) // 2, side // 8) for side in grey.shape]
     grey = grey[edges[0] : -edges[0] or None, edges[1] : -edges[1] or None].astype(np.float32)
-    sizes = [np.log2(_difference(grey, pixels) + LEAST) for pixels in (1, 2, 4)]
+    sizes = [np.log2(_difference(grey, pixels) + EPSILON) for pixels in (1, 2, 4)]
     light = _blocks(grey)
-    level = np.sqrt(_blocks(cv2.filter2D(grey, -1, SLOPELESS) ** 2))[(light > CLIPPED[0]) & (light < CLIPPED[1])]
+    level = np.sqrt(_blocks(cv2.filter2D(grey, -1, NOISE_KERNEL) ** 2))[(light > CLIPPED[0]) & (light < CLIPPED[1])]
     slope = cv2.magnitude(*(cv2.Sobel(grey, -1, x, 1 - x, scale=1 / 8) for x in (1, 0)))
-    steepest = (slope.size - 1) * (100 - EDGES) // 100 + 1
+    steepest = (slope.size - 1) * (100 - EDGE_PERCENTILE) // 100 + 1
     edge = slope >= np.sort(slope, axis=None)[-steepest]  # np.percentile is slower
     sudden = float(np.abs(cv2.Laplacian(grey, -1))[edge].mean() / (slope[edge].mean() + 1))
     noise = float(np.percentile(level, 10)) if level.size else 0.0
-    return dict(
-        zip(("noise", "fineness", "softness", "sudden"), (noise, *np.diff(sizes).tolist(), sudden), strict=True)
-    )
+    fineness, softness = np.diff(sizes).tolist()
+    return {"noise": noise, "fineness": fineness, "softness": softness, "sudden": sudden}
 
 
-def _difference(picture: np.ndarray, pixels: int) -> float:
-    """The mean squared difference of places so far apart."""
-    pairs = (picture[:, pixels:], picture[:, :-pixels]), (picture[pixels:], picture[:-pixels])
+def _difference(picture: np.ndarray, distance: int) -> float:
+    """The mean squared difference between pixels at this distance."""
+    pairs = (picture[:, distance:], picture[:, :-distance]), (picture[distance:], picture[:-distance])
     return sum(cv2.norm(*pair, cv2.NORM_L2SQR) / pair[0].size for pair in pairs)
 
 
@@ -81,29 +88,30 @@ def _blocks(picture: np.ndarray) -> np.ndarray:
 
 
 def tone(frame: np.ndarray) -> dict[str, float]:
-    """Colour and light, in grey levels or as a share of the places.
+    """Colour and light, in grey levels or as a share of the pixels.
 
     colour      mean range of red, green and blue
-    hues        how much colours differ between places, which the colour of the light does not change
-    burnt       share of places with a strong colour of which a channel is clipped
-    lost        share of places that are black or white
+    hues        how much colours differ between pixels, which the colour of the light does not change
+    burnt       share of pixels with a strong colour of which a channel is clipped
+    lost        share of pixels that are black or white
     dark light  the darkest and the lightest hundredth
     green       how green (or, below 0, purple) what should be grey is: log2 of green against red and blue
     """
-    step = max(1, min(frame.shape[:2]) // PLACES)
-    places = frame[::step, ::step].reshape(-1, 3).astype(np.float32)
-    channels = np.ascontiguousarray(places.T)  # NumPy is slow on short last axes
+    step = max(1, min(frame.shape[:2]) // TONE_SAMPLES)
+    pixels = frame[::step, ::step].reshape(-1, 3).astype(np.float32)
+    channels = np.ascontiguousarray(pixels.T)  # NumPy is slow on short last axes
     high, low = channels.max(axis=0), channels.min(axis=0)
     colour, green = high - low, 0.0
-    if (lit := high > LIT).mean() > 1 / PLACES:
+    lit = high > LIT_LEVEL
+    if lit.mean() > 1 / TONE_SAMPLES:
         grey = colour[lit] / high[lit]
-        red, lime, blue = places[lit][grey <= np.percentile(grey, 25)].mean(axis=0) + 1
+        red, lime, blue = pixels[lit][grey <= np.percentile(grey, 25)].mean(axis=0) + 1
         green = float(np.log2(lime**2 / (red * blue)))
-    dark, light = np.percentile(places @ LUMA, (1, 99)).tolist()
+    dark, light = np.percentile(pixels @ LUMA, (1, 99)).tolist()
     return {
         "colour": float(colour.mean()),
-        "hues": float(np.hypot(*(places[:, (0, 2)] - places[:, 1:2]).std(axis=0))),
-        "burnt": float((((low <= FULL[0]) | (high >= FULL[1])) & (colour > VIVID)).mean()),
+        "hues": float(np.hypot(*(pixels[:, (0, 2)] - pixels[:, 1:2]).std(axis=0))),
+        "burnt": float((((low <= CLIPPED_CHANNEL[0]) | (high >= CLIPPED_CHANNEL[1])) & (colour > VIVID)).mean()),
         "lost": float(((high <= BLACK) | (low >= WHITE)).mean()),
         "dark": dark,
         "light": light,
@@ -113,17 +121,20 @@ def tone(frame: np.ndarray) -> dict[str, float]:
 
 def steps(grey: np.ndarray) -> list[np.ndarray]:
     """The steps from each column to the next and from each row to the next, uint8 (lines, steps)."""
-    some = grey[:: max(1, len(grey) // LINES)], np.ascontiguousarray(grey[:, :: max(1, grey.shape[1] // LINES)].T)
-    return [cv2.absdiff(lines[:, 1:], lines[:, :-1]) for lines in some]
+    subsampled = (
+        grey[:: max(1, len(grey) // SCAN_LINES)],
+        np.ascontiguousarray(grey[:, :: max(1, grey.shape[1] // SCAN_LINES)].T),
+    )
+    return [cv2.absdiff(lines[:, 1:], lines[:, :-1]) for lines in subsampled]
 
 
 def grid(steps: Sequence[np.ndarray]) -> float:
     """By how many grey levels the steps between cells are wider than those beside them. 0 for a tiny picture."""
-    if min(part.shape[1] for part in steps) < 4 * max(CELLS) - 1:
+    if min(along_axis.shape[1] for along_axis in steps) < 4 * max(CELLS) - 1:
         return 0.0
     wider = []
-    for part in steps:
-        profile = np.minimum(part, FAINT).mean(axis=0, dtype=np.float32)
+    for along_axis in steps:
+        profile = np.minimum(along_axis, MAX_STEP).mean(axis=0, dtype=np.float32)
         above = profile[1:-1] - (profile[:-2] + profile[2:]) / 2
         border = np.arange(2, len(profile))
         wider.append([above[border % side == 0].mean() for side in CELLS])
@@ -133,8 +144,8 @@ def grid(steps: Sequence[np.ndarray]) -> float:
 def line(steps: Sequence[np.ndarray]) -> float:
     """The largest share of a row, or column, along which a straight line runs."""
     shares = []
-    for part in steps:
-        wide = part.astype(np.int16)
-        above = 2 * wide[:, 1:-1] - wide[:, :-2] - wide[:, 2:] > 2 * STEP
+    for along_axis in steps:
+        wide = along_axis.astype(np.int16)
+        above = 2 * wide[:, 1:-1] - wide[:, :-2] - wide[:, 2:] > 2 * LINE_STEP
         shares.append(above.mean(axis=0)[BLOCK // 2 : -BLOCK // 2].max(initial=0))
     return float(max(shares))

@@ -1,4 +1,4 @@
-"""The command pdmd bench, which pdmd/cli.py puts on the command line."""
+"""The command `pdmd bench`."""
 
 from __future__ import annotations
 
@@ -22,13 +22,12 @@ if TYPE_CHECKING:
 
     from ..request import Request
 
-#: The options that students of the teacher mixture use, and the options that only make sense with prompts.
-OF_MIXTURES, FOR_PROMPTS = (
-    ("model", "steps", "out", "quiet", "json", "with_teacher"),
-    ("action", "suite", "media", "prompts"),
-)
+#: The options that only make sense with prompts.
+PROMPT_OPTIONS = ("action", "suite", "media", "prompts")
+#: The options that students of the teacher mixture use.
+MIXTURE_OPTIONS = ("model", "steps", "out", "quiet", "json", "with_teacher")
 #: The options that unconditional models use.
-OF_UNCONDITIONAL = (*OF_MIXTURES, "limit", "batch_size", "weights", "fetch", "device", "dtype")
+UNCONDITIONAL_OPTIONS = (*MIXTURE_OPTIONS, "limit", "batch_size", "weights", "fetch", "device", "dtype")
 
 
 @dataclass(frozen=True)
@@ -76,7 +75,7 @@ class Options:
         ),
     ] = None
     fetch: Annotated[
-        bool, typer.Option("--fetch", help="Download missing weights. It first says which, and how large they are.")
+        bool, typer.Option("--fetch", help="Download missing weights. Their names and sizes are printed first.")
     ] = False
     prompts: Annotated[
         Path | None, typer.Option(help="A file of prompts to use instead of the suite's: text, JSON or a table.")
@@ -119,7 +118,7 @@ class Options:
     )
 
 
-def bench(**options: Any) -> None:
+def bench(**arguments: Any) -> None:
     """Measure models side by side, or folders of videos and images.
 
     For a model it generates the suite's samples first.
@@ -127,13 +126,13 @@ def bench(**options: Any) -> None:
     Unconditional models, such as google/ddpm-cifar10-32, have no suite. They are compared with their teacher, and with
     the teacher in fewer steps.
 
-    Students of the teacher mixture have no suite either. A picture shows how many samples each puts into each group.
+    Students of the teacher mixture have no suite either. A plot shows how many samples each puts into each mode.
 
-    Under torchrun (torchrun --nproc-per-node N -m pdmd bench ...) each process generates its share of the samples.
+    Under torchrun (torchrun --nproc-per-node N -m pdmd bench ...) each process generates a shard of the samples.
     """
-    given = Options(**options)
-    with json_output(given.json) as write:
-        if measured := _bench(given):
+    options = Options(**arguments)
+    with json_output(options.json) as write:
+        if measured := _bench(options):
             write(as_json(measured))
 
 
@@ -142,8 +141,8 @@ bench.__signature__ = inspect.signature(Options, eval_str=True)  # type: ignore[
 
 
 def _bench(options: Options) -> dict[str, Any]:
-    """Do what the options say. Returns what was measured: each result by its path, or each student of the teacher
-    mixture by its name. Of several processes only the first one has results."""
+    """Run the benchmark. Returns each result by its path, or each student of the teacher mixture by its name. In a
+    distributed run only rank 0 has results."""
     from pdmd.teachers import compute_in
     from pdmd.teachers.sources.names import find_model
 
@@ -179,7 +178,7 @@ def _bench(options: Options) -> dict[str, Any]:
         clips = all(model.frames > 1 for model in models)
         fitting = suites_for([model.domain for model in models], models[0].first_frames, clips)
         requests = [request for request in requests if request.suite in fitting]
-    checked = [replace(request, models=models) for request in requests]  # all, before the first runs
+    checked = [replace(request, models=models) for request in requests]  # validates all before the first runs
     measured = {}
     for request in checked:
         for path in _run(request, sources):
@@ -225,7 +224,7 @@ def _check(options: Options) -> list[Suite]:
 
 
 def _newest_model() -> str:
-    """The newest finished run, or else the embedded teacher. Says which one it is."""
+    """The newest finished run, or else the built-in teacher. Prints which model was chosen."""
     from pdmd.run import newest_finished
 
     from ..media.generate import own_shard
@@ -242,10 +241,10 @@ def _requests(options: Options, suites: Sequence[Suite], command: str) -> list[R
     from pdmd.media import CODEC, LOSSLESS
 
     from ..media.generate import own_shard
-    from ..request import Request  # slow to import, and a mixture does without
+    from ..request import Request  # slow to import, and not needed for a mixture
 
-    given = {name: value for name, value in vars(options).items() if name in Request.__dataclass_fields__}
-    given |= {
+    settings = {name: value for name, value in vars(options).items() if name in Request.__dataclass_fields__}
+    settings |= {
         "models": (),
         "media": options.media or (),
         "codec": LOSSLESS if options.lossless else CODEC,
@@ -254,8 +253,10 @@ def _requests(options: Options, suites: Sequence[Suite], command: str) -> list[R
         "command": command,
     }
     out = options.out or Path("bench")
-    places = [out if options.out and options.suite != ALL else out / suite.name for suite in suites]
-    return [Request(**given | {"suite": suite, "out": place}) for suite, place in zip(suites, places, strict=True)]
+    folders = [out if options.out and options.suite != ALL else out / suite.name for suite in suites]
+    return [
+        Request(**settings | {"suite": suite, "out": folder}) for suite, folder in zip(suites, folders, strict=True)
+    ]
 
 
 def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
@@ -269,7 +270,7 @@ def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
     from ..run import run_and_compare
 
     paths, differences = run_and_compare(request)
-    if not paths:  # another process measures
+    if not paths:  # rank 0 measures
         return []
     results = [load(path) for path in paths]
     answers = [f"{difference.heading}: {difference.answer}" for difference in differences]
@@ -301,15 +302,15 @@ def _prepare_i2v(model: Model, request: Request, out: Path) -> None:
 
 
 def _check_without_prompts(options: Options, names: Sequence[str], kind: str, used: Sequence[str]) -> None:
-    """For models of a `kind` that takes no prompts. Raises UserError for other models and for options that need
-    prompts. Prints a note about other options that are not `used`."""
+    """Check the options for a `kind` of model that takes no prompts. Raises UserError if other models are named too, or
+    options that need prompts. Prints a note about options that are set but not `used`."""
     if len(names) < len(options.model or []):
         raise UserError(f"{names[0]} is {kind}: leave out all other models")
-    given = [field.name for field in fields(Options) if getattr(options, field.name) != field.default]
-    words = {name: options.action if name == "action" else f"--{name.replace('_', '-')}" for name in given}
-    if refused := [str(words[name]) for name in given if name in FOR_PROMPTS]:
+    changed = [field.name for field in fields(Options) if getattr(options, field.name) != field.default]
+    flags = {name: options.action if name == "action" else f"--{name.replace('_', '-')}" for name in changed}
+    if refused := [str(flags[name]) for name in changed if name in PROMPT_OPTIONS]:
         raise UserError(f"{names[0]} is {kind}: leave out {', '.join(refused)}")
-    if unused := [str(words[name]) for name in given if name not in used]:
+    if unused := [str(flags[name]) for name in changed if name not in used]:
         print(f"note: models {kind} have no use for {', '.join(unused)}", file=sys.stderr)
 
 
@@ -322,7 +323,7 @@ def _bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> di
     from ..media.generate import own_shard
     from ..metrics.sets.pairs import FEWEST, MOST
 
-    _check_without_prompts(options, [source.name for source in sources], "without prompts", OF_UNCONDITIONAL)
+    _check_without_prompts(options, [source.name for source in sources], "without prompts", UNCONDITIONAL_OPTIONS)
     check_number("--limit", options.limit, FEWEST, MOST)
     out, weights = options.out or Path("bench/unconditional"), named_files("--weights", options.weights or [])
     check_place("--out", out, folder=True)
@@ -345,20 +346,20 @@ def _bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> di
 
 
 def _bench_mixtures(options: Options, names: Sequence[str]) -> dict[str, Any]:
-    """Print how many samples of each student of the teacher mixture are in the wrong group, and draw the groups.
-    Returns the numbers by the names of the models."""
+    """Print the share of samples in the wrong mode for each student of the teacher mixture, and plot the weights of the
+    modes. Returns the numbers by model name."""
     from pdmd import modes
     from pdmd.sample import load_model
 
-    _check_without_prompts(options, names, "of the teacher mixture", OF_MIXTURES)
+    _check_without_prompts(options, names, "of the teacher mixture", MIXTURE_OPTIONS)
     models = [load_model(name, None if options.with_teacher else options.steps) for name in names]
     if options.with_teacher and "mixture" not in names:
         models.append(load_model("mixture", options.steps))
     measured = [(model.name, modes.measure(model)) for model in models]
     width = max(len(name) for name, _ in measured)
     for name, spread in measured:
-        wrong = f"{modes.total_variation(spread):>5} of the samples are in the wrong group"
-        far = f"{spread.spread:.1f} times as far from their group's centre as the teacher's"
+        wrong = f"{modes.total_variation(spread):>5} of the samples are in the wrong mode"
+        far = f"{spread.spread:.1f} times as far from their mode's centre as the teacher's"
         print(f"{visible(name):{width}}  {wrong}; all lie {far}")
     picture = (options.out or Path("bench/mixture")) / "groups.png"
     modes.plot_mode_weights(measured, picture)

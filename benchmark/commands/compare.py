@@ -1,4 +1,4 @@
-"""The command pdmd compare: its options, and the files that it writes. compare/steps.py does the comparison."""
+"""The command `pdmd compare`: its options, and the files that it writes. compare/steps.py does the comparison."""
 
 from __future__ import annotations
 
@@ -112,9 +112,9 @@ def compare(
         settings |= {"weights": named_files("--weights", weights or []), "fetch": fetch}
         comparison = as_pairs_or_sets(baseline, new, gates, not other_noise, ballots, bool(blind), **settings)
         if not isinstance(comparison, Comparison):
-            _tell_sets(comparison, outputs, out)
+            _write_set_comparison(comparison, outputs, out)
             raise typer.Exit(int(fail_if_undecided))
-        _tell(comparison, outputs)
+        _write_answer(comparison, outputs)
         _write_pages(comparison, [baseline, new], outputs, question)
         if comparison.failed or (fail_if_undecided and comparison.verdict == UNDECIDED):
             raise typer.Exit(1)
@@ -139,13 +139,13 @@ def _accept(baseline: Path, new: Path, reason: str, gates: Path | None, same_noi
 
     accepted = accept(baseline, new, reason, gates, same_noise=same_noise)
     if accepted.comparison:
-        _tell(accepted.comparison, outputs)
+        _write_answer(accepted.comparison, outputs)
     print(visible(f"baseline: {accepted.path} ({accepted.entry['comparison']})"))
     if accepted.anew:
         print(f"from now on, small losses add up from {accepted.anew}")
 
 
-def _tell(comparison: Comparison, outputs: Outputs) -> None:
+def _write_answer(comparison: Comparison, outputs: Outputs) -> None:
     """Print the answer, and write it in the formats that were asked for."""
     from ..compare.render import formats
 
@@ -175,8 +175,8 @@ def _write_pages(comparison: Comparison, sides: list[Path], outputs: Outputs, qu
         print(f"page to vote on: {visible(outputs.blind)} ({visible(about)})")
 
 
-def _tell_sets(sets: SetComparison, outputs: Outputs, out: Path | None) -> None:
-    """`_tell` and `_write_pages` for a comparison of sets."""
+def _write_set_comparison(sets: SetComparison, outputs: Outputs, out: Path | None) -> None:
+    """Print a comparison of sets, and write its page and the formats that were asked for."""
     from ..sets import report
 
     report.show(sets)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -14,7 +14,7 @@ from pdmd.io.csv_file import csv_text
 
 from ..suites import SUITES, Prompt, load_prompts
 
-ENDINGS = {".txt": "text", ".csv": "csv", ".jsonl": "jsonl"}  # of files with a suite's prompts
+FORMAT_BY_SUFFIX = {".txt": "text", ".csv": "csv", ".jsonl": "jsonl"}
 
 
 def prompts(
@@ -32,12 +32,12 @@ def prompts(
     from pdmd.io.files import write_text
 
     check_known(f"no suite {suite!r}", suite, SUITES)
-    check_known(f"--format {format}", format, ENDINGS.values())
-    if out and not format and out.suffix.lower() not in ENDINGS:
-        raise UserError(f"--out {out}: it must end in {', '.join(ENDINGS)}, or add --format")
+    check_known(f"--format {format}", format, FORMAT_BY_SUFFIX.values())
+    if out and not format and out.suffix.lower() not in FORMAT_BY_SUFFIX:
+        raise UserError(f"--out {out}: it must end in {', '.join(FORMAT_BY_SUFFIX)}, or add --format")
     check_known(f"--domain {domain}", domain, SUITES[suite].prompt_files)
     chosen = load_prompts(SUITES[suite], domain).prompts
-    text = as_text(chosen, format or ENDINGS[out.suffix.lower() if out else ".txt"])
+    text = as_text(chosen, format or FORMAT_BY_SUFFIX[out.suffix.lower() if out else ".txt"])
     if out is None:
         print(text, end="")
         return
@@ -56,4 +56,7 @@ def as_text(chosen: Sequence[Prompt], format: str) -> str:
     if format == "jsonl":
         return "".join(json.dumps(row, ensure_ascii=False) + "\n" for row in rows)
     columns = [key for key in rows[0] if key != "tags"]
-    return csv_text([columns, *([row.get(key, "") for key in columns] for row in rows)])
+    table: list[Sequence[Any]] = [columns]
+    for row in rows:
+        table.append([row.get(key, "") for key in columns])
+    return csv_text(table)

@@ -1,4 +1,4 @@
-"""`pdmd reproduce`. What takes long to import is imported inside the function, for the sake of `pdmd --help`."""
+"""The command `pdmd reproduce`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,9 @@ def reproduce(
     set_: Annotated[
         list[str] | None,
         typer.Option(
-            "--set", metavar="KEY=VALUE", help="A setting of every student; lr skips the choice of a rate; repeatable."
+            "--set",
+            metavar="KEY=VALUE",
+            help="A setting of every student; lr skips the learning rate sweep; repeatable.",
         ),
     ] = None,
     runs: Annotated[Path, typer.Option(help="The folder of students and samples.")] = Path("runs/paper"),
@@ -61,9 +63,9 @@ def reproduce(
             print(modes.make(options), flush=True)
         if comparisons:
             # All at once, so that several processes can share the training.
-            rates = prepare([part for name in comparisons for part in TABLES[name].parts], options)
+            learning_rates = prepare([part for name in comparisons for part in TABLES[name].parts], options)
             for name in comparisons:
-                print(make(name, options, rates), flush=True)
+                print(make(name, options, learning_rates), flush=True)
     except Interrupted as stop:
         print(f"interrupted at step {stop}; the same command continues", file=sys.stderr)
         raise typer.Exit(INTERRUPTED) from None

@@ -1,4 +1,15 @@
-"""Networks and optical flow that turn frames into features. Nothing here knows about suites."""
+"""The networks and estimators of optical flow, which turn frames into features. Nothing here knows about suites.
+
+raft.py, dis.py    optical flow, with and without weights
+vbench.py          VBench's own dynamic degree, as a reference
+dino.py, lpips.py  embeddings and perceptual distances
+musiq.py           image quality
+qwen_vl.py         a vision-language model that checks the prompt
+ocr.py             reads text in images
+sprites.py         the built-in world's encoder
+estimators.py      the interfaces of all these
+weights.py         finds, downloads and reads their weights
+"""
 
 from __future__ import annotations
 
@@ -20,7 +31,7 @@ def load(name: str, paths: Mapping[str, Path], device: str = "cpu", fetch: bool 
 
 
 def load_shipped(names: Collection[str | None], device: str) -> dict[str, Any]:
-    """Those of the named networks whose weights come with a package."""
+    """The named networks whose weights come with a package, and so need no download."""
     from .ocr import Ocr
     from .sprites import SpritesEncoder
 

@@ -18,7 +18,7 @@ import numpy as np
 from pdmd.io.checksums import sha256
 
 from .estimators import NETWORK_LOCK, Network, check_images
-from .weights import check, file_of, holding, read
+from .weights import check, file_of, read, weights_errors
 
 if TYPE_CHECKING:
     import torch
@@ -90,8 +90,9 @@ class Dinov2(Network):
         logging.disable_progress_bar()
         config = Dinov2Config(hidden_size=384, num_attention_heads=6, image_size=518)
         tensors = read(self.path, "dinov2").tensors
-        with holding("dinov2", self.path):
-            if (shape := tuple(tensors[POSITIONS].shape)) != (1, 1370, 384):
+        with weights_errors("dinov2", self.path):
+            shape = tuple(tensors[POSITIONS].shape)
+            if shape != (1, 1370, 384):
                 raise ValueError(f"{POSITIONS} has shape {shape}")
             net, info = Dinov2Model.from_pretrained(None, config=config, state_dict=tensors, output_loading_info=True)
             if info["missing_keys"]:
@@ -118,7 +119,7 @@ class Dinov3(Network):
     def __init__(self, weights: Path, device: str = "cpu") -> None:
         file = read(weights, "dinov3")
         self.path, self.digest, self.device = file.path, file.sha256, device
-        with holding("dinov3", file.path):
+        with weights_errors("dinov3", file.path):
             net, self.size = load_dinov3(to_timm(file.tensors))
         self.net = net.to(device)
 

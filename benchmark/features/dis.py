@@ -1,6 +1,6 @@
 """OpenCV's dense inverse search flow (DIS; Kroeger et al., ECCV 2016), set to zero where the frames do not support it.
 
-There are two versions: `Dis1` for the embedded world and for old results, `Dis` for everything else.
+There are two versions: `Dis1` for the built-in world and for old results, `Dis` for everything else.
 reports/speed/README.md has the errors of both.
 """
 
@@ -26,14 +26,14 @@ LUMA = np.array([0.299, 0.587, 0.114], np.float32)  # Rec. 601
 #: Of dis-2.
 SIZE = 240  # pixels: the short side is less
 WINDOW = 3  # pixels a side: where the squared errors of moving and of standing still are compared
-TIMES = 1.2  # how much smaller the error of moving has to be. With 2, half of a slow motion is lost
+ERROR_RATIO = 1.2  # how much smaller the error of moving has to be. With 2, half of a slow motion is lost
 ROUNDING = 0.5  # squared grey levels: the error of moving that is always allowed
-FLAT = 1  # squared grey levels a pixel: the mean squared slope of a flat place. It may still move by under a pixel
+FLAT = 1  # squared grey levels a pixel: the mean squared slope of a flat region. It may still move by under a pixel
 SLOPE_WINDOW = 7  # pixels a side: where the slope is averaged
 COMPRESSION = 1  # squared grey levels: the error of moving in a clip without grain. What is above it is grain
-FLAT_GRAIN = 16  # times the grain: a place with a smaller mean squared slope is flat, and its flow is unknown
-SLACK = 2  # times the grain: by how much the error of moving may be larger on such a place
-LEAST = 1e-3  # keeps a division finite
+FLAT_GRAIN = 16  # times the grain: a region with a smaller mean squared slope is flat, and its flow is unknown
+SLACK = 2  # times the grain: by how much the error of moving may be larger on such a region
+EPSILON = 1e-3  # keeps a division finite
 
 
 class Dis(Estimator):
@@ -41,7 +41,7 @@ class Dis(Estimator):
 
     1. Halve the frames until their short side is under SIZE pixels.
     2. Compute DIS from each frame to the next.
-    3. DIS cannot know the flow of a flat place: give it the flow of its surroundings. Otherwise a clear sky seems to
+    3. DIS cannot know the flow of a flat region: give it the flow of its surroundings. Otherwise a clear sky seems to
        race, and so does film grain on whatever is flatter than the grain.
     4. Set the flow to zero where moving explains the picture no better than standing still. Otherwise the ground around
        an object moves with it.
@@ -62,7 +62,7 @@ class Dis(Estimator):
             "patch_size": PATCH_SIZE,
             "patch_stride": PATCH_STRIDE,
             "window": WINDOW,
-            "times": TIMES,
+            "times": ERROR_RATIO,
             "rounding": ROUNDING,
             "flat": FLAT,
             "slope_window": SLOPE_WINDOW,
@@ -72,28 +72,29 @@ class Dis(Estimator):
         }
 
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1) -> Iterator[PairFlow]:
-        """See FlowEstimator. The flow over several frames is the way of a point through the flows between them."""
+        """The flow between consecutive frames, and between every `interval`-th frame. The flow over several frames
+        follows each point through the flows between them."""
         height, width, frames = with_size(frames)
         if min(height, width) < MIN_SIDE:
             yield from Dis1().pairs(frames, interval)
             return
         dis = inverse_search()
         before: np.ndarray | None = None
-        way: np.ndarray | None = None
+        path: np.ndarray | None = None
         for number, frame in enumerate(frames):
             after = halved(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY))
             if before is not None:
                 step = supported(dis.calc(before, after, None), before, after)
-                way = step if way is None else way + warp(step, way, cv2.INTER_LINEAR)
-                size = np.divide(frame.shape[1::-1], after.shape[::-1], dtype=np.float32)  # in pixels of the frame
-                size = np.tile(size, (after.shape[1], 1))  # NumPy is slow on short last axes
-                flow = step * size
+                path = step if path is None else path + warp(step, path, cv2.INTER_LINEAR)
+                scale = np.divide(frame.shape[1::-1], after.shape[::-1], dtype=np.float32)  # in pixels of the frame
+                scale = np.tile(scale, (after.shape[1], 1))  # NumPy is slow on short last axes
+                flow = step * scale
                 yield PairFlow(flow, flow)
                 if number % interval == 0:
                     if interval > 1:
-                        flow = way * size
+                        flow = path * scale
                         yield PairFlow(flow, flow, interval)
-                    way = None
+                    path = None
             before = after
 
 
@@ -105,28 +106,33 @@ def halved(grey: np.ndarray) -> np.ndarray:
 
 
 def supported(flow: np.ndarray, before: np.ndarray, after: np.ndarray) -> np.ndarray:
-    """The flow (H, W, 2) from one picture to the next, by steps 3 and 4 of `Dis`."""
+    """Correct the flow (H, W, 2) between two pictures: flat regions get the flow of their surroundings, and flow that
+    explains the picture no better than standing still becomes zero."""
     start, end = before.astype(np.float32), after.astype(np.float32)
     still = squared(end - start, WINDOW)
-    off = difference(flow, start, end)
-    rest = squared(off - cv2.blur(off, (WINDOW, WINDOW)), WINDOW)  # without flicker, which is smoother than grain
-    noisy = 2 * np.count_nonzero(rest > COMPRESSION) >= rest.size  # else the median is less, and takes time
-    grain = max(0.0, median(rest) - COMPRESSION) if noisy else 0.0
+    residual = difference(flow, start, end)
+    grain_error = squared(
+        residual - cv2.blur(residual, (WINDOW, WINDOW)), WINDOW
+    )  # without flicker, which is smoother than grain
+    noisy = (
+        2 * np.count_nonzero(grain_error > COMPRESSION) >= grain_error.size
+    )  # else the median is less, and takes time
+    grain = max(0.0, median(grain_error) - COMPRESSION) if noisy else 0.0
     across, down = (squared(cv2.Scharr(start, -1, x, 1 - x, scale=1 / 32), SLOPE_WINDOW) for x in (1, 0))
     slope = across + down
-    drowned = slope < FLAT_GRAIN * grain
-    known = ~drowned & ((slope > FLAT) | (magnitude(flow) < 1))
+    below_grain = slope < FLAT_GRAIN * grain
+    known = ~below_grain & ((slope > FLAT) | (magnitude(flow) < 1))
     if not known.all():
         flow = filled(flow, known)
-        off = difference(flow, start, end)
+        residual = difference(flow, start, end)
     allowed = still + ROUNDING
     if grain:
-        allowed = allowed + SLACK * grain * drowned
-    return flow * twice(TIMES * squared(off, WINDOW) <= allowed)
+        allowed = allowed + SLACK * grain * below_grain
+    return flow * two_channels(ERROR_RATIO * squared(residual, WINDOW) <= allowed)
 
 
-def twice(share: np.ndarray) -> np.ndarray:
-    """A number or truth for each place (H, W), as float32 for both parts of a flow (H, W, 2)."""
+def two_channels(share: np.ndarray) -> np.ndarray:
+    """A number or boolean for each pixel (H, W), as float32 for both components of a flow (H, W, 2)."""
     return cv2.merge([share.astype(np.float32)] * 2)
 
 
@@ -150,16 +156,16 @@ def filled(flow: np.ndarray, known: np.ndarray) -> np.ndarray:
     """The flow (H, W, 2), interpolated where it is not `known`: by the push-pull algorithm of Gortler et al. (The
     Lumigraph, 1996), from ever smaller pictures."""
     shares: list[Any] = [known.astype(np.float32)]
-    sums: list[Any] = [flow * twice(known)]
+    sums: list[Any] = [flow * two_channels(known)]
     while min(shares[-1].shape) > 4:
         shares.append(cv2.pyrDown(shares[-1]))
         sums.append(cv2.pyrDown(sums[-1]))
-    whole = sums[-1] / twice(np.maximum(shares[-1], LEAST))
-    for share, part in zip(shares[-2::-1], sums[-2::-1], strict=True):
-        whole = cv2.resize(whole, share.shape[::-1], interpolation=cv2.INTER_LINEAR)
-        whole *= twice(1 - share)
-        whole += part
-    return whole
+    estimate = sums[-1] / two_channels(np.maximum(shares[-1], EPSILON))
+    for share, weighted_flow in zip(shares[-2::-1], sums[-2::-1], strict=True):
+        estimate = cv2.resize(estimate, share.shape[::-1], interpolation=cv2.INTER_LINEAR)
+        estimate *= two_channels(1 - share)
+        estimate += weighted_flow
+    return estimate
 
 
 class Dis1(Estimator):
@@ -224,8 +230,8 @@ def between(before: np.ndarray, after: np.ndarray, dis: Any) -> np.ndarray:
     """The flow (H, W, 2) from one frame, uint8 (H, W, 3), to another, in pixels."""
     factor = upscale_factor(*before.shape[:2])
     start, end = (cv2.cvtColor(upscale(frame, factor), cv2.COLOR_RGB2GRAY) for frame in (before, after))
-    there, back = (shrink(dis.calc(*pair, None), factor) for pair in ((start, end), (end, start)))
-    return agreed(there, back, before @ LUMA, after @ LUMA)
+    forward, backward = (shrink(dis.calc(*pair, None), factor) for pair in ((start, end), (end, start)))
+    return consistent_flow(forward, backward, before @ LUMA, after @ LUMA)
 
 
 def shrink(flow: np.ndarray, factor: int) -> np.ndarray:
@@ -235,15 +241,16 @@ def shrink(flow: np.ndarray, factor: int) -> np.ndarray:
     return cv2.resize(flow, None, fx=1 / factor, fy=1 / factor, interpolation=cv2.INTER_AREA) / factor
 
 
-def agreed(there: np.ndarray, back: np.ndarray, luma0: np.ndarray, luma1: np.ndarray) -> np.ndarray:
-    """The forward flow, set to zero where evidence or agreement is missing (steps 2 and 3 of `Dis1`).
+def consistent_flow(forward: np.ndarray, backward: np.ndarray, luma0: np.ndarray, luma1: np.ndarray) -> np.ndarray:
+    """The forward flow, set to zero where evidence or agreement is missing.
 
-    `there` and `back` are the flows from frame 0 to 1 and from 1 to 0, (H, W, 2) in pixels; luma is float32 (H, W).
+    `forward` and `backward` are the flows from frame 0 to 1 and from 1 to 0, (H, W, 2) in pixels. The lumas are float32
+    (H, W).
     """
-    there = there * evident(there, luma0, luma1)[..., None]
-    back = back * evident(back, luma1, luma0)[..., None]
-    error = np.linalg.norm(there + warp(back, there, cv2.INTER_LINEAR), axis=-1)
-    return there * (error < AGREEMENT * np.linalg.norm(there, axis=-1))[..., None]
+    forward = forward * evident(forward, luma0, luma1)[..., None]
+    backward = backward * evident(backward, luma1, luma0)[..., None]
+    error = np.linalg.norm(forward + warp(backward, forward, cv2.INTER_LINEAR), axis=-1)
+    return forward * (error < AGREEMENT * np.linalg.norm(forward, axis=-1))[..., None]
 
 
 def evident(flow: np.ndarray, luma0: np.ndarray, luma1: np.ndarray) -> np.ndarray:

@@ -14,7 +14,7 @@ import numpy as np
 
 from ..metrics.common.inputs import PairFlow
 
-#: A network holds it while it runs, since it uses all cores, or the GPU. Clips are read and compared meanwhile.
+#: A network holds this lock while it runs, since it uses all cores or the GPU. Other threads decode clips meanwhile.
 NETWORK_LOCK = Lock()
 #: Pixels. RAFT's correlation pyramid degenerates if a side is shorter.
 MIN_SIDE = 128
@@ -37,16 +37,17 @@ class Estimator(Protocol):
 class Network(Estimator):
     """An estimator with weights: their `path`, their sha256 (`digest`), and the `device` that it runs on.
 
-    A network of SOURCES (weights.py) is made by Class(path, device), which raises UserError if the weights are not its
-    own. It needs `label` and `provenance`, and a method for its metric, which a row of metric_table.py calls. Several
-    threads call that method at once, so it holds NETWORK_LOCK while the network runs."""
+    A network in SOURCES (weights.py) is constructed as Class(path, device), which raises UserError for the weights of
+    another network. It needs `label`, `provenance` and a method that its metric calls. Several threads call that method
+    at once, so the method holds NETWORK_LOCK while the network runs.
+    """
 
     path: Path
     digest: str
     device: str
 
     def record(self, name: str, **facts: Any) -> dict[str, Any]:
-        """Its provenance: what every network says, and these facts."""
+        """The network's provenance: its name, weights and device, with these further facts."""
         return {"name": name, "weights": str(self.path), "sha256": self.digest, "device": self.device, **facts}
 
 
@@ -79,9 +80,9 @@ class FlowEstimator(Estimator, Protocol):
 
 def with_size(frames: Iterable[np.ndarray]) -> tuple[int, int, Iterator[np.ndarray]]:
     """The height and width of a clip's frames, and all frames."""
-    reading = iter(frames)
-    first = next(reading)
-    return first.shape[0], first.shape[1], chain([first], reading)
+    iterator = iter(frames)
+    first = next(iterator)
+    return first.shape[0], first.shape[1], chain([first], iterator)
 
 
 def upscale_factor(height: int, width: int) -> int:

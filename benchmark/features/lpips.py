@@ -18,7 +18,7 @@ import numpy as np
 import torch
 
 from .estimators import NETWORK_LOCK, Network, check_images
-from .weights import check, holding, read
+from .weights import check, read, weights_errors
 
 VERSION = "0.1"
 TRUNKS = {"alex": "AlexNet", "vgg": "VGG-16"}
@@ -39,8 +39,10 @@ def load_network(trunk: str, tensors: Mapping[str, torch.Tensor]) -> lpips.LPIPS
     net.load_state_dict(torch.load(heads, map_location="cpu", weights_only=True), strict=False, assign=True)
     names = {f"features.{name.split('.', 1)[1]}": name for name in net.net.state_dict()}  # slice1.0.bias: features.0
     convolutions = {name: t for name, t in tensors.items() if not name.startswith("classifier.")}
-    check(convolutions, {name: net.net.state_dict()[own] for name, own in names.items()})
-    net.net.load_state_dict({own: convolutions[name].float() for name, own in names.items()}, assign=True)
+    check(convolutions, {name: net.net.state_dict()[package_name] for name, package_name in names.items()})
+    net.net.load_state_dict(
+        {package_name: convolutions[name].float() for name, package_name in names.items()}, assign=True
+    )
     return net.eval().requires_grad_(False)
 
 
@@ -52,7 +54,7 @@ class Lpips(Network):
         self.path, self.digest, self.device = weights.path, weights.sha256, device
         first = weights.tensors.get("features.0.weight")
         self.trunk = "vgg" if first is not None and first.shape[-1] == 3 else "alex"
-        with holding("lpips_trunk", weights.path):
+        with weights_errors("lpips_trunk", weights.path):
             net = load_network(self.trunk, weights.tensors)
         self.net = net.to(device)
 

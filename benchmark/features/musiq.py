@@ -20,16 +20,16 @@ from torch.nn import functional as F
 from pdmd.media import Frames
 
 from .estimators import NETWORK_LOCK, Network, check_images
-from .weights import check, holding, read
+from .weights import check, read, weights_errors
 
 PREFIX = "opt/target/"  # of the network's tensors in the file; others belong to the optimiser
-PATCH, GRID = 32, 10  # pixels of a patch's side; places of a side that have an embedding of their own
+PATCH, GRID = 32, 10  # pixels of a patch's side; positions along a side that have an embedding of their own
 SIZES = 224, 384  # pixels of the longer side; the third size is the image's own
 LONGEST = 512  # pixels: VBench first shrinks larger frames
 WIDTH, HEADS, BLOCKS, HIDDEN = 384, 6, 14, 1152
 BATCH = 8  # frames
 #: Shapes of the tensors outside the transformer's blocks, and inside one.
-OUTSIDE = {
+OUTER_SHAPES = {
     "conv_root/kernel": (7, 7, 3, 64),
     "block1/unit1/conv1/kernel": (1, 1, 64, 64),
     "block1/unit1/conv2/kernel": (3, 3, 64, 64),
@@ -49,7 +49,7 @@ OUTSIDE = {
     "head/bias": (1,),
 }
 ATTENTION, MLP = "MultiHeadDotProductAttention_1", "MlpBlock_3"
-INSIDE = {
+BLOCK_SHAPES = {
     **{f"LayerNorm_{k}/{part}": (WIDTH,) for k in (0, 2) for part in ("scale", "bias")},
     **{f"{ATTENTION}/{part}/kernel": (WIDTH, HEADS, WIDTH // HEADS) for part in ("query", "key", "value")},
     **{f"{ATTENTION}/{part}/bias": (HEADS, WIDTH // HEADS) for part in ("query", "key", "value")},
@@ -60,22 +60,22 @@ INSIDE = {
     f"{MLP}/Dense_1/kernel": (HIDDEN, WIDTH),
     f"{MLP}/Dense_1/bias": (WIDTH,),
 }
-SHAPES = OUTSIDE | {
-    f"Transformer/encoderblock_{i}/{name}": shape for i in range(BLOCKS) for name, shape in INSIDE.items()
+SHAPES = OUTER_SHAPES | {
+    f"Transformer/encoderblock_{i}/{name}": shape for i in range(BLOCKS) for name, shape in BLOCK_SHAPES.items()
 }
 
 
 def prepared(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
     """The network's tensors by name, with convolutions standardised and in torch's order. Raises ValueError if they are
     not MUSIQ's."""
-    own = {name.removeprefix(PREFIX): t.float() for name, t in tensors.items() if name.startswith(PREFIX)}
+    state = {name.removeprefix(PREFIX): t.float() for name, t in tensors.items() if name.startswith(PREFIX)}
     with torch.device("meta"):
-        check(own, {name: torch.empty(shape) for name, shape in SHAPES.items()})
-    for name in [name for name in own if "conv" in name]:
-        kernel = own[name].permute(3, 2, 0, 1)
+        check(state, {name: torch.empty(shape) for name, shape in SHAPES.items()})
+    for name in [name for name in state if "conv" in name]:
+        kernel = state[name].permute(3, 2, 0, 1)
         centred = kernel - kernel.mean((1, 2, 3), keepdim=True)
-        own[name] = centred / (centred.std((1, 2, 3), keepdim=True) + 1e-5)
-    return own
+        state[name] = centred / (centred.std((1, 2, 3), keepdim=True) + 1e-5)
+    return state
 
 
 def shrunk(pixels: Tensor) -> Tensor:
@@ -88,10 +88,10 @@ def shrunk(pixels: Tensor) -> Tensor:
 
 
 def patches(images: Tensor) -> tuple[Tensor, Tensor, Tensor]:
-    """Patches (n, t, 3, PATCH, PATCH) of images (n, 3, H, W) at all sizes, with the place (t,) and the size (t,) that
-    each comes from. Images are padded with zeros around."""
+    """Patches (n, t, 3, PATCH, PATCH) of images (n, 3, H, W) at all sizes, with the position (t,) and the size (t,)
+    that each comes from. Images are padded with zeros on all sides."""
     height, width = images.shape[2:]
-    parts, places, sizes = [], [], []
+    by_size, positions, sizes = [], [], []
     for k, longer in enumerate((*SIZES, max(height, width))):
         ratio = longer / max(height, width)
         h, w = round(height * ratio), round(width * ratio)
@@ -100,11 +100,11 @@ def patches(images: Tensor) -> tuple[Tensor, Tensor, Tensor]:
         down, right = rows * PATCH - h, columns * PATCH - w
         padded = F.pad(scaled, (right // 2, right - right // 2, down // 2, down - down // 2))
         cut = padded.unfold(2, PATCH, PATCH).unfold(3, PATCH, PATCH)  # (n, 3, rows, columns, PATCH, PATCH)
-        parts.append(cut.permute(0, 2, 3, 1, 4, 5).flatten(1, 2))
+        by_size.append(cut.permute(0, 2, 3, 1, 4, 5).flatten(1, 2))
         y, x = (torch.arange(count) * GRID // count for count in (rows, columns))
-        places.append((y[:, None] * GRID + x).flatten())
+        positions.append((y[:, None] * GRID + x).flatten())
         sizes.append(torch.full((rows * columns,), k))
-    return torch.cat(parts, 1), torch.cat(places), torch.cat(sizes)
+    return torch.cat(by_size, 1), torch.cat(positions), torch.cat(sizes)
 
 
 class Musiq(Network):
@@ -113,7 +113,7 @@ class Musiq(Network):
     def __init__(self, weights: Path, device: str = "cpu") -> None:
         file = read(weights, "musiq")
         self.path, self.digest, self.device = file.path, file.sha256, device
-        with holding("musiq", file.path):
+        with weights_errors("musiq", file.path):
             tensors = prepared(file.tensors)
         self.tensors = {name: tensor.to(device) for name, tensor in tensors.items()}
 
@@ -127,8 +127,8 @@ class Musiq(Network):
     def quality(self, frames: Frames) -> float:
         """The mean quality of frames by VBench's scale: mostly between 0 and 1. They are read once, BATCH at a time.
         Raises ValueError if it is not finite."""
-        scores, reading = [], iter(frames)
-        while batch := [*islice(reading, BATCH)]:
+        scores, iterator = [], iter(frames)
+        while batch := [*islice(iterator, BATCH)]:
             pixels = torch.from_numpy(check_images(np.stack(batch))).permute(0, 3, 1, 2)
             with NETWORK_LOCK:
                 scores.append(self.scores(shrunk(pixels.to(self.device).float()) / 127.5 - 1))
@@ -140,9 +140,9 @@ class Musiq(Network):
     def scores(self, images: Tensor) -> Tensor:
         """Opinion scores (n,), from 0 to 100, of images (n, 3, H, W) in [-1, 1]."""
         w = self.tensors
-        seen, places, sizes = patches(images)
-        x = self._linear(self._embed(seen.flatten(0, 1)), "embedding").unflatten(0, seen.shape[:2])
-        x = x + w["Transformer/posembed_input/pos_embedding"][0, places]
+        all_patches, positions, sizes = patches(images)
+        x = self._linear(self._embed(all_patches.flatten(0, 1)), "embedding").unflatten(0, all_patches.shape[:2])
+        x = x + w["Transformer/posembed_input/pos_embedding"][0, positions]
         x = x + w["Transformer/scaleembed_input/scale_embedding"][0, sizes]
         x = torch.cat([w["Transformer/cls"].expand(len(x), 1, -1), x], dim=1)
         for i in range(BLOCKS):

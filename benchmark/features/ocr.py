@@ -1,4 +1,7 @@
-"""PP-OCRv6, which finds and reads the text in an image. It runs in rapidocr, whose package has the weights."""
+"""PP-OCRv6, which finds and reads the text in an image. It runs in rapidocr, whose package has the weights.
+
+Only the suite `text` needs rapidocr and onnxruntime, so they are imported when the first image is read.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +30,11 @@ class Ocr(Estimator):
 
     @cached_property
     def characters(self) -> frozenset[str]:
-        """All characters that it can read."""
+        """All characters that the model can read."""
         word = cv2.putText(
             np.full((64, 256, 3), 255, np.uint8), "word", (60, 44), cv2.FONT_HERSHEY_DUPLEX, 1.5, (0,) * 3
         )
-        self.engine(word)  # loads the part that knows them
+        self.engine(word)  # loads the recogniser, which lists them
         return frozenset(self.engine.text_rec.postprocess_op.character)
 
     def label(self, height: int, width: int) -> str:

@@ -25,15 +25,15 @@ from pdmd.io.files import parse_json
 from pdmd.media import Frames
 
 from .estimators import NETWORK_LOCK, Network
-from .weights import holding
+from .weights import weights_errors
 
 QUESTION = 'Does this figure show "{}"? Please answer Yes or No.'
 ANSWER = "Yes"  # as the first word of an answer; " Yes" is another token
 #: Raise the version with every change to what the model sees or is asked.
 VERSION = "vqa-1"
 FPS = 8  # frames a second that the model sees of a clip
-FRAMES = 4, 768  # the fewest and the most
-FRAME_PIXELS = 128 * 28 * 28, 360 * 420  # the fewest and the most of a clip's frame
+FRAMES = 4, 768  # the minimum and maximum
+FRAME_PIXELS = 128 * 28 * 28, 360 * 420  # the minimum and maximum for a clip's frame
 #: (model_type, width of the language model) -> name. Others are named by both.
 MODELS = {
     ("qwen2_5_vl", 3584): "Qwen2.5-VL-7B",
@@ -57,7 +57,7 @@ class QwenVL(Network):
 
     def __init__(self, folder: Path, device: str = "cpu") -> None:
         self.path, self.device = folder, device
-        with holding("qwen_vl", folder):
+        with weights_errors("qwen_vl", folder):
             self.name = model_name(folder)
             self.processor, self.yes = load_processor(folder)
             self.digest = folder_digest(folder)
@@ -79,7 +79,7 @@ class QwenVL(Network):
         from transformers.utils import logging
 
         logging.disable_progress_bar()
-        with holding("qwen_vl", self.path):
+        with weights_errors("qwen_vl", self.path):
             net, info = AutoModelForImageTextToText.from_pretrained(
                 self.path, dtype="auto", local_files_only=True, use_safetensors=True, output_loading_info=True
             )
@@ -113,8 +113,8 @@ class QwenVL(Network):
         return probability
 
     def inputs(self, text: str, frames: Frames, fps: float | Fraction | None = None) -> Any:
-        """What the model gets: the question, and an image whole, or some frames of a clip. Only these are held, at the
-        size that the model sees."""
+        """The model's inputs: the question, with the image or with some frames of the clip. Only these frames are kept
+        in memory, at the size that the model sees."""
         kind = "image" if len(frames) < 2 else "video"
         text = re.sub(r"<(?=\|)", "< ", text)  # so that a prompt cannot hold a control token
         content = [{"type": kind}, {"type": "text", "text": QUESTION.format(text)}]
@@ -124,10 +124,10 @@ class QwenVL(Network):
         if kind == "image":
             (image,) = frames
             return self.processor(text=[question], images=[image.copy()], return_tensors="pt")
-        at = moments(len(frames), fps).tolist()
-        record = {"total_num_frames": len(frames), "fps": float(fps or FPS), "frames_indices": at}
+        indices = moments(len(frames), fps).tolist()
+        record = {"total_num_frames": len(frames), "fps": float(fps or FPS), "frames_indices": indices}
         settings = {"do_resize": False, "do_sample_frames": False, "video_metadata": [record]}
-        wanted = set(at)
+        wanted = set(indices)
         videos = [torch.stack([self._resized(frame) for i, frame in enumerate(frames) if i in wanted])]
         return self.processor(text=[question], videos=videos, videos_kwargs=settings, return_tensors="pt")
 
@@ -135,8 +135,10 @@ class QwenVL(Network):
         """A frame uint8 (H, W, 3) at the size that the model sees, uint8 (3, h, w)."""
         from transformers.models.qwen2_vl.image_processing_qwen2_vl import smart_resize
 
-        video, (least, most) = self.processor.video_processor, FRAME_PIXELS
-        size = smart_resize(*frame.shape[:2], video.patch_size * video.merge_size, min_pixels=least, max_pixels=most)
+        video, (min_pixels, max_pixels) = self.processor.video_processor, FRAME_PIXELS
+        size = smart_resize(
+            *frame.shape[:2], video.patch_size * video.merge_size, min_pixels=min_pixels, max_pixels=max_pixels
+        )
         pixels = torch.from_numpy(frame.copy()).permute(2, 0, 1)
         return tvf.resize(pixels, list(size), interpolation=InterpolationMode.BICUBIC, antialias=True)
 

@@ -31,12 +31,12 @@ from pdmd.errors import UserError
 
 from ..metrics.common.inputs import PairFlow
 from .estimators import NETWORK_LOCK, Network, upscale, upscale_factor, upscale_label
-from .weights import SOURCES, WeightsFile, check, holding, read
+from .weights import SOURCES, WeightsFile, check, read, weights_errors
 
 ITERATIONS = 20
 CONTEXT = 128  # channels of the context encoder's output beside the hidden state's
 BATCH_BYTES = 2**30  # target for the pairs that run together; a single pair may need more
-ON_GPU = 4  # times that much on a GPU, which is quick only if it has much to do at once
+GPU_BATCH_FACTOR = 4  # a GPU is fast only with larger batches
 CELL_BYTES = 40_000  # of activations per pair and 8 x 8 cell, without the correlation volumes; measured
 RAFT_THINGS_SHA256 = "fcfa4125d6418f4de95d84aec20a3c5f4e205101715a79f193243c186ac9a7e1"
 
@@ -92,7 +92,7 @@ def load_weights(path: Path) -> tuple[WeightsFile, str]:
         expected = raft_large(weights=None).state_dict()
     counters = {n: torch.zeros((), dtype=torch.int64) for n in expected if n.endswith("num_batches_tracked")}
     tensors = counters | tensors
-    with holding("raft", weights.path):
+    with weights_errors("raft", weights.path):
         check(tensors, expected)
     return replace(weights, tensors={name: t.to(expected[name].dtype) for name, t in tensors.items()}), training
 
@@ -153,46 +153,52 @@ class Raft(Network):
         return self.record("raft_large", training=self.training, iterations=ITERATIONS)
 
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1) -> Iterator[PairFlow]:
-        """See FlowEstimator. Pairs come in the order of their later frame, then of their earlier one, in batches of
-        about BATCH_BYTES."""
-        seen, features, contexts = dict[int, np.ndarray](), Encoded(), Encoded()
-        waiting, batch = list[tuple[int, int]](), 0
+        """The flow between consecutive frames, and between every `interval`-th frame. Pairs run in batches of about
+        BATCH_BYTES, ordered by their later frame and then by their earlier frame."""
+        frame_buffer, features, contexts = dict[int, np.ndarray](), Encoded(), Encoded()
+        pending, batch = list[tuple[int, int]](), 0
         for j, frame in enumerate(frames):
             if not batch:
                 height, width = frame.shape[:2]
-                batch = batch_size(height, width, ON_GPU if self.device.startswith("cuda") else 1)
-            seen[j] = frame
+                batch = batch_size(height, width, GPU_BATCH_FACTOR if self.device.startswith("cuda") else 1)
+            frame_buffer[j] = frame
             if j:
-                waiting += sorted({(j - 1, j)} | ({(j - interval, j)} if j % interval == 0 else set()))
-            while len(waiting) >= batch:
-                yield from self._flows(waiting[:batch], seen, features, contexts)
-                waiting = waiting[batch:]
-                for i in seen.keys() - {i for pair in waiting for i in pair} - {j, j // interval * interval}:
-                    del seen[i]
+                pending += sorted({(j - 1, j)} | ({(j - interval, j)} if j % interval == 0 else set()))
+            while len(pending) >= batch:
+                yield from self._flows(pending[:batch], frame_buffer, features, contexts)
+                pending = pending[batch:]
+                for i in frame_buffer.keys() - {i for pair in pending for i in pair} - {j, j // interval * interval}:
+                    del frame_buffer[i]
                     features.pop(i, None)
                     contexts.pop(i, None)
-        if waiting:
-            yield from self._flows(waiting, seen, features, contexts)
+        if pending:
+            yield from self._flows(pending, frame_buffer, features, contexts)
 
     def _flows(
-        self, pairs: Sequence[tuple[int, int]], seen: Mapping[int, np.ndarray], features: Encoded, contexts: Encoded
+        self,
+        pairs: Sequence[tuple[int, int]],
+        frame_buffer: Mapping[int, np.ndarray],
+        features: Encoded,
+        contexts: Encoded,
     ) -> list[PairFlow]:
         """The flow of these pairs, which run together. Each frame passes each encoder once."""
         firsts, seconds = zip(*pairs, strict=True)
-        height, width = seen[firsts[0]].shape[:2]
+        height, width = frame_buffer[firsts[0]].shape[:2]
         factor = upscale_factor(height, width)
         left, right, top, bottom = padding(height * factor, width * factor)
         encoders = (self.net.feature_encoder, features, firsts + seconds), (self.net.context_encoder, contexts, firsts)
         with NETWORK_LOCK:
             for encoder, encoded, numbers in encoders:
                 if new := sorted(set(numbers) - set(encoded)):
-                    pixels = prepared([seen[i] for i in new]).to(self.device)
+                    pixels = prepared([frame_buffer[i] for i in new]).to(self.device)
                     encoded.update(zip(new, map(torch.clone, encoder(pixels)), strict=True))
             parts = (features, firsts), (features, seconds), (contexts, firsts)
             flows = self.flow(*(torch.stack([encoded[i] for i in numbers]) for encoded, numbers in parts))
             padded = flows.permute(0, 2, 3, 1).cpu().numpy() / factor
         inner = padded[:, top : padded.shape[1] - bottom, left : padded.shape[2] - right]
-        return [PairFlow(flow, whole, j - i) for flow, whole, (i, j) in zip(inner, padded, pairs, strict=True)]
+        return [
+            PairFlow(flow, padded_flow, j - i) for flow, padded_flow, (i, j) in zip(inner, padded, pairs, strict=True)
+        ]
 
     def flow(self, features0: torch.Tensor, features1: torch.Tensor, contexts: torch.Tensor) -> torch.Tensor:
         """Flow (n, 2, H, W) in pixels from frame 0 to frame 1: torchvision's RAFT.forward after its encoders, upsampled
@@ -211,17 +217,17 @@ class Raft(Network):
         for _ in range(ITERATIONS):
             correlation = net.corr_block.index_pyramid(centroids_coords=x)
             motion = net.update_block.motion_encoder(x - grid, correlation)
-            for gru, part in zip(self.grus, fixed, strict=True):
-                hidden = gru.step(hidden, motion, part)
+            for gru, context_term in zip(self.grus, fixed, strict=True):
+                hidden = gru.step(hidden, motion, context_term)
             x = x + net.update_block.flow_head(hidden)
         return upsample_flow(flow=x - grid, up_mask=net.mask_predictor(hidden))
 
 
-def batch_size(height: int, width: int, times: int = 1) -> int:
-    """How many pairs of such frames run together in so many times BATCH_BYTES."""
+def batch_size(height: int, width: int, memory_factor: int = 1) -> int:
+    """How many pairs of such frames fit into `memory_factor` times BATCH_BYTES."""
     factor = upscale_factor(height, width)
     cells = -(-height * factor // 8) * -(-width * factor // 8)
-    return max(1, times * BATCH_BYTES // (cells * (CELL_BYTES + 4 * cells * 4 // 3)))
+    return max(1, memory_factor * BATCH_BYTES // (cells * (CELL_BYTES + 4 * cells * 4 // 3)))
 
 
 def prepared(frames: Sequence[np.ndarray]) -> torch.Tensor:

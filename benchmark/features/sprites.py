@@ -1,7 +1,8 @@
-"""The embedded world's own encoder (pdmd/sprites/frame_encoder.py), behind `sprites_similarity`, `sprites_distance` and
+"""The built-in world's encoder (pdmd/sprites/frame_encoder.py), behind `sprites_similarity`, `sprites_distance` and
 `frechet_sprites`. Its weights come with the package.
 
-torch is imported for the first clip of that world, so that other clips do without it."""
+torch is imported only when a sample of that world is measured.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 
     from pdmd.sprites.frame_encoder import Encoder
 
-MOMENTS = 5  # frames of a clip that are embedded
+EMBEDDED_FRAMES = 5  # frames of a clip that are embedded
 
 
 class SpritesEncoder(Network):
@@ -59,7 +60,8 @@ class SpritesEncoder(Network):
             return F.normalize(self.net(self._pixels(images)), dim=-1).cpu().numpy()
 
     def distances(self, images: np.ndarray) -> np.ndarray:
-        """Symmetric float64 (n, n) with a zero diagonal, from images uint8 (n, H, W, 3); see `Encoder.distances`."""
+        """The perceptual distances of all pairs of images uint8 (n, H, W, 3): symmetric float64 (n, n), zero
+        diagonal."""
         with NETWORK_LOCK:
             return self.net.distances(self._pixels(images)).cpu().numpy()
 
@@ -71,10 +73,10 @@ class SpritesEncoder(Network):
         """
         from pdmd.sprites.frame_encoder import PLACES
 
-        at = np.linspace(0, len(frames) - 1, MOMENTS).round().astype(int)
-        shown, place = np.unique(at, return_inverse=True)
+        indices = np.linspace(0, len(frames) - 1, EMBEDDED_FRAMES).round().astype(int)
+        distinct, inverse = np.unique(indices, return_inverse=True)
         with NETWORK_LOCK:
-            z = self.net(self._pixels(frames[shown]))
+            z = self.net(self._pixels(frames[distinct]))
             damages = self.net.read(z)[1][:, PLACES:]
-        y = np.concatenate([z.cpu().numpy(), damages.cpu().numpy()], axis=1)[place]
+        y = np.concatenate([z.cpu().numpy(), damages.cpu().numpy()], axis=1)[inverse]
         return np.concatenate([y.mean(0), y[4] - y[0], y[2] - (y[0] + y[4]) / 2])

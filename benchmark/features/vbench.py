@@ -1,4 +1,4 @@
-"""Dynamic degree by VBench's own class, to check the benchmark's implementation (`dynamic` in metrics.py).
+"""Dynamic degree by VBench's own class, to check the benchmark's implementation (metrics/dynamic_degree.py).
 
 VBench 0.1.5 does everything itself: it decodes the file with OpenCV, chooses the frames, runs its copy of RAFT and
 decides. Two things to know:

@@ -36,15 +36,16 @@ TORCH_HUB_URL = "https://download.pytorch.org/models/"
 class WeightsSource:
     """One network and its default weights.
 
-    name, what     what errors call it, and its default size
-    network        its class, in a module of this folder (estimators.py says what it needs)
-    size           of the download, in words
-    required       whether a run with --fetch ends if it cannot be downloaded: the paper's metrics need it
-    accepted       the files that can be used
-    torch_file     the weights in torch hub's cache, from torch's server
-    url            where they come from instead
-    repositories   of Hugging Face that have them; only the first is ever downloaded
-    whole          whether the network needs all files of a repository
+    name           the network's name in error messages
+    what           the name of its default variant, such as "DINOv3 ViT-L/16"
+    network        its class, as MODULE:CLASS in this folder
+    size           the size of the download, in words
+    required       whether a failed download ends a run with --fetch, because the paper's metrics need the network
+    accepted       the files that can be used, in words
+    torch_file     the name of the weights on torch's server and in torch hub's cache
+    url            the address of weights that come from another server
+    repositories   the Hugging Face repositories that have the weights; only the first is ever downloaded
+    whole          whether the network needs all files of its repository
     """
 
     name: str
@@ -149,10 +150,11 @@ def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | No
 
 
 def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str, Path]:
-    """Download those of the networks whose weights are neither in `paths` nor cached, and return where they are now.
-    It first says which these are, and how large.
+    """Download the networks whose weights are neither in `paths` nor cached, and return their paths by name.
 
-    Raises UserError if a required network cannot be fetched. For any other it warns, and goes on."""
+    Their names and sizes are printed first. Raises UserError if a required network cannot be downloaded; for any other
+    network it warns and continues.
+    """
     missing = [name for name in names if find(name, paths) is None]
     missing.sort(key=lambda name: not SOURCES[name].required)  # so that a failure comes before gigabytes
     if missing:
@@ -165,8 +167,8 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
             if SOURCES[name].required:
                 raise
             reason = visible(first_line(error.__context__ or error)[:200])
-            lacking = f"going on without {_metrics_of(name)}"
-            print(f"warning: cannot fetch {SOURCES[name].what} ({reason}); {lacking}", file=sys.stderr)
+            consequence = f"continuing without {_metrics_of(name)}"
+            print(f"warning: cannot fetch {SOURCES[name].what} ({reason}); {consequence}", file=sys.stderr)
     return fetched
 
 
@@ -261,7 +263,8 @@ def read(path: Path, network: str) -> WeightsFile:
 
     Raises UserError if there is no such file, it does not hold weights, or its sha256 is not the one in its name.
     """
-    refuse_pointers([file := file_of(path, network)])
+    file = file_of(path, network)
+    refuse_pointers([file])
     digest = sha256(file)
     in_name = re.search(r"-([0-9a-f]{8})\.(pth|safetensors)$", file.name)
     promised = in_name[1] if in_name else hub_sha256(file) or ""
@@ -272,7 +275,7 @@ def read(path: Path, network: str) -> WeightsFile:
         )
     import torch
 
-    with holding(network, file):
+    with weights_errors(network, file):
         if file.suffix == ".safetensors":
             from safetensors.torch import load_file
 
@@ -288,8 +291,8 @@ def read(path: Path, network: str) -> WeightsFile:
 
 
 @contextmanager
-def holding(network: str, path: Path) -> Iterator[None]:
-    """Any error inside means that the file or folder does not hold this network. It becomes a UserError."""
+def weights_errors(network: str, path: Path) -> Iterator[None]:
+    """Turn any error inside the block into a UserError which says that `path` does not hold this network."""
     try:
         yield
     except Exception as error:  # a damaged file can raise anything
@@ -325,12 +328,13 @@ def _cached(source: WeightsSource) -> Path | None:
     if not can_run():
         return None
     if file := source.torch_file or source.url:
-        return path if (path := _hub_path(file)).is_file() else None
+        path = _hub_path(file)
+        return path if path.is_file() else None
     from huggingface_hub import constants
 
     for repository in source.repositories:
         if not Path(constants.HF_HUB_CACHE, f"models--{repository.replace('/', '--')}").is_dir():
-            continue  # without this look, each comparison would load the library's client
+            continue  # this check saves importing the library's client in every comparison
         from huggingface_hub import try_to_load_from_cache
 
         cached = try_to_load_from_cache(repository, CONFIG if source.whole else HUB_FILE)

@@ -15,7 +15,7 @@ from .common.spec import MetricSpec, bounded
 def dinov3_similarity(samples: SeedsView) -> float:
     embeddings = samples.network.embed(samples.images)
     similarity = pair_mean(cosines(embeddings))
-    samples.embeddings.extend(embeddings)  # `dinov3_likeness` compares them with those of another result
+    samples.dinov3_embeddings.extend(embeddings)  # `dinov3_likeness` compares them with those of another result
     return similarity
 
 

@@ -21,7 +21,7 @@ from .common.spec import MetricSpec, yes_or_no
 
 KEPT_FPS = 8  # frames a second, to which VBench thins a clip
 TOP_SHARE = 0.05  # of the pixels: the fastest, whose mean scores a pair
-SAMPLED = 16  # one vector in 16 is enough to tell roughly how long the longest ones are
+SUBSAMPLING = 16  # one vector in 16 is enough to tell roughly how long the longest ones are
 STILL_PIXELS = 6 / 256  # of the short side: a pair moves if its score is above
 #: The column of items.csv with the clip's value if blank frame pairs count as still.
 WITHOUT_BLANK = "dynamic_degree_without_blank"
@@ -47,7 +47,7 @@ def frame_interval(fps: float | Fraction) -> int:
 
 
 def kept_interval(fps: Fraction | None) -> int:
-    """`frame_interval`, or 1 for a clip without a frame rate."""
+    """The distance between the frames that VBench keeps, or 1 for a clip without a frame rate."""
     return frame_interval(fps) if fps else 1
 
 
@@ -56,13 +56,14 @@ def pair_score(padded: np.ndarray) -> float:
 
     Raises ValueError for NaN, which VBench lets pass and takes for a static clip.
     """
-    length = magnitude(padded).ravel()
-    count = int(length.size * TOP_SHARE)
+    lengths = magnitude(padded).ravel()
+    count = int(lengths.size * TOP_SHARE)
     if count == 0:
-        raise ValueError(f"{length.size} pixels are too few: 5 % of them are less than one pixel")
-    sample = np.sort(length[::SAMPLED])
-    long = length[~(length < sample[-2 * sample.size * count // length.size])]  # sorting all takes time; NaN stays
-    longest = np.sort(long if long.size >= count else length)[-count:]
+        raise ValueError(f"{lengths.size} pixels are too few: 5 % of them are less than one pixel")
+    sample = np.sort(lengths[::SUBSAMPLING])
+    cutoff = sample[-2 * sample.size * count // lengths.size]  # about twice `count` vectors are longer
+    candidates = lengths[~(lengths < cutoff)]  # sorting all lengths would be slow. This comparison keeps NaN
+    longest = np.sort(candidates if candidates.size >= count else lengths)[-count:]
     return finite(float(longest.mean(dtype=np.float64)), "dynamic degree")
 
 
@@ -97,11 +98,9 @@ class DynamicDegree:
         self.interval = kept_interval(clip.fps)
         self.scores: list[float] = []
         self.scores_without_blank: list[float] = []
-        self.finds_blank_frames = False
         self.moves_without_blank = False
 
     def add(self, pair: PairFlow) -> None:
-        self.finds_blank_frames = pair.blank is not None
         if pair.stride == 1 and not pair.blank and not self.moves_without_blank:
             self.moves_without_blank = bool(pair.flow.any())
         if pair.stride == self.interval:
@@ -122,7 +121,7 @@ class DynamicDegree:
         clip.facts["pair_scores"] = verdict.scores
         if not clip.fps and clip.frames > 1:
             raise ValueError(NO_FRAME_RATE)
-        if self.finds_blank_frames:
+        if clip.marks_blank_pairs:
             # VBench calls every clip of two frames dynamic, so the scores alone cannot tell.
             without_blank = dynamic(self.scores_without_blank, clip.height, clip.width)
             clip.facts[WITHOUT_BLANK] = float(verdict.dynamic and self.moves_without_blank and without_blank.dynamic)

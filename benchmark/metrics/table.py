@@ -35,23 +35,22 @@ METRICS = {
     "factor_diversity": factor_diversity.SPEC,
     "frechet_sprites": frechet_sprites.SPEC,
 }
-# fmt: on
 #: What is assumed of a metric in a result by another version of pdmd.
 UNKNOWN_METRIC = MetricSpec("", "higher", "better", "worse", bounded(-math.inf, math.inf))
 
 PICTURES_ALIKE = "pictures_alike"  # comes from the images of all prompts together
 DIS = "_dis"  # ends the name of a metric that OpenCV's DIS has measured instead of RAFT
-#: Whether samples show their prompts: `fidelity` is for the embedded world, `prompt_match` for all others.
+#: Whether samples show their prompts: `fidelity` is for the built-in world, `prompt_match` for all others.
 COMPANIONS = "fidelity", "prompt_match"
 LIKENESS = "dinov3_likeness"
-SIMILARITY = "dinov3_similarity"  # how much a model's images look like each other: for the base, its likeness to itself
+SIMILARITY = "dinov3_similarity"  # for the base, this takes the place of `dinov3_likeness`
 CONTENT = "content", "prompts_alike", "seeds_alike"
-#: Metrics that need both results, each with the one by which a result says why it lacks what they need.
+#: Metrics that need both results -> the metric under which a single result explains why their embeddings are missing.
 STATED_BY = {LIKENESS: SIMILARITY} | dict.fromkeys(CONTENT, CONTENT[0])
 
 
 def spec(name: str) -> MetricSpec:
-    """What a metric is, by its full name."""
+    """The row of a metric, by its name with or without the suffix DIS."""
     return METRICS.get(name.removesuffix(DIS), UNKNOWN_METRIC)
 
 

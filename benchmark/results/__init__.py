@@ -1,2 +1,9 @@
-"""Numbers on disk: result.json (result.py) with its tables (saved.py) and embeddings, and where they come from. A
-metric's values by prompt are read by values.py."""
+"""Results on disk.
+
+result.py      result.json
+saved.py       a result with its CSV files
+values.py      a metric's values by prompt, and all values as a data frame
+embeddings.py  the files of embeddings
+provenance.py  versions, machine, commit and command
+compat.py      brings results of earlier versions into today's form
+"""

@@ -24,7 +24,7 @@ def save(embeddings: Embeddings, path: Path) -> None:
     ids, seeds, vectors = zip(*rows, strict=True)
     if np.array(seeds).dtype.kind not in "iu":  # seeds on both sides of 2^63 would be rounded
         seeds = tuple(map(str, seeds))
-    write_whole(path, lambda part: np.savez(part, id=ids, seed=seeds, embedding=np.stack(vectors)))
+    write_whole(path, lambda temporary: np.savez(temporary, id=ids, seed=seeds, embedding=np.stack(vectors)))
 
 
 def load(path: Path) -> Embeddings:
@@ -36,7 +36,7 @@ def load(path: Path) -> Embeddings:
             ids, seeds, vectors = (file[name] for name in ("id", "seed", "embedding"))
             if ids.ndim != 1 or vectors.ndim != 2 or not np.isfinite(vectors).all():
                 raise ValueError("its arrays are not embeddings")
-            rounded = seeds.dtype.kind == "f"  # by older versions; then the place among a prompt's samples counts
+            rounded = seeds.dtype.kind == "f"  # older versions rounded seeds; a sample's position replaces its seed
             embeddings: Embeddings = {}
             for key, seed, vector in zip(ids.tolist(), seeds.tolist(), vectors, strict=True):
                 samples = embeddings.setdefault(key, {})

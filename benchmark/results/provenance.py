@@ -45,7 +45,7 @@ def without_folders(value: Any) -> Any:
         return [without_folders(x) for x in value]
     if not isinstance(value, str):
         return value
-    return _name(value) if Path(value).is_absolute() else ABSOLUTE.sub(lambda found: _name(found[0]), value)
+    return _name(value) if Path(value).is_absolute() else ABSOLUTE.sub(lambda match: _name(match[0]), value)
 
 
 def _name(path: str) -> str:
@@ -93,11 +93,11 @@ def _threads() -> int:
 @cache
 def packages() -> dict[str, str | None]:
     """The versions of the packages that a result depends on."""
-    there: dict[str, str | None] = dict.fromkeys(PACKAGES)
+    versions: dict[str, str | None] = dict.fromkeys(PACKAGES)
     for name in PACKAGES:
         with suppress(PackageNotFoundError):
-            there[name] = __version__ if name == "pdmd" else version(name)  # a clone may be newer than its install
-    return there
+            versions[name] = __version__ if name == "pdmd" else version(name)  # a clone may be newer than its install
+    return versions
 
 
 def git_commit() -> dict[str, Any] | None:
@@ -120,9 +120,9 @@ def commit_text() -> str:
 
 def _git(folder: Path, *arguments: str) -> str | None:
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             ["git", "-C", str(folder), *arguments], capture_output=True, encoding="utf-8", errors="replace", timeout=20
         )
     except (OSError, subprocess.TimeoutExpired):
         return None
-    return done.stdout.strip() if done.returncode == 0 else None
+    return process.stdout.strip() if process.returncode == 0 else None

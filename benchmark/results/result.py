@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -14,8 +14,8 @@ from pdmd.io.strict import CountOr0, read
 
 from .. import stats
 from ..metrics.common.spec import Direction
-from ..metrics.table import spec
 from ..speed import SPEED, Speed, read_speed
+from .compat import counted_in_prompts
 from .provenance import without_folders
 
 SCHEMA_VERSION = 1
@@ -85,7 +85,7 @@ class Result:
 def save(result: Result, path: Path) -> None:
     """Write result.json whole or not at all. Raises ValueError for a number that is not finite."""
     content = asdict(result)
-    history = {key: value for key, value in content["provenance"].items() if key == "accepted"}  # has people's reasons
+    history = {key: value for key, value in content["provenance"].items() if key == "accepted"}  # has users' own words
     content["provenance"] = without_folders(content["provenance"]) | history
     model = content["generation"].get("model", {})
     content["generation"] = without_folders(content["generation"])
@@ -101,8 +101,8 @@ def media_folder(measured: Result, file: Path) -> Path | None:
         return None
     path = str(model.get("path", ""))
     starts = file.parent.resolve(), Path()  # older results have the path from the working folder
-    places = [start / name for start in starts for name in (path, name_on_disk(path))]
-    return next((place for place in places if place.exists()), places[0])
+    candidates = [start / name for start in starts for name in (path, name_on_disk(path))]
+    return next((candidate for candidate in candidates if candidate.exists()), candidates[0])
 
 
 def load(path: Path) -> Result:
@@ -128,19 +128,6 @@ def from_json(row: Any, path: Path) -> Result:
     if version > SCHEMA_VERSION:
         raise UserError(f"{path} has schema {version}, this pdmd reads up to {SCHEMA_VERSION}; upgrade pdmd")
     try:
-        return _in_prompts(read(Result, row, str(path)))
+        return counted_in_prompts(read(Result, row, str(path)))
     except UserError as error:
         raise UserError(f"{error}; run the benchmark again") from None
-
-
-def _in_prompts(loaded: Result) -> Result:
-    """Older results count clips: `expected` is the number of prompts times that of seeds. This makes prompts of them.
-    If clips are missing, as few prompts as possible have a value."""
-    prompts = loaded.generation.get("prompts")
-    number = prompts.get("n") if isinstance(prompts, Mapping) else None
-    if not isinstance(number, int) or not 0 < number < loaded.expected:
-        return loaded
-    seeds = -(-loaded.expected // number)
-    counts = [-(-metric.n // seeds) if spec(metric.name).by_prompt else metric.n for metric in loaded.metrics]
-    counted = [replace(m, n=n, missing=max(0, number - n)) for m, n in zip(loaded.metrics, counts, strict=True)]
-    return replace(loaded, expected=number, metrics=tuple(counted))

@@ -14,18 +14,16 @@ from pdmd.io.csv_file import read_csv
 from pdmd.io.files import parse_json
 from pdmd.media import only_pointer, path_inside
 
-from ..media.manifest import MANIFEST, NAME, NO_SEED, Sample, grouped
-from ..media.matching.named_prompts import stated_seed
+from ..media.manifest import MANIFEST, Sample, grouped
 from ..media.matching.pairing import own_table
-from ..suites import NO_PROMPTS
-from . import embeddings, result
+from . import compat, embeddings, result
 from .result import NOT_AVERAGED, Result
 
 #: The files that belong to a result.json. Not every result has the last three.
 BESIDE = ("items.csv", "prompts.csv", embeddings.DINOV3, embeddings.DINOV2)
-ITEM = ("id", "seed", "prompt", "file", "frames", "height", "width", "fps")  # columns that items.csv always has
+ITEM_COLUMNS = ("id", "seed", "prompt", "file", "frames", "height", "width", "fps")  # items.csv always has these
 HEAD = ("id", "prompt", "seed", "file")  # the first columns of a data frame
-FIRST = "first"  # the folder of the first baseline, beside the present one, which states its numbers too
+FIRST = "first"  # the subfolder in which a baseline keeps the first baseline that was accepted
 
 Key = tuple[str, str]  # a sample: the id of its prompt, and its seed; or a whole prompt, without a seed
 
@@ -38,7 +36,7 @@ class SavedResult:
     result: Result
     items: Sequence[Mapping[str, str]]
     prompts: Sequence[Mapping[str, str]]
-    renamed: Mapping[Key, Key] = field(default_factory=dict)  # in the files beside it -> here; empty if the same
+    renamed: Mapping[Key, Key] = field(default_factory=dict)  # keys on disk -> keys here; empty if equal
 
     @property
     def name(self) -> str:
@@ -69,7 +67,7 @@ class SavedResult:
         return [Sample(r["id"], r["prompt"], seed_of(r), r["file"], why=r.get("why", MANIFEST)) for r in self.items]
 
     def with_samples(self, samples: Sequence[Sample]) -> SavedResult:
-        """The same with the ids and seeds of another table, in the order of `items`."""
+        """This result with the ids and seeds of another table of samples, which is in the order of `items`."""
         if samples == self.samples:
             return self
         keys = {}
@@ -151,24 +149,24 @@ def read_saved(path: Path) -> SavedResult:
 
 
 def with_rows(file: Path, loaded: Result) -> SavedResult:
-    """A result that is, or will be, saved in `file`, with the CSV files beside it. Raises UserError like
-    `read_saved`."""
+    """A result that is, or will be, saved in `file`, with the CSV files beside it. Raises UserError if the result is
+    incomplete, or if a CSV file is missing or damaged."""
     parts = [loaded.generation.get(part, {}) for part in ("suite", "prompts", "first_frames", "media", "model")]
     parts += [loaded.provenance.get(part) or {} for part in ("git", "packages")]
     if not all(isinstance(part, Mapping) for part in parts) or not isinstance(parts[4].get("paired", []), list):
         raise UserError(f"{file} is not a complete result; run the benchmark again")
-    plain = str((loaded.provenance.get("packages") or {}).get("pdmd")).startswith("0.1.")  # it put no apostrophes
     for name in BESIDE:
-        if (beside := file.with_name(name)).is_file() and (pointer := only_pointer(beside)):
+        beside = file.with_name(name)
+        pointer = only_pointer(beside) if beside.is_file() else None
+        if pointer:
             raise UserError(f"{beside} {pointer}")
-    items, prompts = read_csv(file.with_name("items.csv"), ITEM, plain), file.with_name("prompts.csv")
-    whole = SavedResult(file, loaded, items, read_csv(prompts, ("id",), plain) if prompts.is_file() else ())
+    unescaped = compat.has_unescaped_cells(loaded.provenance)
+    items = read_csv(file.with_name("items.csv"), ITEM_COLUMNS, unescaped)
+    prompts_file = file.with_name("prompts.csv")
+    prompts = read_csv(prompts_file, ("id",), unescaped) if prompts_file.is_file() else ()
+    saved = SavedResult(file, loaded, items, prompts)
     if not items or "why" in items[0]:
-        return whole
-    model = loaded.generation.get("model", {})  # an older result gets its table now
-    named = model.get("domain") == NO_PROMPTS and not str(model.get("matched")).startswith("by manifest")
-    by_prompt = str(model.get("matched")).startswith("by prompt")
-    for row in items:
-        unstated = by_prompt and stated_seed(row["file"]) is None
-        row["why"] = NAME if named else "prompt" + NO_SEED * unstated if by_prompt else MANIFEST
-    return whole if whole.prompts or not named else whole.with_samples(own_table(whole.samples))
+        return saved
+    model = loaded.generation.get("model", {})
+    compat.add_why_column(items, model)
+    return saved.with_samples(own_table(saved.samples)) if compat.matched_by_name(model) and not prompts else saved

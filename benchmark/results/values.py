@@ -20,7 +20,8 @@ from .saved import HEAD, Key, SavedResult, key_of, read_saved, seed_of
 if TYPE_CHECKING:
     import pandas as pd
 
-AS_TEXT = (*HEAD, "why", "sha256", "fps", "pair_scores", "problems", "read", "look")  # whatever they look like
+#: These columns stay text even if they look like numbers.
+TEXT_COLUMNS = (*HEAD, "why", "sha256", "fps", "pair_scores", "problems", "read", "look")
 #: The columns with RAFT's metrics if blank frames count as still (scores/blank_frames.py).
 WITHOUT_BLANK = {"optical_flow": optical_flow.WITHOUT_BLANK, "dynamic_degree": dynamic_degree.WITHOUT_BLANK}
 CELL_ROUNDING = 1e-4  # relative: these columns have six digits
@@ -31,10 +32,11 @@ SAME_MEAN = 1e-6  # relative: summing in another order changes a mean by less
 class Values:
     """One metric of a result.
 
-    `samples` has a value for each sample, or for each prompt if the metric belongs to whole prompts. `missing` says why
-    others have none. `problems` says by prompt id what else is wrong; such prompts have no values. `means` has the
-    prompts that miss no sample. `averaged` has those of them that are part of the result's own mean: not those with
-    samples of another size or frame rate.
+    samples   the value of each sample, or of each prompt if the metric belongs to whole prompts
+    missing   why other samples have no value
+    problems  what else is wrong, by prompt id; these prompts have no values
+    means     the mean of each prompt that misses no sample
+    averaged  the means that are part of the result's own mean, which leaves out other sizes and frame rates
     """
 
     samples: Mapping[Key, float]
@@ -49,39 +51,43 @@ def values(saved: SavedResult, metric: str) -> Values:
     samples: dict[Key, float] = {}
     missing: dict[Key, str] = {}
     problems: dict[str, str] = {}
-    odd: set[str] = set()
+    not_averaged: set[str] = set()
     in_mean: dict[Key, float] = {}
     rows = saved.rows(metric)
-    times = Counter(map(key_of, rows))
+    row_counts = Counter(map(key_of, rows))
     for row in rows:
         prompt, seed = key = key_of(row)
         name, text = f"{prompt}-{seed}" if "seed" in row else prompt, row.get(metric, "")
-        why = saved.result.problems.get(name, {}).get(metric)
-        if times[key] > 1:
-            problems[prompt] = f"{name} comes {times[key]} times"
+        reason = saved.result.problems.get(name, {}).get(metric)
+        value = _number(text)
+        if row_counts[key] > 1:
+            problems[prompt] = f"{name} comes {row_counts[key]} times"
         elif not text:
-            missing[key] = f"{name} is missing" + (f" ({why})" if why else "")
-        elif not math.isfinite(value := _number(text)):
+            missing[key] = f"{name} is missing" + (f" ({reason})" if reason else "")
+        elif not math.isfinite(value):
             problems[prompt] = f"{name} is {text!r}, not a number"
         else:
             samples[key] = value
             if saved.averaged(row):
                 in_mean[key] = value
             else:
-                odd.add(prompt)
+                not_averaged.add(prompt)
     lacking = saved.result.expected - len({row["id"] for row in rows})
     if lacking > 0 and not saved.may_lack_prompts:
         problems[""] = f"{lacking} of {saved.result.expected} are missing"
     if not (problems or missing):
         _check_mean(saved, metric, in_mean)
     samples = {key: value for key, value in samples.items() if key[0] not in problems}
-    torn = {prompt for prompt, _ in missing}
-    means = {prompt: mean for prompt, mean in prompt_means(samples).items() if prompt not in torn}
-    return Values(samples, missing, problems, means, {key: mean for key, mean in means.items() if key not in odd})
+    incomplete = {prompt for prompt, _ in missing}
+    means = {prompt: mean for prompt, mean in prompt_means(samples).items() if prompt not in incomplete}
+    return Values(
+        samples, missing, problems, means, {key: mean for key, mean in means.items() if key not in not_averaged}
+    )
 
 
 def without_blank(saved: SavedResult, metric: str) -> Values:
-    """`values`, but the motion that RAFT sees in blank frames counts as none. Comparisons use these."""
+    """A metric's values, in which the motion that RAFT reports in blank frames counts as none. Comparisons use
+    these."""
     stated = values(saved, metric)
     corrected = corrected_for_blank(saved, metric)
     return replace(stated, samples={key: corrected.get(key, value) for key, value in stated.samples.items()})
@@ -119,8 +125,8 @@ def _number(text: str) -> float:
 
 
 def _check_mean(saved: SavedResult, metric: str, numbers: Mapping[Key, float]) -> None:
-    """Raises UserError if result.json states another mean than the rows beside it have. An older one is over samples,
-    not over prompts."""
+    """Raises UserError if result.json states another mean than its CSV rows have. Older results state the mean over
+    samples, so that mean is accepted too."""
     stated = saved.result.metric(metric)
     if stated is None:
         return
@@ -151,7 +157,7 @@ def sample_frame(files: Sequence[Path], folder: Path) -> pd.DataFrame:
         items = read_saved(file).items
         rows = pd.DataFrame(items)
         seeds += map(seed_of, items)
-        for name in rows.columns.difference(AS_TEXT):
+        for name in rows.columns.difference(TEXT_COLUMNS):
             numbers = pd.to_numeric(rows[name], errors="coerce")
             if (numbers.notna() | (rows[name] == "")).all():  # else it has words, such as colours
                 rows[name] = numbers

@@ -23,12 +23,12 @@ from ..metrics.common.inputs import PairFlow
 BLUR = 8
 #: The degree of the polynomial that is subtracted from a frame, to remove gradients and vignettes.
 DEGREE = 4
-#: A place stands out if it differs by these grey levels, plus this many standard deviations of the blurred grain.
+#: A point stands out if it differs by these grey levels, plus this many standard deviations of the blurred grain.
 CONTRAST, DEVIATIONS = 4.0, 5.0
 #: More grain than this, in grey levels, may be a fine texture.
-MOST_GRAIN = 12.0
+MAX_GRAIN = 12.0
 #: A frame is almost blank if FLAT_SHARE of it is flat; the rest may be black bars, a watermark or a horizon. Flat means
-#: that neighbouring places differ by less than FLAT_STEP grey levels, apart from grain.
+#: that neighbouring points differ by less than FLAT_STEP grey levels, apart from grain.
 FLAT_SHARE, FLAT_STEP = 0.7, 0.5
 #: A flow is large if its mean length is at least LARGE_PIXELS and at least LARGE_SHARE of the short side. A large flow
 #: is a guess if warping by it leaves more than UNEXPLAINED of the difference between the frames.
@@ -38,7 +38,7 @@ LARGE_PIXELS, LARGE_SHARE, UNEXPLAINED = 1.5, 0.01, 0.8
 @dataclass(frozen=True)
 class Structure:
     """What a frame shows besides a smooth background: `detail` (h, w, 3) in grey levels. Differences below `tolerance`
-    may be grain. `flat_share` of the frame has no edge. Neighbouring places lie `spacing` pixels apart."""
+    may be grain. `flat_share` of the frame has no edge. Neighbouring points lie `spacing` pixels apart."""
 
     detail: np.ndarray
     tolerance: float
@@ -53,18 +53,18 @@ class Structure:
 def structure(frame: np.ndarray) -> Structure:
     """The structure of a frame, uint8 (H, W, 3)."""
     width = BLUR if min(frame.shape[:2]) >= MIN_SIDE else BLUR // 2
-    every = np.s_[width // 4 :: width // 2, width // 4 :: width // 2]
+    subsampled = np.s_[width // 4 :: width // 2, width // 4 :: width // 2]
     sigma = width / (2 * np.sqrt(np.pi))  # leaves as much noise as the mean of a square of that width
-    blurred = cv2.GaussianBlur(frame.astype(np.float32), (0, 0), sigma)[every]
-    grain = MAD * float(np.median(np.abs(frame[every] - blurred)))
-    by_grain = DEVIATIONS * min(grain, MOST_GRAIN) / width
+    blurred = cv2.GaussianBlur(frame.astype(np.float32), (0, 0), sigma)[subsampled]
+    grain = MAD * float(np.median(np.abs(frame[subsampled] - blurred)))
+    grain_tolerance = DEVIATIONS * min(grain, MAX_GRAIN) / width
 
     rows, columns = blurred.shape[:2]
     background = np.einsum("ij,jkc,kl->ilc", _smoothing(rows), blurred, _smoothing(columns), optimize=True)
     across, down = np.abs(np.diff(blurred, axis=1))[1:], np.abs(np.diff(blurred, axis=0))[:, 1:]
-    flat = np.maximum(across, down).max(axis=-1) < FLAT_STEP + by_grain / 2
+    flat = np.maximum(across, down).max(axis=-1) < FLAT_STEP + grain_tolerance / 2
     flat_share = float(flat.mean()) if flat.size else 1.0
-    return Structure(np.ascontiguousarray(blurred - background), CONTRAST + by_grain, flat_share, width // 2)
+    return Structure(np.ascontiguousarray(blurred - background), CONTRAST + grain_tolerance, flat_share, width // 2)
 
 
 @lru_cache(4)
@@ -93,8 +93,8 @@ def explains_nothing(flow: np.ndarray, before: Structure, after: Structure) -> b
     ends = steps + places(rows, columns)
     inside = ((ends >= 0) & (ends <= (columns - 1, rows - 1))).all(axis=-1)
     change = ((after.detail - before.detail) ** 2).sum(axis=-1)
-    left = ((warp(after.detail, steps, cv2.INTER_LINEAR) - before.detail) ** 2).sum(axis=-1)
-    return bool((lengths * np.where(inside, left, change)).sum() > UNEXPLAINED * (lengths * change).sum())
+    residual = ((warp(after.detail, steps, cv2.INTER_LINEAR) - before.detail) ** 2).sum(axis=-1)
+    return bool((lengths * np.where(inside, residual, change)).sum() > UNEXPLAINED * (lengths * change).sum())
 
 
 class BlankPairs:
@@ -102,19 +102,19 @@ class BlankPairs:
     neighbouring frames, and those of every `interval`-th frame."""
 
     def __init__(self, interval: int) -> None:
-        self.waiting: dict[int, deque[Structure]] = {1: deque(), interval: deque()}
+        self.pending: dict[int, deque[Structure]] = {1: deque(), interval: deque()}
 
     def watch(self, frames: Iterable[np.ndarray]) -> Iterator[np.ndarray]:
-        """The same frames."""
+        """Yield the frames unchanged, and note the structure of each."""
         for number, frame in enumerate(frames):
             current = structure(frame)
-            for stride, waiting in self.waiting.items():
+            for stride, pending in self.pending.items():
                 if number % stride == 0:
-                    waiting.append(current)
+                    pending.append(current)
             yield frame
 
     def is_blank(self, pair: PairFlow) -> bool:
         """Whether the flow of the next pair is only a guess. The pairs of each stride must come in order."""
-        waiting = self.waiting[pair.stride]
-        before, after = waiting.popleft(), waiting[0]
+        pending = self.pending[pair.stride]
+        before, after = pending.popleft(), pending[0]
         return nothing_to_follow(before, after) or explains_nothing(pair.flow, before, after)

@@ -1,8 +1,8 @@
-"""Scores of earlier runs, so that the same files are not measured twice.
+"""A cache of scores, so that the same files are not measured twice.
 
-A score's file is named by a hash of all that the score depends on: the question (suite, metrics, number of samples a
-prompt should have), the bytes of its samples, their prompt, the estimators, and versions that people raise by hand: of
-each metric (metric_table.py), and of STATISTICS_VERSION. So a changed word, or another release, measures nothing again.
+The cache key is a hash of everything that a score depends on: the suite, its metrics, the number of samples per prompt,
+the samples' bytes and prompt, the estimators, each metric's `version` and STATISTICS_VERSION. These versions are raised
+by hand, so a new release of pdmd keeps the cache unless it changes a number.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from .items import Item, PromptScore
 from .workers import TaskProgress, in_parallel
 
 #: Fields of an item that come from its sample, not from measuring.
-OF_SAMPLE = ("id", "seed", "prompt", "file", "why", "sha256")
-STATISTICS_VERSION = (
-    2  # raise it if you change what pdmd sees in a file (pdmd/media/), or the signs of a sample (signs.py)
-)
-READERS = ("av", "opencv-python-headless")  # packages whose versions may change that
-CHECK = "check"  # in a stored score: the checksum of the rest
+SAMPLE_FIELDS = ("id", "seed", "prompt", "file", "why", "sha256")
+#: Raise it if you change how files are decoded (pdmd/media/), or the statistics of a sample (artefacts/).
+STATISTICS_VERSION = 2
+DECODERS = ("av", "opencv-python-headless")  # packages whose versions may change the decoded pixels
+CHECKSUM_KEY = "check"  # in a cached score: the checksum of the rest
+STATISTICS_KEY = "signs"  # in a cached item: its `statistics`
 
 
 @dataclass(frozen=True)
@@ -46,16 +46,16 @@ class CacheFile:
 
 
 class ScoreCache:
-    """Scores by these estimators, a JSON file each. `metrics` are those that are measured, `seeds` the samples that a
-    prompt should have if they are measured together."""
+    """The cached scores of these estimators, one JSON file each. `metrics` are the names of the measured metrics, and
+    `seeds` is the number of samples that a prompt should have if its samples are measured together."""
 
     def __init__(self, estimators: Mapping[str, Any], metrics: Sequence[str] = (), seeds: int = 1) -> None:
         versions = {name: spec(name).version for name in metrics}
-        readers = [STATISTICS_VERSION, *(provenance.packages()[name] for name in READERS)]
-        self.basis = json.dumps([estimators, versions, seeds, readers], sort_keys=True)
+        reader_versions = [STATISTICS_VERSION, *(provenance.packages()[name] for name in DECODERS)]
+        self.basis = json.dumps([estimators, versions, seeds, reader_versions], sort_keys=True)
 
     def place(self, media: Media, samples: Sequence[Sample]) -> CacheFile | None:
-        """Where the score of these samples together is kept. None if one cannot be read, or may not be."""
+        """The cache file for the joint score of these samples. None if a sample's file cannot or may not be read."""
         try:
             paths = [media.file_of(sample) for sample in samples]
             states = {path: state(path) for path in paths}
@@ -68,7 +68,7 @@ class ScoreCache:
         return self.named([media.suite, media.domain, media.clips, files], states)
 
     def named(self, facts: Sequence[Any], states: Mapping[Path, tuple[int, ...]]) -> CacheFile:
-        """Where the score is kept that depends on these facts."""
+        """The cache file for the score that depends on these facts."""
         key = json_sha256([self.basis, *facts])
         return CacheFile(cache_folder("scores") / key[:2] / f"{key}.json", states)
 
@@ -80,55 +80,61 @@ class ScoreCache:
         progress: Update,
         workers: int | None = None,
     ) -> list[PromptScore]:
-        """The score of each group of samples, in order. Stored scores are read, and `progress` counts them as done. The
-        others are measured, several at once. Their scores are stored if all files could be read: then a problem, too,
-        is one of their content."""
+        """The score of each group of samples, in order. Scores that are not cached are measured in parallel.
 
-        def score(i: int, part: TaskProgress) -> PromptScore:
-            new = measure(groups[i], part)
-            if all(item.frames for item in new.items):
-                write(places[i], {**vars(new), "items": [row_of(item) for item in new.items]})
-            return new
+        A new score is cached if all its files could be read. Any problem that it reports then lies in the files'
+        content, and would occur again.
+        """
 
-        places = [self.place(media, samples) for samples in groups]
+        def score(i: int, task: TaskProgress) -> PromptScore:
+            new_score = measure(groups[i], task)
+            if all(item.frames for item in new_score.items):
+                write(cache_files[i], {**vars(new_score), "items": [row_of(item) for item in new_score.items]})
+            return new_score
+
+        cache_files = [self.place(media, samples) for samples in groups]
         scores = {}
-        for i, place in enumerate(places):
-            stored = read(place)
+        for i, cache_file in enumerate(cache_files):
+            stored = read(cache_file)
             if stored:
-                scores[i] = _recalled(groups[i], stored)
-        absent, known = [i for i in range(len(groups)) if i not in scores], len(scores)
-        measured = in_parallel(absent, score, lambda done, total: progress(known + done, known + total), workers)
-        scores |= zip(absent, measured, strict=True)
+                scores[i] = _restored(groups[i], stored)
+        uncached, cached_count = [i for i in range(len(groups)) if i not in scores], len(scores)
+        measured = in_parallel(
+            uncached, score, lambda done, total: progress(cached_count + done, cached_count + total), workers
+        )
+        scores |= zip(uncached, measured, strict=True)
         return [scores[i] for i in range(len(groups))]
 
 
-def read(place: CacheFile | None) -> dict[str, Any] | None:
-    """A stored score; None if there is none, or it is damaged."""
+def read(cache_file: CacheFile | None) -> dict[str, Any] | None:
+    """A cached score; None if there is none, or if it is damaged."""
     try:
-        row = parse_json(read_cached(place.path)) if place else None
+        row = parse_json(read_cached(cache_file.path)) if cache_file else None
     except (OSError, ValueError):
         return None
-    return row if isinstance(row, dict) and row.pop(CHECK, None) == json_sha256(row) else None
+    return row if isinstance(row, dict) and row.pop(CHECKSUM_KEY, None) == json_sha256(row) else None
 
 
-def write(place: CacheFile | None, row: Mapping[str, Any]) -> None:
-    """Store a score, unless its files changed since they were hashed. If the folder cannot be written, the run goes on
-    without."""
+def write(cache_file: CacheFile | None, row: Mapping[str, Any]) -> None:
+    """Cache a score, unless its files have changed since they were hashed. Errors while writing are ignored."""
     with contextlib.suppress(OSError, UserError):
-        if place and all(state(path) == before for path, before in place.states.items()):
-            write_cached(place.path, json.dumps({**row, CHECK: json_sha256(row)}))
+        if cache_file and all(state(path) == before for path, before in cache_file.states.items()):
+            write_cached(cache_file.path, json.dumps({**row, CHECKSUM_KEY: json_sha256(row)}))
 
 
 def row_of(item: Item) -> dict[str, Any]:
     """What was measured of an item, as JSON."""
-    row = {key: value for key, value in vars(item).items() if key not in OF_SAMPLE}
+    row = {key: value for key, value in vars(item).items() if key not in SAMPLE_FIELDS}
+    row[STATISTICS_KEY] = row.pop("statistics")
     return row | {"vectors": {file: vector.tolist() for file, vector in item.vectors.items()}}
 
 
-def _recalled(samples: Sequence[Sample], row: Mapping[str, Any]) -> PromptScore:
-    """A stored score."""
+def _restored(samples: Sequence[Sample], row: Mapping[str, Any]) -> PromptScore:
+    """The score of these samples, from its cached JSON."""
     items = [Item.of(sample) for sample in samples]
     for item, stored in zip(items, row["items"], strict=True):
         vectors = {file: np.asarray(vector, np.float32) for file, vector in stored["vectors"].items()}
-        vars(item).update(stored | {"vectors": vectors})
+        fields = stored | {"vectors": vectors}
+        fields["statistics"] = fields.pop(STATISTICS_KEY)
+        vars(item).update(fields)
     return PromptScore(items, row["values"], row["problems"])

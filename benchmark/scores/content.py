@@ -1,5 +1,5 @@
-"""What samples show, by DINOv2: a result keeps the embeddings, and a comparison makes `content`, `prompts_alike` and
-`seeds_alike` of them (benchmark/compare/align/paired_values.py)."""
+"""DINOv2 embeddings of the samples. A result stores them, and a comparison computes `content`, `prompts_alike` and
+`seeds_alike` from them."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from .workers import TaskProgress
 
 
 def embed_middles(media: Media, items: Sequence[Item], encoder: Dinov2, progress: Update) -> None:
-    """Give every item that could be read the embedding of its middle frame. They are stored apart from the other
-    scores, so that fetching the network's weights later measures nothing else again."""
+    """Give every readable item the embedding of its middle frame. The embeddings are cached apart from the other
+    scores, so that downloading DINOv2 later does not invalidate those."""
     readable = {(item.id, item.seed): item for item in items if item.frames}
 
-    def measure(samples: Sequence[Sample], part: TaskProgress) -> PromptScore:
+    def measure(samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
         item = Item.of(samples[0])
         item.frames, frame = media.middle(samples[0])
         item.vectors[DINOV2] = encoder.embed(np.stack([frame]))[0]

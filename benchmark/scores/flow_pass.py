@@ -17,13 +17,18 @@ from ..metrics.optical_flow import clip_magnitude, mean_magnitude
 from .blank_frames import BlankPairs
 
 
+def guesses_on_blank_frames(estimator: FlowEstimator) -> bool:
+    """Whether an estimator reports motion where there is nothing to see, so that such pairs have to be marked."""
+    return getattr(estimator, "guesses_on_blank_frames", False)
+
+
 def feed_meters(
     frames: Iterable[np.ndarray], estimator: FlowEstimator, meters: Collection[FlowMeter], interval: int
 ) -> None:
     """Give every meter the flow of all consecutive frames, and of the frames that are `interval` apart.
 
     Raises ValueError if the estimator fails on the clip."""
-    blank_pairs = BlankPairs(interval) if getattr(estimator, "guesses_on_blank_frames", False) else None
+    blank_pairs = BlankPairs(interval) if guesses_on_blank_frames(estimator) else None
     for pair in estimator.pairs(blank_pairs.watch(frames) if blank_pairs else frames, interval):
         if blank_pairs:
             pair = replace(pair, blank=blank_pairs.is_blank(pair))

@@ -1,8 +1,8 @@
-"""Measures images: what each one shows, and for diversity how much those of one prompt differ between seeds.
+"""Measures images: each image alone, and for diversity how much the images of one prompt differ between seeds.
 
-The unit is the prompt. If pdmd made the samples, it needs all of them. Of clips, the middle
-frames are compared; fidelity, factor diversity and frechet_sprites look at the whole clip. Memory holds the images of
-one prompt, and of the next one, which are read meanwhile.
+The unit is the prompt. If pdmd generated the samples, a prompt needs all of them. Clips are compared by their middle
+frames, but fidelity, factor diversity and frechet_sprites look at the whole clip. At most two prompts' images are in
+memory: the next prompt's are read while the present one is measured.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class Images(Scorer):
         return networks | super().provenance(media)
 
     def score(self, media: Media, progress: Update = no_progress) -> Scored:
-        """Every prompt's numbers, and the suite's. A file that cannot be read is a problem; the run goes on."""
+        """Every prompt's numbers, and the suite's. A file that cannot be read is a problem; the run continues."""
         groups = grouped(media.samples, lambda sample: sample.id)
         scores = cache.ScoreCache(self.provenance(media), self.names(media), media.seeds)
         prompts = scores.complete(media, [*groups.values()], partial(self.measure, media), progress, workers=2)
@@ -67,15 +67,15 @@ class Images(Scorer):
                 for item in prompts[i].items:
                     item.vectors.pop(WORLD, None)
         if PICTURES_ALIKE in self.suite_metrics(media):
-            _find_alike(prompts, [item for item in items if item.signs])
+            _record_pictures_alike(prompts, [item for item in items if item.statistics])
         averaged = [prompt for prompt in prompts if NOT_AVERAGED not in prompt.problems]
         return Scored(items, prompts, self._outcomes(averaged, media))
 
-    def measure(self, media: Media, samples: Sequence[Sample], part: TaskProgress) -> PromptScore:
+    def measure(self, media: Media, samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
         """The numbers of one prompt. If one of its images is missing, all metrics are."""
         prompt, images = PromptScore([*map(Item.of, samples)]), list[np.ndarray]()
         for item, sample in zip(prompt.items, samples, strict=True):
-            part.advance(1 / len(samples))
+            task.advance(1 / len(samples))
             try:
                 images.append(self._read(media, sample, item))
             except UserError as error:
@@ -95,7 +95,8 @@ class Images(Scorer):
         return prompt
 
     def _read(self, media: Media, sample: Sample, item: Item) -> np.ndarray:
-        """The pixels of a sample's middle frame, uint8 (H, W, 3). The item gets what they show."""
+        """The pixels of a sample's middle frame, uint8 (H, W, 3). Also fills in the item's size, and its statistics or
+        fidelity."""
         reader = domain_of(media.domain).reader
         frames = media.read(sample).frames if reader else None
         item.frames, image = media.middle(sample) if frames is None else (len(frames), frames[len(frames) // 2])
@@ -106,7 +107,7 @@ class Images(Scorer):
             record(item, "fidelity", partial(_read_world, reader, item, frames, media.clips))
             world.embed(item, frames, self.world_encoder(media))
         else:
-            item.signs = image_statistics(image)
+            item.statistics = image_statistics(image)
         return image
 
     def _outcomes(self, prompts: Sequence[PromptScore], media: Media) -> list[Metric | Missing]:
@@ -159,33 +160,33 @@ def seed_mean(items: Sequence[Item], name: str) -> float:
 
 
 def _of_seeds(name: str, view: SeedsView, items: Sequence[Item]) -> float:
-    """A prompt's value of a metric that compares its images. The items keep the embeddings that the metric offers."""
+    """A prompt's value of a metric that compares its images. DINOv3's embeddings are saved in the items."""
     measure = spec(name).of_seeds
     assert measure
     for item in items:
         if name in BY_READER and not item.facts:
             raise ValueError(f"seed {item.seed}: {item.problems['fidelity']}")
     value = measure(view)
-    for item, embedding in zip(items, view.embeddings, strict=False):
+    for item, embedding in zip(items, view.dinov3_embeddings, strict=False):
         item.vectors[DINOV3] = embedding
     return value
 
 
 def _word_accuracy(prompts: Sequence[PromptScore]) -> dict[str, float]:
-    """What CVTG-2K makes of the words that were read, beside `words_right`."""
+    """The word accuracy as CVTG-2K defines it, for the details of `words_right`."""
     items = [item for prompt in prompts if "words_right" in prompt.values for item in prompt.items]
     shares = [word_accuracy(asked_words(item.prompt), [item.facts["read"]]) for item in items]
     return {"cvtg_2k_word_accuracy": mean(shares)} if shares else {}
 
 
-def _find_alike(prompts: Sequence[PromptScore], items: Sequence[Item]) -> None:
-    """Give each whole prompt its likeness to the nearest other images. `items` are all images that could be read."""
-    whole = [prompt for prompt in prompts if PICTURES_ALIKE not in prompt.problems]
+def _record_pictures_alike(prompts: Sequence[PromptScore], items: Sequence[Item]) -> None:
+    """Give each complete prompt the similarity of its images to their nearest neighbours among all readable `items`."""
+    complete = [prompt for prompt in prompts if PICTURES_ALIKE not in prompt.problems]
     if len(items) < 2:
-        for prompt in whole:
+        for prompt in complete:
             prompt.problems[PICTURES_ALIKE] = "there is no other image"
         return
-    similarities = nearest(thumbnails([str(item.signs["look"]) for item in items])).tolist()
+    similarities = nearest(thumbnails([str(item.statistics["look"]) for item in items])).tolist()
     values = {(item.id, item.seed): value for item, value in zip(items, similarities, strict=True)}
-    for prompt in whole:
+    for prompt in complete:
         prompt.values[PICTURES_ALIKE] = mean(values[item.id, item.seed] for item in prompt.items)

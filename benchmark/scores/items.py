@@ -21,9 +21,11 @@ from ..results.result import CORRECT_FILES, NOT_AVERAGED, Metric, Missing
 
 @dataclass
 class Item:
-    """One scored sample: facts about its file, and by metric name its `values`, or the `problems` that left none.
-    `facts` and `signs` are further columns of items.csv. `why` says what tells its prompt, `sha256` is that of the
-    measured file."""
+    """One scored sample. By metric name it has `values`, or the `problems` that prevented a value.
+
+    `facts` and `statistics` are further columns of items.csv. `why` says how the file was matched to its prompt, and
+    `sha256` is the hash of the measured file.
+    """
 
     id: str
     seed: int
@@ -38,8 +40,8 @@ class Item:
     values: dict[str, float] = field(default_factory=dict)
     problems: dict[str, str] = field(default_factory=dict)
     facts: dict[str, Any] = field(default_factory=dict)
-    signs: Mapping[str, float | str] = field(default_factory=dict)  # see signs.py
-    vectors: dict[str, np.ndarray] = field(default_factory=dict, repr=False)  # by the file that keeps them
+    statistics: Mapping[str, float | str] = field(default_factory=dict)  # for the detectors of artefacts
+    vectors: dict[str, np.ndarray] = field(default_factory=dict, repr=False)  # embeddings, by the name of their file
 
     @staticmethod
     def of(sample: Sample) -> Item:
@@ -104,8 +106,10 @@ def outcome(
     details: Mapping[str, Any],
     what: str = "prompt",
 ) -> Metric | Missing:
-    """A metric over the prompts that have it. If none has it, the first reason why; `what` could not be scored."""
-    if not (values := [prompt.values[name] for prompt in prompts if name in prompt.values]):
+    """A metric as the mean over the prompts that have a value. If no prompt has one, the metric is missing, with the
+    first reason. `what` names the unit in that message: "prompt" or "sample"."""
+    values = [prompt.values[name] for prompt in prompts if name in prompt.values]
+    if not values:
         reason = next((prompt.problems[name] for prompt in prompts if name in prompt.problems), "there is no sample")
         return Missing(name, f"no {what} could be scored ({reason})", CORRECT_FILES)
     row = spec(name)
@@ -125,8 +129,8 @@ def outcome(
 
 
 def odd_formats(items: Sequence[Item]) -> dict[int, str]:
-    """Why samples are not averaged, by their place in `items`: those of another size or frame rate than most prompts
-    have."""
+    """The samples whose size or frame rate differs from that of most prompts, and which are therefore not averaged.
+    Returns the reason by index in `items`."""
     formats = {
         i: frame_format(item.width, item.height, item.fps, item.file) for i, item in enumerate(items) if item.frames
     }
@@ -137,8 +141,8 @@ def odd_formats(items: Sequence[Item]) -> dict[int, str]:
     return {i: f"it is {formats[i]}, the mean is over {usual}" for i in formats if not formats[i].fits(usual)}
 
 
-def embedded(items: Sequence[Item], file: str) -> Embeddings:
-    """The embeddings that a file beside the result keeps (results/embeddings.py)."""
+def embeddings_of(items: Sequence[Item], file: str) -> Embeddings:
+    """The items' embeddings that belong into this `file` beside the result."""
     embeddings: Embeddings = {}
     for item in items:
         if file in item.vectors:
@@ -163,8 +167,8 @@ def items_csv(items: Sequence[Item]) -> str:
 
 
 def _facts(item: Item) -> dict[str, Any]:
-    """A sample's facts and signs as cells."""
-    return {name: _cell(fact) for name, fact in item.facts.items()} | dict(item.signs)
+    """A sample's facts and statistics as cells."""
+    return {name: _cell(fact) for name, fact in item.facts.items()} | dict(item.statistics)
 
 
 def _cell(fact: Any) -> Any:

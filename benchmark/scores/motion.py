@@ -1,6 +1,6 @@
-"""Measures clips: what their optical flow says, and the metrics of each sample beside it.
+"""Measures clips: the metrics of their optical flow, and the metrics of a single sample.
 
-Each clip is measured on its own, while it is read; several at once, on all cores. Memory holds a few frames of each.
+Clips are measured in parallel, on all cores. Each is measured while it is decoded, so only a few frames are in memory.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from ..metrics.world.fidelity import fidelity
 from ..results.embeddings import WORLD
 from ..results.result import NOT_AVERAGED, Metric, Missing
 from . import cache, world
-from .flow_pass import feed_meters
+from .flow_pass import feed_meters, guesses_on_blank_frames
 from .items import Item, PromptScore, Scored, odd_formats, outcome, record
 from .scorer import Scorer, measure_sample
 from .workers import FramesWithProgress, TaskProgress
@@ -40,8 +40,8 @@ Details = Callable[[ClipsByPrompt], dict[str, Any]]
 
 @dataclass(frozen=True)
 class Motion(Scorer):
-    """Measures clips by their optical flow. Among its networks is "raft", or "dis", whose metrics have names of their
-    own. "vbench", if it is there too, replaces our own dynamic degree."""
+    """Measures clips by their optical flow, with the network "raft", or else with "dis", whose metrics have names of
+    their own. The network "vbench", if present, replaces our implementation of dynamic degree."""
 
     @property
     def flow(self) -> FlowEstimator:
@@ -54,44 +54,46 @@ class Motion(Scorer):
         return {"flow": self.flow.provenance()} | vbench | super().provenance(media)
 
     def names(self, media: Media) -> list[str]:
-        """The metrics of a clip: fidelity (embedded world only), those from its optical flow, and others."""
+        """The metrics of a clip: fidelity (built-in world only), those from its optical flow, and others."""
         names = [name + self.flow.suffix if spec(name).of_flow else name for name in self.suite_metrics(media)]
         return [*names, *self.sample_estimators(media)]
 
     def score(self, media: Media, progress: Update = no_progress) -> Scored:
-        """Every clip's numbers, and the suite's. A file that cannot be read is a problem; the run goes on."""
+        """Every clip's numbers, and the suite's. A file that cannot be read is a problem; the run continues."""
         scores = cache.ScoreCache(self.provenance(media), self.names(media))
-        alone = [[sample] for sample in media.samples]
-        clips = [score.items[0] for score in scores.complete(media, alone, partial(self.measure, media), progress)]
+        single_samples = [[sample] for sample in media.samples]
+        clips = [
+            score.items[0] for score in scores.complete(media, single_samples, partial(self.measure, media), progress)
+        ]
         for i, reason in odd_formats(clips).items():
             clips[i].problems[NOT_AVERAGED] = reason
             clips[i].vectors.pop(WORLD, None)
         groups = grouped((clip for clip in clips if NOT_AVERAGED not in clip.problems), lambda clip: clip.id)
         return Scored(clips, (), self._outcomes([*map(PromptScore, groups.values())], media))
 
-    def measure(self, media: Media, samples: Sequence[Sample], part: TaskProgress) -> PromptScore:
-        """The numbers of a single clip. `part` is told how much of it is done."""
+    def measure(self, media: Media, samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
+        """The numbers of a single clip. Progress is reported to `task`."""
         for network in self.sample_estimators(media).values():
-            network.load()  # if that fails, it is not the clip's fault, and ends the run
+            network.load()  # a failure here has nothing to do with the clip, so it ends the run
         (sample,) = samples
         try:
-            watch = partial(self._watch, media, sample, part)
-            clip = files.read_through(media.file_of(sample), watch, moving=True)
+            measure_clip = partial(self._measure_clip, media, sample, task)
+            clip = files.read_through(media.file_of(sample), measure_clip, moving=True)
         except UserError as error:
             clip = Item.of(sample)
             clip.facts = {"interval": 0}
             clip.problems = dict.fromkeys(self.names(media), media.told(error))
         return PromptScore([clip])
 
-    def _watch(self, media: Media, sample: Sample, part: TaskProgress, video: files.Clip) -> Item:
-        """Measure one clip. It is read once for its flow and its signs, and again for each other metric. A test world's
-        clips are small, so they are held in memory, and its reader takes the place of the signs."""
-        clip, others, reader = Item.of(sample), self.sample_estimators(media), domain_of(media.domain).reader
-        passes = 1 + len(others)
-        noticed = ClipStatistics(video, video.fps)
+    def _measure_clip(self, media: Media, sample: Sample, task: TaskProgress, video: files.Clip) -> Item:
+        """Measure one clip. It is decoded once for its flow and its statistics, and again for each metric of a single
+        sample. A test world's clips are small enough to stay in memory, and its reader replaces the statistics."""
+        clip, sample_estimators, reader = Item.of(sample), self.sample_estimators(media), domain_of(media.domain).reader
+        passes = 1 + len(sample_estimators)
+        statistics = ClipStatistics(video, video.fps)
         in_memory = video.whole() if reader else None
         clip.height, clip.width, frames = with_size(
-            FramesWithProgress(noticed if in_memory is None else in_memory, part, passes)
+            FramesWithProgress(statistics if in_memory is None else in_memory, task, passes)
         )
         clip.frames = len(video)
         clip.fps = "" if video.still else str(video.fps or "")  # a clip that stands still fits every frame rate
@@ -100,20 +102,20 @@ class Motion(Scorer):
         for _ in frames:  # the rest, if flow ended early
             pass
         text = f"{media.first_frame(sample)} {sample.prompt}".strip()
-        measure_sample(
-            clip, others, text, video.fps, FramesWithProgress(video if in_memory is None else in_memory, part, passes)
-        )
+        frames_again = FramesWithProgress(video if in_memory is None else in_memory, task, passes)
+        measure_sample(clip, sample_estimators, text, video.fps, frames_again)
         if reader and in_memory is not None:
             record(clip, "fidelity", partial(_read_world, reader, clip, in_memory, media.first_frame(sample)))
             world.embed(clip, in_memory, self.world_encoder(media))
         else:
-            clip.signs = noticed.signs()
+            clip.statistics = statistics.values()
         clip.problems = dict(sorted(clip.problems.items()))
         return clip
 
     def _measure_flow(self, clip: Item, video: files.Clip, frames: Iterable[np.ndarray], names: Sequence[str]) -> None:
         """Give the clip its values of those metrics in `names` that come from optical flow."""
-        view = ClipView(clip.frames, clip.height, clip.width, video.fps, clip.prompt, clip.facts)
+        marks_blank_pairs = guesses_on_blank_frames(self.flow)
+        view = ClipView(clip.frames, clip.height, clip.width, video.fps, clip.prompt, clip.facts, marks_blank_pairs)
         meters = {}
         for name, row in METRICS.items():
             if row.of_flow and name in names:
@@ -156,7 +158,8 @@ class Motion(Scorer):
 
         reader = domain_of(media.domain).reader
         outcomes = [averaged("fidelity", reader.name, _all_right)] if reader else []
-        for name in [name for name in self.suite.metrics if spec(name).of_flow]:
+        flow_metrics = [name for name in self.suite_metrics(media) if spec(name).of_flow]
+        for name in flow_metrics:
             by_vbench = name == "dynamic_degree" and "vbench" in self.networks
             label = self.networks["vbench"].label() if by_vbench else flow_label
             outcomes.append(averaged(name + self.flow.suffix, label, spec(name).details))
@@ -166,7 +169,7 @@ class Motion(Scorer):
 
 
 def _read_world(reader: Reader, clip: Item, frames: np.ndarray, first_frame: str) -> float:
-    """The fidelity of a clip of the embedded world, which keeps the mean flow of the objects that its reader sees."""
+    """The fidelity of a test world's clip. The mean flow that the reader sees is added to the clip's facts."""
     reading = reader.read(frames)
     flow = reader.mean_flow(reading)
     if flow is not None:

@@ -1,6 +1,6 @@
-"""What the scorers of all suites have: their networks, and the metrics that look at one sample by itself.
+"""What the scorers of clips and of images share: their networks, and the metrics of a single sample.
 
-Those are the rows of metric_table.py with `of_sample`: does a sample show its prompt, is it free of noise and blur?
+These are the metrics with `of_sample`, such as whether a sample shows its prompt, or is free of noise and blur.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from ..results.result import Missing
 from ..suites import NO_PROMPTS, Suite
 from .items import Item, record
 
-GPU_BYTES = 20e9  # memory of a GPU on which the vision-language model runs unasked
+GPU_BYTES = 20e9  # on a GPU with this much memory, the vision-language model runs by default
 #: The metrics that a test world's reader computes.
 BY_READER = ("fidelity", "factor_diversity")
 #: What results call the formulas of other metrics that need no network, unless that is pdmd.METRIC.
@@ -74,15 +74,16 @@ def sample_metrics(suite: Suite, domain: str) -> list[str]:
 
 @dataclass(frozen=True)
 class Scorer:
-    """Measures the samples of a suite. `networks` are by the names in metric_table.py, `command` is what a report says
-    to run again."""
+    """Measures the samples of a suite. `networks` are keyed by the `network` of the metrics' rows. `command` repeats
+    the run, and appears in reports."""
 
     suite: Suite
     networks: Mapping[str, Any]
     command: str = field(default_factory=provenance.command)
 
     def suite_metrics(self, media: Media) -> list[str]:
-        """The suite's metrics of a prompt for the media's domain, also those whose weights are absent."""
+        """The metrics that the suite names and the media's domain can have, with or without weights. Metrics of a
+        single sample or of the whole set are left out."""
         rows = {name: METRICS[name] for name in metrics_for(self.suite, media.domain)}
         return [name for name, row in rows.items() if row.by_prompt and not row.of_sample]
 

@@ -1,4 +1,4 @@
-"""Several samples are measured at once, on all cores that this process may use."""
+"""Measures several samples in parallel, on all cores that this process may use."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from pdmd.media import Frames
 T = TypeVar("T")
 R = TypeVar("R")
 
-REPORTED = 0.5  # seconds between two reports of progress, at most
+PROGRESS_INTERVAL = 0.5  # seconds between two reports of progress, at most
 
 
 class StoppedError(Exception):
@@ -28,7 +28,7 @@ class StoppedError(Exception):
 
 
 class TaskProgress:
-    """What a task says of itself, and is told, while others run beside it. `done` is the share that is done."""
+    """The progress of one parallel task: `done` goes from 0 to 1. It also stops the task when the run is cancelled."""
 
     def __init__(self, stop: Event) -> None:
         self.done, self._stop = 0.0, stop
@@ -42,18 +42,18 @@ class TaskProgress:
 
 @dataclass(frozen=True)
 class FramesWithProgress:
-    """A clip's frames, which tell a task's part how far it is if it reads the clip so many `times`."""
+    """A clip's frames, which report progress as they are read. The task reads the clip `passes` times in all."""
 
     frames: Frames
-    part: TaskProgress
-    times: int
+    task: TaskProgress
+    passes: int
 
     def __len__(self) -> int:
         return len(self.frames)
 
     def __iter__(self) -> Iterator[np.ndarray]:
         for frame in self.frames:
-            self.part.advance(1 / len(self) / self.times)
+            self.task.advance(1 / len(self) / self.passes)
             yield frame
 
 
@@ -71,38 +71,41 @@ def in_parallel(
     progress: Update = no_progress,
     workers: int | None = None,
 ) -> list[R]:
-    """measure(task, part) of each task, in order. As many run at once as there are `workers`, by default `cores()`.
+    """Call measure(task, its progress) for each task, and return the results in order.
 
-    After an error, or Ctrl-C, no task begins, and those that run end when they next report their progress.
+    The tasks run on `workers` threads, by default one per core. After an error or Ctrl-C no further task starts, and
+    running tasks end when they next report their progress.
     """
     workers = min(workers or cores(), len(tasks)) or 1
     stop = Event()
     progress(0, len(tasks))
     with _opencv_threads(cores() // workers), ThreadPoolExecutor(workers) as pool:
         try:
-            parts = {}
+            futures = {}
             for task in tasks:
-                part = TaskProgress(stop)
-                parts[pool.submit(measure, task, part)] = part
-            left = dict(parts)
-            while left:
-                running = [*islice(left, workers)]  # tasks begin in order
-                if done := wait(running, REPORTED, FIRST_COMPLETED).done:
-                    (finished := done.pop()).result()
-                    del left[finished]
-                progress(len(tasks) - len(left) + sum(left[task].done for task in running if task in left), len(tasks))
+                task_progress = TaskProgress(stop)
+                futures[pool.submit(measure, task, task_progress)] = task_progress
+            unfinished = dict(futures)
+            while unfinished:
+                running = [*islice(unfinished, workers)]  # tasks begin in order
+                if done := wait(running, PROGRESS_INTERVAL, FIRST_COMPLETED).done:
+                    finished = done.pop()
+                    finished.result()  # raises the task's error
+                    del unfinished[finished]
+                partly_done = sum(unfinished[future].done for future in running if future in unfinished)
+                progress(len(tasks) - len(unfinished) + partly_done, len(tasks))
         except BaseException:
             stop.set()
             pool.shutdown(cancel_futures=True)
             raise
-    return [task.result() for task in parts]
+    return [future.result() for future in futures]
 
 
 @contextmanager
 def _opencv_threads(count: int) -> Iterator[None]:
-    """Each worker's share of the cores: more threads only get in each other's way. They do not change values.
+    """Limit OpenCV to a worker's share of the cores. More threads only slow each other down; values are not affected.
 
-    A process that was forked may not change their number: it waits for threads that it does not have.
+    The number is set only if it shrinks: a forked process that sets it waits for threads that it does not have.
     """
     usual = cv2.getNumThreads()
     if count < usual:

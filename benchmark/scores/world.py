@@ -21,12 +21,12 @@ from ..metrics.world.frechet_sprites import LEAST_PROMPTS, NAME, frechet_sprites
 from ..results import embeddings
 from ..results.embeddings import Embeddings
 from ..results.result import Metric, Missing
-from .items import Item, PromptScore, Scored, embedded
+from .items import Item, PromptScore, Scored, embeddings_of
 
 
 def entropy_details(reader: Reader, prompts: Sequence[PromptScore], seeds: int) -> dict[str, Any]:
-    """What people have to know beside factor diversity: what an even draw would score, each factor's mean entropy, and
-    the share of readings that were not legible."""
+    """The details of factor diversity: the score of a uniform draw, each factor's mean entropy, and the share of
+    illegible readings."""
     even = {name: expected_entropy(seeds, n) for name, n in reader.choices(clips=True).items()}
     by_factor: dict[str, list[float]] = {name: [] for name in even}
     even_scores, readings = [], []
@@ -50,18 +50,18 @@ def entropy_details(reader: Reader, prompts: Sequence[PromptScore], seeds: int) 
 
 def measure(ours: Embeddings, base: Embeddings, expected: int, model: str, estimator: str) -> Metric | Missing:
     """The distance over the prompts for which both models have the same samples. `model` is the base model's name."""
-    same = [key for key in ours if ours[key].keys() == base.get(key, {}).keys()]
-    if len(same) < LEAST_PROMPTS:
-        reason = f"only {len(same)} prompts have the same samples from both models; it takes {LEAST_PROMPTS}"
+    shared_ids = [key for key in ours if ours[key].keys() == base.get(key, {}).keys()]
+    if len(shared_ids) < LEAST_PROMPTS:
+        reason = f"only {len(shared_ids)} prompts have the same samples from both models; it takes {LEAST_PROMPTS}"
         return Missing(NAME, reason, "none: run the suite on more prompts")
-    distance = frechet_sprites([ours[key] for key in same], [base[key] for key in same])
+    distance = frechet_sprites([ours[key] for key in shared_ids], [base[key] for key in shared_ids])
     return Metric(
         name=NAME,
         value=distance.value,
         unit=spec(NAME).unit,
         direction=spec(NAME).direction,
-        n=len(same),
-        missing=expected - len(same),
+        n=len(shared_ids),
+        missing=expected - len(shared_ids),
         interval=distance.interval,
         estimator=estimator,
         comparable_with_paper=False,
@@ -79,11 +79,11 @@ def embed(item: Item, frames: np.ndarray, encoder: Any) -> None:
 
 
 def against_base(scored: Scored, media: Media, encoder: Any, base: Path | None, command: str) -> Metric | Missing:
-    """`frechet_sprites` of a scored folder. `base` is the folder of the base model's result, None if the run, which was
-    started by the `command`, has none."""
+    """`frechet_sprites` of a scored folder. `base` is the folder of the base model's result, or None if the run has no
+    base. `command` started the run, and is the basis of the advice on how to add a base."""
     if base is None:
         model = f"{media.domain}-i2v" if "first_frames" in media.record else media.domain  # the world's teacher
         return Missing(NAME, "the base model was not measured in the same run", f"{command} --model {model}")
-    of_base = embeddings.load(base / embeddings.WORLD)
+    base_embeddings = embeddings.load(base / embeddings.WORLD)
     label = encoder.label(0, 0)
-    return measure(embedded(scored.items, embeddings.WORLD), of_base, media.prompts, base.name, label)
+    return measure(embeddings_of(scored.items, embeddings.WORLD), base_embeddings, media.prompts, base.name, label)

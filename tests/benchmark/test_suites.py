@@ -3,16 +3,26 @@
 from __future__ import annotations
 
 import re
+import sys
 from importlib.resources import files
 
 import numpy as np
 import pytest
 
-from pdmd.benchmark.measuring import make_scorer
+from pdmd.benchmark.measuring import load_networks, make_scorer
 from pdmd.benchmark.media.sample_folder import Media
 from pdmd.benchmark.results import result
 from pdmd.benchmark.run import Request, run_suite
-from pdmd.benchmark.suites import PROMPT_VERSION, SUITES, Suite, get_suite, load_prompts, parse_prompts, suites_for
+from pdmd.benchmark.suites import (
+    NO_PROMPTS,
+    PROMPT_VERSION,
+    SUITES,
+    Suite,
+    get_suite,
+    load_prompts,
+    parse_prompts,
+    suites_for,
+)
 from pdmd.errors import UserError
 from pdmd.media import write_png
 
@@ -103,7 +113,31 @@ def test_a_model_of_images_gets_the_suites_of_images(make_renderer, tmp_path) ->
         Request(get_suite("motion"), [make_renderer(frames=1)], tmp_path)
 
 
-def test_clips_of_the_embedded_world_have_another_dis(tmp_path) -> None:
+def test_clips_of_the_built_in_world_have_another_dis(tmp_path) -> None:
     for domain, version in ("sprites", "dis-1"), ("open", "dis-2"):
         scorer = make_scorer(Request(get_suite("motion"), [], tmp_path), {}, domain)
         assert scorer.provenance(Media(tmp_path, "motion", "m", domain, ()))["flow"]["name"] == version
+
+
+def test_the_folders_of_prompts_say_which_domains_a_suite_has() -> None:
+    assert list(get_suite("motion").prompt_files.items()) == [
+        ("sprites", "sprites/motion.jsonl"),
+        ("open", "motion.jsonl"),
+    ]
+    assert get_suite("text").prompt_files == {"open": "text.jsonl"}
+
+
+@pytest.mark.parametrize("name", SUITES)
+def test_only_the_suite_text_loads_the_text_reader(name, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("pdmd.benchmark.measuring.load", lambda *_: None)  # the networks with cached weights
+    for domain in "open", "sprites", NO_PROMPTS:
+        networks = load_networks(Request(SUITES[name], [], tmp_path), [Media(tmp_path, name, "m", domain, ())])
+        assert ("ocr" in networks) == (name == "text")
+
+
+@pytest.mark.parametrize("name", ["motion", "diversity"])
+def test_other_suites_run_without_rapidocr_and_onnxruntime(name, renderer, tmp_path, monkeypatch) -> None:
+    for package in "rapidocr", "onnxruntime":
+        monkeypatch.setitem(sys.modules, package, None)  # importing it now fails
+    (path,) = run_suite(Request(get_suite(name), [renderer], tmp_path, limit=1, quiet=True))
+    assert result.load(path).metrics

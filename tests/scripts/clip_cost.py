@@ -44,9 +44,9 @@ def motion(path: Path) -> None:
 
 def with_signs(path: Path) -> None:
     def measure(clip: Clip) -> None:
-        noticed = ClipStatistics(clip, clip.fps)
-        measure_motion(clip, noticed)
-        noticed.signs()
+        statistics = ClipStatistics(clip, clip.fps)
+        measure_motion(clip, statistics)
+        statistics.values()
 
     read_through(path, measure)
 

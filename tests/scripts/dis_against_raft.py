@@ -2,7 +2,7 @@
 
     python -m tests.scripts.dis_against_raft RAFT_WEIGHTS FILM STUDENT OUT
 
-FILM is a video of several minutes, STUDENT a student of `sprites`. A stopped run goes on where it was.
+FILM is a video of several minutes, STUDENT a student of `sprites`. A stopped run resumes where it was.
 """
 
 from __future__ import annotations

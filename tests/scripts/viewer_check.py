@@ -1,4 +1,4 @@
-"""How often does `pdmd compare` accuse a sound student, and does it name real faults? reports/viewer has the results.
+"""How often does `pdmd compare` accuse a good student, and does it name real artefacts? See reports/viewer.
 
     python -m tests.scripts.viewer_check FILM OUT [DRAWS]
 
@@ -25,7 +25,7 @@ from pdmd.benchmark.compare.pair.sides import pair
 from pdmd.benchmark.media.manifest import MANIFEST
 from pdmd.benchmark.results.saved import SavedResult, read_saved
 from pdmd.media import write_png, write_video
-from tests.support.viewer_students import FAULTY, SOUND
+from tests.support.viewer_students import SOUND, WITH_ARTEFACT
 
 FPS, FRAMES, SIZE = 16, 29, (416, 240)
 #: Seconds in Big Buck Bunny where two shots of the same subject start. None of them has a cut.
@@ -103,17 +103,17 @@ def false_alarms(saved: SavedResult, draws: int) -> None:
         accused += any(count.notable for count in comparison.faults)
         reasons.update(named)
         reasons.update(f"{o.metric}?" for o in comparison.outcomes if o.status == "undecided")
-    print(f"{saved.name}: a fault is named in {accused} of {draws}; {dict(verdicts)}; {dict(reasons)}", flush=True)
+    print(f"{saved.name}: an artefact is named in {accused} of {draws}; {dict(verdicts)}; {dict(reasons)}", flush=True)
 
 
 def students(film: Path, as_pictures: bool) -> Iterator[tuple[str, np.ndarray]]:
     """Each base shot, and each other shot as every kind of student makes it."""
-    changes = {name: change for name, (_, change) in FAULTY.items()} | SOUND
+    changes = {name: change for name, (_, change) in WITH_ARTEFACT.items()} | SOUND
     for i, (first, second) in enumerate(PAIRS):
         letter, frames = chr(ord("a") + i), 1 if as_pictures else FRAMES
         clips, other = {"base": shot(film, first, frames)}, shot(film, second, frames)
         for name, change in changes.items():
-            if not as_pictures or name in SOUND or FAULTY[name][0] in OF_PICTURES:
+            if not as_pictures or name in SOUND or WITH_ARTEFACT[name][0] in OF_PICTURES:
                 clips[name] = np.ascontiguousarray(change(other, np.random.default_rng(i)))
         for name, clip in clips.items():
             yield f"{name} {letter}", clip[0] if as_pictures else clip
@@ -122,14 +122,14 @@ def students(film: Path, as_pictures: bool) -> Iterator[tuple[str, np.ndarray]]:
 OF_PICTURES = "garish harsh hazy dim tinted pale plastic sharpened blocky seamed static soft noisy".split()
 
 
-def named_faults(saved: SavedResult) -> None:
-    """For each student: the counts if all 16 samples have its fault, and if four have it. Those in brackets are
+def named_artefacts(saved: SavedResult) -> None:
+    """For each student: the counts if all 16 samples have its artefact, and if four have it. Those in brackets are
     listed in the answer, but not named in its first line."""
     letters = [chr(ord("a") + i) for i in range(len(PAIRS))]
     base, there = [f"base {letter}" for letter in letters], {Path(row["file"]).stem for row in saved.items}
-    for name in [name for name in (*FAULTY, *SOUND) if f"{name} a" in there]:
+    for name in [name for name in (*WITH_ARTEFACT, *SOUND) if f"{name} a" in there]:
         cells = []
-        for every in (1, 4) if name in FAULTY else (1,):
+        for every in (1, 4) if name in WITH_ARTEFACT else (1,):
             student = [f"{name if i % every == 0 else 'the same'} {letter}" for i, letter in enumerate(letters)]
             comparison = compared(saved, base, student)
             risen = [count for count in comparison.faults if count.student > count.base + 1]
@@ -149,8 +149,8 @@ def main(film: Path, out: Path, draws: int) -> None:
     products = ((name, product(shot(film, start, 1)[0], rng)) for name, start in starts.items())
     for name, samples in ("clips", clips), ("images", images), ("products", products):
         false_alarms(pool(out / name, samples), draws)
-    named_faults(pool(out / "picture students", students(film, as_pictures=True)))
-    named_faults(pool(out / "clip students", students(film, as_pictures=False)))
+    named_artefacts(pool(out / "picture students", students(film, as_pictures=True)))
+    named_artefacts(pool(out / "clip students", students(film, as_pictures=False)))
 
 
 if __name__ == "__main__":

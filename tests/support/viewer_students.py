@@ -1,5 +1,5 @@
-"""Changes to a clip: faults that a careful viewer sees, such as few-step students show, and sound ones that only look
-other than their base."""
+"""Changes to a clip: visible artefacts such as few-step students show, and harmless changes that only look different
+from the base."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def titled(frame: np.ndarray) -> np.ndarray:
 
 
 #: Students by name: what `pdmd compare` should say of them, and how they are made.
-FAULTY: dict[str, tuple[str, Change]] = {
+WITH_ARTEFACT: dict[str, tuple[str, Change]] = {
     "twice the saturation": ("garish", each(lambda p: saturated(p, 2))),
     "burnt colours": ("garish", each(lambda p: contrasted(saturated(p, 1.8), 1.5))),
     "colours burn towards the end": ("garish", growing(lambda p, t: contrasted(saturated(p, 1 + t), 1 + 0.6 * t))),
@@ -123,7 +123,7 @@ FAULTY: dict[str, tuple[str, Change]] = {
     "boiling still picture": ("unsteady", lambda f, rng: boiling(f[np.arange(len(f)) * 0], rng, f.shape[1] / 480)),
     "flicker": ("flicker", lambda f, rng: levels(f * (1 + rng.normal(0, 0.06, len(f)))[:, None, None, None])),
 }
-#: Students that have no fault beside their base.
+#: Students that have no artefact compared with their base.
 SOUND: dict[str, Change] = {
     "the same": lambda f, rng: f,
     "a third more saturation": each(lambda p: saturated(p, 1.33)),

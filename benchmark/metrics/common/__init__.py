@@ -1,1 +1,7 @@
-"""What the metrics share: the row that describes a metric, the inputs of its formula, and some arithmetic."""
+"""What the metrics share.
+
+spec.py        the row that describes a metric, and its confidence interval
+inputs.py      what a formula gets: a sample, a prompt's images, or optical flow
+arithmetic.py  means that refuse NaN
+similarity.py  cosine similarities of embeddings
+"""

@@ -30,8 +30,8 @@ class SampleView:
 class SeedsView:
     """The `images` of one prompt, uint8 (seeds, H, W, 3), and the `network` that the metric's row names.
 
-    In a test world, `readings` has the factors that its `reader` sees in each sample. If the metric appends an
-    embedding for each image to `embeddings`, they are stored with the result.
+    In a test world, `readings` has the factors that its `reader` sees in each sample. `dinov3_embeddings` is only for
+    `dinov3_similarity`, which fills it with an embedding for each image. They are stored with the result.
     """
 
     prompt: str
@@ -39,12 +39,15 @@ class SeedsView:
     network: Any = None
     reader: Reader | None = None
     readings: Sequence[Mapping[str, str | None]] = ()
-    embeddings: list[np.ndarray] = field(default_factory=list)
+    dinov3_embeddings: list[np.ndarray] = field(default_factory=list)
 
 
 @dataclass(frozen=True)
 class ClipView:
-    """A clip whose optical flow is measured. What a metric adds to `facts` becomes a column of items.csv."""
+    """A clip whose optical flow is measured. What a metric adds to `facts` becomes a column of items.csv.
+
+    `marks_blank_pairs` says whether the clip's pairs of frames come with `PairFlow.blank` set.
+    """
 
     frames: int
     height: int
@@ -52,6 +55,7 @@ class ClipView:
     fps: Fraction | None
     prompt: str = ""
     facts: dict[str, Any] = field(default_factory=dict)
+    marks_blank_pairs: bool = False
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,7 @@ from ... import stats
 from .inputs import ClipsByPrompt, ClipView, FlowMeter, SampleView, SeedsView
 
 #: The range of this many values almost surely (97 %) holds their true median.
-FEWEST_FOR_RANGE = 6
+MIN_PROMPTS_FOR_RANGE = 6
 Direction = Literal["higher", "lower"]
 #: Maps one value per prompt to the interval of their mean.
 MeanInterval = Callable[[Sequence[float]], stats.Interval | None]
@@ -37,13 +37,15 @@ class MetricSpec:
                    metric of a result that has these words sorts its pictures
     needs_prompt   whether `of_sample` needs the prompt
     everywhere     whether all suites measure `of_sample`, and not only the suites that name the metric
-    version        raise it if you change the metric's numbers, or cached scores are taken for the new ones
+    version        raise it if you change the metric's numbers, so that cached scores are measured again
 
-    A row has at most one of three ways to measure. Metrics without any need more than one prompt, or two results.
+    A row has at most one of three ways to measure. A metric of seeds or of flow is measured by the suites that name it
+    (suites.py). Rows without any of the three belong to metrics that scores/ or a comparison computes.
 
     of_sample      the value of one image or clip
     of_seeds       the value of one prompt's images together
-    of_flow        makes the meter for one clip's optical flow. `details` returns what result.json says beside the mean
+    of_flow        makes the FlowMeter for one clip; such a row has network="raft". Without RAFT's weights the flow is
+                   DIS's, and the metric's name ends in _dis. `details` returns what result.json says beside the mean
     """
 
     unit: str
@@ -81,16 +83,16 @@ class MetricSpec:
 def bounded(low: float, high: float) -> MeanInterval:
     """The interval of a mean over prompts that covers the truth most reliably (reports/gates).
 
-    It is Hall's, and ends at the smallest and largest value: for few prompts, the correction for skewness overshoots.
-    Fewer than FEWEST_FOR_RANGE prompts do not exclude a mean beyond their values. They get Student's interval, cut at
-    the metric's own limits.
+    It is Hall's interval, cut at the smallest and largest value, because the correction for skewness overshoots for few
+    prompts. With fewer than MIN_PROMPTS_FOR_RANGE prompts the true mean may well lie outside their values. They get
+    Student's interval, cut at the metric's own limits `low` and `high`.
     """
 
     def interval(values: Sequence[float]) -> stats.Interval | None:
-        few = len(values) < FEWEST_FOR_RANGE
-        whole = stats.t_interval(values) if few else stats.hall_interval(values)
-        least, most = (low, high) if few else (min(values), max(values))
-        return whole and replace(whole, low=max(least, whole.low), high=min(most, whole.high))
+        few = len(values) < MIN_PROMPTS_FOR_RANGE
+        uncut = stats.t_interval(values) if few else stats.hall_interval(values)
+        lowest, highest = (low, high) if few else (min(values), max(values))
+        return uncut and replace(uncut, low=max(lowest, uncut.low), high=min(highest, uncut.high))
 
     return interval
 
@@ -101,5 +103,6 @@ def yes_or_no(values: Sequence[float]) -> stats.Interval | None:
 
 
 def share(values: Sequence[float]) -> stats.Interval | None:
-    """Like the other means. Equal values, mostly 1, say nothing about their spread: they count as yes or no."""
+    """The interval of a mean of values between 0 and 1. If all values are equal, mostly 1, they say nothing about their
+    spread, so they count as yes or no."""
     return yes_or_no(values) if len(set(values)) == 1 else bounded(0, 1)(values)

@@ -1,1 +1,1 @@
-"""Metrics that tell real motion from shaking, flicker and a camera that goes astray."""
+"""Metrics that tell real motion from shaking and flicker (steadiness.py), and check the camera (camera_followed.py)."""

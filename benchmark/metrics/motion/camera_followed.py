@@ -1,6 +1,6 @@
 """Camera followed: the share of the camera's motion that is the move which the prompt states.
 
-The camera's part of a flow field is what most of the frame does: a shift, a growth and a turn. Objects that move are
+The camera's part of a flow field is what most of the frame does: a shift, a zoom and a rotation. Objects that move are
 outliers of this fit.
 """
 
@@ -19,40 +19,40 @@ from ..common.spec import MetricSpec, bounded
 MOVES = {"right": (0, 1), "left": (0, -1), "up": (1, 1), "down": (1, -1), "in": (2, 1), "out": (2, -1)}
 STILL = "still"
 STATED = re.compile(rf"\bcamera \w+ (?:\w+ly )?(?:to the )?({'|'.join([*MOVES, STILL])})(?=[.,;]|$)", re.IGNORECASE)
-SPACING = 12  # pixels between the points of the fit; small frames use more points, and large ones have ROWS
-ROWS = 40
-ROUNDS = 20
+SPACING = 12  # pixels between the points of the fit; small frames use more points, and large ones have MAX_ROWS
+MAX_ROWS = 40
+ITERATIONS = 20
 TUKEY = 4.685  # deviations: points further off do not count
-EXACT = 1e-7  # of the short side: the least deviation, for flow that the fit explains fully
-SLIGHT = 0.02  # of the short side, over the whole clip: less motion hardly counts
+TOLERANCE = 1e-7  # of the short side: the smallest deviation, for flow that the fit explains fully
+SLIGHT_MOTION = 0.02  # of the short side, over the whole clip: less motion hardly counts
 
 
 def stated_move(prompt: str) -> str:
     """The camera's move in a prompt, such as "right" for "The camera pans right". Raises ValueError if it states
     none."""
-    if found := STATED.search(prompt):
-        return found[1].lower()
+    if match := STATED.search(prompt):
+        return match[1].lower()
     raise ValueError('the prompt states no camera move, such as "The camera pans right."')
 
 
-def fit(flow: np.ndarray, places: np.ndarray) -> np.ndarray:
-    """Shift x, shift y, growth and turn (4,) of the flow (n, 2) at places (n, 2) around the centre.
+def fit(flow: np.ndarray, positions: np.ndarray) -> np.ndarray:
+    """Shift x, shift y, zoom and rotation (4,) of the flow (n, 2) at positions (n, 2) around the centre.
 
-    The model is u = t + g (x, y) + r (-y, x). Tukey's weights leave out points that move otherwise.
+    The model is u = t + g (x, y) + r (-y, x). Tukey's biweight ignores points that move in another way.
     """
-    (x, y), one, none = places.T, np.ones(len(places)), np.zeros(len(places))
-    design = np.concatenate([np.stack([one, none, x, -y], 1), np.stack([none, one, y, x], 1)])
-    seen = flow.T.ravel()
-    found = np.array([*np.median(flow, axis=0), 0.0, 0.0])
-    for _ in range(ROUNDS):
-        off = seen - design @ found
-        scale = TUKEY * max(MAD * float(np.median(np.abs(off))), EXACT)
-        weights = np.clip(1 - (off / scale) ** 2, 0, None) ** 2
+    (x, y), ones, zeros = positions.T, np.ones(len(positions)), np.zeros(len(positions))
+    design = np.concatenate([np.stack([ones, zeros, x, -y], 1), np.stack([zeros, ones, y, x], 1)])
+    observed = flow.T.ravel()
+    motion = np.array([*np.median(flow, axis=0), 0.0, 0.0])
+    for _ in range(ITERATIONS):
+        residuals = observed - design @ motion
+        scale = TUKEY * max(MAD * float(np.median(np.abs(residuals))), TOLERANCE)
+        weights = np.clip(1 - (residuals / scale) ** 2, 0, None) ** 2
         weighted = design.T * weights
-        before, found = found, np.linalg.lstsq(weighted @ design, weighted @ seen, rcond=None)[0]
-        if abs(found - before).max() < EXACT:
+        previous, motion = motion, np.linalg.lstsq(weighted @ design, weighted @ observed, rcond=None)[0]
+        if abs(motion - previous).max() < TOLERANCE:
             break
-    return found
+    return motion
 
 
 class CameraPath:
@@ -60,25 +60,28 @@ class CameraPath:
 
     def __init__(self, height: int, width: int) -> None:
         self.size = np.array([width, height])
-        self.moved = np.zeros(3)  # right, up and in: the shift in short sides, and half the growth, over the clip
+        self.moved = np.zeros(3)  # right, up and in: the shift in short sides, and half the zoom, over the clip
 
     def add(self, flow: np.ndarray) -> None:
         """The flow from the next frame to its successor, (H', W', 2) in pixels of the frame. It may have more values
         than the frame has pixels."""
-        short = self.size.min()
-        spacing = max(min(SPACING, short // SPACING), short // ROWS)
+        short_side = self.size.min()
+        spacing = max(min(SPACING, short_side // SPACING), short_side // MAX_ROWS)
         step = max(1, spacing * flow.shape[1] // int(self.size[0]))
-        at = np.stack(np.meshgrid(*(np.arange(step // 2, n, step) for n in flow.shape[1::-1])), axis=-1)
-        places = ((at + 0.5) / flow.shape[1::-1] - 0.5) * self.size / short
-        found = fit(flow[at[..., 1], at[..., 0]].reshape(-1, 2).astype(np.float64) / short, places.reshape(-1, 2))
-        self.moved += found[:3] * (-1, 1, 0.5)  # the picture moves left if the camera moves right
+        pixels = np.stack(np.meshgrid(*(np.arange(step // 2, n, step) for n in flow.shape[1::-1])), axis=-1)
+        positions = ((pixels + 0.5) / flow.shape[1::-1] - 0.5) * self.size / short_side
+        motion = fit(
+            flow[pixels[..., 1], pixels[..., 0]].reshape(-1, 2).astype(np.float64) / short_side,
+            positions.reshape(-1, 2),
+        )
+        self.moved += motion[:3] * (-1, 1, 0.5)  # the picture moves left if the camera moves right
 
     def followed(self, move: str) -> float:
         """How much of the camera's motion is the stated move, in (-1, 1); for "still", in (0, 1], how little there
         is."""
-        motion = float(abs(self.moved).sum()) + SLIGHT
+        motion = float(abs(self.moved).sum()) + SLIGHT_MOTION
         if move == STILL:
-            return SLIGHT / motion
+            return SLIGHT_MOTION / motion
         component, sign = MOVES[move]
         return sign * float(self.moved[component]) / motion + 0.0  # 0, not -0
 

@@ -19,11 +19,11 @@ from ..common.arithmetic import NO_FRAME_RATE, ONE_FRAME, magnitude, mean_over_p
 from ..common.inputs import ClipsByPrompt, ClipView, PairFlow
 from ..common.spec import MetricSpec, bounded
 
-WINDOW, LEAST_PAIRS = 0.25, 4  # seconds that a point is followed, and frame pairs: the median of fewer shows no jump
-POINTS = 4  # pixels between the start points in frames of DENSE, more in larger ones; SMALL frames use every pixel
-DENSE = 480  # pixels of the short side
-SMALL = 240  # pixels of the short side
-SLOW = 1 / 1000  # of the short side, per frame: slower motion hardly counts
+WINDOW, MIN_PAIRS = 0.25, 4  # seconds that a point is followed, and frame pairs: the median of fewer shows no jump
+POINT_SPACING = 4  # pixels between the start points, up to a short side of REFERENCE_SIDE; more in larger frames
+REFERENCE_SIDE = 480  # pixels
+SMALL_SIDE = 240  # in frames with a shorter side, every pixel is followed
+SLOW_MOTION = 1 / 1000  # of the short side, per frame: slower motion hardly counts
 
 
 @dataclass
@@ -40,10 +40,10 @@ class PointTracks:
     """Follows a grid of points through the flow of consecutive frames, in overlapping windows of time."""
 
     def __init__(self, height: int, width: int, fps: float) -> None:
-        self.pairs = max(LEAST_PAIRS, round(WINDOW * fps))
-        self.still = SLOW * min(height, width)
+        self.pairs = max(MIN_PAIRS, round(WINDOW * fps))
+        self.still = SLOW_MOTION * min(height, width)
         short = min(height, width)
-        step = 1 if short < SMALL else max(POINTS, POINTS * short // DENSE)
+        step = 1 if short < SMALL_SIDE else max(POINT_SPACING, POINT_SPACING * short // REFERENCE_SIDE)
         across, down = (np.arange(0, side, step, dtype=np.float32) for side in (width, height))
         self.grid = np.stack(np.meshgrid(across, down), axis=-1)
         self.last = width - 1, height - 1
@@ -60,8 +60,10 @@ class PointTracks:
         scale = np.divide(flow.shape[1::-1], [side + 1 for side in self.last], dtype=np.float32)
         scale = np.tile(scale, (self.grid.shape[1], 1))  # NumPy is slow on short last axes
         for window in self.open:
-            places = (window.now + 0.5) * scale - 0.5
-            window.steps.append(cv2.remap(flow, places, np.empty(0), cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE))
+            positions = (window.now + 0.5) * scale - 0.5
+            window.steps.append(
+                cv2.remap(flow, positions, np.empty(0), cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE)
+            )
             window.now = window.now + window.steps[-1]
             window.inside = window.inside & (cv2.inRange(window.now, (0, 0), self.last) > 0)
         if len(self.open[0].steps) == self.pairs:
@@ -72,11 +74,11 @@ class PointTracks:
         are followed from its first frame to its last."""
         if self.seen < 2:
             raise ValueError("two frames are too few for steadiness" if self.seen else ONE_FRAME)
-        net, way, points = np.sum(self.closed or [_sums(self.open[0])], axis=0).tolist()
+        net, path, points = np.sum(self.closed or [_sums(self.open[0])], axis=0).tolist()
         if not points:
             frames = min(self.seen, self.pairs) + 1
             raise ValueError(f"no point stays in the frame for {frames} frames, which steadiness needs")
-        return net / points, way / points
+        return net / points, path / points
 
     @property
     def net_flow(self) -> float:
@@ -85,9 +87,10 @@ class PointTracks:
 
     @property
     def value(self) -> float:
-        """In (0, 1]; 1 for still clips and for motion in one direction. Raises ValueError like `net_flow`."""
-        net, way = self._means()
-        return (net + self.still) / (way + self.still)
+        """The steadiness, in (0, 1]: 1 for still clips and for motion in one direction. Raises ValueError if no point
+        could be followed, or for two frames."""
+        net, path = self._means()
+        return (net + self.still) / (path + self.still)
 
 
 def _sums(window: _Window) -> tuple[float, float, int]:
@@ -95,13 +98,13 @@ def _sums(window: _Window) -> tuple[float, float, int]:
     that never left the frame, and the number of these."""
     steps = np.stack(window.steps)
     net = np.minimum(magnitude(steps.mean(axis=0)), magnitude(median(window.steps)))
-    way = magnitude(steps).mean(axis=0)
-    net_sum, way_sum = (float((length * window.inside).sum(dtype=np.float64)) for length in (net, way))
-    return net_sum, way_sum, int(window.inside.sum())
+    path = magnitude(steps).mean(axis=0)
+    net_sum, path_sum = (float((length * window.inside).sum(dtype=np.float64)) for length in (net, path))
+    return net_sum, path_sum, int(window.inside.sum())
 
 
 def median(arrays: Sequence[np.ndarray]) -> np.ndarray:
-    """The median of a few arrays, value by value. It is np.median, many times faster: whole arrays are sorted."""
+    """The element-wise median of a few arrays. It equals np.median, but is many times faster."""
     ordered = list(arrays)
     for end in range(len(ordered) - 1, 0, -1):
         for i in range(end):

@@ -15,7 +15,7 @@ from ..common.spec import MetricSpec, bounded
 from .dinov3_likeness import likeness
 
 #: Each prompt is compared with at most this many others, evenly spaced, so the time does not grow with their square.
-MOST_OTHERS = 1000
+MAX_OTHER_PROMPTS = 1000
 TIE = 5e-7  # cosines that differ by less are equal
 
 
@@ -26,7 +26,7 @@ def told_apart(student: Sequence[BySeed], base: Sequence[BySeed]) -> np.ndarray:
     for i, (student_seeds, base_seeds) in enumerate(zip(student, base, strict=True)):
         several_seeds = len({*student_seeds, *base_seeds}) > 1
         same_prompt[i] = likeness(student_seeds, base_seeds) if several_seeds else student_means[i] @ base_means[i]
-    others = np.linspace(0, len(student) - 1, min(len(student), MOST_OTHERS)).round().astype(int)
+    others = np.linspace(0, len(student) - 1, min(len(student), MAX_OTHER_PROMPTS)).round().astype(int)
 
     def wins_minus_losses(rows: np.ndarray, with_others: np.ndarray) -> np.ndarray:
         wins = with_others < same_prompt[rows, None] - TIE

@@ -11,10 +11,8 @@ NEIGHBOURS = 5  # as Naeem et al. recommend for coverage (arXiv 2002.09797)
 
 def neighbourhoods(reference: np.ndarray, neighbours: int) -> np.ndarray:
     """The cosine (n,) of each row with its k-th nearest other row. Whatever is closer lies in its neighbourhood."""
-    place = -neighbours - 1  # the nearest row is the row itself
-    return np.concatenate(
-        [np.partition(block, place, axis=1)[:, place] for block in cosine_blocks(reference, reference)]
-    )
+    rank = -neighbours - 1  # the nearest row is the row itself
+    return np.concatenate([np.partition(block, rank, axis=1)[:, rank] for block in cosine_blocks(reference, reference)])
 
 
 def covered(reference: np.ndarray, samples: np.ndarray, neighbours: int = NEIGHBOURS) -> np.ndarray:

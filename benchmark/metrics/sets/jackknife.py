@@ -46,8 +46,8 @@ class Jackknife:
         """The metric (replicates,) on each choice of groups."""
         reference_groups, sample_groups = np.arange(len(reference)) % GROUPS, np.arange(len(samples)) % GROUPS
         values = []
-        for kept in self.kept_groups():
-            values.append(metric(reference[kept[reference_groups]], samples[kept[sample_groups]]))
+        for is_kept in self.kept_groups():
+            values.append(metric(reference[is_kept[reference_groups]], samples[is_kept[sample_groups]]))
         return np.array(values)
 
     def variance(self, replicates: np.ndarray) -> float:

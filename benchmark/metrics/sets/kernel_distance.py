@@ -29,7 +29,7 @@ def kernel_distance(reference: np.ndarray, samples: np.ndarray) -> float:
 
 
 def paired_kernel_distance(twins: np.ndarray, samples: np.ndarray) -> float:
-    """`kernel_distance` for two sets whose rows come from the same noises, in the same order.
+    """The kernel distance of two sets whose rows come from the same noises, in the same order.
 
     It leaves out the kernel between each sample and its twin, which makes it unbiased (Gretton et al., JMLR 2012,
     lemma 6). The luck of the noises then cancels as far as the samples resemble their twins."""

@@ -8,12 +8,12 @@ import numpy as np
 
 from .jackknife import GROUPS
 
-#: A set needs an image in each group. Above MOST, comparing all pairs would take longer than embedding them.
+#: A set needs an image in each group. With more than the maximum, comparing all pairs would take longer than embedding.
 FEWEST, MOST = GROUPS, 10_000
-ROWS = 1024  # of a matrix of all pairs that are in memory at once
+ROWS_PER_BLOCK = 1024  # of a matrix of all pairs that are in memory at once
 
 
 def cosine_blocks(a: np.ndarray, b: np.ndarray) -> Iterator[np.ndarray]:
     """The matrix of cosines (len(a), len(b)), in blocks of rows."""
-    for start in range(0, len(a), ROWS):
-        yield a[start : start + ROWS] @ b.T
+    for start in range(0, len(a), ROWS_PER_BLOCK):
+        yield a[start : start + ROWS_PER_BLOCK] @ b.T

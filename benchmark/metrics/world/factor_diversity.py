@@ -38,8 +38,8 @@ def expected_entropy(n: int, values: int) -> float:
     from scipy.stats import binom  # slow to import, and only needed here
 
     counts = np.arange(1, n + 1)
-    each = -(binom.pmf(counts, n, 1 / values) * counts / n * np.log(counts / n)).sum()
-    return values * float(each) / math.log(min(n, values))
+    per_value = -(binom.pmf(counts, n, 1 / values) * counts / n * np.log(counts / n)).sum()
+    return values * float(per_value) / math.log(min(n, values))
 
 
 def factor_entropies(
@@ -48,7 +48,10 @@ def factor_entropies(
     """The entropy of each factor that a prompt does not state, over the readings of its samples. `values` has the
     number of possible values by factor. Raises ValueError for a prompt that states every factor."""
     stated = set(stated)
-    entropies = {name: entropy([r[name] for r in readings], n) for name, n in values.items() if name not in stated}
+    entropies = {}
+    for name, count in values.items():
+        if name not in stated:
+            entropies[name] = entropy([reading[name] for reading in readings], count)
     if not entropies:
         raise ValueError("the prompt leaves no factor open")
     return entropies

@@ -11,7 +11,7 @@ from ..common.spec import MetricSpec, share
 def fidelity(reader: Reader, prompt: str, reading: WorldReading, first_frame: str = "") -> float:
     """The share of the factors stated by the prompt, and by the description of its first frame, that a reading shows.
 
-    Raises ValueError for a prompt that states nothing or does not belong to the embedded world.
+    Raises ValueError for a prompt that states nothing or does not belong to the built-in world.
     """
     stated = reader.stated(first_frame) | reader.stated(prompt)
     if not stated:

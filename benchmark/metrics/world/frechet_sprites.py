@@ -53,10 +53,12 @@ def jackknife(groups: Sequence[np.ndarray], statistic: Callable[[np.ndarray], fl
     and from it Student's interval.
     """
     g, everything = len(groups), np.concatenate(groups)
-    whole = statistic(everything)
-    parts = np.array([statistic(np.concatenate([*groups[:k], *groups[k + 1 :]])) for k in range(g)])
-    value = g * whole - (g - 1) * parts.mean()
-    half = special.stdtrit(g - 1, (1 + stats.LEVEL) / 2) * np.sqrt((g - 1) / g * ((parts - parts.mean()) ** 2).sum())
+    on_all = statistic(everything)
+    replicates = np.array([statistic(np.concatenate([*groups[:k], *groups[k + 1 :]])) for k in range(g)])
+    value = g * on_all - (g - 1) * replicates.mean()
+    half = special.stdtrit(g - 1, (1 + stats.LEVEL) / 2) * np.sqrt(
+        (g - 1) / g * ((replicates - replicates.mean()) ** 2).sum()
+    )
     method = f"jackknife over {g} groups of prompts"
     return float(value), stats.Interval(float(value - half), float(value + half), stats.LEVEL, method)
 

@@ -1,4 +1,7 @@
-"""Sprites distance: `lpips` with the built-in world's small encoder in place of AlexNet."""
+"""Sprites distance: the mean perceptual distance over all pairs of a prompt's images. Higher is more diverse.
+
+It is computed like LPIPS, with the built-in world's small encoder in place of AlexNet.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Sprites similarity: `dinov3_similarity` with the built-in world's small encoder in place of DINOv3."""
+"""Sprites similarity: the mean cosine of embeddings over all pairs of a prompt's images. Lower is more diverse.
+
+It is computed like DINOv3 similarity, with the built-in world's small encoder in place of DINOv3.
+"""
 
 from __future__ import annotations
 

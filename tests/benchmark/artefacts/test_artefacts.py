@@ -1,4 +1,4 @@
-"""What a careful viewer would see at a glance is found, named, and judged by an exact test."""
+"""Visible artefacts are detected, named, and judged by an exact test."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from pdmd.errors import UserError
 from pdmd.media import read_video, write_video
 from tests.support.real_motion import leaves
 from tests.support.two_folders import measured
-from tests.support.viewer_students import BASES, FAULTY, SOUND
+from tests.support.viewer_students import BASES, SOUND, WITH_ARTEFACT
 
 EXAMPLES = Path(__file__).parents[3] / "examples/base"
 T = np.arange(33)
@@ -69,25 +69,25 @@ CHANGES: dict[str, Callable[[np.ndarray], np.ndarray]] = {
 }
 
 
-def signs(frames: np.ndarray) -> dict[str, str]:
-    noticed = ClipStatistics(frames, Fraction(16))
-    assert sum(1 for _ in noticed) == len(frames)
-    return {"id": "a", "seed": "0", **{name: str(sign) for name, sign in noticed.signs().items()}}
+def statistics(frames: np.ndarray) -> dict[str, str]:
+    collector = ClipStatistics(frames, Fraction(16))
+    assert sum(1 for _ in collector) == len(frames)
+    return {"id": "a", "seed": "0", **{name: str(value) for name, value in collector.values().items()}}
 
 
 def seen(base: dict[str, str], student: np.ndarray) -> list[str]:
-    """What is odd about a student's clip beside one with the base's signs, from what matters most."""
-    return [name for name, found in find_artefacts(Samples([signs(student)], [base])).items() if found.any()]
+    """What is odd about a student's clip beside one with the base's statistics, from what matters most."""
+    return [name for name, found in find_artefacts(Samples([statistics(student)], [base])).items() if found.any()]
 
 
 @pytest.fixture(scope="module")
-def scene_signs() -> dict[str, str]:
-    return signs(scene())
+def scene_statistics() -> dict[str, str]:
+    return statistics(scene())
 
 
-@pytest.mark.parametrize("fault", CHANGES)
-def test_a_fault_is_seen_and_no_other(scene_signs, fault: str) -> None:
-    assert seen(scene_signs, CHANGES[fault](scene())) == ([fault] if fault else [])
+@pytest.mark.parametrize("artefact", CHANGES)
+def test_an_artefact_is_seen_and_no_other(scene_statistics, artefact: str) -> None:
+    assert seen(scene_statistics, CHANGES[artefact](scene())) == ([artefact] if artefact else [])
 
 
 @pytest.fixture(scope="module")
@@ -97,24 +97,24 @@ def film() -> np.ndarray:
 
 
 @pytest.fixture(scope="module")
-def film_signs(film) -> dict[str, str]:
-    return signs(film)
+def film_statistics(film) -> dict[str, str]:
+    return statistics(film)
 
 
-@pytest.mark.parametrize("student", FAULTY)
-def test_faults_of_few_step_students_are_seen(film, film_signs, student: str) -> None:
-    fault, change = FAULTY[student]
-    assert fault in seen(film_signs, change(film, np.random.default_rng(0)))
+@pytest.mark.parametrize("student", WITH_ARTEFACT)
+def test_artefacts_of_few_step_students_are_seen(film, film_statistics, student: str) -> None:
+    artefact, change = WITH_ARTEFACT[student]
+    assert artefact in seen(film_statistics, change(film, np.random.default_rng(0)))
 
 
 @pytest.mark.parametrize("student", SOUND)
-def test_a_sound_student_may_look_different(film, film_signs, student: str) -> None:
-    assert not seen(film_signs, SOUND[student](film, np.random.default_rng(0)))
+def test_a_sound_student_may_look_different(film, film_statistics, student: str) -> None:
+    assert not seen(film_statistics, SOUND[student](film, np.random.default_rng(0)))
 
 
 @pytest.mark.parametrize("base", BASES)
 def test_a_student_may_be_better_than_its_base(film, base: str) -> None:
-    assert not seen(signs(BASES[base](film, np.random.default_rng(0))), film)
+    assert not seen(statistics(BASES[base](film, np.random.default_rng(0))), film)
 
 
 def test_twins_and_strangers_are_found_by_their_thumbnails() -> None:
@@ -208,7 +208,7 @@ def test_noise_does_not_count_as_motion(tmp_path) -> None:
     assert "optical flow (DIS): no pair can be compared: undecided" in str(compare(base, students[0]))
 
 
-def test_a_single_folder_is_told_all_faults_that_need_no_base(tmp_path, cli, capsys) -> None:
+def test_a_single_folder_reports_all_artefacts_that_need_no_base(tmp_path, cli, capsys) -> None:
     """`pdmd bench --media` names them as `pdmd compare` does."""
     (tmp_path / "clips").mkdir()
     first, second = scene(0, 1)[:12, ::2, ::2], scene(2, 0)[:12, ::2, ::2]

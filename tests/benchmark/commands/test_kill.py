@@ -31,7 +31,7 @@ CONFIG = make_config(
 
 @pytest.fixture(scope="module")
 def training():
-    """What trains CONFIG into a folder, or goes on there."""
+    """What trains CONFIG into a folder, or resumes there."""
     task = prepare(CONFIG)
     task.teacher.network()  # fitted once, for all processes
 
@@ -66,7 +66,7 @@ def trained(folder: Path):
 
 @pytest.fixture
 def measuring(make_renderer, monkeypatch):
-    """What benchmarks a model into a folder, or goes on there, in so many processes."""
+    """What benchmarks a model into a folder, or resumes there, in so many processes."""
     monkeypatch.setattr(provenance, "git_commit", lambda: None)  # a commit made meanwhile is another one
     suite = get_suite("motion")
 

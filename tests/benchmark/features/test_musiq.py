@@ -1,4 +1,4 @@
-"""MUSIQ: exact cases. Its values were those of VBench's network: see this file at commit ca4423e."""
+"""MUSIQ: exact cases of its patches, of its preprocessing, and of the mean over frames."""
 
 from __future__ import annotations
 

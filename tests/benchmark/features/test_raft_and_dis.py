@@ -136,7 +136,7 @@ def test_upscale_factor(size: tuple[int, int], factor: int) -> None:
 
 @pytest.mark.parametrize("speed", ["slowly", "quickly"])
 def test_dis_is_within_15_percent_of_the_truth(speed: str, tmp_path) -> None:
-    """Of ten renders of the embedded world, also after H.264."""
+    """Of ten renders of the built-in world, also after H.264."""
     sums, agreed = np.zeros(3), 0
     for seed in range(5000, 5010):
         scene = world.sample_scene(np.random.default_rng([seed, speed == "quickly"]), {"speed": speed})

@@ -215,7 +215,7 @@ def test_fetch_names_all_sizes_first_and_only_needs_the_papers_networks(released
     ]
     (warning,) = capsys.readouterr().err.splitlines()
     assert warning.startswith("warning: cannot fetch Qwen2.5-VL-7B")
-    assert warning.endswith("going on without prompt_match")
+    assert warning.endswith("continuing without prompt_match")
     assert weights.fetch_missing(["lpips_trunk"], {}) == {}
     with pytest.raises(UserError, match="cannot fetch the RAFT-large weights"):
         weights.fetch_missing(["raft"], {})

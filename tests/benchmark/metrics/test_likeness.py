@@ -1,5 +1,5 @@
-"""What a comparison tells by embeddings: exact values, and what it sees in the embedded world, whose encoder stands in
-for DINOv3 and DINOv2."""
+"""The metrics that compare embeddings of two results: exact values, and the built-in world, whose encoder stands in for
+DINOv3 and DINOv2."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_of_many_prompts_each_is_told_apart_from_some(monkeypatch) -> None:
     alike = np.stack([x[0] for x in ours]) @ np.stack([x[0] for x in base]).T
     own = alike.diagonal()[:, None]
     assert told_apart(ours, base) == pytest.approx((alike < own).sum(axis=1) / 199)
-    monkeypatch.setattr("pdmd.benchmark.metrics.quality.content.MOST_OTHERS", 50)
+    monkeypatch.setattr("pdmd.benchmark.metrics.quality.content.MAX_OTHER_PROMPTS", 50)
     some = np.linspace(0, 199, 50).round().astype(int)
     expected = [np.mean([alike[i, j] < own[i] for j in some if j != i]) for i in range(200)]
     assert told_apart(ours, base) == pytest.approx(expected)

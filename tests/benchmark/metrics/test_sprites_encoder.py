@@ -1,4 +1,4 @@
-"""The embedded world's encoder and its three metrics: against plain formulas, on renders, in a run of two models."""
+"""The built-in world's encoder and its three metrics: against plain formulas, on renders, in a run of two models."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """The paper's four metrics with trained weights. Random weights show that the arithmetic is the reference's; only
-trained ones show that the numbers mean motion and similarity. trained_weights.py says where the files are."""
+trained ones show that the numbers mean motion and similarity. support/trained_weights.py says where the files are."""
 
 from __future__ import annotations
 

@@ -82,7 +82,7 @@ def test_a_clip_that_turns_blank_keeps_the_motion_of_its_start() -> None:
     picture = read_video(FILM / "a_brook_runs_through_a_meadow.mp4").frames[0]
     start = np.stack([picture[:, 10:], picture[:, :-10]])
     frames = np.concatenate([start, BLANK_CLIPS["grey"](9, *start.shape[1:3])])
-    clip = ClipView(*frames.shape[:3], fps=16)
+    clip = ClipView(*frames.shape[:3], fps=16, marks_blank_pairs=True)
     flow, dynamic = OpticalFlow(clip), DynamicDegree(clip)
     feed_meters(frames, SeesMotionEverywhere(), [flow, dynamic], interval=2)
     assert (flow.value(), dynamic.value()) == (10, 1)

@@ -99,24 +99,24 @@ NUMBERS = {
     "steadiness": (1, 0.99924),
     "camera_followed": (1, 0.12500),  # the camera's way to the right
 }
-SIGNS = (2, {"noise": 0.3211, "softness": 1.9295, "colour": 104.1095, "hues": 120.8333, "unrest": 0.0594})
+STATISTICS = (2, {"noise": 0.3211, "softness": 1.9295, "colour": 104.1095, "hues": 120.8333, "unrest": 0.0594})
 
 
-def test_who_changes_a_number_raises_its_version() -> None:
+def test_a_changed_number_needs_a_new_version() -> None:
     """Else scores that were stored before are taken for new ones. Then write both here."""
     ground = np.random.default_rng(0).integers(0, 255, (14, 40, 3)).astype(np.float32)
     ground = cv2.resize(ground, (420, 160), interpolation=cv2.INTER_CUBIC).clip(0, 255)
     frames = np.stack([cv2.getRectSubPix(ground, (200, 160), (110 + 2.5 * i, 80)) for i in range(9)]).astype(np.uint8)
-    noticed = ClipStatistics(frames, Fraction(8))
+    collector = ClipStatistics(frames, Fraction(8))
     clip = ClipView(*frames.shape[:3], Fraction(8))
     flow, dynamic, steadiness, camera = OpticalFlow(clip), DynamicDegree(clip), Steadiness(clip), CameraFollowed(clip)
-    feed_meters(noticed, Dis(), [flow, dynamic, steadiness, camera], 1)
+    feed_meters(collector, Dis(), [flow, dynamic, steadiness, camera], 1)
     found = flow.value(), dynamic.scores[0], steadiness.value(), camera.path.moved[0]
     known = {name: (spec(name).version, pytest.approx(x, 2e-3)) for name, x in zip(NUMBERS, found, strict=True)}
     assert known == NUMBERS, "raise the version in the metric's row"
-    signs = noticed.signs()
-    seen = cache.STATISTICS_VERSION, {name: pytest.approx(signs[name], 2e-3) for name in SIGNS[1]}
-    assert seen == SIGNS, "raise READING in cache.py"
+    statistics = collector.values()
+    seen = cache.STATISTICS_VERSION, {name: pytest.approx(statistics[name], 2e-3) for name in STATISTICS[1]}
+    assert seen == STATISTICS, "raise STATISTICS_VERSION in scores/cache.py"
 
 
 class Cheap:

@@ -1,0 +1,51 @@
+"""Brings the results that earlier versions of pdmd saved into today's form."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Any
+
+from ..metrics.table import spec
+from ..suites import NO_PROMPTS
+
+
+def counted_in_prompts(result: Any) -> Any:
+    """A `Result` whose counts are prompts. Older results count clips: `expected` is prompts times seeds there.
+
+    If clips are missing, the counts assume that as few prompts as possible have a value."""
+    prompts = result.generation.get("prompts")
+    prompt_count = prompts.get("n") if isinstance(prompts, Mapping) else None
+    if not isinstance(prompt_count, int) or not 0 < prompt_count < result.expected:
+        return result
+    seeds = -(-result.expected // prompt_count)
+    metrics = []
+    for metric in result.metrics:
+        n = -(-metric.n // seeds) if spec(metric.name).by_prompt else metric.n
+        metrics.append(replace(metric, n=n, missing=max(0, prompt_count - n)))
+    return replace(result, expected=prompt_count, metrics=tuple(metrics))
+
+
+def has_unescaped_cells(provenance: Mapping[str, Any]) -> bool:
+    """Whether a result is from version 0.1, which put no apostrophe before CSV cells that look like formulas."""
+    return str((provenance.get("packages") or {}).get("pdmd")).startswith("0.1.")
+
+
+def matched_by_name(model: Mapping[str, Any]) -> bool:
+    """Whether the samples of an older result have no prompts, so that their ids are their file names."""
+    return model.get("domain") == NO_PROMPTS and not str(model.get("matched")).startswith("by manifest")
+
+
+def add_why_column(items: Iterable[dict[str, str]], model: Mapping[str, Any]) -> None:
+    """Add the column `why`, how a file was matched to its prompt, to the rows of an older items.csv."""
+    from ..media.manifest import MANIFEST, NAME, NO_SEED  # slow to import, and result.json alone does not need it
+    from ..media.matching.named_prompts import stated_seed
+
+    by_prompt = str(model.get("matched")).startswith("by prompt")
+    for row in items:
+        if matched_by_name(model):
+            row["why"] = NAME
+        elif by_prompt:
+            row["why"] = "prompt" + (NO_SEED if stated_seed(row["file"]) is None else "")
+        else:
+            row["why"] = MANIFEST
