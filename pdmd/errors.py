@@ -19,28 +19,29 @@ class UserError(Exception):
     with code 2."""
 
 
-#: What helps if the memory runs out, by the moment.
-SHORTAGE = {
+#: What helps when the memory runs out, by what the program was doing.
+OUT_OF_MEMORY_ADVICE = {
     "loading the teacher": "--set dtype=bfloat16 takes half",
     "encoding the prompts": "the text encoder needs the GPU for itself: end what else runs there",
     "sampling for the next phase": "--set accumulate=N makes fewer samples at once",
-    "a training step": "--set accumulate=N computes a batch in parts, and --dry-run says what would fit",
-    "a health check": "--set probe_every=0 leaves it out",
-    "saving": "make room in the CPU's memory",
+    "a training step": "--set accumulate=N splits the batch into micro-batches, and --dry-run shows what would fit",
+    "a health check": "--set probe_every=0 skips it",
+    "saving": "free some host memory",
     "sampling": "make fewer samples at once, or take --dtype bfloat16",
     "decoding": "make fewer or shorter samples at once",
 }
 
 
 @contextmanager
-def during(moment: str) -> Iterator[None]:
-    """Raises UserError, with what helps at this moment of SHORTAGE, if the memory runs out inside."""
+def during(activity: str) -> Iterator[None]:
+    """Turn an out-of-memory error inside the block into a UserError with advice. `activity` is a key of
+    OUT_OF_MEMORY_ADVICE."""
     try:
         yield
     except Exception as error:
         if not out_of_memory(error):
             raise
-        raise UserError(f"out of memory during: {moment}; {SHORTAGE[moment]}") from error
+        raise UserError(f"out of memory during: {activity}; {OUT_OF_MEMORY_ADVICE[activity]}") from error
 
 
 def out_of_memory(error: Exception) -> bool:
@@ -54,26 +55,27 @@ class Stopped(BaseException):
     """Ctrl-C or SIGTERM. It replaces KeyboardInterrupt, for which typer exits without a message."""
 
 
-FEW = 12  # names fit into a message beside the most similar one
+MAX_LISTED_NAMES = 12  # a hint with a similar name also lists the known names, if there are at most this many
 
 
 def nearest(name: str, known: Iterable[str]) -> str:
-    """A hint at the known name that is most similar; empty if none is."""
+    """A hint that names the most similar known name; empty if none is similar."""
     return "".join(f"did you mean {similar!r}?" for similar in difflib.get_close_matches(name, list(known), n=1))
 
 
 def suggest(name: str, known: Iterable[str]) -> str:
-    """A hint for an unknown name: the most similar known one, and all of them unless they are many."""
+    """A hint for an unknown name: the most similar known name, and the list of known names unless it is long."""
     known = list(known)
-    everything = f"known: {', '.join(known)}"
+    listing = f"known: {', '.join(known)}"
     if hint := nearest(name, known):
-        return hint + f" ({everything})" * (len(known) <= FEW)
-    return everything
+        return hint + f" ({listing})" * (len(known) <= MAX_LISTED_NAMES)
+    return listing
 
 
 def check_known(what: str, name: str | None, known: Iterable[str]) -> None:
-    """Raises UserError, which starts with `what` and has a hint, if a name is not a known one. None is allowed."""
-    if name is not None and name not in (names := list(known)):
+    """Raises UserError if `name` is not in `known`. The message starts with `what` and has a hint. None is allowed."""
+    names = list(known)
+    if name is not None and name not in names:
         raise UserError(f"{what}: {suggest(name, names)}")
 
 

@@ -57,7 +57,7 @@ def pytest_sessionfinish(session):
 
 
 def pytest_terminal_summary(terminalreporter):
-    """Say which tests with trained weights ran: a log should show that they were not skipped."""
+    """List which tests with trained weights ran: a log should show that they were not skipped."""
     for outcome in "passed", "skipped":
         reports = [report for report in terminalreporter.stats.get(outcome, []) if "trained_weights" in report.keywords]
         if reports:

@@ -3,11 +3,16 @@
 General code asks `domain_of(teacher.domain)` and never names a test world. To add one:
 
 1. Write its Domain, as sprites.py does for `pdmd/sprites/`, and list it in WORLDS below.
-2. Name it as the `domain` in its teacher's pdmd.json. To ship that teacher, add it to SHIPPED in teachers/names.py
-   and to EMBEDDED in teachers/interface.py, with a recipe of its name.
-3. Give the benchmark's suites a file of prompts for it, in benchmark/suites.py.
+2. Name it as the `domain` in its teacher's pdmd.json. To ship that teacher, add it to SHIPPED in
+   teachers/sources/names.py and to EMBEDDED in teachers/interface.py, with a recipe of its name.
+3. Put its prompts for the benchmark's suites into prompts/NAME/, with the same file names as in prompts/.
 
-The world then has fidelity and factor diversity. Metrics by an `encoder` of its own need rows in the table of metrics.
+The world then has fidelity and factor diversity. Metrics by its own `encoder` go into benchmark/metrics/world/.
+
+open.py      the open domain, and the interface of a test world
+sprites.py   the test world `sprites`
+captions.py  the default training prompts of the open domain
+compat.py    the default training prompts of earlier versions
 """
 
 from pdmd.domains.open import Domain, Reader

@@ -14,20 +14,27 @@ from itertools import count
 from random import Random
 from typing import TypeVar
 
-import numpy as np
+from pdmd.domains.compat import earlier_captions as earlier  # noqa: F401
 
-#: `{red|blue}` is one of the two. Those of a line with the same number, `{1:She|He} ... {1:her|his}`, go together.
+#: `{red|blue}` is a random choice. Choices in a line that have the same number agree: `{1:She|He} ... {1:her|his}`.
 CHOICE = re.compile(r"\{(?:(\d):)?([^{}]*)\}")
-#: The share of captions as short as users type them; of the others, that of those which say the light, and which begin
-#: with how the scene is seen.
-SHORT, LIT, SEEN_FIRST = 0.12, 0.95, 0.4
-#: How many sentences about the place a long caption has, each equally often.
-PLACES = (1, 2, 2, 3, 3)
-#: Of clips, the share of those whose camera moves; and of all, the share of those that say how the scene is seen.
-MOVING, SEEN = 0.65, 0.6
-#: Where things happen at the same time, the share of captions with two of them, and how the second begins.
-TWO = 0.5
-ALSO = ("In the background, ", "Further back, ", "A few steps away, ", "Not far from there, ", "Meanwhile, ")
+# The probabilities that a caption ...
+P_SHORT = 0.12  # is as short as users type them
+P_LIGHT = 0.95  # describes the light, if it is long
+P_CAMERA_MOVE = 0.65  # has a camera move, if it is for a clip
+P_VIEW = 0.6  # describes the view although it has a camera move
+P_VIEW_FIRST = 0.4  # begins with the view, if it describes the view
+P_SECOND_ACTION = 0.5  # has a second action, if the scene's actions can happen together
+#: How many sentences about the place a long caption has; each entry is equally likely.
+PLACE_SENTENCES = (1, 2, 2, 3, 3)
+#: How the sentence about a second action begins.
+SECOND_ACTION_OPENINGS = (
+    "In the background, ",
+    "Further back, ",
+    "A few steps away, ",
+    "Not far from there, ",
+    "Meanwhile, ",
+)
 
 
 Scene = dict[str, list[str]]
@@ -48,48 +55,50 @@ def read_scenes() -> list[Scene]:
 
 
 def compose(n: int, seed: int, clips: bool) -> list[str]:
-    """At most n captions, each unlike the others, the same for the same seed; for images, without camera moves. Every
-    scene comes before one comes again. There are fewer than n when most new ones have been there before."""
+    """At most n distinct captions, deterministic for a seed. Captions for images have no camera moves.
+
+    Every scene is used before a scene is repeated. There are fewer than n captions once most new ones are duplicates.
+    """
     rng, captions = Random(seed), dict[str, None]()
     scenes = [(scene, shuffled(scene["main"], rng)) for scene in read_scenes()]
     for turn in count():
         before = len(captions)
-        for scene, mains in shuffled(scenes, rng):
-            captions[_caption(scene, mains[turn % len(mains) :] + mains, rng, clips)] = None
+        for scene, actions in shuffled(scenes, rng):
+            captions[_caption(scene, actions[turn % len(actions) :] + actions, rng, clips)] = None
         if len(captions) >= n or len(captions) - before < len(scenes) / 2:
             break
     return list(captions)[:n]
 
 
-def _caption(scene: Scene, mains: list[str], rng: Random, clips: bool) -> str:
-    """A caption about the first of `mains`, at times with the second."""
-    if rng.random() < SHORT:
-        return filled(pick(scene["short"], rng), rng)
+def _caption(scene: Scene, actions: list[str], rng: Random, clips: bool) -> str:
+    """A caption about the first of the `actions`, sometimes with the second."""
+    if rng.random() < P_SHORT:
+        return fill_choices(pick(scene["short"], rng), rng)
     places = scene.get("place", [])
-    chosen = set(shuffled(range(len(places)), rng)[: pick(PLACES, rng)])
-    parts = [mains[0]]
-    if "together" in scene and rng.random() < TWO:
-        second = filled(mains[1], rng)
-        parts.append(pick(ALSO, rng) + second[0].lower() + second[1:])
+    chosen = set(shuffled(range(len(places)), rng)[: pick(PLACE_SENTENCES, rng)])
+    parts = [actions[0]]
+    if "together" in scene and rng.random() < P_SECOND_ACTION:
+        second = fill_choices(actions[1], rng)
+        parts.append(pick(SECOND_ACTION_OPENINGS, rng) + second[0].lower() + second[1:])
     parts += [place for i, place in enumerate(places) if i in chosen]
-    if rng.random() < LIT:
+    if rng.random() < P_LIGHT:
         parts.append(pick(scene["light"], rng))
-    moves = clips and "move" in scene and rng.random() < MOVING
-    if "drawn" in scene or not moves or rng.random() < SEEN:
-        parts.insert(0 if rng.random() < SEEN_FIRST else len(parts), pick(scene["view"], rng))
+    moves = clips and "move" in scene and rng.random() < P_CAMERA_MOVE
+    if "drawn" in scene or not moves or rng.random() < P_VIEW:
+        parts.insert(0 if rng.random() < P_VIEW_FIRST else len(parts), pick(scene["view"], rng))
     if moves:
         parts.append(pick(scene["move"], rng))
-    return " ".join(filled(part, rng) for part in parts).replace("。 ", "。")
+    return " ".join(fill_choices(part, rng) for part in parts).replace("。 ", "。")
 
 
-def filled(line: str, rng: Random) -> str:
-    """The line with one of each of its choices."""
+def fill_choices(line: str, rng: Random) -> str:
+    """The line with a random option in the place of each choice."""
     shared: dict[str, float] = {}
 
     def choose(match: re.Match[str]) -> str:
         number, options = match[1], match[2].split("|")
-        at = shared.setdefault(number, rng.random()) if number else rng.random()
-        return options[int(at * len(options))]
+        position = shared.setdefault(number, rng.random()) if number else rng.random()
+        return options[int(position * len(options))]
 
     return CHOICE.sub(choose, line)
 
@@ -103,9 +112,3 @@ def pick(options: Sequence[T], rng: Random) -> T:
 
 def shuffled(items: Iterable[T], rng: Random) -> list[T]:
     return sorted(items, key=lambda _: rng.random())
-
-
-def earlier(n: int, seed: int) -> list[str]:
-    """The prompts of runs that earlier versions began: at most n lines of prompts/training.txt."""
-    lines = files("pdmd.prompts").joinpath("training.txt").read_text(encoding="utf-8").splitlines()
-    return [lines[i] for i in np.random.default_rng(seed).permutation(len(lines))[:n]]

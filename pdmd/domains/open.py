@@ -18,7 +18,7 @@ class WorldReading(Protocol):
 
 
 class Reader(Protocol):
-    """Tells what a test world's prompts ask for and what its samples show. Results record its `name`."""
+    """Reads what a test world's prompts ask for and what its samples show. Results record its `name`."""
 
     name: str
 
@@ -39,7 +39,7 @@ class Reader(Protocol):
 
 
 class Renderer(Protocol):
-    """Draws a test world's samples without a model. Results record its `name`."""
+    """Renders a test world's samples without a model. Results record its `name`."""
 
     name: str
     fps: int
@@ -56,8 +56,11 @@ class Renderer(Protocol):
 
 
 class Domain:
-    """`reader` and `renderer` are None outside a test world. `encoder` names the world's own network in the benchmark,
-    and `flow` the version of DIS that suits its clips."""
+    """What a model's prompts are about. This base class is the open domain.
+
+    `reader` and `renderer` are None outside a test world. `encoder` names the world's own network in the benchmark, and
+    `flow` the version of DIS that suits its clips.
+    """
 
     name = "open"
     reader: Reader | None = None

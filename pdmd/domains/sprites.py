@@ -1,4 +1,4 @@
-"""The door to the test world in pdmd/sprites/: coloured shapes that move on a plain ground."""
+"""The Domain of the test world in pdmd/sprites/: coloured shapes that move on a plain ground."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Files and the terminal. Nothing here knows about diffusion.
 
-files.py      reading, and writing whole or not at all
+files.py      atomic writes, locked folders, the cache folder, decoding of text
 strict.py     JSON and TOML into dataclasses, with one-line errors
 checksums.py  hashes of files and folders
 csv_file.py   tables that spreadsheets open safely

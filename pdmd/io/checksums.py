@@ -16,12 +16,12 @@ from pdmd.io.files import cache_folder, refuse_pointers, write_text
 
 SUMS = "SHA256SUMS"  # a folder's checksums, in the format of the program `sha256sum`
 REINSTALL = "install pdmd again"
-#: Files of fewer bytes are read each time.
+#: The checksum of a file of at least this many bytes is cached on disk.
 LARGE = 10**8
 
 
 def sha256(path: Path) -> str:
-    """The sha256 of a file's bytes, in hexadecimal. For a folder, it is that of the checksums of its files."""
+    """The sha256 of a file's bytes, in hexadecimal. A folder's is the sha256 of the list of its files' checksums."""
     if path.is_dir():
         names = sorted(file.name for file in path.iterdir() if file.is_file())
         return hashlib.sha256(sums(path, names).encode()).hexdigest()
@@ -41,8 +41,8 @@ def write_sums(folder: Path, *skip: str) -> None:
 
 
 def changed_file(listing: Path) -> Path | None:
-    """The first file that is missing or differs from its checksum in `listing`, a file as `write_sums` writes it. None
-    if all files match. `listing` itself if it is empty or cannot be read."""
+    """The first file that is missing or differs from its checksum in `listing`, a file in the format of `sha256sum`.
+    Returns None if all files match, and `listing` itself if it is empty or cannot be read."""
     try:
         lines = listing.read_text(encoding="utf-8").splitlines(keepends=True)
     except (OSError, UnicodeDecodeError):
@@ -66,7 +66,8 @@ def check_sums(listing: Path, advice: str = REINSTALL) -> None:
 
 
 def check_student(folder: Path) -> None:
-    """`check_sums` for a student's folder. A folder without SUMS passes: other tools do not write it."""
+    """Raises UserError if a file of a student's folder differs from its checksum. A folder without SUMS passes, because
+    other tools do not write that file."""
     if (folder / SUMS).is_file():
         check_sums(
             folder / SUMS, f"export or train the student again, or delete {SUMS} if you changed the file yourself"
@@ -74,42 +75,46 @@ def check_student(folder: Path) -> None:
 
 
 def hub_sha256(path: Path) -> str | None:
-    """The sha256 that the hub's cache names a file by: snapshots/REVISION/FILE links to blobs/SHA256. None elsewhere,
-    and for small files, which have a shorter name. Where that links to may be named by another hash."""
+    """A file's sha256 as the Hugging Face cache records it: snapshots/REVISION/FILE links to blobs/SHA256.
+
+    Returns None outside that cache, and for small files, whose blobs have shorter names. Only the first link is
+    followed, because a blob may link to a file that is named by another hash.
+    """
     blob = path.readlink() if path.is_symlink() else path
     return blob.name if blob.parent.name == "blobs" and re.fullmatch(r"[0-9a-f]{64}", blob.name) else None
 
 
 def known_sha256(path: Path) -> str:
-    """The sha256 of a file. That of a large one is noted in ~/.cache/pdmd until the file changes."""
+    """The sha256 of a file. For a large file it is cached in ~/.cache/pdmd until the file changes."""
     if known := hub_sha256(path):
         return known
     if path.stat().st_size < LARGE:
         return sha256(path)
-    now = " ".join(map(str, [path.resolve(), *state(path)[1:]]))
-    note = cache_folder("checksums") / hashlib.sha256(now.encode("utf-8", "surrogateescape")).hexdigest()
+    key = " ".join(map(str, [path.resolve(), *state(path)[1:]]))
+    entry = cache_folder("checksums") / hashlib.sha256(key.encode("utf-8", "surrogateescape")).hexdigest()
     with suppress(OSError, UnicodeDecodeError):
-        if re.fullmatch(r"[0-9a-f]{64}", noted := note.read_text(encoding="utf-8")):
-            return noted
-    found = sha256(path)
+        cached = entry.read_text(encoding="utf-8")
+        if re.fullmatch(r"[0-9a-f]{64}", cached):
+            return cached
+    checksum = sha256(path)
     with suppress(UserError):  # the cache cannot be written
-        write_text(note, found)
-    return found
+        write_text(entry, checksum)
+    return checksum
 
 
 def json_sha256(content: object, sort_keys: bool = False) -> str:
-    """The sha256 of what JSON can hold."""
+    """The sha256 of a value, serialised as JSON."""
     return hashlib.sha256(json.dumps(content, sort_keys=sort_keys).encode()).hexdigest()
 
 
 def state(path: Path) -> tuple[int, ...]:
-    """What changes when a file is written or replaced."""
+    """A file's device, inode, size and times. They change when the file is written or replaced."""
     stat = os.stat(path)
     return stat.st_dev, stat.st_ino, stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns
 
 
 def digest(path: Path) -> str:
-    """The sha256 of a file's bytes. A process reads each file once for it, unless the file changes."""
+    """The sha256 of a file's bytes, cached in this process until the file changes."""
     return _digest(path, state(path))
 
 

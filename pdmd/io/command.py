@@ -1,4 +1,4 @@
-"""How a command runs: its output, and errors and signals that become one line on standard error and an exit code."""
+"""Run a command: set up its output, and turn errors and signals into one line on standard error and an exit code."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable
+from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -19,35 +20,36 @@ if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
 
 LOAD = Path("/proc/loadavg")  # its fourth word starts with the number of threads that run now
-SAMPLES = 10
+LOAD_SAMPLES = 10
 INSTALL = "pip install -c constraints.txt -e ."
-TEXTS = ("--prompt", "--negative-prompt", "--reason")  # options whose values are no paths
+TEXT_OPTIONS = ("--prompt", "--negative-prompt", "--reason")  # options whose values are not paths
 
 
 def arguments() -> list[str]:
-    """The words of the command line, with the home in place of ~. A shell replaces it only where a word begins."""
+    """The command line's arguments, with ~ expanded. A shell expands it only at the start of a word."""
     words = sys.argv[1:]
-    return [word if before in TEXTS else with_home(word) for before, word in zip(["", *words], words, strict=False)]
+    return [word if previous in TEXT_OPTIONS else with_home(word) for previous, word in pairwise(["", *words])]
 
 
 def run_command(command: Callable[[], object]) -> None:
-    """Run a command. Bad input, and what the system refuses, exit with 2; Ctrl-C and SIGTERM with 130.
+    """Run a command. Bad input and errors of the operating system exit with 2; Ctrl-C and SIGTERM with 130.
 
-    If other programs are at work, threads that wait for each other sleep instead of spinning: small operations are then
-    many times faster. Alone they would be slower. OpenMP reads the variable when torch is imported; a user's own value
-    stays.
+    On a busy machine, OpenMP's waiting threads sleep instead of spinning, which makes small operations many times
+    faster. On an idle machine it would make them slower. OpenMP reads the variable when torch is imported. A value that
+    the user has set is kept.
     """
-    if others_at_work():
+    if machine_is_busy():
         os.environ.setdefault("OMP_WAIT_POLICY", "passive")
     for name in ("stdout", "stderr"):
-        if isinstance(stream := getattr(sys, name), io.TextIOWrapper):  # a notebook has another kind
+        stream = getattr(sys, name)
+        if isinstance(stream, io.TextIOWrapper):  # a notebook has another kind of stream
             # Windows writes files in a code page that lacks most letters; a log shows each line at once
             stream.reconfigure(errors="backslashreplace", line_buffering=True)
             windows_console = os.name == "nt" and stream.isatty()
             if stream is getattr(sys, f"__{name}__") and not windows_console:
-                setattr(sys, name, _patient(stream))
+                setattr(sys, name, _tolerant_stream(stream))
     if sys.platform == "linux" and "PYTORCH_CUDA_ALLOC_CONF" not in os.environ:
-        os.environ.setdefault("PYTORCH_ALLOC_CONF", "expandable_segments:True")  # networks that come and go leave gaps
+        os.environ.setdefault("PYTORCH_ALLOC_CONF", "expandable_segments:True")  # offloading fragments the memory
     if not sys.stderr.isatty():
         os.environ.setdefault("HF_HUB_DISABLE_PROGRESS_BARS", "1")  # they write control characters into a log
     stopped = False
@@ -74,12 +76,12 @@ def run_command(command: Callable[[], object]) -> None:
 
 
 class _Pipe(io.FileIO):
-    """A pipe, file or terminal to write to. If a pipe's reader has had enough, as `head` soon has, or if the terminal
-    was closed, the rest goes nowhere. The command then ends its work, and exits as it would have."""
+    """A pipe, file or terminal to write to. Once the reader has closed the pipe, as `head` does, or the terminal is
+    closed, further output is discarded. The command still finishes its work and exits with its usual code."""
 
     def __init__(self, descriptor: int) -> None:
         super().__init__(descriptor, "w", closefd=False)
-        self.was_terminal = self.isatty()  # a closed terminal no longer says so
+        self.was_terminal = self.isatty()  # isatty is false once the terminal is closed
 
     def write(self, content: ReadableBuffer) -> int:
         try:
@@ -87,25 +89,25 @@ class _Pipe(io.FileIO):
         except OSError as error:
             if not (isinstance(error, BrokenPipeError) or (self.was_terminal and error.errno == errno.EIO)):
                 raise
-            nowhere = os.open(os.devnull, os.O_WRONLY)
-            os.dup2(nowhere, self.fileno())
-            os.close(nowhere)
+            devnull = os.open(os.devnull, os.O_WRONLY)
+            os.dup2(devnull, self.fileno())
+            os.close(devnull)
             return super().write(content)
 
 
-def _patient(stream: io.TextIOWrapper) -> io.TextIOWrapper:
-    """The same stream, for which a closed pipe or terminal is no error."""
+def _tolerant_stream(stream: io.TextIOWrapper) -> io.TextIOWrapper:
+    """A stream to the same file that ignores a closed pipe or terminal."""
     stream.flush()
     pipe = _Pipe(stream.fileno())
     buffered = pipe if isinstance(stream.buffer, io.RawIOBase) else io.BufferedWriter(pipe)  # raw: by python -u
     return io.TextIOWrapper(buffered, stream.encoding, stream.errors, None, stream.line_buffering, stream.write_through)
 
 
-def others_at_work() -> bool:
-    """Whether other threads use the processor all the time, that is in each of SAMPLES looks. False where the system
-    does not tell."""
+def machine_is_busy() -> bool:
+    """Whether other threads are running in each of LOAD_SAMPLES samples of the load. False if the system does not
+    report its load."""
     try:
-        for _ in range(SAMPLES):
+        for _ in range(LOAD_SAMPLES):
             if int(LOAD.read_text(encoding="ascii").split()[3].partition("/")[0]) < 2:  # one of them is this program
                 return False
             time.sleep(0.01)

@@ -24,14 +24,14 @@ def csv_text(rows: Iterable[Sequence[object]]) -> str:
     writer = csv.writer(buffer, lineterminator="\r\n")  # these two characters get quotes
     lines = []
     for row in rows:
-        writer.writerow([_as_text(cell) if isinstance(cell, str) else cell for cell in row])
+        writer.writerow([_escaped(cell) if isinstance(cell, str) else cell for cell in row])
         lines.append(buffer.getvalue().removesuffix("\r\n") + "\n")
         buffer.seek(0)
         buffer.truncate()
     return "".join(lines)
 
 
-def _as_text(cell: str) -> str:
+def _escaped(cell: str) -> str:
     return f"'{cell}" if FORMULA.match(cell) and not _is_number(cell) else cell
 
 
@@ -43,8 +43,11 @@ def _is_number(text: str) -> bool:
 
 
 def read_csv(path: Path, needed: Sequence[str], plain: bool = False) -> list[dict[str, str]]:
-    """The rows of a file by `csv_text`; with `plain`, of pdmd 0.1, which put no apostrophes. Raises UserError if the
-    file is damaged or lacks a `needed` column."""
+    """The rows of a CSV file that pdmd wrote, without the apostrophes that escape formulas. `plain` is for files of
+    pdmd 0.1, which escaped nothing.
+
+    Raises UserError if the file is damaged or lacks a `needed` column.
+    """
     try:
         with path.open(encoding="utf-8-sig", newline="") as f:
             header = f.readline()
@@ -55,23 +58,24 @@ def read_csv(path: Path, needed: Sequence[str], plain: bool = False) -> list[dic
         raise UserError(f"cannot read {path}: {error.strerror or error}; a result needs this file") from None
     except (UnicodeDecodeError, csv.Error) as error:
         raise UserError(f"{path} is not a valid CSV file ({error}); run the benchmark again") from None
-    if lacking := [key for key in needed if key not in names]:
-        raise UserError(f"{path} has no column {lacking[0]!r}; run the benchmark again")
+    if missing := [key for key in needed if key not in names]:
+        raise UserError(f"{path} has no column {missing[0]!r}; run the benchmark again")
     if any(None in row or None in row.values() for row in rows):
         raise UserError(f"{path} is cut short or ragged; run the benchmark again")
     for row in rows:
         row.pop(ROW_NUMBER, None)
-    if semicolons:
-        rows = [{key: _with_point(cell) for key, cell in row.items()} for row in rows]
-    return rows if plain else [{key: as_written(cell) for key, cell in row.items()} for row in rows]
+        for key, cell in row.items():
+            text = _with_decimal_point(cell) if semicolons else cell
+            row[key] = text if plain else as_written(text)
+    return rows
 
 
-def _with_point(cell: str) -> str:
+def _with_decimal_point(cell: str) -> str:
     return cell.replace(",", ".").lower() if DECIMAL_COMMA.fullmatch(cell) else cell
 
 
 def spreadsheet_text(rows: Sequence[Sequence[object]]) -> str:
-    """`csv_text` of a header and its rows, as a file should hold it.
+    """A header and its rows as the content of a CSV file that spreadsheets open correctly.
 
     Without a byte order mark, Excel garbles all letters beyond ASCII. A program that reads plain UTF-8 takes the mark
     for part of the first column's name, so such a file starts with a column of row numbers that nobody needs.

@@ -1,4 +1,4 @@
-"""Files: written whole or not at all, locked folders, checksums, strict JSON and TOML."""
+"""Files: atomic writes, locked folders, the cache folder, paths as people type them, and parsing of JSON and TOML."""
 
 from __future__ import annotations
 
@@ -24,32 +24,32 @@ from pdmd.errors import UserError
 PART = ".*.part[0-9]*"  # pattern of the temporary names
 LOCK = ".lock"
 LOCKED_BYTE = 2**20  # Windows locks a byte of the file for readers too; programs that copy a folder read the first ones
-WAIT = 0.2  # seconds between two tries to lock a folder
+LOCK_RETRY_SECONDS = 0.2  # between two attempts to lock a folder
 HOME = re.compile(r"(?<![^=,])~(?=/)")
 LFS, LFS_SIZE = b"version https://git-lfs.github.com/", 1024  # how a pointer of Git LFS begins; it has fewer bytes
 LFS_PROBLEM = "is only a Git LFS pointer; get the files with: git lfs pull"
 CLUTTER = frozenset({"@eaDir", "#recycle", "#snapshot", "@Recycle", "__MACOSX", "$RECYCLE.BIN"})
-UNUSED = 30 * 24 * 3600  # seconds after which a file in a cache folder is deleted
+CACHE_EXPIRY_SECONDS = 30 * 24 * 3600  # a cached file that is unused for this long is deleted
 
 
-def claim(folder: Path, say: Callable[[str], object] | None = None) -> IO[bytes]:
+def claim(folder: Path, log: Callable[[str], object] | None = None) -> IO[bytes]:
     """Lock a folder for this process until the returned file is closed. The system closes it if the process is killed.
 
     Creates the folder, and deletes the half-written files that a killed process left in it. If another process holds
-    the lock, it raises UserError. With `say`, it says so and waits.
+    the lock, it raises UserError. With `log`, it logs a message and waits instead.
     """
     try:
         folder.mkdir(parents=True, exist_ok=True)
         lock = (folder / LOCK).open("ab")
     except OSError as error:
         raise UserError(f"cannot write into {folder}: {error.strerror or error}") from None
-    if not _locked(lock):
-        if not say:
+    if not _try_lock(lock):
+        if not log:
             lock.close()
             raise UserError(f"another process is using {folder}; wait until it ends, or choose another --out") from None
-        say(f"waiting for another process that is using {folder}")
-        while not _locked(lock):
-            time.sleep(WAIT)
+        log(f"waiting for another process that is using {folder}")
+        while not _try_lock(lock):
+            time.sleep(LOCK_RETRY_SECONDS)
     for part in list(folder.rglob(PART)):
         if part.is_dir():
             shutil.rmtree(part, ignore_errors=True)
@@ -58,9 +58,9 @@ def claim(folder: Path, say: Callable[[str], object] | None = None) -> IO[bytes]
     return lock
 
 
-def _locked(file: IO[bytes]) -> bool:
-    """Lock an open file until it is closed. False if another process holds the lock. A file system without locks
-    refuses nobody."""
+def _try_lock(file: IO[bytes]) -> bool:
+    """Lock an open file until it is closed. Returns False if another process holds the lock. On a file system without
+    locks it always succeeds."""
     try:
         import fcntl
     except ImportError:  # on Windows
@@ -84,11 +84,13 @@ def _locked(file: IO[bytes]) -> bool:
 
 
 def cache_folder(name: str) -> Path:
-    """The folder for what can be computed again: $PDMD_CACHE/NAME or ~/.cache/pdmd/NAME. If the home is unknown or
-    cannot be written, as in many containers, it is among the temporary files. Raises UserError if another user has
-    taken that place."""
+    """The cache folder of this name: $PDMD_CACHE/NAME or ~/.cache/pdmd/NAME.
+
+    If the home is unknown or read-only, as in many containers, it falls back to the temporary folder. Raises UserError
+    if the cache there belongs to another user.
+    """
     cache = Path(os.path.expanduser(os.environ.get("PDMD_CACHE") or "~/.cache/pdmd"))
-    if os.environ.get("PDMD_CACHE") or (cache.is_absolute() and os.access(_existing(cache), os.W_OK)):
+    if os.environ.get("PDMD_CACHE") or (cache.is_absolute() and os.access(_nearest_existing(cache), os.W_OK)):
         return cache / name
     cache = Path(tempfile.gettempdir(), f"pdmd-{os.getuid()}")
     cache.mkdir(mode=0o700, exist_ok=True)
@@ -97,7 +99,7 @@ def cache_folder(name: str) -> Path:
     return cache / name
 
 
-def _existing(path: Path) -> Path:
+def _nearest_existing(path: Path) -> Path:
     """The path itself or the nearest folder above it that exists."""
     return next(place for place in [path, *path.parents] if place.exists())
 
@@ -115,45 +117,48 @@ def typed_path(text: str, folder: Path) -> Path:
 
 
 def named_files(option: str, texts: Iterable[str]) -> dict[str, Path]:
-    """The files of an option that takes NAME=FILE several times, by name. Raises UserError if one has no name."""
-    pairs = {text: text.partition("=") for text in texts}
-    if wrong := [text for text, (_, equals, _) in pairs.items() if not equals]:
-        raise UserError(f"{option} {wrong[0]!r}: expected NAME=FILE")
-    return {name: Path(file) for name, _, file in pairs.values()}
+    """The files of a repeated option NAME=FILE, by name. Raises UserError if a file has no name."""
+    files = {}
+    for text in dict.fromkeys(texts):
+        name, equals, file = text.partition("=")
+        if not equals:
+            raise UserError(f"{option} {text!r}: expected NAME=FILE")
+        files[name] = Path(file)
+    return files
 
 
 def read_cached(path: Path) -> bytes:
-    """The content of a file that `write_cached` wrote. Raises OSError if it is not there."""
+    """The content of a cached file, which is marked as recently used. Raises OSError if it is missing."""
     content = path.read_bytes()
     with contextlib.suppress(OSError):
-        os.utime(path)  # it is in use
+        os.utime(path)
     return content
 
 
 def write_cached(path: Path, content: str | bytes) -> None:
-    """Write a file into a cache folder, and delete those beside it that were not used for UNUSED seconds. Raises
-    UserError or OSError if the folder cannot be written."""
+    """Write a file into a cache folder, and delete the folder's expired files. Raises UserError or OSError if the
+    folder cannot be written."""
     write_bytes(path, content) if isinstance(content, bytes) else write_text(path, content)
     for other in path.parent.iterdir():
         with contextlib.suppress(OSError):  # another process was quicker
-            if other.stat().st_mtime < time.time() - UNUSED:
+            if other.stat().st_mtime < time.time() - CACHE_EXPIRY_SECONDS:
                 other.unlink()
 
 
 def check_new(folder: Path) -> None:
-    """Raises UserError if a new run cannot write into a folder, or would overwrite something there. What a killed
-    process left may go."""
-    if folder.exists() and (not folder.is_dir() or any(not _leftover(path) for path in folder.iterdir())):
+    """Raises UserError if a new run cannot write into a folder, or would overwrite something there. The lock and the
+    temporary files of a killed process do not count."""
+    if folder.exists() and (not folder.is_dir() or any(not _is_leftover(path) for path in folder.iterdir())):
         raise UserError(f"{folder} already exists; add --resume to continue it, or choose another --out")
     check_place("--out", folder, folder=True)
 
 
-def _leftover(path: Path) -> bool:
+def _is_leftover(path: Path) -> bool:
     """Whether a process that was killed at its start left this file."""
     return path.name == LOCK or path.match(PART)
 
 
-def _part(path: Path) -> Path:
+def _temporary_path(path: Path) -> Path:
     """The temporary name of what becomes `path`. It is short: the name itself may be as long as the system allows."""
     short = hashlib.sha256(os.fsencode(path.stem)).hexdigest()[:16]
     return path.with_name(f".{short}.part{os.getpid()}{path.suffix}")
@@ -173,7 +178,7 @@ def write_whole(path: Path, write: Callable[[Path], object], advice: str = "") -
     gets the file's content. Raises UserError, ending in `advice`, if the file cannot be written.
     """
     device = _is_device(path)
-    part = _part(Path(tempfile.gettempdir(), path.name) if device else path)
+    part = _temporary_path(Path(tempfile.gettempdir(), path.name) if device else path)
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         write(part)
@@ -191,12 +196,12 @@ def write_whole(path: Path, write: Callable[[Path], object], advice: str = "") -
 
 
 def write_bytes(path: Path, content: bytes, advice: str = "") -> None:
-    """`write_whole` for bytes."""
+    """Write bytes to a file atomically. Raises UserError, ending in `advice`, if it cannot be written."""
     write_whole(path, lambda part: part.write_bytes(content), advice)
 
 
 def write_text(path: Path, text: str) -> None:
-    """`write_whole` for text, as UTF-8."""
+    """Write text to a file atomically, as UTF-8. Raises UserError if it cannot be written."""
     write_bytes(path, text.encode("utf-8"))
 
 
@@ -215,22 +220,25 @@ def json_output(path: Path | None) -> Iterator[Callable[[str], None]]:
 
 
 def as_json(content: object) -> str:
-    """JSON that people can read, too."""
+    """Indented JSON with a final newline."""
     return json.dumps(content, indent=1, ensure_ascii=False, allow_nan=False) + "\n"
 
 
 def check_place(option: str, path: Path, folder: bool = False) -> None:
-    """Raises UserError if an option names a file, or a `folder`, that cannot be written: before the work, not after.
-    Files get their names when they are whole, so a place that renames none is refused."""
+    """Check before the work starts that the file, or `folder`, of an option can be written. Raises UserError if not.
+
+    Atomic writes rename files, so a file system that cannot rename is refused too.
+    """
     path, what = path.absolute(), "folder" if folder else "file"
     if _is_device(path) and not folder:
         return
     try:
         if path.is_dir() and not folder:
             raise IsADirectoryError(errno.EISDIR, os.strerror(errno.EISDIR))
-        with tempfile.TemporaryDirectory(dir=_existing(path if folder else path.parent)) as place:
-            (tried := Path(place, "tried")).touch()
-            os.replace(tried, Path(place, "renamed"))
+        with tempfile.TemporaryDirectory(dir=_nearest_existing(path if folder else path.parent)) as place:
+            test_file = Path(place, "tried")
+            test_file.touch()
+            os.replace(test_file, Path(place, "renamed"))
     except OSError as error:
         reason = "it renames no files, as mounted buckets do not" if error.filename2 else error.strerror
         raise UserError(f"{option} {path}: no {what} can be written there ({reason}); name another") from None
@@ -239,7 +247,7 @@ def check_place(option: str, path: Path, folder: bool = False) -> None:
 @contextlib.contextmanager
 def whole_folder(path: Path) -> Iterator[Path]:
     """A temporary folder to fill. It is renamed to `path` at the end. Raises FileExistsError if `path` exists then."""
-    part = _part(path)
+    part = _temporary_path(path)
     shutil.rmtree(part, ignore_errors=True)
     try:
         part.mkdir(parents=True)
@@ -252,7 +260,7 @@ def whole_folder(path: Path) -> Iterator[Path]:
 
 
 def is_pointer(path: Path) -> bool:
-    """Whether a file is only what Git LFS puts in the place of a large one until that is fetched."""
+    """Whether a file is a Git LFS pointer, which stands in for a large file until that is fetched."""
     try:
         return path.stat().st_size < LFS_SIZE and path.read_bytes().startswith(LFS)
     except OSError:
@@ -260,29 +268,29 @@ def is_pointer(path: Path) -> bool:
 
 
 def refuse_pointers(paths: Iterable[Path]) -> None:
-    """Raises UserError if one of the files `is_pointer`."""
+    """Raises UserError if one of the files is a Git LFS pointer."""
     for path in filter(is_pointer, paths):
         raise UserError(f"{path} {LFS_PROBLEM}")
 
 
 def without_path(identity: Mapping[str, Any]) -> dict[str, Any]:
-    """A model's identity without its path: the same model has the same one in every folder."""
+    """A model's identity without its path, so that it is the same in every folder."""
     return {key: value for key, value in identity.items() if key != "path"}
 
 
 def read_content(path: Path) -> bytes:
-    """The bytes of a file. Those of a pipe, such as `<(command)`, are kept, since it can be read only once."""
+    """The bytes of a file. The content of a pipe, such as `<(command)`, is cached, since it can be read only once."""
     state = path.stat()
-    return path.read_bytes() if stat.S_ISREG(state.st_mode) else _from_pipe(path, state.st_ino)
+    return path.read_bytes() if stat.S_ISREG(state.st_mode) else _read_pipe_once(path, state.st_ino)
 
 
 @cache
-def _from_pipe(path: Path, _number: int) -> bytes:
+def _read_pipe_once(path: Path, _inode: int) -> bytes:
     return path.read_bytes()
 
 
 def relative_path(path: Path, folder: Path = Path()) -> str:
-    """A path as seen from a folder. On Windows, one on another drive stays whole."""
+    """A path relative to a folder. On Windows, a path on another drive stays absolute."""
     try:
         return os.path.relpath(path, folder)
     except ValueError:
@@ -304,7 +312,7 @@ def readable_name(name: str) -> str:
 
 
 def name_on_disk(name: str) -> str:
-    """The file name, not in UTF-8, that `readable_name` returns as `name`."""
+    """The name on disk of a file whose name is not UTF-8 and was decoded as Latin-1. The inverse of `readable_name`."""
     return os.fsdecode(name.encode("latin-1", "replace"))
 
 

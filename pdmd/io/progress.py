@@ -24,14 +24,14 @@ from rich.text import Text
 
 from pdmd.errors import visible
 
-#: The least and the most seconds between two lines of a bar in a log.
-PAUSE = 10.0, 600.0
-#: Called with how many are done, and how many there are.
+#: The range of the seconds between two lines of a bar in a log.
+MIN_INTERVAL, MAX_INTERVAL = 10.0, 600.0
+#: Moves a bar. It is called with the number of items done and their total.
 Update = Callable[[float, int], None]
 
 
 def announce(text: str) -> None:
-    """Say on a terminal what begins, if it takes a while."""
+    """Print what slow work begins, but only on a terminal."""
     if sys.stderr.isatty():
         print(visible(text), file=sys.stderr)
 
@@ -57,8 +57,8 @@ class Description(ProgressColumn):
 
 
 class TimeLeft(TimeRemainingColumn):
-    """The time left. A bar of `add_bar` has the mean speed since its clock started: one of its steps may take minutes,
-    and several may end together."""
+    """The time left. For pdmd's own bars it uses the mean speed since the bar's clock started, because one step may
+    take minutes and several steps may end together."""
 
     def render(self, task: Task) -> Text:
         begun = task.fields.get("begun")
@@ -71,12 +71,12 @@ class TimeLeft(TimeRemainingColumn):
 
 
 class Lines(Progress):
-    """Bars for a log. Each writes a line at its start and its end. Between them it writes whenever a tenth of its time
-    has passed since the last one, but at least PAUSE[0] and at most PAUSE[1] seconds. No line comes twice."""
+    """Progress bars for a log file. A bar writes a line at its start and its end, and in between whenever a tenth of
+    its elapsed time has passed, clamped to MIN_INTERVAL and MAX_INTERVAL. No line is repeated."""
 
     def __init__(self, *columns: ProgressColumn, console: Console, get_time: Callable[[], float] | None = None) -> None:
         super().__init__(*columns, console=console, get_time=get_time, disable=True)
-        self.written: dict[TaskID, tuple[float, str]] = {}  # when, and how far it was
+        self.written: dict[TaskID, tuple[float, str]] = {}  # the time and the count of each bar's last line
 
     def update(self, task_id: TaskID, **changes: Any) -> None:
         super().update(task_id, **changes)
@@ -84,55 +84,58 @@ class Lines(Progress):
         if task.total is None or "completed" not in changes:
             return
         now, reached = task.elapsed or 0.0, f"{task.completed:.0f}/{task.total:.0f}"
-        last, before = self.written.get(task_id, (-PAUSE[1], ""))
-        due = last + min(max(PAUSE[0], now / 10), PAUSE[1])
-        if reached != before and (now >= due or task.completed >= task.total):
+        last_time, last_reached = self.written.get(task_id, (-MAX_INTERVAL, ""))
+        due = last_time + min(max(MIN_INTERVAL, now / 10), MAX_INTERVAL)
+        if reached != last_reached and (now >= due or task.completed >= task.total):
             self.written[task_id] = now, reached
-            left, figures = str(TimeLeft().render(task)), task.fields.get("figures")
-            parts = [f"{task.description} {reached}", f"{left} left", figures]
+            left, metrics = str(TimeLeft().render(task)), task.fields.get("figures")
+            parts = [f"{task.description} {reached}", f"{left} left", metrics]
             log_line(self, ", ".join(part for part in parts if part and not part.startswith("-")))
 
 
 def log_line(bars: Progress, text: str) -> None:
-    """Write a line above the bars. A log gets it whole."""
+    """Write a line above the bars. In a log file it is not wrapped."""
     bars.console.print(visible(text), markup=False, highlight=False, soft_wrap=not bars.console.is_terminal)
 
 
 def progress_bars(quiet: bool = False, *extra: ProgressColumn) -> Progress:
     """An empty set of bars, with `extra` columns after the usual ones. `quiet` shows nothing."""
-    whole = Column(no_wrap=True)
-    columns = (Description(), BarColumn(24), MofNCompleteColumn(table_column=whole), TimeLeft(table_column=whole))
+    no_wrap = Column(no_wrap=True)
+    columns = (Description(), BarColumn(24), MofNCompleteColumn(table_column=no_wrap), TimeLeft(table_column=no_wrap))
     if not (quiet or sys.stderr.isatty()):  # whatever FORCE_COLOR says: a log has no use for control characters
         return Lines(*columns, *extra, console=Console(stderr=True, force_terminal=False))
     return Progress(*columns, *extra, console=Console(stderr=True, quiet=quiet), disable=quiet)
 
 
 def add_bar(bars: Progress, text: str) -> Update:
-    """A new bar, as a function to call with how many are done and how many there are.
+    """Add a bar, and return the function that moves it: `update(done, total)`.
 
-    The first call starts its clock: what was there before the run does not shorten the time left.
+    The first call starts the bar's clock, so work that was done before the run does not shorten the time left.
     """
     return _Part(bars, bars.add_task(visible(text), total=None))
 
 
 def add_joint_bar(bars: Progress, text: str, sizes: Sequence[int]) -> list[Update]:
-    """One bar for parts of these sizes, which are done one after the other: a function for each, as in `add_bar`."""
+    """Add one bar for consecutive parts of these sizes. Returns a function `update(done, total)` for each part."""
     task = bars.add_task(visible(text), total=None, figures="")
     return [_Part(bars, task, sum(sizes[:i]), size, sum(sizes)) for i, size in enumerate(sizes)]
 
 
 class _Part:
-    """Moves a bar from `before` on by `size`, of `whole`. Without a size, what it counts is the bar."""
+    """Moves a bar through the range from `offset` to `offset + size`, out of `bar_total`. Without a size, the part is
+    the whole bar."""
 
-    def __init__(self, bars: Progress, task: TaskID, before: int = 0, size: int = 0, whole: int = 0) -> None:
-        self.bars, self.task, self.before, self.size, self.whole, self.runs = bars, task, before, size, whole, False
+    def __init__(self, bars: Progress, task: TaskID, offset: int = 0, size: int = 0, bar_total: int = 0) -> None:
+        self.bars, self.task = bars, task
+        self.offset, self.size, self.bar_total = offset, size, bar_total
+        self.started = False
 
     def __call__(self, done: float, total: int) -> None:
         size, task = self.size or total, self.bars.tasks[self.task]
-        here = done * size / total if total else size
+        position = done * size / total if total else size
         if task.total is None:
-            self.bars.reset(self.task, total=self.whole or total, **task.fields | {"begun": here})
-        elif not self.runs:
-            self.bars.update(self.task, begun=task.fields["begun"] + here)
-        self.runs = True
-        self.bars.update(self.task, completed=self.before + here)
+            self.bars.reset(self.task, total=self.bar_total or total, **task.fields | {"begun": position})
+        elif not self.started:
+            self.bars.update(self.task, begun=task.fields["begun"] + position)
+        self.started = True
+        self.bars.update(self.task, completed=self.offset + position)

@@ -39,10 +39,17 @@ CountOr0 = Annotated[int, Range(0)]
 Positive = Annotated[float, Range(0, without=(0,))]
 NotNegative = Annotated[float, Range(0)]
 Share = Annotated[float, Range(0, 1, without=(1,))]
-#: Of numbers whose type has no range. It excludes infinity and NaN.
+#: The range of numbers whose type states none. It excludes infinity and NaN.
 ANY = Range(-(10**12), 10**12)
-#: What a value of each type is called.
-WORDS = {int: "a whole number", float: "a number", str: "text", bool: "true or false", list: "a list", dict: "a table"}
+#: What messages call a value of each type.
+TYPE_NAMES = {
+    int: "a whole number",
+    float: "a number",
+    str: "text",
+    bool: "true or false",
+    list: "a list",
+    dict: "a table",
+}
 
 
 def read(kind: type[T], values: Any, where: str) -> T:
@@ -58,7 +65,8 @@ def read(kind: type[T], values: Any, where: str) -> T:
 
 
 def check(kind: type, values: Mapping[str, Any], where: str) -> dict[str, Any]:
-    """Some fields of the dataclass `kind`, each in its type. Raises UserError as `read` does."""
+    """Some fields of the dataclass `kind`, each converted to its type. Raises UserError, beginning with `where`, for an
+    unknown key and for a value of the wrong type or out of range."""
     types = get_type_hints(kind, include_extras=True)
     if unknown := [key for key in values if key not in types]:
         raise UserError(f"{where}: unknown key {unknown[0]!r}; {suggest(unknown[0], types)}")
@@ -68,7 +76,7 @@ def check(kind: type, values: Mapping[str, Any], where: str) -> dict[str, Any]:
 def _checked(value: Any, kind: Any, key: str, where: str) -> Any:
     """A value in the type `kind`; what a list or a table holds is checked too."""
     if get_origin(kind) in (Union, UnionType):
-        kind = next((choice for choice in get_args(kind) if type(value) in _parsed(choice)), get_args(kind)[0])
+        kind = next((choice for choice in get_args(kind) if type(value) in _parsed_types(choice)), get_args(kind)[0])
     kind, limits = get_args(kind) if get_origin(kind) is Annotated else (kind, ANY)
     if kind in (Any, NoneType):
         return value
@@ -76,8 +84,8 @@ def _checked(value: Any, kind: Any, key: str, where: str) -> Any:
         if value not in get_args(kind):
             raise UserError(f"{where}: {key} = {_short(value)}; {suggest(str(value), get_args(kind))}")
         return value
-    if type(value) not in _parsed(kind):
-        raise UserError(f"{where}: {key} = {_short(value)} is not {WORDS[_parsed(kind)[0]]}")
+    if type(value) not in _parsed_types(kind):
+        raise UserError(f"{where}: {key} = {_short(value)} is not {TYPE_NAMES[_parsed_types(kind)[0]]}")
     if is_dataclass(kind):
         return read(kind, value, f"{where}, {key}")  # type: ignore[arg-type]
     if isinstance(value, list):
@@ -92,8 +100,8 @@ def _checked(value: Any, kind: Any, key: str, where: str) -> Any:
     return value
 
 
-def _parsed(kind: Any) -> tuple[type, ...]:
-    """What a parser makes of a value of this type; 5 may stand for 5.0."""
+def _parsed_types(kind: Any) -> tuple[type, ...]:
+    """The types that a JSON or TOML parser may return for a field of this type; 5 may stand for 5.0."""
     kind = get_args(kind)[0] if get_origin(kind) is Annotated else kind
     plain = get_origin(kind) or kind
     if plain is Literal:

@@ -1,4 +1,13 @@
-"""Video and image files as arrays, and back."""
+"""Video and image files as arrays, and back.
+
+reading.py     a clip or image of any kind as frames; start here
+writing.py     videos, PNG files and contact sheets
+kinds.py       what a path holds, and whether it may be opened
+video_file.py  decoding by FFmpeg
+image_file.py  decoding by Pillow, also of animations
+picture.py     limits of size, and conversion of colours to sRGB
+timing.py      resampling to a constant frame rate
+"""
 
 from pdmd.media.kinds import VIDEOS, Kind, frame_files, kind_of, only_pointer, path_inside, says_frames
 from pdmd.media.reading import STILL_CLIPS, Clip, Frames, Video, read_through, read_video

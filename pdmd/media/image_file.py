@@ -23,12 +23,13 @@ from .timing import Times
 
 FORMATS = ("PNG", "JPEG", "BMP", "TIFF", "WEBP", "GIF", "AVIF")  # Pillow's names
 ANIMATED = ("PNG", "WEBP", "GIF", "AVIF")  # the pages of the others are not a clip
-#: Seconds; how exact times are.
-UNIT = {"GIF": Fraction(1, 100), "WEBP": Fraction(1, 1000), "AVIF": Fraction(1, 1000), "PNG": Fraction(1, 10**6)}
-HASTY, USUAL = 20, 100  # ms: viewers show a frame with less than the first for as long as the second
-#: How PNG and AVIF state the transfer functions PQ and HLG, within the first START bytes.
-HDR, START = re.compile(rb"cICP.[\x10\x12]|colrnclx..\0[\x10\x12]", re.DOTALL), 2**16
-SILENCE = threading.Lock()  # Python's filter of warnings belongs to all threads
+#: The resolution of each format's timestamps, in seconds.
+TIME_UNIT = {"GIF": Fraction(1, 100), "WEBP": Fraction(1, 1000), "AVIF": Fraction(1, 1000), "PNG": Fraction(1, 10**6)}
+MIN_DURATION, DEFAULT_DURATION = 20, 100  # ms; viewers show a frame below the minimum for the default duration
+#: How PNG and AVIF state the transfer functions PQ and HLG, within the first HEADER_BYTES.
+HDR = re.compile(rb"cICP.[\x10\x12]|colrnclx..\0[\x10\x12]", re.DOTALL)
+HEADER_BYTES = 2**16
+WARNINGS_LOCK = threading.Lock()  # Python's filter of warnings belongs to all threads
 
 T = TypeVar("T")
 
@@ -42,10 +43,10 @@ def image_times(path: Path) -> Times:
             raise UserError(f"{path} is an HDR picture; save it with standard colours (sRGB)")
         if not _is_animated(image) and not image.info.get("duration"):
             return Times(1)
-        unit, starts, end = UNIT[str(image.format)], list[int](), 0
-        for lasts in _each(image, _duration):
+        unit, starts, end = TIME_UNIT[str(image.format)], list[int](), 0
+        for duration in _map_frames(image, _duration):
             starts.append(end)
-            end += round((lasts if lasts >= HASTY else USUAL) / (1000 * unit))
+            end += round((duration if duration >= MIN_DURATION else DEFAULT_DURATION) / (1000 * unit))
         if image.format == "GIF" and not _has_end(image):
             raise UserError(f"{path} is cut short; copy or make it again")
     return Times(len(starts), starts, end, unit)
@@ -57,21 +58,21 @@ def image_frames(path: Path) -> Iterator[np.ndarray]:
     Pillow takes no more memory than the picture needs, whatever a hostile file claims.
     """
     with _opened(path) as image:
-        yield from _each(image, lambda frame: _shown(path, frame))
+        yield from _map_frames(image, lambda frame: _rgb_pixels(path, frame))
 
 
 def is_picture(path: Path) -> bool:
-    return _says(path, lambda image: True)
+    return _image_passes(path, lambda image: True)
 
 
 def is_animated(path: Path) -> bool:
-    return _says(path, _is_animated)
+    return _image_passes(path, _is_animated)
 
 
-def _says(path: Path, question: Callable[[Image.Image], bool]) -> bool:
+def _image_passes(path: Path, predicate: Callable[[Image.Image], bool]) -> bool:
     try:
         with _opened(path) as image:
-            return question(image)
+            return predicate(image)
     except UserError:
         return False
 
@@ -80,7 +81,7 @@ def _says(path: Path, question: Callable[[Image.Image], bool]) -> bool:
 def _opened(path: Path) -> Iterator[Image.Image]:
     """An image file. Raises UserError if opening or reading it fails."""
     try:
-        with _silence():
+        with _without_warnings():
             opened = Image.open(path, formats=FORMATS)
         with opened as image:
             yield image
@@ -93,23 +94,23 @@ def _opened(path: Path) -> Iterator[Image.Image]:
 
 
 @contextmanager
-def _silence() -> Iterator[None]:
-    with SILENCE, warnings.catch_warnings():
+def _without_warnings() -> Iterator[None]:
+    with WARNINGS_LOCK, warnings.catch_warnings():
         warnings.simplefilter("ignore")
         yield
 
 
-def _each(image: Image.Image, take: Callable[[Image.Image], T]) -> Iterator[T]:
-    """What `take` returns for an image, or for each frame of an animation. The picture in a PNG for programs that know
-    no animation is not one of them."""
-    for place in count(int(getattr(image, "default_image", False))) if image.format in ANIMATED else (0,):
-        with _silence():
+def _map_frames(image: Image.Image, function: Callable[[Image.Image], T]) -> Iterator[T]:
+    """Apply `function` to an image, or to each frame of an animation. The fallback picture of an animated PNG is
+    skipped."""
+    for index in count(int(getattr(image, "default_image", False))) if image.format in ANIMATED else (0,):
+        with _without_warnings():
             try:
-                image.seek(place)
+                image.seek(index)
             except EOFError:
                 return
-            taken = take(image)
-        yield taken
+            result = function(image)
+        yield result
 
 
 def _duration(frame: Image.Image) -> float:
@@ -124,7 +125,7 @@ def _is_animated(image: Image.Image) -> bool:
 
 def _is_hdr(path: Path) -> bool:
     with path.open("rb") as file:
-        return HDR.search(file.read(START)) is not None
+        return HDR.search(file.read(HEADER_BYTES)) is not None
 
 
 def _has_end(image: Image.Image) -> bool:
@@ -134,7 +135,7 @@ def _has_end(image: Image.Image) -> bool:
     return file.read(1) == b";"
 
 
-def _shown(path: Path, image: Image.Image) -> np.ndarray:
+def _rgb_pixels(path: Path, image: Image.Image) -> np.ndarray:
     """Pixels, uint8 (H, W, 3), RGB, upright and on white. 16-bit grey keeps its upper 8 bits.
 
     Raises UserError for 32-bit and floating-point pixels: nothing says which of them is white.
@@ -147,5 +148,5 @@ def _shown(path: Path, image: Image.Image) -> np.ndarray:
     upright = in_srgb(upright)
     if not upright.has_transparency_data:
         return np.asarray(upright.convert("RGB"))
-    clear = upright.convert("RGBA")
-    return np.asarray(Image.alpha_composite(Image.new("RGBA", clear.size, "white"), clear).convert("RGB"))
+    rgba = upright.convert("RGBA")
+    return np.asarray(Image.alpha_composite(Image.new("RGBA", rgba.size, "white"), rgba).convert("RGB"))

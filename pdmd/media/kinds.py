@@ -16,7 +16,7 @@ from .video_file import Kind, kind_by_ffmpeg
 STILLS = frozenset({".jpg", ".jpeg", ".bmp", ".tif", ".tiff"})
 IMAGES = STILLS | {".png", ".webp"}
 VIDEOS = frozenset(".mp4 .mkv .webm .mov .avi .m4v .mpg .mpeg .ts .gif .apng .h264 .mjpeg .mjpg .y4m".split())
-START = 4096  # bytes that tell text from other files
+SNIFFED_BYTES = 4096  # enough to distinguish text from other files
 UTF_16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 CONTROLS = bytes({*range(32)} - {*b"\t\n\f\r\x1b"})  # characters that no text has
 NUMBERS = re.compile(r"(\d+)")  # in the name of a frame: clip/frame_0001.png
@@ -27,7 +27,8 @@ def kind_of(path: Path) -> Kind:
 
     With a usual ending, only PNG and WebP are opened.
     """
-    if (ending := path.suffix.lower()) in VIDEOS:
+    ending = path.suffix.lower()
+    if ending in VIDEOS:
         return "video"
     if ending not in IMAGES:
         if frame_files(path):
@@ -42,8 +43,9 @@ def kind_of(path: Path) -> Kind:
 
 
 def holds_images(path: Path) -> bool:
-    """Whether Pillow reads the file. GIFs are told by their content: many that are offered as .gif are videos."""
-    if (ending := path.suffix.lower()) not in VIDEOS:
+    """Whether Pillow reads the file. GIFs are recognised by their content: many that are offered as .gif are videos."""
+    ending = path.suffix.lower()
+    if ending not in VIDEOS:
         return ending in IMAGES or is_picture(path)
     with path.open("rb") as file:
         return file.read(8).startswith((b"GIF8", b"\x89PNG"))
@@ -52,7 +54,7 @@ def holds_images(path: Path) -> bool:
 def _is_text(path: Path) -> bool:
     """Whether a file holds text. FFmpeg must not see it: it takes some texts for lists of other files to open."""
     with path.open("rb") as file:
-        start = file.read(START)
+        start = file.read(SNIFFED_BYTES)
     return start.startswith(UTF_16) or len(start.translate(None, CONTROLS)) == len(start)
 
 
@@ -65,19 +67,19 @@ def frame_files(folder: Path) -> list[Path]:
     if not os.path.isdir(folder):
         return []
     files = [file for file in folder.iterdir() if file.suffix.lower() in IMAGES and file.name[0] != "."]
-    names = {file: parts for file in files if len(parts := NUMBERS.split(file.stem)) > 1}
-    texts = {(len(parts), *parts[::2]) for parts in names.values()}
-    if len(texts) != 1 or len(names) < max(2, len(files) / 2):
+    names = {file: NUMBERS.split(file.stem) for file in files if NUMBERS.search(file.stem)}  # text, number, text, ...
+    patterns = {tuple(parts[::2]) for parts in names.values()}
+    if len(patterns) != 1 or len(names) < max(2, len(files) / 2):
         return []
-    numbers = [*zip(*(parts[1::2] for parts in names.values()), strict=True)]
-    differing = [column for column in numbers if len({*map(int, column)}) > 1]
+    numbers = [parts[1::2] for parts in names.values()]
+    differing = [column for column in zip(*numbers, strict=True) if len({*map(int, column)}) > 1]
     if len(differing) != 1 or len({*map(int, differing[0])}) < len(names):
         return []
     return [file for _, file in sorted(zip(map(int, differing[0]), names, strict=True))]
 
 
 def says_frames(file: Path) -> bool:
-    """Whether the name of an image says that it is a frame of a clip."""
+    """Whether an image's name marks it as a frame of a clip."""
     return "frame" in file.stem.lower()
 
 
@@ -90,7 +92,7 @@ def check_file(path: Path) -> None:
 
 
 def only_pointer(path: Path) -> str:
-    """What is wrong with a file in whose place Git LFS has left a pointer; empty if it is the file."""
+    """The message for a file that is only a Git LFS pointer; empty for any other file."""
     return LFS_PROBLEM if is_pointer(path) else ""
 
 
@@ -103,8 +105,8 @@ def path_inside(folder: Path, file: str) -> Path:
     try:
         if "\0" in file:  # for Path.exists such a file does not exist, but Path.stat raises ValueError
             raise ValueError
-        if not path.exists() and (other := folder / name_on_disk(file)).exists():
-            path = other
+        if not path.exists() and (folder / name_on_disk(file)).exists():
+            path = folder / name_on_disk(file)
         if path.exists():
             check_file(path)
     except (OSError, RuntimeError, ValueError):  # a loop of links, a NUL, a name that is too long

@@ -25,7 +25,7 @@ BT2020_LUMINANCE = np.array([[0.2627, 0.6780, 0.0593]], np.float32)
 WHITE = 203  # cd/m2 of paper in an HDR picture: ITU-R BT.2408
 GAMMA = 2.2
 CODES = np.linspace(0, 1, 2**16)
-SAME = 2  # levels of 255 by which a profile that is sRGB's may differ from it
+SRGB_TOLERANCE = 2  # levels of 255 by which a profile that is sRGB's may differ from it
 
 
 def check_picture(path: Path, width: int, height: int) -> None:
@@ -52,7 +52,7 @@ def on_screen(pixels: np.ndarray, transfer: int, primaries: int) -> np.ndarray:
     Colours outside sRGB are clipped. Of HDR, everything up to half of WHITE keeps its brightness, and brighter parts
     approach the screen's white.
     """
-    light = _light(transfer)[pixels]
+    light = _linear_light(transfer)[pixels]
     if transfer == HLG:  # the screen's part of the curve, for a peak of 1000 cd/m2: ITU-R BT.2100
         light *= (1000 / WHITE) * cv2.transform(light, BT2020_LUMINANCE)[..., None] ** 0.2
     if primaries in TO_BT709:
@@ -61,11 +61,11 @@ def on_screen(pixels: np.ndarray, transfer: int, primaries: int) -> np.ndarray:
         brightest = np.maximum(reduce(cv2.max, cv2.split(light)), 0.5)
         light *= ((1 - 0.25 / brightest) / brightest)[..., None]
     np.clip(light, 0, 1, out=light)
-    return _screen()[(cv2.sqrt(light) * (2**16 - 1)).astype(np.uint16)]
+    return _screen_codes()[(cv2.sqrt(light) * (2**16 - 1)).astype(np.uint16)]
 
 
 @lru_cache
-def _light(transfer: int) -> np.ndarray:
+def _linear_light(transfer: int) -> np.ndarray:
     """The linear light of each of 65536 codes, float32; 1 is white."""
     if transfer == PQ:  # SMPTE ST 2084
         root = CODES ** (32 / 2523)
@@ -78,27 +78,27 @@ def _light(transfer: int) -> np.ndarray:
 
 
 @lru_cache
-def _screen() -> np.ndarray:
+def _screen_codes() -> np.ndarray:
     """The screen's code, uint8, for each of 65536 square roots of linear light, which are finer in the dark."""
     return (255 * CODES ** (2 / GAMMA)).round().astype(np.uint8)
 
 
 def in_srgb(image: Image.Image) -> Image.Image:
-    """An image whose colour profile is applied. If it has none, or sRGB's, it stays as it is."""
+    """An image converted to sRGB by its colour profile. An image with no profile, or with sRGB's, is unchanged."""
     base = image if image.mode in ("L", "CMYK") else image.convert("RGB")
     transform = _transform(image.info.get("icc_profile") or b"", base.mode)
     if transform is None:
         return image
-    shown = ImageCms.applyTransform(base, transform)
-    assert shown is not None
+    converted = ImageCms.applyTransform(base, transform)
+    assert converted is not None
     if image.has_transparency_data:
-        shown.putalpha(image.convert("RGBA").getchannel("A"))
-    return shown
+        converted.putalpha(image.convert("RGBA").getchannel("A"))
+    return converted
 
 
 @lru_cache(maxsize=8)
 def _transform(profile: bytes, mode: str) -> ImageCms.ImageCmsTransform | None:
-    """From a colour profile to sRGB; None if it changes nothing, or does not fit the mode."""
+    """The transform from a colour profile to sRGB; None if it changes nothing, or does not fit the mode."""
     if not profile:
         return None
     try:
@@ -109,7 +109,7 @@ def _transform(profile: bytes, mode: str) -> ImageCms.ImageCmsTransform | None:
     if mode == "RGB":
         levels = np.linspace(0, 255, 9).astype(np.uint8)
         cube = np.stack(np.meshgrid(levels, levels, levels), axis=-1).reshape(27, 27, 3)
-        shown = np.asarray(ImageCms.applyTransform(Image.fromarray(cube), transform))
-        if np.abs(shown.astype(int) - cube).max() <= SAME:
+        converted = np.asarray(ImageCms.applyTransform(Image.fromarray(cube), transform))
+        if np.abs(converted.astype(int) - cube).max() <= SRGB_TOLERANCE:
             return None
     return transform

@@ -21,13 +21,13 @@ STILL_CLIPS = ".webp"  # what encoders leave of a clip whose frames are all the 
 STILL_FRAMES = 16  # of such a clip
 FOLDER_FPS = Fraction(8)  # a folder of frames states no rate; VBench looks at 8 frames a second
 MAX_ARRAY = 8 * 10**8  # bytes of all frames, where they are needed at once
-MAX_STAY = 10**4  # even times that a frame is seen, on average; a damaged file may state years
+MAX_REPEATS = 10**4  # of a frame at the constant frame rate, on average; a damaged file may state years
 
 T = TypeVar("T")
 
 
 class Frames(Protocol):
-    """A clip's frames in the order of time, uint8 (H, W, 3) each: an array, or a file that is decoded meanwhile."""
+    """A clip's frames in the order of time, uint8 (H, W, 3) each: an array, or a file that is decoded lazily."""
 
     def __len__(self) -> int: ...
     def __iter__(self) -> Iterator[np.ndarray]: ...
@@ -47,11 +47,15 @@ class Video:
 
 @dataclass(frozen=True)
 class Clip:
-    """A video, or an image as one frame, that is decoded while it is iterated over: uint8 (H, W, 3) each, RGB, as
-    people see them: upright, on white, at even times. One that stays comes again, as the same array.
+    """A video, or an image as one frame, that is decoded while it is iterated over.
 
-    `fps` and `still` as in `Video`. `shown` says which of the file's frames is seen at each time. Iterating raises
-    UserError if a frame cannot be read, and OtherTimesError if `read_through` has to begin again.
+    The frames are uint8 (H, W, 3), RGB, as a player shows them: upright, on white, at a constant frame rate. A frame
+    that is shown longer is repeated, as the same array. `shown` has the index of the file's frame at each time. `fps`
+    is exact, or None if the file has none. `still`: the file holds a single frame that stays for a while, so the clip
+    fits every frame rate.
+
+    Iterating raises UserError if a frame cannot be read, and OtherTimesError if the frames' timestamps differ from
+    `times`.
     """
 
     path: Path
@@ -64,19 +68,19 @@ class Clip:
         return len(self.shown)
 
     def __iter__(self) -> Iterator[np.ndarray]:
-        numbers, times = np.unique(self.shown, return_counts=True)
-        for frame, stays in zip(self._read({*numbers.tolist()}), times.tolist(), strict=True):
-            for _ in range(stays):
+        numbers, counts = np.unique(self.shown, return_counts=True)
+        for frame, repeats in zip(self._read({*numbers.tolist()}), counts.tolist(), strict=True):
+            for _ in range(repeats):
                 yield frame
 
     def pick(self, places: Sequence[int]) -> list[np.ndarray]:
-        """The frames at these places. The others are decoded, but not held."""
+        """The frames at these indices. The other frames are decoded, but not kept in memory."""
         wanted = self.shown[places].tolist()
         frames = dict(zip(sorted({*wanted}), self._read({*wanted}), strict=True))
         return [frames[number] for number in wanted]
 
     def _read(self, numbers: Collection[int]) -> Iterator[np.ndarray]:
-        """Those of the file's frames that have these numbers."""
+        """The file's frames that have these indices."""
         if self.path.is_dir():
             return read_frames(self.path, numbers)
         if not holds_images(self.path):
@@ -98,10 +102,10 @@ class Clip:
 
 
 def read_through(path: Path, measure: Callable[[Clip], T], moving: bool = False) -> T:
-    """What `measure` makes of a clip that it iterates over. Memory does not grow with the clip.
+    """Call `measure` with a clip that is decoded lazily, and return its result. Memory does not grow with the clip.
 
-    The times of the frames are known beforehand. If they turn out to be others, `measure` is called again. A `moving`
-    clip is one of the motion suite: there, a WebP of a single frame is a clip that stands still.
+    The frames' times are read from the packets first. If decoding shows other times, `measure` is called again.
+    `moving` marks a clip of the motion suite, where a WebP of a single frame is a clip that stands still.
 
     Raises UserError if the file cannot be read, is cut short or exceeds the limits.
     """
@@ -124,23 +128,25 @@ def _times(path: Path) -> Times:
 def _clip(path: Path, times: Times) -> Clip:
     if not times.count:
         raise UserError(f"{path} has no frames")
-    shown, fps = even(times, most=MAX_STAY * times.count + 1)
-    if len(shown) > MAX_STAY * times.count:
+    shown, fps = even(times, most=MAX_REPEATS * times.count + 1)
+    if len(shown) > MAX_REPEATS * times.count:
         raise UserError(f"{path} is refused: its timestamps hold one frame thousands of times too long; make it again")
     return Clip(path, times, shown, fps, still=times.count == 1 < len(shown))
 
 
 def read_video(path: Path) -> Video:
-    """A whole clip at once; otherwise like `read_through`. Raises UserError, too, if it takes too much memory."""
+    """Decode a whole clip, or an image as one frame. Raises UserError if the file cannot be read, is cut short, exceeds
+    the limits or takes too much memory."""
     return read_through(path, lambda clip: Video(clip.whole(), clip.fps, clip.still))
 
 
 def read_frames(folder: Path, numbers: Collection[int]) -> Iterator[np.ndarray]:
-    """Those frames of a folder that have these places. Raises UserError if one cannot be read, or has another size."""
+    """The frames of a folder that have these indices. Raises UserError if a frame cannot be read or differs in size."""
     files, shape = frame_files(folder), None
     for number in sorted(numbers):
         image_times(files[number])  # raises for a size that is not read
         frame = next(image_frames(files[number]))
-        if frame.shape != (shape := shape or frame.shape):
+        shape = shape or frame.shape
+        if frame.shape != shape:
             raise UserError(f"{folder} has frames of different sizes")
         yield frame

@@ -21,22 +21,24 @@ from av.video.stream import VideoStream
 from pdmd.errors import UserError
 
 from .picture import check_picture, is_wide, on_screen
-from .timing import FASTEST, Times
+from .timing import MAX_FPS, Times
 
 #: PyAV 19 has no such argument, and reads titles that are not UTF-8 without it.
-ANY_TITLE: dict[str, Any] = {"metadata_errors": "ignore"} if int(av.__version__.split(".")[0]) < 19 else {}
-SQUEEZED = 0.05  # how far pixels may be from square: programs that resize videos round
+OPEN_OPTIONS: dict[str, Any] = {"metadata_errors": "ignore"} if int(av.__version__.split(".")[0]) < 19 else {}
+ASPECT_TOLERANCE = 0.05  # how far pixels may be from square: programs that resize videos round
 #: FFmpeg's own decoders of these codecs drop transparency.
-SEES_ALPHA = {"vp8": "libvpx", "vp9": "libvpx-vp9"}
+ALPHA_DECODERS = {"vp8": "libvpx", "vp9": "libvpx-vp9"}
 
-#: Bytes that show what kind of file it is. More cost time for a large file that is none. As `options`, PyAV 17 crashes.
-GLANCE = {"formatprobesize": "4096", "probesize": "4096"}
-PHOTOS = ("heic", "heix", "mif1")  # HEIF, as phones take them: FFmpeg sees the tiles of a picture as videos
+#: How many bytes FFmpeg reads to detect a format; more are slow for a large file that is no video. They are passed as
+#: `container_options`, because PyAV 17 crashes if they are passed as `options`.
+PROBE_OPTIONS = {"formatprobesize": "4096", "probesize": "4096"}
+HEIF_BRANDS = ("heic", "heix", "mif1")  # HEIF, as phones take them: FFmpeg sees the tiles of a picture as videos
 
-#: What tells that the end of a file is missing: the share of the stated length that a whole file may lack (it may lack
-#: two frames anyway), the bytes of a packet of MPEG-TS, and of Matroska and WebM the element that holds all others and
-#: how many elements are looked at (a clip has fewer).
-MISSING, TS_PACKETS, SEGMENT, ELEMENTS = Fraction(1, 50), (188, 192, 204), b"\x18\x53\x80\x67", 10**5
+# For detecting truncated files:
+MAX_MISSING = Fraction(1, 50)  # the share of its stated length that a whole file may lack; it may always lack 2 frames
+TS_PACKETS = (188, 192, 204)  # the possible sizes of an MPEG-TS packet, in bytes
+SEGMENT = b"\x18\x53\x80\x67"  # the element of Matroska and WebM that holds all others
+MAX_ELEMENTS = 10**5  # Matroska elements that are inspected; a clip has fewer
 
 Kind = Literal["image", "video", "nothing", "unknown"]  # nothing: text, or sound
 Appearance = tuple[int | None, int]  # when a frame appears, and how long it stays
@@ -52,33 +54,35 @@ def stated_times(path: Path) -> Times:
 
     Raises UserError if the file cannot be read, is damaged or cut short.
     """
-    appear: list[Appearance] = []
+    appearances: list[Appearance] = []
     reached = Fraction(0)
     with opened_video(path) as (container, stream):
-        for packet in container.demux():  # sound tells where the file ends, too
+        for packet in container.demux():  # audio packets count towards the file's length, too
             if packet.pts is not None and packet.time_base:
                 reached = max(reached, (packet.pts + (packet.duration or 0)) * packet.time_base)
             if packet.stream.index != stream.index or not packet.size:
                 continue
             if packet.is_corrupt:
-                raise _cut(path, len(appear))
+                raise _truncation_error(path, len(appearances))
             if not packet.is_discard:
-                appear.append((packet.pts, packet.duration or 0))
-        if _is_cut(path, container, reached, stream.average_rate):
-            raise _cut(path, len(appear))
-        return _times(sorted(appear) if all(start is not None for start, _ in appear) else appear, container, stream)
+                appearances.append((packet.pts, packet.duration or 0))
+        if _is_truncated(path, container, reached, stream.average_rate):
+            raise _truncation_error(path, len(appearances))
+        if all(start is not None for start, _ in appearances):
+            appearances.sort()
+        return _times(appearances, container, stream)
 
 
 def seen_times(path: Path) -> Times:
-    """When the frames of a video appear, which takes as long as decoding it. Raises UserError like `video_frames`."""
+    """When a video's frames appear, found by decoding it. Raises UserError if a frame is unreadable or damaged."""
     with opened_video(path) as (container, stream):
         frames = _decoded(path, container, stream)
-        appear = [(frame.pts, getattr(frame, "duration", 0) or 0) for frame in frames]  # PyAV 14 knows no duration
-        return _times(appear, container, stream)
+        appearances = [(frame.pts, getattr(frame, "duration", 0) or 0) for frame in frames]  # none in PyAV 14
+        return _times(appearances, container, stream)
 
 
 def video_frames(path: Path, times: Times, wanted: Collection[int]) -> Iterator[np.ndarray]:
-    """Those frames of a video that have the `wanted` numbers. Raises UserError if any frame cannot be read or is
+    """The frames of a video that have the `wanted` numbers. Raises UserError if any frame cannot be read or is
     damaged, and OtherTimesError as soon as one appears at another time than in `times`."""
     matrix: np.ndarray | None = None
     count, aspect, converter = 0, Fraction(1), VideoReformatter()
@@ -88,10 +92,10 @@ def video_frames(path: Path, times: Times, wanted: Collection[int]) -> Iterator[
                 raise OtherTimesError
             if number == 0:
                 matrix, aspect = _display_matrix(frame), _exact(stream.sample_aspect_ratio) or aspect
-                squeezed = abs(aspect - 1) > SQUEEZED
+                squeezed = abs(aspect - 1) > ASPECT_TOLERANCE
             count += 1
             if number in wanted:
-                pixels = _shown(_squared(path, frame, aspect) if squeezed else frame, stream, converter)
+                pixels = _rgb_pixels(_with_square_pixels(path, frame, aspect) if squeezed else frame, stream, converter)
                 yield pixels if matrix is None else upright(pixels, matrix)
     if count != times.count:
         raise OtherTimesError
@@ -105,8 +109,9 @@ def _decoded(path: Path, container: InputContainer, stream: VideoStream) -> Iter
         for frame in decoder.decode(packet):
             check_picture(path, frame.width, frame.height)
             if frame.is_corrupt:
-                raise _cut(path, number)
-            if (frame.width, frame.height) != (size := size or (frame.width, frame.height)):
+                raise _truncation_error(path, number)
+            size = size or (frame.width, frame.height)
+            if (frame.width, frame.height) != size:
                 raise UserError(f"{path} has frames of different sizes")
             number += 1
             yield frame
@@ -117,25 +122,26 @@ def _exact(rate: Fraction | None) -> Fraction | None:
     return Fraction(rate.numerator, rate.denominator) if rate else None
 
 
-def _times(appear: Sequence[Appearance], container: InputContainer, stream: VideoStream) -> Times:
+def _times(appearances: Sequence[Appearance], container: InputContainer, stream: VideoStream) -> Times:
     raw = Flags(container.format.flags) & Flags.no_timestamps  # FFmpeg invents a rate for it
     rate, unit = _exact(stream.average_rate), _exact(stream.time_base) or Fraction(1)
-    fps = None if raw or not rate or rate > FASTEST else rate
-    known = [(start, lasts) for start, lasts in appear if start is not None]
-    if raw or not known or len(known) < len(appear):
-        return Times(len(appear), fps=fps)
-    last, lasts = max(known, key=lambda one: one[0])
-    return Times(len(appear), [start for start, _ in known], last + lasts, unit, fps)
+    fps = None if raw or not rate or rate > MAX_FPS else rate
+    known = [(start, duration) for start, duration in appearances if start is not None]
+    if raw or not known or len(known) < len(appearances):
+        return Times(len(appearances), fps=fps)
+    last, duration = max(known, key=lambda appearance: appearance[0])
+    return Times(len(appearances), [start for start, _ in known], last + duration, unit, fps)
 
 
 @contextmanager
 def opened_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
     """A video file and its first video stream. Raises UserError if opening or reading it fails."""
     try:
-        with av.open(str(path.absolute()), **ANY_TITLE) as container:
-            if container.metadata.get("major_brand") in PHOTOS:
+        with av.open(str(path.absolute()), **OPEN_OPTIONS) as container:
+            if container.metadata.get("major_brand") in HEIF_BRANDS:
                 raise UserError(f"{path} is a HEIC photo, which pdmd cannot read; save it as JPEG or PNG")
-            if not (streams := _films(container)):
+            streams = _video_streams(container)
+            if not streams:
                 raise UserError(f"{path} has no video")
             stream = streams[0]
             if stream.codec_context is None:
@@ -146,37 +152,38 @@ def opened_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
         raise UserError(f"{path} is not a readable video, or it is cut short ({reason})") from None
 
 
-def _films(container: InputContainer) -> list[VideoStream]:
-    """The video streams without pictures of a cover."""
+def _video_streams(container: InputContainer) -> list[VideoStream]:
+    """The video streams, without cover art."""
     return [stream for stream in container.streams.video if not stream.disposition & Disposition.attached_pic]
 
 
 def kind_by_ffmpeg(path: Path) -> Kind:
-    """What a file of an unusual ending holds. FFmpeg sees MP3 and bare streams in any numbers: there, it has to fit."""
+    """What a file with an unusual ending holds. FFmpeg detects MP3 and raw streams in almost any bytes, so these count
+    only if the ending fits."""
     try:
-        with av.open(str(path.absolute()), container_options=GLANCE, **ANY_TITLE) as container:
+        with av.open(str(path.absolute()), container_options=PROBE_OPTIONS, **OPEN_OPTIONS) as container:
             kind = container.format
-            if container.metadata.get("major_brand") in PHOTOS:
+            if container.metadata.get("major_brand") in HEIF_BRANDS:
                 return "image"
             if kind.name.startswith("image2") or kind.name.endswith("_pipe"):
                 return "unknown"
             bare = kind.name == "mp3" or Flags(kind.flags) & Flags.no_timestamps
             if bare and path.suffix[1:].lower() not in kind.extensions:
                 return "unknown"
-            return "video" if _films(container) else "nothing"
+            return "video" if _video_streams(container) else "nothing"
     except (av.FFmpegError, OSError, ValueError):
         return "unknown"
 
 
 def _decoder(stream: VideoStream) -> VideoCodecContext:
-    """The stream's decoder, or one that sees the transparency that the stream states."""
-    name = SEES_ALPHA.get(stream.codec_context.name)
+    """The stream's decoder, or a decoder that keeps the alpha channel if the stream has one."""
+    name = ALPHA_DECODERS.get(stream.codec_context.name)
     if name is None or stream.metadata.get("alpha_mode") != "1" or name not in av.codecs_available:
         return stream.codec_context
     return cast(VideoCodecContext, av.CodecContext.create(name, "r"))
 
 
-def _is_cut(path: Path, container: InputContainer, reached: Fraction, fps: Fraction | None) -> bool:
+def _is_truncated(path: Path, container: InputContainer, reached: Fraction, fps: Fraction | None) -> bool:
     """Whether a file ends before it should. `reached` is when its last packet ends, in seconds."""
     size = path.stat().st_size
     if container.format.name == "mpegts":  # it states no length, but consists of packets of one size
@@ -186,7 +193,7 @@ def _is_cut(path: Path, container: InputContainer, reached: Fraction, fps: Fract
     if not container.duration:
         return False
     length = Fraction(container.duration, av.time_base)
-    return length - reached > max(MISSING * length, 2 / (fps or 1))
+    return length - reached > max(MAX_MISSING * length, 2 / (fps or 1))
 
 
 def _ends_in_zeros(path: Path, size: int) -> bool:
@@ -202,28 +209,28 @@ def _matroska_end(path: Path, size: int) -> int:
     An element is an identifier, its length and its content. Both numbers take as many bytes as their first one has
     leading zero bits, plus one. In a live stream, the length of what holds others is all ones: "unknown".
     """
-    at = 0
+    offset = 0
     with path.open("rb") as file:
-        for _ in range(ELEMENTS):
-            file.seek(at)
+        for _ in range(MAX_ELEMENTS):
+            file.seek(offset)
             head = file.read(12)
             name = 9 - head[0].bit_length() if head else 9
             width = 9 - head[name].bit_length() if name < len(head) else 9
             if width > 8:
                 break  # the end, or something else behind it
-            most = (1 << 7 * width) - 1
-            length = int.from_bytes(head[name : name + width]) & most
-            at += name + width + (0 if length == most else length)
-            if at > size or (head.startswith(SEGMENT) and length < most):
+            unknown = (1 << 7 * width) - 1
+            length = int.from_bytes(head[name : name + width]) & unknown
+            offset += name + width + (0 if length == unknown else length)
+            if offset > size or (head.startswith(SEGMENT) and length < unknown):
                 break
-    return at
+    return offset
 
 
-def _cut(path: Path, frames: int) -> UserError:
+def _truncation_error(path: Path, frames: int) -> UserError:
     return UserError(f"{path} is damaged or cut short: only {frames} frames are whole; copy or make it again")
 
 
-def _squared(path: Path, frame: VideoFrame, aspect: Fraction) -> VideoFrame:
+def _with_square_pixels(path: Path, frame: VideoFrame, aspect: Fraction) -> VideoFrame:
     """A frame with square pixels, enlarged."""
     width = round(frame.width * aspect) if aspect > 1 else frame.width
     height = round(frame.height / aspect) if aspect < 1 else frame.height
@@ -231,23 +238,26 @@ def _squared(path: Path, frame: VideoFrame, aspect: Fraction) -> VideoFrame:
     return frame.reformat(width, height)
 
 
-def _shown(frame: VideoFrame, stream: VideoStream, converter: VideoReformatter) -> np.ndarray:
+def _rgb_pixels(frame: VideoFrame, stream: VideoStream, converter: VideoReformatter) -> np.ndarray:
     """The pixels of a frame, uint8 (H, W, 3), RGB, on white. One converter for all frames of a video saves much of its
     time."""
     colours = stream.codec_context.color_trc, stream.codec_context.color_primaries
     if is_wide(*colours):
         return on_screen(converter.reformat(frame, format="rgb48le").to_ndarray(), *colours)
-    unused = stream.codec_context.name == "rawvideo"  # AVI fills up 32 bits
-    if unused or not any(part.is_alpha for part in frame.format.components):
+    alpha_is_padding = stream.codec_context.name == "rawvideo"  # AVI fills up 32 bits
+    if alpha_is_padding or not any(part.is_alpha for part in frame.format.components):
         return converter.reformat(frame, format="rgb24").to_ndarray()
-    clear = converter.reformat(frame, format="rgba").to_ndarray().astype(np.uint16)
-    colour, alpha = clear[..., :3], clear[..., 3:]
+    rgba = converter.reformat(frame, format="rgba").to_ndarray().astype(np.uint16)
+    colour, alpha = rgba[..., :3], rgba[..., 3:]
     return ((colour * alpha + 255 * (255 - alpha) + 127) // 255).astype(np.uint8)
 
 
 def _display_matrix(frame: VideoFrame) -> np.ndarray | None:
-    """How a picture is turned (see `upright`), if it is. Ask one frame of a video only: PyAV then keeps it in memory
-    until Python's next collection of garbage, since a frame and its side data refer to each other."""
+    """The matrix that rotates and mirrors a frame for display; None if there is none.
+
+    Call it for only one frame of a video. A frame and its side data refer to each other, so the frame stays in memory
+    until the next garbage collection.
+    """
     matrix = cast(Any, frame.side_data).get("DISPLAYMATRIX")
     return None if matrix is None else np.frombuffer(bytes(matrix), np.int32)
 

@@ -67,8 +67,9 @@ def write_video(path: Path | str, frames: Iterable[np.ndarray], fps: float | Fra
     """
     if isinstance(frames, np.ndarray):
         _check_pixels(frames, 4)
-    reading = iter(frames)
-    _check_pixels(first := next(reading), 3)
+    remaining = iter(frames)
+    first = next(remaining)
+    _check_pixels(first, 3)
     height, width = first.shape[:2]
     if codec.pix_fmt == "yuv420p" and (height % 2 or width % 2):
         raise UserError(
@@ -82,7 +83,7 @@ def write_video(path: Path | str, frames: Iterable[np.ndarray], fps: float | Fra
             encoder = stream.codec_context
             encoder.width, encoder.height, encoder.pix_fmt = width, height, codec.pix_fmt
             encoder.options = {**codec.options}
-            for frame in chain([first], reading):
+            for frame in chain([first], remaining):
                 container.mux(stream.encode(av.VideoFrame.from_ndarray(np.ascontiguousarray(frame), format="rgb24")))
             container.mux(stream.encode())
 
@@ -92,8 +93,8 @@ def write_video(path: Path | str, frames: Iterable[np.ndarray], fps: float | Fra
 def write_png(path: Path | str, image: np.ndarray) -> None:
     """Write an image, uint8 (H, W, 3), RGB, as PNG. Raises UserError if the file cannot be written."""
     _check_pixels(image, 3)
-    done, content = cv2.imencode(".png", cv2.cvtColor(image, cv2.COLOR_RGB2BGR))
-    if not done:
+    success, content = cv2.imencode(".png", cv2.cvtColor(image, cv2.COLOR_RGB2BGR))
+    if not success:
         raise UserError(f"cannot encode {path} as PNG")
     write_bytes(Path(path), content.tobytes())
 

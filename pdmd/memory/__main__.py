@@ -1,6 +1,6 @@
-"""`python -m pdmd.memory TEACHER [--processes N ...] [--set key=value ...]`: what a training step takes of each GPU.
+"""`python -m pdmd.memory TEACHER [--processes N ...] [--set key=value ...]`: a training step's memory on each GPU.
 
-Version 0.1.0 had it. `pdmd train --dry-run` says more, for one number of GPUs.
+`pdmd train --dry-run` shows more, but for one number of GPUs.
 """
 
 from __future__ import annotations
@@ -29,8 +29,10 @@ def main() -> None:
     print(f"{args.teacher}: {size.parameters / GB:.2f} billion parameters, {size.tokens} tokens a sample")
     columns = []
     for n in args.processes:
-        taken = parts(size, config, n)
-        columns.append(taken | {"all": sum(taken.values()), "on the CPU": sum(on_cpu(size, config, n).values())})
+        on_device = parts(size, config, n)
+        columns.append(
+            on_device | {"all": sum(on_device.values()), "on the CPU": sum(on_cpu(size, config, n).values())}
+        )
     print(f"{'GB on each device, of':48}", *(f"{n:>8}" for n in args.processes))
     for name in columns[0]:
         print(f"{name:48}", *(f"{column[name] / GB:8.2f}" for column in columns))

@@ -1,4 +1,4 @@
-"""What a run says before it starts: whether it fits, how long it takes, and what would fit or be cheaper.
+"""Advice before a run starts: whether it fits, how long it takes, and what would fit or be cheaper.
 
 `check` and `outlook` look at this machine, `dry_run` at the GPUs of gpus.toml.
 """
@@ -20,14 +20,14 @@ from pdmd.domains import captions
 from pdmd.errors import UserError, visible
 from pdmd.io.files import relative_path
 from pdmd.memory import estimate
-from pdmd.memory.machine import FEW, GB, GPU, GPUS, HOUR, disk_room, duration, read_gpus, room, speed
+from pdmd.memory.machine import GB, GPU, GPUS, HOUR, SHORT_RUN_FLOPS, disk_room, duration, read_gpus, room, speed
 from pdmd.memory.passes import updates_in_words
 from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_summary import summary
 from pdmd.teachers.sources.names import HUB_ID
 from pdmd.teachers.sources.published import FREE_STUDENTS, HUB_IDS
 
-#: What saves memory, in the order in which it is offered; a batch in as many parts as it has rows.
+#: Settings that save memory, in the order in which they are offered. `accumulate` is set to one sample a micro-batch.
 SAVINGS: dict[str, Any] = {
     "dtype": "bfloat16",
     "checkpointing": True,
@@ -37,23 +37,28 @@ SAVINGS: dict[str, Any] = {
     "offload": True,
 }
 #: Runs of fewer GPU hours are cheap enough.
-LONG = 24.0
-#: A smaller batch, as in the default recipe, and fewer updates of F, as for `sprites`.
-BATCH, FITS = 16, 1
+CHEAP_GPU_HOURS = 24.0
+#: A smaller batch, as in the default recipe, and fewer critic updates, as for `sprites`.
+CHEAPER_BATCH, CHEAPER_CRITIC_UPDATES = 16, 1
 #: A run keeps attention's output if that saves this share of its work, and if it then needs at most this share of the
 #: memory. The estimate of memory can be a fifth too low.
-LEAST_SAVING, SAFE_SHARE = 0.03, 0.8
+MIN_SAVING, SAFE_SHARE = 0.03, 0.8
 #: How many prompts are shown, and how much of each.
-SHOWN, LETTERS = 3, 60
+SHOWN_PROMPTS, SHOWN_CHARACTERS = 3, 60
+#: How the dry run's table names the activities whose keys in its JSON use other words.
+ACTIVITY_LABELS = {
+    estimate.SAMPLING: "sampling for the pool and for validation",
+    estimate.DECODING: "decoding validation samples",
+}
 
-#: (device, number of processes) -> the bytes of the device's memory that each process can have.
+#: (device, number of processes) -> the bytes of the device's memory that each process can use.
 Room = Callable[[str, int], float]
 
 
 def check(size: Size, config: Config) -> str | None:
-    """A warning that says what would fit, if a run is likely to need more than its device or the CPU's memory has.
+    """A warning that names settings that would fit, if a run probably needs more GPU or host memory than is free.
 
-    Raises UserError if it cannot fit: if its weights, gradients and optimisers alone need more.
+    Raises UserError if the run cannot fit, because its weights, gradients and optimiser states alone need more.
     """
     processes, local = distributed.processes.world_size(), int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
     least = estimate.least_needs(size, config, processes)
@@ -73,7 +78,8 @@ def check(size: Size, config: Config) -> str | None:
 def check_disk(size: Size, config: Config, folder: Path) -> str | None:
     """A warning if a run is likely to need more than the disk of its folder has free. Raises UserError if it does not
     fit with one checkpoint either."""
-    free, needed, (checkpoint, _) = disk_room(folder), disk_needs(size, config), estimate.on_disk(size, config)
+    free, needed = disk_room(folder), disk_needs(size, config)
+    checkpoint, _ = estimate.on_disk(size, config)
     if needed <= free:
         return None
     message = (
@@ -86,8 +92,8 @@ def check_disk(size: Size, config: Config, folder: Path) -> str | None:
 
 
 def disk_needs(size: Size, config: Config) -> float:
-    """Bytes that a run takes of the disk: the newest checkpoint is there before the oldest goes, and so is the best
-    student."""
+    """A run's peak bytes on disk. A new checkpoint is written before the oldest is deleted, and a run with validation
+    also keeps its best student."""
     checkpoint, student = estimate.on_disk(size, config)
     return (config.keep + 1) * checkpoint + (2 if config.probe_every else 1) * student
 
@@ -106,13 +112,13 @@ def should_keep_attention(size: Size, config: Config) -> bool:
     local = int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
     needed = estimate.needs(size, keeping, distributed.processes.world_size())[config.device]
     saving = 1 - estimate.step_flops(size, keeping) / estimate.step_flops(size, config)
-    return saving >= LEAST_SAVING and needed <= SAFE_SHARE * room(config.device, local)
+    return saving >= MIN_SAVING and needed <= SAFE_SHARE * room(config.device, local)
 
 
 def long_run_seconds(size: Size, config: Config) -> float | None:
     """How long the steps of a run take on this machine; None if that is less than an hour."""
     flops = config.generator_steps * estimate.step_flops(size, config)
-    if flops < FEW:
+    if flops < SHORT_RUN_FLOPS:
         return None
     seconds = flops / (speed(config.device, config.dtype) * distributed.processes.world_size())
     return seconds if seconds >= HOUR else None
@@ -147,56 +153,62 @@ def check_download(size: Size, config: Config) -> str | None:
 def outlook(size: Size, config: Config) -> list[str]:
     """Three lines about a run of more than an hour, with text that is safe for a terminal; none about a shorter one.
     Nobody should find out after a day that the prompts were lines of JSON."""
-    if (seconds := long_run_seconds(size, config)) is None:
+    seconds = long_run_seconds(size, config)
+    if seconds is None:
         return []
     memory = estimate.needs(size, config, distributed.processes.world_size()) | {"the disk": disk_needs(size, config)}
-    checks = (
-        "; health checks come on top, the first before step 1: hours for a large model" if config.probe_every else ""
-    )
+    validation = "; validation comes on top, first before step 1: hours for a large model" if config.probe_every else ""
     return [
         f"trains: a {config.method} student of {visible(config.teacher)} on {_prompts(size, config)}",
-        f"takes:  about {duration(seconds)} on {config.device}, after loading and encoding prompts{checks}",
+        f"takes:  about {duration(seconds)} on {config.device}, after loading and encoding prompts{validation}",
         f"needs:  about {', '.join(f'{bytes_ / GB:.3g} GB on {place}' for place, bytes_ in memory.items())}",
     ]
 
 
 def _prompts(size: Size, config: Config) -> str:
-    """Which prompts a run trains on: how many, how long, and how often each is used. Of a file also the first ones."""
+    """A run's prompts in words: how many, how long, and how often each is used. For a file it quotes the first few."""
     draws = config.generator_steps * (1 + config.plan().fits) * config.batch
     if config.prompts:
         prompts = estimate.read_prompts(config.prompts)
-        first = (text if len(text) <= LETTERS else f"{text[:LETTERS]}..." for text in prompts[:SHOWN])
+        first = map(_shortened, prompts[:SHOWN_PROMPTS])
         return visible(f"{summary(prompts, draws)}; first ones in {config.prompts}: {' | '.join(first)}")
-    own = "prompts"
+    description = "prompts"
     if size.domain == "open":
-        own = summary(captions.compose(config.prompt_count, config.seed, size.frames > 1), draws)
-    return f"pdmd's own {own} (for yours: --set prompts=FILE)"
+        description = summary(captions.compose(config.prompt_count, config.seed, size.frames > 1), draws)
+    return f"pdmd's own {description} (for yours: --set prompts=FILE)"
+
+
+def _shortened(prompt: str) -> str:
+    return prompt if len(prompt) <= SHOWN_CHARACTERS else f"{prompt[:SHOWN_CHARACTERS]}..."
 
 
 def share_of_memory(size: Size, config: Config, processes: int, room: Room) -> float:
-    """What a run would take of the memory that is shortest, in parts of what can be had; at most 1 where it fits."""
+    """The share of the usable memory that a run would take, on the device where it is highest. At most 1 if it fits."""
     needed = estimate.needs(size, config, processes)
     return max(needed[device] / max(1, room(device, processes)) for device in needed)
 
 
 def settings_that_save(size: Size, config: Config, processes: int, room: Room) -> dict[str, Any]:
-    """Settings that save of the memory that is shortest, until the run fits or there are no more."""
+    """Settings that lower a run's share of the memory, added one by one until it fits or no setting is left."""
     changed: dict[str, Any] = {}
-    least = share_of_memory(size, config, processes, room)
+    share = share_of_memory(size, config, processes, room)
     for key, value in (SAVINGS | {"accumulate": config.batch * config.context // processes}).items():
-        other = replace(config, **changed, **{key: value})
-        if least > 1 and (less := share_of_memory(size, other, processes, room)) < least:
-            least = less
+        candidate = replace(config, **changed, **{key: value})
+        if share <= 1:
+            continue
+        new_share = share_of_memory(size, candidate, processes, room)
+        if new_share < share:
+            share = new_share
             changed |= {key: value} | ({"fake_lr": ADAPTER_RATE * config.fake_lr} if key == "fake" else {})
     return changed
 
 
 def processes_that_fit(size: Size, config: Config, processes: int, room: Room) -> int | None:
-    """The number of processes over which a run fits, at least as many as given; None if it does not."""
-    for many in (processes, *(2**k for k in range(1, 11) if 2**k > processes)):
-        shared = many % config.context == 0 and config.batch % (many // config.context) == 0
-        if shared and share_of_memory(size, config, many, room) <= 1:
-            return many
+    """The smallest number of processes on which a run fits: `processes` or a larger power of two. None if none does."""
+    for count in (processes, *(2**k for k in range(1, 11) if 2**k > processes)):
+        divides = count % config.context == 0 and config.batch % (count // config.context) == 0
+        if divides and share_of_memory(size, config, count, room) <= 1:
+            return count
     return None
 
 
@@ -208,40 +220,47 @@ def as_options(settings: Mapping[str, Any]) -> str:
 def what_would_fit(size: Size, config: Config, processes: int, local: int) -> str:
     """What to set so that a run fits this machine: settings first, then more processes."""
 
-    def of_this_machine(device: str, many: int) -> float:
-        gpus = max(1, torch.cuda.device_count()) if config.device.startswith("cuda") else many
-        return room(device, local if many == processes else min(many, gpus))
+    def room_here(device: str, count: int) -> float:
+        gpus = max(1, torch.cuda.device_count()) if config.device.startswith("cuda") else count
+        return room(device, local if count == processes else min(count, gpus))
 
-    changed = settings_that_save(size, config, processes, of_this_machine)
+    changed = settings_that_save(size, config, processes, room_here)
     config = replace(config, **changed)
-    many = processes_that_fit(size, config, processes, of_this_machine)
-    if many is None:
+    count = processes_that_fit(size, config, processes, room_here)
+    if count is None:
         return "no settings and no number of processes would make it fit"
-    if many > processes:
-        return f"it would fit over {many} processes, by torchrun, with {as_options(changed) or 'the same settings'}"
+    if count > processes:
+        return f"it would fit over {count} processes, by torchrun, with {as_options(changed) or 'the same settings'}"
     needed = estimate.needs(size, config, processes)[config.device]
     return f"it would fit, at {needed / GB:.3g} GB, with {as_options(changed)}"
 
 
 def figures(size: Size, config: Config, processes: int) -> dict[str, Any]:
-    """What a run needs, for programs: the most memory on each of `processes` GPUs and that of each moment, the disk,
-    the operations of a training step, and time and cost on each kind of GPU (dollars: None if the price is not
-    known)."""
-    config, (gpus, utilisation) = replace(config, device="cuda"), read_gpus()
-    flops, most, on = estimate.step_flops(size, config), estimate.peak(size, config, processes), {}
+    """The JSON of a dry run: the peak memory on each of `processes` GPUs and the memory of each activity, the disk
+    space, the FLOPs of a training step, and time and cost on each kind of GPU. "dollars" is None if the price is not
+    known."""
+    config = replace(config, device="cuda")
+    gpus, utilisation = read_gpus()
+    flops, peak = estimate.step_flops(size, config), estimate.peak(size, config, processes)
+    by_gpu = {}
     for gpu in gpus:
         step = flops / (getattr(gpu, config.dtype) * 1e12 * utilisation * processes)
         hours = config.generator_steps * step * processes / HOUR
         dollars = None if gpu.price is None else hours * gpu.price
-        on[gpu.name] = {"enough_memory": most <= gpu.room, "step_seconds": step, "gpu_hours": hours, "dollars": dollars}
+        by_gpu[gpu.name] = {
+            "enough_memory": peak <= gpu.room,
+            "step_seconds": step,
+            "gpu_hours": hours,
+            "dollars": dollars,
+        }
     return {
         "teacher": config.teacher,
         "gpus": processes,
-        "memory_bytes": most,
+        "memory_bytes": peak,
         "moments": estimate.memory_by_stage(size, config, processes),
         "disk_bytes": disk_needs(size, config),
         "step_flops": flops,
-        "on": on,
+        "on": by_gpu,
     }
 
 
@@ -250,18 +269,18 @@ def dry_run(size: Size, config: Config, processes: int) -> str:
     config = replace(config, device="cuda")
     gpus, utilisation = read_gpus()
     needed = figures(size, config, processes)
-    flops, most = needed["step_flops"], needed["memory_bytes"]
-    each, plan = "the GPU" if processes == 1 else f"each of {processes} GPUs", config.plan()
+    flops, peak = needed["step_flops"], needed["memory_bytes"]
+    where, plan = "the GPU" if processes == 1 else f"each of {processes} GPUs", config.plan()
     updates = (
-        f"{plan.fits} updates of F (fits={plan.fits}) and one of the student, each" if plan.has_fake else "one update"
+        f"{plan.fits} critic updates (fits={plan.fits}) and one student update, each" if plan.has_fake else "one update"
     )
     shares = updates_in_words(config)
-    lines = [f"{f'GB of memory on {each}, at most':56}{most / GB:7.1f}"]
-    for moment, taken in _largest_first(needed["moments"]):
-        lines.append(f"  {moment:54}{taken / GB:7.1f}")
-        if moment == estimate.STEP:
-            of_step = _largest_first(estimate.parts(size, config, processes))
-            lines += [f"    {what:52}{x / GB:7.1f}" for what, x in of_step]
+    lines = [f"{f'GB of memory on {where}, at most':56}{peak / GB:7.1f}"]
+    for activity, bytes_ in _largest_first(needed["moments"]):
+        lines.append(f"  {ACTIVITY_LABELS.get(activity, activity):54}{bytes_ / GB:7.1f}")
+        if activity == estimate.STEP:
+            step_parts = _largest_first(estimate.parts(size, config, processes))
+            lines += [f"    {what:52}{x / GB:7.1f}" for what, x in step_parts]
     lines += [
         f"{'GB on the disk':56}{needed['disk_bytes'] / GB:7.1f}",
         "",
@@ -274,22 +293,23 @@ def dry_run(size: Size, config: Config, processes: int) -> str:
     hours = dict[GPU, float]()
     for gpu in gpus:
         step, hours[gpu], dollars = (needed["on"][gpu.name][key] for key in ("step_seconds", "gpu_hours", "dollars"))
-        whole, cost = config.generator_steps * step, "-" if dollars is None else f"{dollars:,.0f}"
-        enough_memory = "yes" if most <= gpu.room else "no"
+        seconds, cost = config.generator_steps * step, "-" if dollars is None else f"{dollars:,.0f}"
+        enough_memory = "yes" if peak <= gpu.room else "no"
         lines.append(
-            f"{gpu.name:9}{enough_memory:>15}{duration(step):>10}{duration(whole):>14}{hours[gpu]:>12,.0f}{cost:>10}"
+            f"{gpu.name:9}{enough_memory:>15}{duration(step):>10}{duration(seconds):>14}{hours[gpu]:>12,.0f}{cost:>10}"
         )
     source = relative_path(GPUS)
     lines.append(
         f"This assumes {100 * utilisation:.0f} % of each GPU's peak speed. To edit speeds and prices: {source}"
     )
-    usual = sorted(gpus, key=lambda gpu: gpu.memory)[len(gpus) // 2]
-    if most > usual.room:
-        options = _to_fit(size, config, processes, usual)
-        lines += _section(f"To fit GPUs of {usual.memory:.0f} GB, add one of these lines:", options)
-    if hours[usual] > LONG and (options := _cheaper(size, config, processes, usual, hours[usual])):
+    typical = sorted(gpus, key=lambda gpu: gpu.memory)[len(gpus) // 2]
+    if peak > typical.room:
+        options = _to_fit(size, config, processes, typical)
+        lines += _section(f"To fit GPUs of {typical.memory:.0f} GB, add one of these lines:", options)
+    options = _cheaper(size, config, processes, typical, hours[typical]) if hours[typical] > CHEAP_GPU_HOURS else {}
+    if options:
         which = "All but bfloat16" if config.dtype == "float32" else "Each"
-        title = f"To make it cheaper on {usual.name}s, add any of these. {which} may cost quality:"
+        title = f"To make it cheaper on {typical.name}s, add any of these. {which} may cost quality:"
         lines += _section(title, options)
     if processes > 1:
         lines += ["", many_gpus(processes)]
@@ -313,31 +333,41 @@ def _section(title: str, options: dict[str, str]) -> list[str]:
 
 
 def _to_fit(size: Size, config: Config, processes: int, gpu: GPU) -> dict[str, str]:
-    """Options with which a run fits a GPU that is too small for it -> the memory that it then takes: more GPUs, and
-    other settings."""
+    """Options that make a run fit a GPU that is too small for it, each with the memory that the run then takes. One
+    option adds GPUs, and the other changes settings."""
 
-    def of_gpu(device: str, many: int) -> float:
+    def room_on_gpu(device: str, count: int) -> float:
         return gpu.room if device == "cuda" else math.inf
 
-    settings = settings_that_save(size, config, processes, of_gpu)
+    settings = settings_that_save(size, config, processes, room_on_gpu)
     options = {}
-    for changed, least in ({}, 2 * processes), (settings, processes):
-        other = replace(config, **changed)
-        if (changed or least > processes) and (many := processes_that_fit(size, other, least, of_gpu)):
-            option = [f"--gpus {many}"] * (many > processes) + [as_options(changed)] * bool(changed)
-            options[" ".join(option)] = f"{estimate.peak(size, other, many) / GB:.0f} GB{' on each GPU' * (many > 1)}"
+    attempts: list[tuple[dict[str, Any], int]] = [({}, 2 * processes)]
+    if settings:
+        attempts.append((settings, processes))
+    for changed, min_processes in attempts:
+        candidate = replace(config, **changed)
+        if count := processes_that_fit(size, candidate, min_processes, room_on_gpu):
+            option = [f"--gpus {count}"] * (count > processes) + [as_options(changed)] * bool(changed)
+            peak = estimate.peak(size, candidate, count)
+            options[" ".join(option)] = f"{peak / GB:.0f} GB{' on each GPU' * (count > 1)}"
     return options
 
 
 def _cheaper(size: Size, config: Config, processes: int, gpu: GPU, hours: float) -> dict[str, str]:
-    """Settings that make a run cheaper -> the GPU hours that it then takes, instead of `hours`."""
+    """Options that make a run of `hours` GPU hours cheaper, each with the GPU hours that the run then takes."""
 
     def cost(config: Config) -> float:
         return estimate.step_flops(size, config) / float(getattr(gpu, config.dtype))
 
-    settings: dict[str, Any] = {"dtype": "bfloat16", "batch": max(BATCH, processes), "fits": FITS, "reuse_sample": True}
+    settings: dict[str, Any] = {
+        "dtype": "bfloat16",
+        "batch": max(CHEAPER_BATCH, processes),
+        "fits": CHEAPER_CRITIC_UPDATES,
+        "reuse_sample": True,
+    }
     options = {}
     for key, value in settings.items():
-        if (share := cost(replace(config, **{key: value})) / cost(config)) < 1:
+        share = cost(replace(config, **{key: value})) / cost(config)
+        if share < 1:
             options[as_options({key: value})] = f"{share * hours:,.0f} GPU hours"
     return options

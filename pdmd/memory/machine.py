@@ -1,4 +1,4 @@
-"""What a run can have: the memory and speed of this machine, and the GPUs of gpus.toml."""
+"""The resources of a run: this machine's free memory, disk space and speed, and the GPUs of gpus.toml."""
 
 from __future__ import annotations
 
@@ -18,16 +18,15 @@ from pdmd.io.strict import NotNegative, Positive, Range, read
 GPUS = Path(__file__).with_name("gpus.toml")
 GB = 10**9
 HOUR, DAY = 3600.0, 24 * 3600.0
-#: Any device does so many operations within an hour.
-FEW = 5e11
-#: The part of a GPU's free memory that is left to the allocator's gaps and to CUDA's libraries (cuBLAS, NCCL): of 80 GB
-#: 76 can be had.
+#: Any device does this many operations within an hour, so a run with fewer is not timed.
+SHORT_RUN_FLOPS = 5e11
+#: The share of a GPU's free memory that is reserved for fragmentation and for CUDA's libraries (cuBLAS, NCCL).
 MARGIN = 0.05
-#: A product of square matrices of this size shows how fast a CPU is, and how fast any other device.
-CPU_SIDE, SIDE = 256, 8192
+#: A device's speed is measured by a product of square matrices of this size.
+CPU_MATRIX_SIDE, GPU_MATRIX_SIDE = 256, 8192
 SYSTEM, OWN_GROUPS, GROUPS = Path("/proc/meminfo"), Path("/proc/self/cgroup"), Path("/sys/fs/cgroup")
-#: Files of a control group, by version: its limit, what it uses, and the part of that which the system gives back.
-FILES = {
+#: By cgroup version: the files with the memory limit and the usage, and the row of memory.stat that is reclaimable.
+CGROUP_FILES = {
     2: ("memory.max", "memory.current", "inactive_file"),
     1: ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file"),
 }
@@ -45,7 +44,7 @@ class GPU:
 
     @property
     def room(self) -> float:
-        """Bytes that a run can have."""
+        """Bytes that a run can use."""
         return self.memory * GB * (1 - MARGIN)
 
 
@@ -77,11 +76,12 @@ def peak_flops(name: str, dtype: str = "bfloat16") -> float | None:
 
 def speed(device: str, dtype: str) -> float:
     """Operations per second that training reaches: on a GPU in gpus.toml by its data sheet, else by a measurement."""
-    import torch  # a comparison of clips asks for `available` alone
+    import torch  # not at the top: `pdmd compare` imports this module and needs no torch
 
-    if device.startswith("cuda") and (peak := peak_flops(torch.cuda.get_device_name(device), dtype)):
+    peak = peak_flops(torch.cuda.get_device_name(device), dtype) if device.startswith("cuda") else None
+    if peak:
         return read_gpus()[1] * peak
-    side = CPU_SIDE if device == "cpu" else SIDE
+    side = CPU_MATRIX_SIDE if device == "cpu" else GPU_MATRIX_SIDE
     x = torch.ones(side, side, device=device, dtype=getattr(torch, dtype))
     seconds = []
     for _ in range(3):  # the first time takes longer
@@ -92,7 +92,7 @@ def speed(device: str, dtype: str) -> float:
 
 
 def free(device: str) -> float:
-    """Bytes that are free on a GPU, or else in this machine's memory."""
+    """Free bytes of a GPU's memory, or of host memory for any other device."""
     if device.startswith("cuda"):
         import torch
 
@@ -101,42 +101,42 @@ def free(device: str) -> float:
 
 
 def disk_room(folder: Path) -> float:
-    """Bytes that are free on the disk of a folder, which need not exist yet. Infinite if the disk does not tell."""
+    """Bytes that are free on the disk of a folder, which need not exist yet. Infinite if the disk reports no size."""
     usage = shutil.disk_usage(next(place for place in folder.absolute().parents if place.is_dir()))
     return float(usage.free) if usage.total else math.inf
 
 
 def room(device: str, local: int) -> float:
-    """Bytes that one of this machine's `local` processes can have of a memory: of a GPU's all but MARGIN, of the CPU's
-    an equal share."""
+    """Bytes that each of this machine's `local` processes can use: a GPU's free memory less MARGIN, or an equal share
+    of the free host memory."""
     return free(device) * (1 - MARGIN) if device.startswith("cuda") else free(device) / local
 
 
 def available() -> float:
-    """Bytes that no program uses, at most what the limit of a container or a cluster's job leaves. Infinite where the
-    system does not tell."""
+    """Free bytes of host memory, within the limit of a container or a cluster's job. Infinite if the system reports
+    neither."""
     unused = math.inf
     with suppress(OSError, StopIteration, ValueError):
         lines = SYSTEM.read_text().splitlines()
         unused = 1024.0 * next(int(line.split()[1]) for line in lines if line.startswith("MemAvailable"))
-    return min([unused, *left_in_groups()])
+    return min([unused, *cgroup_headroom()])
 
 
-def left_in_groups() -> Iterator[float]:
-    """What the limit of each control group leaves that this process is in."""
+def cgroup_headroom() -> Iterator[float]:
+    """The bytes left below the memory limit of each cgroup that this process is in."""
     with suppress(OSError, ValueError):
         for line in OWN_GROUPS.read_text().splitlines():
             _, controllers, path = line.split(":", 2)
             if controllers and "memory" not in controllers.split(","):
                 continue
-            limit, used, reclaimed = FILES[1 if controllers else 2]
+            limit_file, usage_file, reclaimable = CGROUP_FILES[1 if controllers else 2]
             root = GROUPS / "memory" if controllers else GROUPS
-            own = root / path.strip("/")
-            for group in (own, *own.parents):
+            leaf = root / path.strip("/")
+            for group in (leaf, *leaf.parents):
                 with suppress(OSError, ValueError):  # "max": no limit
-                    most = int((group / limit).read_text())
+                    limit = int((group / limit_file).read_text())
                     rows = dict(row.split() for row in (group / "memory.stat").read_text().splitlines())
-                    yield max(0.0, most - int((group / used).read_text()) + int(rows.get(reclaimed, 0)))
+                    yield max(0.0, limit - int((group / usage_file).read_text()) + int(rows.get(reclaimable, 0)))
                 if group == root:
                     break
 

@@ -11,7 +11,7 @@ from pdmd.plan import Phase, Plan, warm_start_plan
 from pdmd.training.pool import has_pool
 from pdmd.training.schedule import stage_name
 
-#: A backward pass through a whole network costs this many forward passes.
+#: A backward pass in full fine-tuning costs this many forward passes.
 BACKWARD = 2
 
 
@@ -21,39 +21,39 @@ class Passes:
 
     forward: float
     student_backward: float
-    fake_backward: float
+    critic_backward: float
 
 
 def passes(config: Config, guided: bool = True) -> Passes:
-    """A `guided` teacher takes two forward passes for each answer."""
-    plan, teacher = config.plan(), 2 if guided else 1
+    """A run's mean passes for each sample of a step. Evaluating a `guided` teacher takes two forward passes."""
+    plan, teacher_passes = config.plan(), 2 if guided else 1
     updates: list[float] = []
     passes_per_update = []
     if plan.warm_start:
         regression = warm_start_plan(plan)
         updates.append(plan.warm_start.updates)
-        passes_per_update.append(astuple(_passes_of(config, regression, regression.phases[0], teacher)))
+        passes_per_update.append(astuple(_passes_of(config, regression, regression.phases[0], teacher_passes)))
     for phases, length in zip(plan.stages, config.stage_lengths, strict=True):
         for phase in phases:
             updates.append(length / len(phases))
-            passes_per_update.append(astuple(_passes_of(config, plan, phase, teacher)))
+            passes_per_update.append(astuple(_passes_of(config, plan, phase, teacher_passes)))
     means = np.average(passes_per_update, axis=0, weights=updates)
     return Passes(*means.tolist())
 
 
-def _passes_of(config: Config, plan: Plan, phase: Phase, teacher: int) -> Passes:
-    """The passes of one update in a phase of the run's plan or of its warm start. An answer of the `teacher` takes so
-    many."""
-    forward, before = 0.0, sum(earlier.steps for earlier in plan.before(phase))
-    if before and has_pool(config, phase):
-        forward += before * (config.pool_refresh is None)  # then each step adds a batch to the pool
-        before = 0
+def _passes_of(config: Config, plan: Plan, phase: Phase, teacher_passes: int) -> Passes:
+    """The passes of one update in a phase of the run's plan or of its warm start. One evaluation of the teacher takes
+    `teacher_passes`."""
+    forward, earlier_steps = 0.0, sum(earlier.steps for earlier in plan.before(phase))
+    if earlier_steps and has_pool(config, phase):
+        forward += earlier_steps * (config.pool_refresh is None)  # then each step adds a batch to the pool
+        earlier_steps = 0
     if plan.has_fake:
         fresh_rollouts = plan.fits - plan.reuses_sample(phase)
-        forward += plan.fits + fresh_rollouts * (before + plan.rollout_steps(phase, of_fake=True))
-        forward += before + plan.rollout_steps(phase) + teacher + 1
+        forward += plan.fits + fresh_rollouts * (earlier_steps + plan.rollout_steps(phase, of_fake=True))
+        forward += earlier_steps + plan.rollout_steps(phase) + teacher_passes + 1
     else:
-        forward += before + phase.steps * (1 + teacher * plan.points)
+        forward += earlier_steps + phase.steps * (1 + teacher_passes * plan.points)
     student_backward = phase.steps if phase.full_graph or phase.each_step else 1
     return Passes(forward, student_backward, plan.fits if plan.has_fake else 0)
 
@@ -78,7 +78,7 @@ def updates_in_words(config: Config) -> str:
 
 
 def network_calls(config: Config) -> int:
-    """The price of a run with an unconditional teacher, in forward passes of one image. Health checks do not count."""
-    each = passes(config, guided=False)
-    per_sample = each.forward + BACKWARD * (each.student_backward + each.fake_backward)
+    """The price of a run with an unconditional teacher, in forward passes of one image. Validation does not count."""
+    counts = passes(config, guided=False)
+    per_sample = counts.forward + BACKWARD * (counts.student_backward + counts.critic_backward)
     return round(config.generator_steps * config.batch * per_sample + first_pools(config))

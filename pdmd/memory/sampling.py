@@ -1,27 +1,31 @@
-"""How long a model's samples take, known before it makes them."""
+"""An estimate of how long sampling takes, before it starts."""
 
 from __future__ import annotations
 
 from typing import Any
 
 from pdmd.errors import visible
-from pdmd.memory.machine import FEW, HOUR, duration, speed
+from pdmd.memory.machine import HOUR, SHORT_RUN_FLOPS, duration, speed
 from pdmd.memory.sizes import read_size
 
 #: Frames of a clip for each frame of its latent, after the first.
-PER_LATENT = 4
+FRAMES_PER_LATENT = 4
 
 
 def outlook(model: Any, samples: int, frames: int | None) -> str:
-    """A line about samples that take more than an hour, by arithmetic; empty for others, and for models that are not
-    pdmd's own. `frames` is that of `Model.generate`."""
+    """A line with the estimated time, if sampling takes more than an hour. It is empty for shorter work, and for models
+    that pdmd did not load. `frames` is the length of each clip; None stands for the model's default."""
     spec = getattr(getattr(model, "teacher", None), "spec", None)
-    if spec is None or (size := read_size(spec)) is None:
+    size = None if spec is None else read_size(spec)
+    if size is None:
         return ""
-    facts, whole = model.identity, 1 + (size.frames - 1) // PER_LATENT
-    tokens = size.tokens * (1 + ((frames or size.frames) - 1) // PER_LATENT) / whole
-    passes = facts["steps"] * (1 if facts["guidance"] == 1 else 2)
-    flops, device = samples * passes * size.forward_flops(tokens), facts.get("device", "cpu")
-    if flops < FEW or (seconds := flops / speed(device, facts.get("dtype", "float32"))) < HOUR:
+    identity, latent_frames = model.identity, 1 + (size.frames - 1) // FRAMES_PER_LATENT
+    tokens = size.tokens * (1 + ((frames or size.frames) - 1) // FRAMES_PER_LATENT) / latent_frames
+    passes = identity["steps"] * (1 if identity["guidance"] == 1 else 2)
+    flops, device = samples * passes * size.forward_flops(tokens), identity.get("device", "cpu")
+    if flops < SHORT_RUN_FLOPS:
+        return ""
+    seconds = flops / speed(device, identity.get("dtype", "float32"))
+    if seconds < HOUR:
         return ""
     return f"takes:  about {duration(seconds)} on {device} for {samples:,} samples of {visible(model.name)}"

@@ -1,4 +1,4 @@
-"""A teacher's numbers that decide how much memory it takes, from its configuration alone."""
+"""The sizes of a teacher that decide how much memory it takes, read from its configuration alone."""
 
 from __future__ import annotations
 
@@ -24,45 +24,39 @@ from pdmd.teachers.sources.published import PUBLISHED, Blueprint
 
 #: The tokens of a prompt.
 PROMPT = 512
-#: What an autoencoder takes while it decodes, in bytes for each pixel of a frame and each channel of its widest layer.
-#: By the dry run.
-DECODED = {"AutoencoderKLWan": 213, "AutoencoderKLQwenImage": 72}
-DECODED_OTHER, DECODED_PATCHES = 24, 90
-#: What it takes while it encodes a first frame, in the same parts: with the grey frames after it, or alone.
-ENCODED, ENCODED_ALONE = 0.7, 0.085
+#: An autoencoder's memory while it decodes, in bytes for each pixel of a frame and each channel of its widest layer.
+#: Measured on the simulated GPU.
+DECODER_BYTES = {"AutoencoderKLWan": 213, "AutoencoderKLQwenImage": 72}
+DECODER_BYTES_DEFAULT, DECODER_BYTES_PATCHED = 24, 90
+#: The memory for encoding a first frame, as a share of that for decoding: with grey frames after it, or by itself.
+ENCODER_SHARE, ENCODER_SHARE_ONE_FRAME = 0.7, 0.085
 #: Layers that only a prompt's tokens pass, by a part of their names.
-OF_PROMPTS = re.compile(r"\b(add_|to_add_|txt_|ff_context|context_refiner)")
+PROMPT_LAYERS = re.compile(r"\b(add_|to_add_|txt_|ff_context|context_refiner)")
 
 
 @dataclass(frozen=True)
 class Size:
-    """A teacher's numbers: `bounds` are the noise levels between its experts, `parameters` those of one of them,
-    `per_token` those that a sample's tokens pass, `per_rank` those of a LoRA adapter of rank 1, `block` those of one of
-    its `blocks`; `width` of the stream, `feed` of the feed-forward layer, `tokens` of a sample; `latent` and `prompt`
-    are the elements of a sample's latent and of what a prompt becomes, with its first frame where the family takes
-    one; `encoder` are the text encoder's parameters and `autoencoder` the autoencoder's, `decoding` the bytes that it
-    takes for a sample and `first_frame` those for a first frame, and `pixels` are those of a clip.
-    `level_per_token`: whether each token has its own noise level. `domain` and `frames` are those of `Settings`."""
+    """A teacher's sizes. Counts of parameters are those of one expert, unless a comment names another network."""
 
-    bounds: tuple[float, ...]
+    bounds: tuple[float, ...]  # the noise levels between its experts
     parameters: int
-    per_token: int
-    per_rank: int
-    block: int
+    per_token: int  # parameters that a sample's tokens pass through
+    per_rank: int  # parameters of a LoRA adapter of rank 1
+    block: int  # parameters of the largest transformer block
     blocks: int
-    width: int
-    feed: int
-    tokens: int
-    latent: int
-    prompt: int
-    encoder: int
-    autoencoder: int
-    decoding: float
-    first_frame: float
-    pixels: int
-    level_per_token: bool
-    domain: str
-    frames: int
+    width: int  # the hidden size
+    feed: int  # the feed-forward size
+    tokens: int  # of a sample
+    latent: int  # elements of a sample's latent
+    prompt: int  # elements of a prompt's embedding, with the first frame if the family takes one
+    encoder: int  # parameters of the text encoder
+    autoencoder: int  # parameters of the autoencoder
+    decoding: float  # bytes for decoding a sample
+    first_frame: float  # bytes for encoding a first frame
+    pixels: int  # of a clip
+    level_per_token: bool  # whether each token has its own noise level
+    domain: str  # what its prompts are about
+    frames: int  # of a clip
 
     def forward_flops(self, tokens: float) -> float:
         """Floating-point operations of a forward pass: 2 for each weight and token, and in attention 4 for each pair of
@@ -71,7 +65,7 @@ class Size:
 
 
 def size_in(spec: str, blueprint: Blueprint) -> Size:
-    """The numbers of a teacher that is built from a blueprint, with the settings in the folder `spec` if there are any.
+    """The sizes of a teacher that is built from a blueprint, with the settings in the folder `spec` if there are any.
     Raises UserError if its family is unknown, and KeyError if the blueprint lacks a value."""
     import diffusers
     from diffusers.configuration_utils import FrozenDict
@@ -80,9 +74,8 @@ def size_in(spec: str, blueprint: Blueprint) -> Size:
 
     family, vae = family_of(blueprint.pipeline, spec), blueprint.vae
     with torch.device("meta"):
-        net, autoencoder = (
-            getattr(diffusers, config["_class_name"]).from_config(config) for config in (blueprint.transformer, vae)
-        )
+        net = getattr(diffusers, blueprint.transformer["_class_name"]).from_config(blueprint.transformer)
+        autoencoder = getattr(diffusers, vae["_class_name"]).from_config(vae)
         encoder = build_encoder(blueprint)
     scheduler = SimpleNamespace(config=FrozenDict(blueprint.scheduler))
     defaults = family.defaults(SimpleNamespace(config=blueprint.options, transformer=net, scheduler=scheduler))
@@ -92,28 +85,30 @@ def size_in(spec: str, blueprint: Blueprint) -> Size:
     adapted = {name: m for name, m in layers.items() if re.fullmatch(family.adapted_layers, name)}
     width = config.get("dim") or config.num_attention_heads * config.attention_head_dim
     latent, prompt = family.latent(vae, settings), PROMPT * config[family.text_width]
-    decoding = math.prod(latent[-2:]) * (vae.get("scale_factor_spatial") or 8) ** 2 * decoded(vae)
-    alone = family.first_frames and bool(blueprint.options.get("expand_timesteps"))
-    if family.first_frames:  # seen beside the latent
+    decoding = math.prod(latent[-2:]) * (vae.get("scale_factor_spatial") or 8) ** 2 * decoder_bytes_per_pixel(vae)
+    level_per_token = family.first_frames and bool(blueprint.options.get("expand_timesteps"))
+    if family.first_frames:  # extra input channels hold the first frame
         prompt += (config.in_channels - config.out_channels) * math.prod(latent[1:])
     return Size(
         bounds=() if blueprint.boundary is None else (blueprint.boundary,),
-        parameters=count(net),
-        per_token=sum(m.weight.numel() for name, m in adapted.items() if not OF_PROMPTS.search(name)),
+        parameters=count_parameters(net),
+        per_token=sum(m.weight.numel() for name, m in adapted.items() if not PROMPT_LAYERS.search(name)),
         per_rank=sum(m.in_features + m.out_features for m in adapted.values()),
-        block=max(map(count, blocks)),
+        block=max(map(count_parameters, blocks)),
         blocks=len(blocks),
         width=width,
         feed=getattr(config, "ffn_dim", 4 * width),
         tokens=math.prod(latent[1:]) // 4,
         latent=math.prod(latent),
         prompt=prompt,
-        encoder=count(encoder),
-        autoencoder=count(autoencoder),
+        encoder=count_parameters(encoder),
+        autoencoder=count_parameters(autoencoder),
         decoding=decoding,
-        first_frame=(ENCODED_ALONE if alone else ENCODED) * decoding if family.first_frames else 0.0,
+        first_frame=(ENCODER_SHARE_ONE_FRAME if level_per_token else ENCODER_SHARE) * decoding
+        if family.first_frames
+        else 0.0,
         pixels=settings.frames * settings.height * settings.width,
-        level_per_token=alone,
+        level_per_token=level_per_token,
         domain=settings.domain,
         frames=settings.frames,
     )
@@ -129,22 +124,22 @@ def build_encoder(blueprint: Blueprint) -> nn.Module:
     return net
 
 
-def count(net: nn.Module) -> int:
+def count_parameters(net: nn.Module) -> int:
     """The parameters of a network."""
     return sum(p.numel() for p in net.parameters())
 
 
-def decoded(vae: Mapping[str, Any]) -> float:
-    """What an autoencoder takes for each pixel of a frame, in bytes."""
+def decoder_bytes_per_pixel(vae: Mapping[str, Any]) -> float:
+    """The bytes that an autoencoder takes for each pixel of a frame while it decodes."""
     if vae.get("patch_size") and "base_dim" in vae:
-        return float(DECODED_PATCHES * (vae.get("decoder_base_dim") or vae["base_dim"]))
+        return float(DECODER_BYTES_PATCHED * (vae.get("decoder_base_dim") or vae["base_dim"]))
     width = vae["block_out_channels"][0] if "block_out_channels" in vae else vae.get("base_dim", 96)
-    return float(DECODED.get(vae["_class_name"], DECODED_OTHER) * width)
+    return float(DECODER_BYTES.get(vae["_class_name"], DECODER_BYTES_DEFAULT) * width)
 
 
 def find_size(spec: str) -> Size:
-    """The numbers of a published size, an embedded teacher, a folder or a hub id, from small files alone; also of a
-    student, or of the base that its adapters sit on. Raises UserError if they do not say enough."""
+    """The sizes of a published model, a built-in teacher, a folder or a hub id, read from configuration files alone.
+    For a LoRA student they are those of its base. Raises UserError if the files do not give them."""
     if spec == "mixture":
         raise UserError("teacher mixture needs no GPU, and hardly any memory")
     if is_unconditional(spec):
@@ -161,7 +156,7 @@ def find_size(spec: str) -> Size:
 
 
 def read_size(spec: str) -> Size | None:
-    """The same; None if the files do not say enough: loading the teacher will tell why."""
+    """A teacher's sizes, or None if its configuration files do not give them. Loading the teacher reports the error."""
     with suppress(UserError):
         return find_size(spec)
     return None

@@ -28,7 +28,7 @@ def figures(config: Config) -> dict[str, Any]:
     """Time, memory and disk of a run on its device. Downloads no weights. Raises UserError if the teacher's
     configuration cannot be read, or if it cannot have this student."""
     teacher = ddpm.blank(config.teacher, replace(config.compute, compile=False))
-    plan, each = config.plan(), passes(config, guided=False)
+    plan, counts = config.plan(), passes(config, guided=False)
     teacher.check_student(plan.grid, lora="lora" in (config.student, config.fake))
     _, height, width = shape = teacher.shape(1)
     rows = max(1, min(config.rows_at_once(1), TIMED_PIXELS // (height * width)))
@@ -43,9 +43,9 @@ def figures(config: Config) -> dict[str, Any]:
 
     forward = _seconds(lambda: teacher.guided(x, t, None)) / rows
     backward = _seconds(train) / rows - forward
-    step = config.batch * (each.forward * forward + (each.student_backward + each.fake_backward) * backward)
-    checks = sum(config.stage_lengths) // config.probe_every + 1 if config.probe_every else 0
-    health = PROMPTS * SEEDS * (teacher.steps + checks * config.steps) if checks else 0
+    step = config.batch * (counts.forward * forward + (counts.student_backward + counts.critic_backward) * backward)
+    validations = sum(config.stage_lengths) // config.probe_every + 1 if config.probe_every else 0
+    validation_passes = PROMPTS * SEEDS * (teacher.steps + validations * config.steps) if validations else 0
 
     parameters, experts = sum(p.numel() for p in net.parameters()), max(plan.experts) + 1
     trained = 1 + plan.has_fake
@@ -59,7 +59,7 @@ def figures(config: Config) -> dict[str, Any]:
         "dtype": config.dtype,
         "network_calls": network_calls(config),
         "step_seconds": step,
-        "seconds": config.generator_steps * step + (health + first_pools(config)) * forward,
+        "seconds": config.generator_steps * step + (validation_passes + first_pools(config)) * forward,
         "memory_bytes": LIBRARIES + weights + activations + checkpoint,  # a checkpoint is assembled in memory
         "disk_bytes": (config.keep + 1) * checkpoint + 2 * 4 * parameters * experts,
     }
@@ -77,11 +77,11 @@ def _activations(net: nn.Module, run: Callable[[], Tensor]) -> int:
     """The bytes that a forward pass keeps for its backward pass, apart from the network's parameters."""
     sizes = {}
 
-    def note(tensor: Tensor) -> Tensor:
+    def record(tensor: Tensor) -> Tensor:
         sizes[tensor.untyped_storage().data_ptr()] = tensor.untyped_storage().nbytes()
         return tensor
 
-    with saved_tensors_hooks(note, lambda tensor: tensor):
+    with saved_tensors_hooks(record, lambda tensor: tensor):
         run()
     for parameter in net.parameters():
         sizes.pop(parameter.untyped_storage().data_ptr(), None)
@@ -89,7 +89,7 @@ def _activations(net: nn.Module, run: Callable[[], Tensor]) -> int:
 
 
 def dry_run(config: Config, needs: dict[str, Any]) -> str:
-    """What `pdmd train --dry-run` prints. `needs` are the run's `figures`."""
+    """What `pdmd train --dry-run` prints. `needs` has the run's network calls, seconds and bytes."""
     where = f"{torch.get_num_threads()} CPU threads" if config.device == "cpu" else config.device
     shares = updates_in_words(config)
     return "\n".join(

@@ -3,5 +3,6 @@
 prompt_table.py     CSV and other tables
 caption_folder.py   a caption beside each clip
 foreign_prompts.py  the files of other trainers, and formats that are refused
-prompt_summary.py   what a run says about its prompts
+prompt_summary.py   the summary of its prompts that a run logs
+compat.py           how earlier versions read these files, for resumed runs
 """

@@ -15,17 +15,19 @@ CAPTIONS = (".txt", ".caption")  # the endings of captions beside clips or image
 LIST_LINES = 3
 
 
-def folder_rows(folder: Path, as_in_0_3: bool = False) -> list[Row]:
-    """The prompts in a folder and its subfolders. If some text files have a clip or an image of the same name beside
-    them, only those count. Version 0.3.0 knew neither subfolders nor lists.
+def folder_rows(folder: Path, recursive: bool = True, lists: bool = True) -> list[Row]:
+    """The prompts in a folder and, if `recursive`, in its subfolders.
 
-    Raises UserError if there is no prompt, or if a file cannot be read."""
-    files = sorted(_visible(folder, recursive=not as_in_0_3))
+    If some text files have a clip or an image of the same name beside them, only those files count. Otherwise, with
+    `lists`, the files may have one prompt per line. Raises UserError if there is no prompt, or if a file cannot be
+    read.
+    """
+    files = sorted(_visible(folder, recursive))
     media = {path.with_suffix(""): path.absolute() for path in files if path.suffix.lower() in MEDIA}
     text_files = [path for path in files if path.suffix.lower() in CAPTIONS]
     beside_media = [path for path in text_files if path.with_suffix("") in media]
     texts = {path: _read(path) for path in beside_media or text_files}
-    are_lists = not (as_in_0_3 or beside_media) and all(map(_is_list, texts.values()))
+    are_lists = lists and not beside_media and all(map(_is_list, texts.values()))
     rows: list[Row] = []
     for path, text in texts.items():
         if are_lists:

@@ -28,7 +28,8 @@ MEDIA = (".mp4", ".mov", ".mkv", ".avi", ".webm", ".gif", ".png", ".jpg", ".jpeg
 def split_prompt(text: str) -> tuple[str, str]:
     """The prompt in a text, and the options and notes of another program; empty if there are none."""
     prompt, rest = text, ""
-    if ":" in text and (note := NOTE.search(text)):
+    note = NOTE.search(text) if ":" in text else None
+    if note:
         prompt, rest = text[: note.start()].rstrip(), text[note.start() :].strip()
     if "--" in prompt or "—" in prompt:
         prompt, options = _split_options(prompt)
@@ -46,8 +47,9 @@ def split_tags(text: str) -> tuple[str, list[str]]:
 
 
 def _split_options(text: str) -> tuple[str, str]:
-    """Options count only if nothing but options follows them."""
-    if text.startswith("--") and (flagged := PROMPT.search(text)):
+    """The prompt and the options after it. An option counts only if nothing but options follows it."""
+    flagged = PROMPT.search(text) if text.startswith("--") else None
+    if flagged:
         value = flagged[1]
         if value.startswith(("'", '"')):
             try:

@@ -20,7 +20,7 @@ EARLIER_OPTIONS = re.compile(
     re.IGNORECASE | re.DOTALL,
 )
 COMMENT = re.compile("#")  # what a comment of a text file begins with
-#: What files that are no text begin with, and what to do with them.
+#: The magic bytes of binary files, and the advice for each kind.
 BINARY = {
     b"PK\3\4": "a workbook or an archive: save it as .csv, or unpack it",
     b"\x1f\x8b": "compressed: unpack it with gunzip",
@@ -32,19 +32,21 @@ RICH_TEXT = b"{\\rtf"
 ODD_SPACES = str.maketrans({"\u00a0": " ", "\u202f": " ", "\u2007": " ", "\u200b": None})
 
 Log = Callable[[str], object]
-Filter = Callable[[list[Row], str, Log | None], list[Row]]
+LineFilter = Callable[[list[Row], str, Log | None], list[Row]]
 
 
-def read_rows(path: Path, say: Log | None = None) -> list[Row]:
-    """`parse_rows` of a file, or the captions of a folder. Raises UserError also if it cannot be read."""
+def read_rows(path: Path, log: Log | None = None) -> list[Row]:
+    """The prompts in a file, or the captions in a folder, without what other programs write around a prompt.
+
+    `log` gets a message about what is left out. Raises UserError if there is no prompt or the path cannot be read.
+    """
     if path.is_dir():
-        return _prompts(folder_rows(path), str(path), say)
-    return parse_rows(prompt_content(path), str(path), say)
+        return _clean_prompts(folder_rows(path), str(path), log)
+    return parse_rows(prompt_content(path), str(path), log)
 
 
 def prompt_content(path: Path) -> bytes:
-    """What `parse_rows` takes: a file's content, or a folder's captions as JSON Lines. Raises UserError if it cannot be
-    read."""
+    """A file's bytes, or a folder's captions as JSON Lines. Raises UserError if the path cannot be read."""
     try:
         if path.is_dir():
             return "".join(json.dumps(row) + "\n" for _, row in folder_rows(path)).encode()
@@ -53,19 +55,19 @@ def prompt_content(path: Path) -> bytes:
         raise UserError(f"cannot read prompts {path}: {getattr(error, 'strerror', None) or error}") from None
 
 
-def _earlier_rows(path: Path, lines: Filter) -> list[Row]:
+def _earlier_rows(path: Path, lines: LineFilter) -> list[Row]:
     """The rows of a file or folder as versions up to 0.3.0 found them."""
     if path.is_dir():
-        return folder_rows(path, as_in_0_3=True)
-    return _rows(prompt_content(path), str(path), lines, titles=False)
+        return folder_rows(path, recursive=False, lists=False)
+    return raw_rows(prompt_content(path), str(path), lines, titles=False)
 
 
 def _as_in_0_3(path: Path) -> list[Row]:
-    return _without_options(_earlier_rows(path, _without_notes), str(path), None)
+    return without_options(_earlier_rows(path, without_notes), str(path), None)
 
 
 def _as_in_0_2(path: Path) -> list[Row]:
-    rows = _earlier_rows(path, _without_comments)
+    rows = _earlier_rows(path, without_comments)
     return [(where, {**row, "text": EARLIER_OPTIONS.sub("", row["text"])}) for where, row in rows]
 
 
@@ -84,20 +86,22 @@ def _all_lines(path: Path) -> list[Row]:
 READINGS = (read_rows, _as_in_0_3, _as_in_0_2, _with_comments, _all_lines)
 
 
-def parse_rows(content: bytes, name: str, say: Log | None = None) -> list[Row]:
-    """The prompts in a file. Its ending says what it is, in any letter case; JSON Lines may have any ending but a
-    table's. A table or JSON without any sign of it has a prompt a line.
+def parse_rows(content: bytes, name: str, log: Log | None = None) -> list[Row]:
+    """The prompts in a file's content. The ending of its `name`, in any letter case, gives the format.
 
-    Blank lines do not count, nor in text lines that begin with #, nor what other programs write around a prompt; `say`
-    is told of these. Raises UserError, naming the file and the line, if there is no prompt or one cannot be read.
+    JSON Lines may have any ending but a table's. A file that is named like a table or JSON but holds prose has one
+    prompt per line. Blank lines are skipped. Comments (#) in text files and what other programs write around a prompt
+    are left out too, with a message to `log`.
+
+    Raises UserError, naming the file and the line, if there is no prompt or a prompt cannot be read.
     """
-    return _prompts(_rows(content, name, _without_notes, say), name, say)
+    return _clean_prompts(raw_rows(content, name, without_notes, log), name, log)
 
 
-def _prompts(rows: Iterable[Row], name: str, say: Log | None) -> list[Row]:
+def _clean_prompts(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
     """The rows that have a prompt, with nothing but the prompt in "text". Raises UserError if no row has one."""
     prompts, empty, tagged = [], list[str](), list[str]()
-    for where, row in _without_options(rows, name, say):
+    for where, row in without_options(rows, name, log):
         text, tags = split_tags(row["text"].translate(ODD_SPACES))
         tagged += tags[:1]
         if text.strip():
@@ -106,14 +110,15 @@ def _prompts(rows: Iterable[Row], name: str, say: Log | None) -> list[Row]:
             empty.append(where)
     if not prompts:
         raise UserError(f"{empty[0]}: the prompt is empty, and so are all others; fill them in")
-    if say and tagged:
-        say(f"{name}: LoRA tags are left out of {count(len(tagged), 'prompt')}: {tagged[0]}")
-    if say and empty:
-        say(f"{count(len(empty), 'row')} without a prompt left out, such as {empty[0]}")
+    if log and tagged:
+        log(f"{name}: LoRA tags are left out of {count(len(tagged), 'prompt')}: {tagged[0]}")
+    if log and empty:
+        log(f"{count(len(empty), 'row')} without a prompt left out, such as {empty[0]}")
     return prompts
 
 
-def _without_options(rows: Iterable[Row], name: str, say: Log | None) -> list[Row]:
+def without_options(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
+    """The rows without other programs' options after the prompt. Raises UserError if a row has only options."""
     prompts, left_out = [], list[str]()
     for where, row in rows:
         text, rest = split_prompt(row["text"])
@@ -123,8 +128,8 @@ def _without_options(rows: Iterable[Row], name: str, say: Log | None) -> list[Ro
             left_out.append(rest)
             row = {**row, "text": text}
         prompts.append((where, row))
-    if say and left_out:
-        say(f"{name}: options of other programs are left out of {count(len(left_out), 'prompt')}: {left_out[0]}")
+    if log and left_out:
+        log(f"{name}: options of other programs are left out of {count(len(left_out), 'prompt')}: {left_out[0]}")
     return prompts
 
 
@@ -132,9 +137,11 @@ def count(n: int, noun: str) -> str:
     return f"{n:,} {noun}{'s' * (n != 1)}"
 
 
-def _rows(content: bytes, name: str, lines: Filter, say: Log | None = None, titles: bool = True) -> list[Row]:
-    """The prompts in a file with all that other programs write around them. `lines` takes those of a text file. With
-    `titles`, a table may have lines above its header."""
+def raw_rows(
+    content: bytes, name: str, filter_lines: LineFilter, log: Log | None = None, titles: bool = True
+) -> list[Row]:
+    """The prompts in a file, still with other programs' options and tags. `filter_lines` selects the lines of a text
+    file that are prompts. With `titles`, a table may have lines above its header."""
     ending = Path(name).suffix.lower()
     if content.startswith(PARQUET):
         return parquet_rows(content, name)
@@ -145,32 +152,34 @@ def _rows(content: bytes, name: str, lines: Filter, say: Log | None = None, titl
     except ValueError as error:
         kind = next((kind for start, kind in BINARY.items() if content.startswith(start)), error)
         raise UserError(f"cannot read prompts {name}: {kind}") from None
-    if titles and ending in TABLES and (above := title_lines(text, TABLES[ending])):
-        if say:
-            say(f"{name}: {count(above, 'line')} above the table's header left out")
+    above = title_lines(text, TABLES[ending]) if titles and ending in TABLES else 0
+    if above:
+        if log:
+            log(f"{name}: {count(above, 'line')} above the table's header left out")
         text = "\n" * above + text.split("\n", above)[-1]  # messages keep their line numbers
     elif ending in (*TABLES, ".json") and _is_prose(text, ending):
-        if say:
-            say(f"{name}: it holds no {'JSON' if ending == '.json' else 'table'}, so each line is a prompt")
+        if log:
+            log(f"{name}: it holds no {'JSON' if ending == '.json' else 'table'}, so each line is a prompt")
         ending = ""
     if ending in TABLES:
         rows = table_rows(text, name, TABLES[ending])
     elif ending in (".json", ".jsonl") or re.match(r'\s*\{\s*"', text):
-        rows = [(where, _with_text(row, where)) for where, row in _json(text, name, whole=ending == ".json")]
+        rows = [(where, _with_text(row, where)) for where, row in _json_values(text, name, whole=ending == ".json")]
     else:
-        rows = lines([(where, {"text": line.strip()}) for where, line in _lines(text, name)], name, say)
+        rows = filter_lines([(where, {"text": line.strip()}) for where, line in _lines(text, name)], name, log)
     if not rows:
         raise UserError(f"{name} is empty; write one prompt per line")
     return rows
 
 
-def _without_comments(rows: list[Row], name: str, say: Log | None) -> list[Row]:
-    return _without(rows, COMMENT, "comment", name, say)
+def without_comments(rows: list[Row], name: str, log: Log | None) -> list[Row]:
+    return _without_matching(rows, COMMENT, "comment", name, log)
 
 
-def _without_notes(rows: list[Row], name: str, say: Log | None) -> list[Row]:
-    """Also without the lines that image programs write under a prompt, and without the file names before captions."""
-    rows = _without(_without_comments(rows, name, say), NOTE, "line", name, say)
+def without_notes(rows: list[Row], name: str, log: Log | None) -> list[Row]:
+    """The lines of a text file without comments, the notes that image programs write under a prompt, and file names
+    before captions."""
+    rows = _without_matching(without_comments(rows, name, log), NOTE, "line", name, log)
     if not rows or not split_name(rows[0][1]["text"]):
         return rows
     named = [(where, split_name(row["text"])) for where, row in rows]
@@ -178,15 +187,15 @@ def _without_notes(rows: list[Row], name: str, say: Log | None) -> list[Row]:
     return captions if len(captions) == len(rows) else rows
 
 
-def _without(rows: list[Row], start: re.Pattern[str], noun: str, name: str, say: Log | None) -> list[Row]:
-    """The rows that do not begin so. Raises UserError if all of them do."""
+def _without_matching(rows: list[Row], start: re.Pattern[str], noun: str, name: str, log: Log | None) -> list[Row]:
+    """The rows whose text does not begin with the pattern `start`. Raises UserError if no row is left."""
     left_out = [row["text"] for _, row in rows if start.match(row["text"])]
     if not left_out:
         return rows
     if len(left_out) == len(rows):
         raise UserError(f"{name} has only {noun}s such as {left_out[0][:20]!r}; put such prompts into a .csv or .jsonl")
-    if say:
-        say(f"{name}: {count(len(left_out), noun)} left out, such as: {left_out[0]}")
+    if log:
+        log(f"{name}: {count(len(left_out), noun)} left out, such as: {left_out[0]}")
     return [row for row in rows if not start.match(row[1]["text"])]
 
 
@@ -206,7 +215,7 @@ def _lines(text: str, name: str) -> Iterator[tuple[str, str]]:
             yield f"{name}, line {i}", line
 
 
-def _json(text: str, name: str, whole: bool) -> Iterator[tuple[str, Any]]:
+def _json_values(text: str, name: str, whole: bool) -> Iterator[tuple[str, Any]]:
     """The values of a list, or of JSON Lines; with `whole`, also one object over several lines."""
     is_list = text.lstrip().startswith("[")
     if whole or is_list:

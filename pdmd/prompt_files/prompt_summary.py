@@ -9,11 +9,11 @@ from statistics import median_high
 #: Characters of languages that put no blanks between words: Japanese, and Chinese.
 UNSPACED = re.compile("[\u3040-\u30ff\u3400-\u9fff]")
 #: A student whose prompts have a lower median of words knows only short ones.
-LONG = 30
+MIN_MEDIAN_WORDS = 30
 
 
 def summary(prompts: Sequence[str], draws: int) -> str:
-    """How many prompts there are, how long they are, and how often a run uses each that draws `draws` of them."""
+    """How many prompts there are, how long they are, and how often each is used in a run that draws `draws` prompts."""
     words = [count_words(prompt) for prompt in prompts]
     number, length = f"{len(words):,} prompt{'s' * (len(words) != 1)}", f"{min(words)} to {max(words)}"
     times = draws / len(words)
@@ -24,7 +24,7 @@ def summary(prompts: Sequence[str], draws: int) -> str:
 def short_warning(prompts: Sequence[str]) -> str:
     """A warning if a student would know only short sentences; else empty."""
     median = median_high(map(count_words, prompts))
-    if median >= LONG:
+    if median >= MIN_MEDIAN_WORDS:
         return ""
     return (
         f"half of the prompts have at most {median} words, and the student will know only such short ones. Its teacher "

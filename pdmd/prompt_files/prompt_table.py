@@ -14,8 +14,8 @@ from pdmd.io.csv_file import as_written
 TABLES = {".csv": ",;\t", ".tsv": "\t,;"}  # by ending: what may stand between cells, the usual first
 PARQUET = b"PAR1"  # what such a file begins with
 TEXT = ("text", "prompt", "caption", "prompt_en", "cap")  # names for the prompt itself; VBench's, and Open-Sora's
-MOST_TITLE_LINES = 10  # above a table's header
-HEADER_WORDS = 3  # in the name of a column, at most
+MAX_TITLE_LINES = 10  # above a table's header
+MAX_HEADER_WORDS = 3  # in the name of a column
 
 #: Where a prompt stands, such as "p.csv, line 3", and its values. "text" is the prompt.
 Row = tuple[str, dict[str, Any]]
@@ -29,7 +29,8 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
     try:
         file = ParquetFile(io.BytesIO(content))
         names = file.schema_arrow.names
-        column = names[[name.casefold() for name in names].index(_column([*map(str.casefold, names)], names, name))]
+        header = [column.casefold() for column in names]
+        column = names[header.index(_prompt_column(header, names, name))]
         values = file.read([column]).column(0).to_pylist()
     except (OSError, ValueError) as error:
         raise UserError(f"cannot read prompts {name}: {first_line(error)}") from None
@@ -39,51 +40,52 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
 def title_lines(text: str, separators: str) -> int:
     """How many lines stand above a table's header, which is the first line with a cell named like a column of prompts.
     0 if there is none among the first lines."""
-    for above, line in enumerate(text.split("\n", MOST_TITLE_LINES + 1)[: MOST_TITLE_LINES + 1]):
+    for above, line in enumerate(text.split("\n", MAX_TITLE_LINES + 1)[: MAX_TITLE_LINES + 1]):
         cells = [cell.strip(' "').casefold() for cell in re.split(f"[{separators}]", line)]
-        if any(cell in TEXT for cell in cells) and all(len(cell.split()) <= HEADER_WORDS for cell in cells):
+        if any(cell in TEXT for cell in cells) and all(len(cell.split()) <= MAX_HEADER_WORDS for cell in cells):
             return 0 if re.fullmatch(r"\s*(sep=.\s*)?", "\n".join(text.split("\n", above)[:above])) else above
     return 0
 
 
 def table_rows(text: str, name: str, separators: str) -> list[Row]:
-    """The rows of a table that has a column for the prompt. What separates its cells shows in the first row."""
+    """The rows of a table that has a column for the prompt. The separators are tried in order. If none works, raises
+    the UserError of the separator that is most frequent in the first row."""
     problems = []
     for separator in separators:
         try:
-            return list(_cells(text, name, separator))
+            return list(_rows_with_separator(text, name, separator))
         except UserError as error:
             problems.append((text.lstrip("\n").partition("\n")[0].count(separator), error))
     raise max(problems, key=lambda problem: problem[0])[1]
 
 
-def _cells(text: str, name: str, separator: str) -> Iterator[Row]:
+def _rows_with_separator(text: str, name: str, separator: str) -> Iterator[Row]:
     reader = csv.reader(io.StringIO(text, newline=""), delimiter=separator, strict=True)
-    head: list[str] = []
+    header: list[str] = []
     column = ""
     try:
         for cells in reader:
             row, where = [as_written(cell.strip()) for cell in cells], f"{name}, line {reader.line_num}"
-            if not any(row) or (not head and row[0].startswith("sep=")):  # a hint for Excel
+            if not any(row) or (not header and row[0].startswith("sep=")):  # a hint for Excel
                 continue
-            if not head:
-                head = [cell.casefold() for cell in row]
-                column = _column(head, row, name)
+            if not header:
+                header = [cell.casefold() for cell in row]
+                column = _prompt_column(header, row, name)
                 continue
-            if any(row[len(head) :]):
+            if any(row[len(header) :]):
                 raise UserError(
                     f"{where}: it has more cells than the first row; put quotes around text with {separator!r}"
                 )
-            values = {key: value for key, value in zip(head, row, strict=False) if key and value}
+            values = {key: value for key, value in zip(header, row, strict=False) if key and value}
             values.pop("tags", None)  # a list, which a cell cannot be
             yield where, {**values, "text": values.get(column, "")}
     except csv.Error as error:
         raise UserError(f"{name}, line {reader.line_num}: not a valid table ({error})") from None
 
 
-def _column(head: list[str], shown: list[str], name: str) -> str:
+def _prompt_column(header: list[str], shown: list[str], name: str) -> str:
     """The column of the prompt. Raises UserError, with all columns, unless there is exactly one."""
-    columns = [column for column in head if column in TEXT]
+    columns = [column for column in header if column in TEXT]
     if len(columns) == 1:
         return columns[0]
     what = f"has {' and '.join(columns)}, so rename one" if columns else "needs a column called text, prompt or caption"

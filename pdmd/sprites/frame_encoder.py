@@ -1,4 +1,4 @@
-"""A small network that embeds a frame of the embedded world. Commit 6b742af has the program that trained it.
+"""A small network that embeds a frame of the built-in world. Commit 6b742af has the program that trained it.
 
 One linear layer on the embedding predicts the image's factors, where its objects stand and how large they are, and
 how much noise, blur and block artefacts the frame has. So the embedding varies smoothly with all of these.
@@ -21,7 +21,7 @@ WEIGHTS = ENCODER
 ENCODER_SUMS = "encoder.sha256"  # the checksum file beside the weights
 CHANNELS = (3, 16, 32, 64, 96)  # of the image and of each stage; each stage halves height and width
 EMBEDDING = 32
-VALUES = [len(world.FACTORS[name]) for name in world.IMAGE_FACTORS]
+FACTOR_SIZES = [len(world.FACTORS[name]) for name in world.IMAGE_FACTORS]
 PLACES = 5  # mean of the objects' centres (x, y), their spread (x, y), radius
 DAMAGES = 3  # noise, blur, blocks
 
@@ -43,7 +43,7 @@ class Encoder(nn.Module):
         self.stages = nn.ModuleList(nn.Conv2d(a, b, 3, stride=2, padding=1) for a, b in pairwise(CHANNELS))
         side = world.SIZE >> len(self.stages)
         self.embedding = nn.Linear(CHANNELS[-1] * side**2, EMBEDDING)
-        self.heads = nn.Linear(EMBEDDING, sum(VALUES) + PLACES + DAMAGES)
+        self.heads = nn.Linear(EMBEDDING, sum(FACTOR_SIZES) + PLACES + DAMAGES)
         self.register_buffer("mean", torch.zeros(EMBEDDING))
         self.register_buffer("scale", torch.ones(()))
         self.register_buffer("weights", torch.ones(sum(CHANNELS[1:]) + EMBEDDING))
@@ -78,9 +78,9 @@ class Encoder(nn.Module):
         return total
 
     def read(self, z: Tensor) -> tuple[list[Tensor], Tensor]:
-        """What embeddings say: the logits (n, values) of each factor, and places and damages (n, PLACES + DAMAGES)."""
+        """Predictions from embeddings: each factor's logits (n, values), and the rest (n, PLACES + DAMAGES)."""
         out = self.heads(z * self.scale + self.mean)
-        *logits, rest = out.split([*VALUES, PLACES + DAMAGES], dim=1)
+        *logits, rest = out.split([*FACTOR_SIZES, PLACES + DAMAGES], dim=1)
         return logits, rest
 
 

@@ -1,4 +1,4 @@
-"""The embedded world's prompts: factors to words and back, the vocabulary, and random prompts with their scenes.
+"""The built-in world's prompts: factors to words and back, the vocabulary, and random prompts with their scenes.
 
     {"count": "two", "size": "small", "colour": "red", "shape": "circle",
      "motion": "left", "speed": "quickly", "ground": "sand"}
@@ -40,11 +40,12 @@ VOCABULARY = tuple(sorted({"any", "shape", "shapes", "moving", *" ".join(MEANING
 EXAMPLE = "two small red circles moving left quickly on sand"
 
 #: Probability that a training prompt states a factor.
-STATED = 0.6
+STATED_PROBABILITY = 0.6
 
 
 def prompt(stated: Mapping[str, str]) -> str:
-    """The prompt that states these factors; "" for none. Raises ValueError as `world.check_factors` does."""
+    """The prompt that states these factors; "" for none. Raises ValueError for an unknown factor or value, and for a
+    speed of something that stands still."""
     check_factors(stated)
     if not stated:
         return ""
@@ -71,11 +72,11 @@ def parse(text: str) -> dict[str, str]:
         if meaning := MEANINGS.get(word) or MEANINGS.get(f"{previous} {word}"):
             stated[meaning[0]] = meaning[1]
         elif word not in VOCABULARY:
-            raise ValueError(f"the embedded world has no word {word!r} (in {text!r})")
+            raise ValueError(f"the built-in world has no word {word!r} (in {text!r})")
     with contextlib.suppress(ValueError):
         if prompt(stated) == text:
             return stated
-    raise ValueError(f"not a prompt of the embedded world: {text!r}")
+    raise ValueError(f"not a prompt of the built-in world: {text!r}")
 
 
 def check_words(texts: Sequence[str], where: str) -> None:
@@ -103,14 +104,15 @@ def training_pairs(n: int, seed: int, image: bool) -> list[tuple[str, Scene]]:
 
 def _training_pair(rng: np.random.Generator, names: Sequence[str]) -> tuple[str, Scene]:
     scene = sample_scene(rng)
-    known = {name: value for name in names if (value := scene.factors[name]) is not None}
-    rng.random()  # has no use any more, but without it all prompts would be others
+    factors = {name: scene.factors[name] for name in names}
+    known = {name: value for name, value in factors.items() if value is not None}
+    rng.random()  # the value is unused, but a seed's prompts depend on this draw
     while True:
-        text = prompt({name: value for name, value in known.items() if rng.random() < STATED})
+        text = prompt({name: value for name, value in known.items() if rng.random() < STATED_PROBABILITY})
         if not held_out(text):
             return text, scene
 
 
 def training_prompts(n: int, seed: int, image: bool) -> list[str]:
-    """The prompts of `training_pairs`."""
+    """n random prompts that are not held out. The prompt of an image states no motion."""
     return [text for text, _ in training_pairs(n, seed, image)]

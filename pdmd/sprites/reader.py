@@ -1,4 +1,4 @@
-"""Read the factors of the embedded world from the pixels of a clip. Plain image processing, no network.
+"""Read the factors of the built-in world from the pixels of a clip. Plain image processing, no network.
 
 1. The ground is the nearest of the four, and the colour is the nearest object colour of the other pixels.
 2. Between the two colours, each pixel gets a share that the object covers.
@@ -88,9 +88,9 @@ def read(video: np.ndarray) -> Reading:
     track = np.full((len(video), 2), np.nan)
     if len(seen) < MIN_FRAMES * len(video):
         return Reading(factors, float("nan"), track, float("nan"), 0.0)
-    two = np.mean([len(frame) == 2 for frame in seen])
-    count = 2 if two > 0.5 else 1
-    if max(two, 1 - two) >= MIN_FRAMES:
+    share_with_two = np.mean([len(frame) == 2 for frame in seen])
+    count = 2 if share_with_two > 0.5 else 1
+    if max(share_with_two, 1 - share_with_two) >= MIN_FRAMES:
         factors["count"] = world.FACTORS["count"][count - 1]
     objects = [item for frame in seen if len(frame) == count for item in frame]
     overlaps = np.mean([item.overlaps for item in objects], axis=0)

@@ -1,4 +1,4 @@
-"""The embedded world: coloured shapes that move over a textured ground.
+"""The built-in world: coloured shapes that move over a textured ground.
 
 `sample_scene` draws a random `Scene`, `render` turns it into pixels, and `true_flow` and `masks` give its exact optical
 flow and object masks. All three are pure functions of the scene.
@@ -82,7 +82,7 @@ class Scene:
 def sample_scene(rng: np.random.Generator, stated: Mapping[str, str] | None = None) -> Scene:
     """Draw a scene with the stated factors; the others are uniform over their values.
 
-    If a speed is stated, the scene does not stand still. Raises ValueError as `check_factors` does.
+    If a speed is stated, the scene does not stand still. Raises ValueError for an unknown or impossible factor.
     """
     stated = dict(stated or {})
     check_factors(stated)
@@ -181,9 +181,12 @@ def coverage(shape: str, centre: np.ndarray, radius: float) -> np.ndarray:
 
 
 def masks(scene: Scene) -> np.ndarray:
-    """`coverage` of each object in each frame, float32 (FRAMES, objects, SIZE, SIZE)."""
+    """The share of each pixel that each object covers in each frame, float32 (FRAMES, objects, SIZE, SIZE)."""
     shape = str(scene.factors["shape"])
-    return np.stack([[coverage(shape, c, scene.radius) for c in frame] for frame in scene.track])
+    frames = []
+    for centres in scene.track:
+        frames.append([coverage(shape, centre, scene.radius) for centre in centres])
+    return np.stack(frames)
 
 
 def render(scene: Scene, frames: int = FRAMES) -> np.ndarray:

@@ -59,7 +59,7 @@ def earlier_sha256(folder: Path) -> str:
     return digest.hexdigest()
 
 
-def test_a_run_of_an_earlier_version_goes_on_with_the_same_files(tmp_path) -> None:
+def test_a_run_of_an_earlier_version_resumes_with_the_same_files(tmp_path) -> None:
     folder = pipeline(tmp_path / "klein")
     assert folder_sha256(folder) == earlier_sha256(folder)
     (folder / "flux-2-klein.safetensors").write_bytes(b"all")
@@ -75,7 +75,7 @@ def test_a_run_of_an_earlier_version_goes_on_with_the_same_files(tmp_path) -> No
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_the_hubs_cache_says_the_checksum(tmp_path, reads, shared: bool) -> None:
+def test_the_hubs_cache_gives_the_checksum(tmp_path, reads, shared: bool) -> None:
     """As huggingface_hub lays it out. In a cache with shared blobs each blob is a link in turn, to a file that is named
     by a hash of another kind."""
     repository = tmp_path / "models--owner--name"

@@ -159,7 +159,7 @@ def with_result(measured: Path, folder: Path, result: bytes, items: bytes) -> No
     refused_or_read(lambda: joint_report([folder / "new"], folder / "report"))
 
 
-@settings(fuzz, max_examples=EXAMPLES // 2)  # two pages an input take their time to draw
+@settings(fuzz, max_examples=EXAMPLES // 2)  # two pages an input are slow to render
 @given(data=st.data())
 def test_changed_results(measured, tmp_path, data) -> None:
     result, items = ((measured / name).read_bytes() for name in ("result.json", "items.csv"))

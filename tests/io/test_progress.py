@@ -1,4 +1,4 @@
-"""The progress bars say how many are done and how long the rest takes."""
+"""The progress bars show how many are done and how long the rest takes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Frames that are shown for different times become frames at even times."""
+"""Frames that are shown for different times are resampled to a constant frame rate."""
 
 from __future__ import annotations
 

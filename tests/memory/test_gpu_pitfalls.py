@@ -1,4 +1,4 @@
-"""What would break or crawl on a GPU, checked without one. More of this kind is in test_parallel.py."""
+"""What would break or crawl on a GPU, checked without one. More of this kind is in tests/distributed/."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def run_to_the_end(folder: Path, *settings: str, resume: bool = False) -> list[s
     return [json.dumps({k: v for k, v in row.items() if k != "seconds"}) for row in rows]
 
 
-def test_a_signal_stops_a_long_step_and_the_run_goes_on_from_its_checkpoint(tmp_path, monkeypatch):
+def test_a_signal_stops_a_long_step_and_the_run_resumes_from_its_checkpoint(tmp_path, monkeypatch):
     monkeypatch.setattr(trainer, "CHECKPOINT_SECONDS", 0)
     expected = run_to_the_end(tmp_path / "whole", "probe_every=0")
     velocity, calls = Mixture.velocity, []
@@ -77,7 +77,7 @@ def test_a_resumed_run_does_not_measure_the_teacher_again(tmp_path, monkeypatch)
         ),
         ("pdmd.train.train_step", "a training step; --set accumulate=N"),
         ("pdmd.training.validation._health", "a health check; --set probe_every=0"),
-        ("pdmd.training.checkpoints.save", "saving; make room in the CPU's memory"),
+        ("pdmd.training.checkpoints.save", "saving; free some host memory"),
     ],
 )
 def test_memory_that_runs_out_is_one_line_with_the_moment(tmp_path, monkeypatch, place, moment):
@@ -102,7 +102,7 @@ def test_adapters_take_their_input_in_the_dtype_of_the_layer(wan_folder):
     assert seen[0] == seen[1]
 
 
-def test_the_probes_clips_become_pixels_one_by_one(wan_folder, monkeypatch):
+def test_validation_clips_become_pixels_one_by_one(wan_folder, monkeypatch):
     """16 clips of 81 frames in float32 take 19 GB."""
     teacher, sizes = load_teacher(str(wan_folder)), []
     monkeypatch.setattr(pipeline, "PIXELS_AT_ONCE", 1)

@@ -1,4 +1,4 @@
-"""What a run needs, computed before it starts: memory, time and money; and what pdmd says about it."""
+"""What a run needs, computed before it starts: memory, time and money; and pdmd's advice about it."""
 
 import dataclasses
 import re
@@ -58,9 +58,9 @@ def test_a_transformer_whose_blocks_diffusers_does_not_name_has_a_size(wan_folde
     ],
 )
 def test_steps_without_gradient_are_counted_on_average(method, setting, passes):
-    """An update of an adapter has the guided teacher, F and a backward pass beside its rollout. `sgts` stops after 1 to
-    4 steps. Without a pool, and always in `tdm`, the steps before a phase are taken anew. A pool gets a batch for each
-    update of the student."""
+    """An update of an adapter has the guided teacher, the critic and a backward pass beside its rollout. `sgts` stops
+    after 1 to 4 steps. Without a pool, and always in `tdm`, the steps before a phase are taken anew. A pool gets a
+    batch for each update of the student."""
     size = dataclasses.replace(sizes.find_size("wan2.1-1.3b"), width=0)  # no attention: its backward pass takes more
     config = make_config(method, "wan2.1-1.3b", None, ["fits=0", "checkpointing=false", setting])
     forward = 2 * size.per_token * size.tokens * config.batch
@@ -87,7 +87,7 @@ def test_the_limit_of_a_container_or_a_job_counts(tmp_path, monkeypatch, own):
 
 
 def have(monkeypatch, **free: float) -> None:
-    """So many bytes free of each memory, whatever there is."""
+    """Pretend that each device has this many free bytes."""
     monkeypatch.setattr(machine, "free", free.__getitem__)
 
 
@@ -109,7 +109,7 @@ def test_both_experts_stay_on_a_gpu_that_has_room(monkeypatch):
 
 
 def test_a_run_that_may_not_fit_gets_a_warning_and_one_that_cannot_is_refused(tiny, monkeypatch):
-    """On the device, and in the CPU's memory: the second expert, embeddings; loading needs room for both experts."""
+    """On the device, and in host memory: the second expert, embeddings; loading needs room for both experts."""
     folder = tiny("wan2.2")
     size, settings = (
         sizes.find_size(str(folder)),
@@ -205,7 +205,7 @@ def test_the_command_prints_memory_hours_and_dollars(monkeypatch, capsys):
     assert by_hub_id == lines[:-2]  # nothing is downloaded, which no test can
 
 
-def test_the_command_says_what_would_fit_and_what_would_be_cheaper(monkeypatch, capsys):
+def test_the_command_prints_what_would_fit_and_what_would_be_cheaper(monkeypatch, capsys):
     """The options are printed as one adds them to the command."""
     lines = printed(monkeypatch, capsys, [GPU("usual", 80, 10**6, 10**6)], teacher="wan2.1-14b")
     start = lines.index("To fit GPUs of 80 GB, add one of these lines:")
@@ -232,7 +232,7 @@ def test_the_command_says_what_would_fit_and_what_would_be_cheaper(monkeypatch, 
         ("utilisation = 0,4\n", "is not TOML"),
     ],
 )
-def test_a_slip_in_the_list_of_gpus_is_one_line(tmp_path, monkeypatch, text: str, says: str):
+def test_a_mistake_in_the_list_of_gpus_is_one_line(tmp_path, monkeypatch, text: str, says: str):
     monkeypatch.setattr(machine, "GPUS", tmp_path / "gpus.toml")
     machine.GPUS.write_text(text)
     with pytest.raises(UserError, match=r"gpus\.toml") as caught:
@@ -240,7 +240,9 @@ def test_a_slip_in_the_list_of_gpus_is_one_line(tmp_path, monkeypatch, text: str
     assert says in str(caught.value)
 
 
-def test_a_long_run_says_what_it_trains_on_how_long_and_how_much_memory(wan_folder, tmp_path, monkeypatch, cli, capsys):
+def test_a_long_run_prints_what_it_trains_on_how_long_and_how_much_memory(
+    wan_folder, tmp_path, monkeypatch, cli, capsys
+):
     def enough(*_):
         raise UserError("enough")
 
@@ -258,7 +260,7 @@ def test_a_long_run_says_what_it_trains_on_how_long_and_how_much_memory(wan_fold
     prompts = "4 prompts of 1 to 2 words (median 2); each is used about 12,000,000,000 times"
     assert what == f"trains: a phased student of {wan_folder} on {prompts}; first ones in {file}: {shown}"
     assert re.fullmatch(
-        r"takes:  about [\d,.]+ days on cpu, after loading and encoding prompts; health checks come on top.*", how_long
+        r"takes:  about [\d,.]+ days on cpu, after loading and encoding prompts; validation comes on top.*", how_long
     )
     assert re.fullmatch(r"needs:  about [\d.]+ GB on cpu, [\d.]+ GB on the disk", memory)
     assert said("generator_steps=1000000000", "probe_every=0")[2].endswith("encoding prompts")
@@ -270,8 +272,8 @@ def test_pdmds_own_prompts_are_named(monkeypatch) -> None:
 
 
 def test_a_run_that_the_disk_cannot_hold_is_refused_or_warned_about(monkeypatch):
-    """With the paper's recipe a checkpoint of Wan2.1-14B has F's weights and its optimiser's two moments: 12 bytes a
-    parameter, as much for the adapter in training, and the pool."""
+    """With the paper's recipe a checkpoint of Wan2.1-14B has the critic's weights and its optimiser's two moments: 12
+    bytes a parameter, as much for the adapter in training, and the pool."""
     size, config = sizes.find_size("wan2.1-14b"), make_config(None, "wan2.1-14b", Path("paper"))
     adapter, pool = 4 * 64 * size.per_rank, 4 * 256 * size.latent
     checkpoint, student = estimate.on_disk(size, config)

@@ -56,7 +56,7 @@ def check_pieces(pieces: tuple[Piece, ...], processes: int) -> None:
 
 @pytest.mark.parametrize(("family", "kind", "processes"), CASES)
 def test_a_family_trains(tiny, family, kind, processes):
-    """On one GPU, and on several that share out weights and batch."""
+    """On one GPU, and on several that shard weights and batch."""
     with fake_processes(processes):
         pieces = one_block(tiny(family), *KINDS[kind])
     check_pieces(pieces, processes)
@@ -70,7 +70,7 @@ def test_of_two_experts_one_is_on_the_gpu(tiny):
         assert piece.memory[estimate.FROZEN] < 3 * size.parameters
 
 
-def test_processes_share_weights_and_the_tokens_of_a_sample(tiny):
+def test_processes_shard_weights_and_the_tokens_of_a_sample(tiny):
     """A GPU's norms return float32, but attention over shared tokens needs one dtype."""
     with fake_processes(2):
         pieces = one_block(tiny("wan2.1"), "student=full", "fake=lora", "context=2")
@@ -126,7 +126,7 @@ class RandomEncoder(Embeddings):
 
 
 def test_the_text_encoder_leaves_the_gpu(tiny):
-    """By the pipeline's own code. The transformer waits on the CPU meanwhile, and is back afterwards."""
+    """By the pipeline's own code. The transformer is offloaded meanwhile, and is back afterwards."""
     spec, meter = str(tiny("wan2.1")), Meter()
     tokenizer, blueprint = AutoTokenizer.from_pretrained(Path(spec) / "tokenizer"), read_blueprint(spec)
 
@@ -164,7 +164,7 @@ def test_a_tensor_on_the_wrong_device_raises(tiny, monkeypatch):
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("family", ["wan2.1", "wan2.2"])
-def test_a_warm_start_goes_through_while_other_networks_wait_on_the_cpu(tiny, family, kind):
+def test_a_warm_start_goes_through_while_other_networks_are_offloaded(tiny, family, kind):
     folder = str(tiny(family))
     lengths = "warm_start=1", "generator_steps=3", "batch=2", "accumulate=2", "image_every=0", "prompt_count=1"
     config = make_config("phased", folder, None, (*SETTINGS, *KINDS[kind], *lengths, "device=cuda"))

@@ -1,4 +1,4 @@
-"""The captions that a run trains on by default, and what is said of a run's prompts."""
+"""The captions that a run trains on by default, and the summary of a run's prompts."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from types import SimpleNamespace
 import pytest
 
 from pdmd.config import Config, make_config
-from pdmd.domains.captions import compose, earlier, read_scenes
+from pdmd.domains.captions import compose, read_scenes
+from pdmd.domains.compat import earlier_captions
 from pdmd.prompt_files.prompt_summary import count_words, short_warning, summary
 from pdmd.teachers import Prompts, load_teacher
 from pdmd.training.batches import Batches
@@ -22,7 +23,7 @@ PARTS = {"main", "place", "light", "view", "move", "short", "together", "drawn"}
 
 
 def test_a_seed_has_the_same_captions_everywhere_and_always():
-    """Runs go on with the captions that they began with. Once pdmd is released with prompts/scenes.txt, a better file
+    """Runs resume with the captions that they began with. Once pdmd is released with prompts/scenes.txt, a better file
     needs another name."""
     text = "\n".join([*compose(2048, 0, clips=True), *compose(2048, 0, clips=False)])
     assert hashlib.sha256(text.encode()).hexdigest()[:16] == "bacf3f29eeea706e"
@@ -65,19 +66,19 @@ def runs(text: str) -> set[str]:
     return {" ".join(words[i : i + 8]) for i in range(len(words) - 7)}
 
 
-def test_a_run_goes_on_with_the_prompts_that_it_began_with(tmp_path):
+def test_a_run_resumes_with_the_prompts_that_it_began_with(tmp_path):
     teacher = load_teacher(str(tiny_pipelines.wan(tmp_path / "wan", domain="open")))
     config = make_config(teacher=str(tmp_path / "wan"), overrides=["prompt_count=5"])
-    for prompts in compose(5, 0, clips=True), earlier(5, 0):
+    for prompts in compose(5, 0, clips=True), earlier_captions(5, 0):
         begun = checksum([Prompts(prompts)])
-        assert Batches(teacher, config, begun=begun).encoded_prompts[teacher.frames].prompts.texts == prompts
+        assert Batches(teacher, config, resumed_sha256=begun).encoded_prompts[teacher.frames].prompts.texts == prompts
     assert Batches(teacher, config).encoded_prompts[teacher.frames].prompts.texts == compose(5, 0, clips=True)
 
 
-def test_a_user_hears_how_long_the_prompts_are_and_how_often_each_is_used():
+def test_the_summary_has_how_long_the_prompts_are_and_how_often_each_is_used():
     assert summary(["a dog", "a dog runs"], 20) == "2 prompts of 2 to 3 words (median 3); each is used about 10 times"
     assert summary(["a dog"] * 30, 10).endswith("(median 2); most are used once or never")
-    assert "at most 13 words" in short_warning(earlier(2000, 0))
+    assert "at most 13 words" in short_warning(earlier_captions(2000, 0))
     assert short_warning(compose(100, 0, clips=True)) == ""
 
 
@@ -86,7 +87,7 @@ def test_chinese_is_counted_too(text, words):
     assert count_words(text) == words
 
 
-def test_a_run_that_asks_for_more_captions_than_there_are_is_told():
+def test_a_run_that_asks_for_more_captions_than_there_are_is_warned():
     teacher, said = SimpleNamespace(domain="open", frames=1), []
     teacher.training_prompts = lambda n, seed, image: Prompts(compose(n, seed, clips=False))
     prompts = prompts_of(Config(prompt_count=10_000), teacher, [1], said.append)[1]

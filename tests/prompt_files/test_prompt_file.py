@@ -17,7 +17,8 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.io.csv_file import csv_text, read_csv, spreadsheet_text
 from pdmd.io.files import decode, parse_json, parse_toml
-from pdmd.prompt_files.prompt_file import READINGS, parse_rows, prompt_content, read_rows
+from pdmd.prompt_files.compat import READINGS
+from pdmd.prompt_files.prompt_file import parse_rows, prompt_content, read_rows
 from pdmd.teachers import Prompts, load_teacher
 from pdmd.training.batches import Batches
 from pdmd.training.training_prompts import checksum, texts
@@ -97,7 +98,7 @@ LISTS = {
 
 
 @pytest.mark.parametrize("name", LISTS)
-def test_what_is_no_prompt_is_left_out_and_said(tmp_path: Path, name: str) -> None:
+def test_what_is_no_prompt_is_left_out_and_logged(tmp_path: Path, name: str) -> None:
     (tmp_path / name).write_text(LISTS[name])
     said: list[str] = []
     assert texts(read_rows(tmp_path / name, said.append)) == ["A cat", "A dog -- asleep --then up"]
@@ -189,7 +190,7 @@ def test_parquet_is_read(tmp_path: Path) -> None:
 def test_a_resumed_run_has_the_prompts_that_it_began_with(tmp_path: Path, name: str, content: str, trained) -> None:
     (tmp_path / name).write_text(content)
     config = make_config("phased", "mixture", None, [f"prompts={tmp_path / name}"])
-    batches = Batches(load_teacher("mixture"), config, begun=checksum([Prompts(trained)]))
+    batches = Batches(load_teacher("mixture"), config, resumed_sha256=checksum([Prompts(trained)]))
     assert batches.encoded_prompts[1].prompts.texts == trained
 
 

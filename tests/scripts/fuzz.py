@@ -1,9 +1,11 @@
 """A coverage-guided fuzzer over every format that pdmd reads: `python -m tests.scripts.fuzz [INPUTS [FORMAT ...]]`.
 
-Each format in a process of its own, by atheris (libFuzzer), from small whole files on: INPUTS inputs, each read or
-refused by a UserError in 10 s and 2 GB, nothing written outside of its folder. Exit code 1 where one was not; the input
-is kept beside. Coverage is Python's: of what is read by a library in C (images, video, safetensors, arrays) the fuzzer
-sees no more than what is said of it, and changes bytes at random.
+atheris (libFuzzer) fuzzes each format in its own process, starting from small valid files. Each of the INPUTS inputs
+must be read, or refused with a UserError, within 10 s and 2 GB, and nothing may be written outside its folder.
+Otherwise the exit code is 1, and the input is kept.
+
+Coverage is measured in Python only. For formats that a C library reads (images, video, safetensors, arrays), the fuzzer
+gets little guidance and changes bytes at random.
 """
 
 import contextlib
@@ -29,12 +31,12 @@ def fuzz(name: str, inputs: int) -> None:
     """Never returns: libFuzzer ends the process, with 0 where every input was read or refused."""
     file, read, seeds = FORMATS[name]
     folder, corpus = FOLDER / "input", FOLDER / "corpus"
-    for made in (folder, corpus):
-        made.mkdir()
+    for path in (folder, corpus):
+        path.mkdir()
     for i, seed in enumerate(seeds):
         (corpus / str(i)).write_bytes(seed)
 
-    def one(content: bytes) -> None:
+    def try_input(content: bytes) -> None:
         (folder / file).write_bytes(content)
         try:
             with sandbox.writing_inside(), contextlib.suppress(UserError):
@@ -44,15 +46,15 @@ def fuzz(name: str, inputs: int) -> None:
             raise
 
     sandbox.folders[:] = [folder.resolve()]
-    room = 2048 + int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE") // 2**20
+    memory_limit_mb = 2048 + int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE") // 2**20
     limits = [
         f"-runs={inputs}",
         f"-timeout={sandbox.CPU_SECONDS}",
-        f"-rss_limit_mb={room}",
+        f"-rss_limit_mb={memory_limit_mb}",
         f"-max_len={4 * max(map(len, seeds)) + 4096}",
     ]
     torch.set_num_threads(1)
-    atheris.Setup(["fuzz", str(corpus), "-seed=1", "-verbosity=0", f"-artifact_prefix={FOLDER}/", *limits], one)
+    atheris.Setup(["fuzz", str(corpus), "-seed=1", "-verbosity=0", f"-artifact_prefix={FOLDER}/", *limits], try_input)
     atheris.Fuzz()
 
 
@@ -64,11 +66,11 @@ def main() -> None:
         if child == 0:
             fuzz(name, inputs)
         status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-        for made in ("input", "corpus"):
-            shutil.rmtree(FOLDER / made, ignore_errors=True)
+        for subfolder in ("input", "corpus"):
+            shutil.rmtree(FOLDER / subfolder, ignore_errors=True)
         status = status or int(sandbox.listed(FOLDER) != before)
-        ended = f"failed ({status}), its input in {FOLDER}" if status else "all read or refused"
-        print(f"{name}: {inputs} inputs, {time.monotonic() - began:.0f} s, {ended}", flush=True)
+        outcome = f"failed ({status}), its input in {FOLDER}" if status else "all read or refused"
+        print(f"{name}: {inputs} inputs, {time.monotonic() - began:.0f} s, {outcome}", flush=True)
         failed += [name] if status else []
     sys.exit(f"failed: {', '.join(failed)}" if failed else 0)
 

@@ -1,4 +1,4 @@
-"""The embedded teachers as they ship: size, use with stock diffusers, and fidelity to the prompt."""
+"""The built-in teachers as they ship: size, use with stock diffusers, and fidelity to the prompt."""
 
 import diffusers
 import numpy as np

@@ -1,4 +1,4 @@
-"""The embedded world: scenes and their ground truth, prompts, the reader."""
+"""The built-in world: scenes and their ground truth, prompts, the reader."""
 
 import io
 
@@ -80,7 +80,7 @@ def test_prompts_and_factors_are_one_to_one():
 
 @pytest.mark.parametrize("text", ["a pink circle", "circle a", "two circle", "a red", "a circle at sand"])
 def test_other_texts_are_refused(text):
-    with pytest.raises(ValueError, match="the embedded world"):
+    with pytest.raises(ValueError, match="the built-in world"):
         grammar.parse(text)
 
 

@@ -20,7 +20,7 @@ from pdmd.errors import UserError
 
 DONE, KILLED, REFUSED = "done", "killed", "refused"
 CHANGES = ("fsync", "replace", "rename", "unlink")  # the functions of `os` that a process can be killed before
-PATIENCE = 120  # seconds for the rest of a process group to end by itself
+GROUP_TIMEOUT = 120  # seconds for the rest of a process group to end by itself
 
 
 class Process:
@@ -52,9 +52,9 @@ class Process:
 
     def end(self) -> str:
         """Wait for the end and return DONE, KILLED, or REFUSED for an error of one line. Fails for any other end, and
-        if a process of the group goes on."""
+        if a process of the group keeps running."""
         status = os.waitpid(self.id, 0)[1]
-        while select.select([self.alive], [], [], PATIENCE)[0] and os.read(self.alive, 1):
+        while select.select([self.alive], [], [], GROUP_TIMEOUT)[0] and os.read(self.alive, 1):
             pass  # the pipe ends when the last process of the group does
         assert select.select([self.alive], [], [], 0)[0], "processes are left"
         os.close(self.alive)

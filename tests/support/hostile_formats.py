@@ -1,4 +1,4 @@
-"""Every format that pdmd reads: the file's name, what reads it, and small whole files to start from."""
+"""Every format that pdmd reads: the file's name, what reads it, and small valid files to start from."""
 
 import json
 import tempfile
@@ -25,7 +25,7 @@ from pdmd.training.training_prompts import with_first_frames
 from tests.support.hostile_inputs import image_file, weight_files
 
 FOLDER = Path(tempfile.mkdtemp())
-OWN = Settings("open", 5, 8, 32, 32, 3.0, 4)
+DEFAULT_SETTINGS = Settings("open", 5, 8, 32, 32, 3.0, 4)
 
 
 def json_lines(*rows: object) -> bytes:
@@ -38,7 +38,7 @@ def clip(codec: media.Codec) -> bytes:
     return path.read_bytes()
 
 
-def embedded() -> bytes:
+def embeddings_file() -> bytes:
     np.savez(FOLDER / "e.npz", id=["a", "b"], seed=[0, 1], embedding=np.zeros((2, 4), np.float32))
     return (FOLDER / "e.npz").read_bytes()
 
@@ -95,7 +95,7 @@ LORA = {"base": "b", "files": ["a.safetensors", "b.safetensors"], "on": [0, 0]}
 STILLS = ("png", "jpg", "bmp", "tif", "webp")
 SAFETENSORS, PTH = (weight_files(FOLDER)[name] for name in ("w.safetensors", "w.pth"))
 
-#: By format: the file's name, what reads it, and whole files to start from.
+#: By format: the file's name, what reads it, and valid files to start from.
 FORMATS: dict[str, tuple[str, Callable[[Path], object], list[bytes]]] = {
     "recipe": (
         "r.toml",
@@ -117,7 +117,7 @@ FORMATS: dict[str, tuple[str, Callable[[Path], object], list[bytes]]] = {
     "record": ("generation.json", lambda path: read_record(path.parent), [json_lines(RECORD)]),
     "result": ("result.json", result, [json_lines(RESULT)]),
     "items": ("items.csv", items, [b'id,seed,prompt,file,frames,height,width,fps\na,0,"a ""b""",a.mp4,5,64,64,8\n']),
-    "embeddings": ("embeddings.npz", embeddings.load, [embedded()]),
+    "embeddings": ("embeddings.npz", embeddings.load, [embeddings_file()]),
     "run": ("config.json", run_folder, [json_lines({"version": 1, "config": {"method": "phased", "lr": 1e-4}})]),
     "metrics": ("metrics.jsonl", log, [json_lines({"step": 0, "x": 1}, {"step": 2, "x": 2})]),
     "student": (
@@ -125,7 +125,7 @@ FORMATS: dict[str, tuple[str, Callable[[Path], object], list[bytes]]] = {
         lambda path: read_student(path.parent),
         [json_lines(STUDENT), json_lines(STUDENT | {"lora": LORA})],
     ),
-    "settings": ("pdmd.json", lambda path: read_settings(path.parent, OWN), [json_lines(SETTINGS)]),
+    "settings": ("pdmd.json", lambda path: read_settings(path.parent, DEFAULT_SETTINGS), [json_lines(SETTINGS)]),
     "safetensors": ("w.safetensors", lambda path: weights.read(path, "raft"), [SAFETENSORS]),
     "pth": ("w.pth", lambda path: weights.read(path, "raft"), [PTH]),
     **{kind: (f"a.{kind}", media.read_video, [image_file(f".{kind}")]) for kind in STILLS},

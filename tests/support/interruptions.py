@@ -52,7 +52,7 @@ def kill_at_random(
                 time.sleep(rng.uniform(0, seconds))
                 process.kill()
             ended = process.end()
-            assert ended != REFUSED, "a killed run does not go on"
+            assert ended != REFUSED, "a killed run does not resume"
             if ended == KILLED:
                 kills += 1
             check(folder)
@@ -64,8 +64,10 @@ def kill_at_random(
 def fill_disk_at_random(
     work: Callable[[Path], object], check: Callable[[Path], None], tmp_path: Path, disk: Path, result: Callable
 ) -> None:
-    """Do the work on a disk with too little room, KILLS times, and resume it with enough. For `check` and `result` see
-    `kill_at_random`."""
+    """Do the work on a disk with too little space until it has failed KILLS times, and resume it with enough space.
+
+    `check` the folder after every failure. The `result` of a folder must be that of undisturbed work.
+    """
     undisturbed(work, tmp_path)
     expected = result(tmp_path / "whole")
     need = sum(-(-p.stat().st_size // 4096) * 4096 for p in (tmp_path / "whole").rglob("*") if p.is_file())
@@ -80,7 +82,7 @@ def fill_disk_at_random(
             check(folder)
             if ended == REFUSED and rng.random() < 0.5:  # else the disk is full once more
                 ended = Process(lambda folder=folder: work(folder)).end()
-                assert ended == DONE, "with room again it does not go on"
+                assert ended == DONE, "with room again it does not resume"
         assert result(folder) == expected
         subprocess.run(["rm", "-rf", str(folder)], check=True)
         if refused >= KILLS:

@@ -1,4 +1,4 @@
-"""A model of the embedded world that renders exactly what the prompt says."""
+"""A model of the built-in world that renders exactly what the prompt says."""
 
 from collections.abc import Sequence
 

@@ -1,1 +1,7 @@
-"""A training run on a GPU that is not there: it finds tensors on the wrong device, and what a run takes."""
+"""A training run on a simulated GPU. It finds tensors on the wrong device, and measures memory and FLOPs.
+
+run.py        simulates a run; start here
+gpu.py        fake CUDA tensors
+meter.py      counts their memory and FLOPs
+processes.py  a fake process group
+"""

@@ -1,4 +1,4 @@
-"""A GPU that is not there: its tensors have shapes, dtypes and devices, but no data, and no kernel runs.
+"""A simulated GPU: its tensors have shapes, dtypes and devices, but no data, and no kernel runs.
 
 torch's FakeTensorMode does most of it, and raises where a tensor is on the wrong device or of a wrong shape or dtype.
 Autograd is missing: it asks a tensor's device for its streams, which fails where there is no GPU. Autocast, though, has
@@ -51,14 +51,14 @@ class _Calls(TorchFunctionMode):
 
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         kwargs = kwargs or {}
-        if func is Tensor.backward:  # blocks that are computed again call torch, too
+        if func is Tensor.backward:  # recomputed blocks call torch, too
             with self:
                 run = torch.autograd.Variable._execution_engine.run_backward
                 return run(args, (torch.ones_like(args[0]),), False, False, (), True, True)
         name = getattr(func, "__name__", "")
         if name in ("__get__", "__set__"):
             return self.attribute(func, args)
-        if not tells_gpu(name):
+        if not must_see_gpu(name):
             return REPLACED.get(func, func)(*args, **kwargs)
         tensors = [x for x in tree_leaves((args, kwargs)) if isinstance(x, Tensor)]
         # Autograd asks for the device of a weight in training when it is first used: let it ask now.
@@ -87,7 +87,7 @@ class _Calls(TorchFunctionMode):
         return result
 
 
-def tells_gpu(name: str) -> bool:
+def must_see_gpu(name: str) -> bool:
     """Whether a function has to learn that its arguments are on a GPU: to move them there, or to cast them. Those that
     only set up the GPU must not learn it, and neither must those whose result is their first argument."""
     if name == "to":

@@ -1,4 +1,4 @@
-"""What a piece of training takes of a GPU: memory at its peak, by what it is for, and arithmetic."""
+"""The peak GPU memory of a piece of training, by what it holds, and its FLOPs."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ class Meter:
     def __init__(self, device: str = "cuda") -> None:
         self.device, self.flops = device, 0.0
         self._live: dict[int, tuple[int, int]] = {}  # a storage's address -> its number and its bytes
-        self._now = self._most = self._numbered = 0
+        self._now = self._peak_bytes = self._numbered = 0
         self._peak: dict[int, int] = {}  # the bytes of each storage, by its number, when there were most
         self._names: dict[int, str] = {}  # of storages, by their numbers
         self._tensors: dict[int, str] = {}  # of tensors, by their ids
 
     def restart(self) -> None:
         """Forget the peak so far."""
-        self._most, self._peak = self._now, dict(self._live.values())
+        self._peak_bytes, self._peak = self._now, dict(self._live.values())
 
     def count(self, func: Any, args: Any, kwargs: dict[str, Any], result: Any) -> None:
         """See an operation and what it returned."""
@@ -53,14 +53,14 @@ class Meter:
         number, before = self._live[address]
         self._live[address] = number, size
         self._now += size - before
-        if self._now > self._most:
+        if self._now > self._peak_bytes:
             self.restart()
 
     def _free(self, address: int) -> None:
         self._now -= self._live.pop(address)[1]
 
     def name(self, name: str, tensors: Iterable[Tensor]) -> None:
-        """Say what tensors are for, also where they move to."""
+        """Label tensors. A label follows its tensor to another device."""
         for x in tensors:
             self._tensors[id(x)] = name
             self.moved(x)

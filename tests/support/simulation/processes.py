@@ -1,4 +1,4 @@
-"""This process as the first of many. The others do not exist."""
+"""A fake process group, in which this process is rank 0. The other ranks do not exist."""
 
 from __future__ import annotations
 

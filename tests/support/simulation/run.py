@@ -1,7 +1,7 @@
-"""A training run on a GPU that is not there: does it go through, and what does it take?
+"""A training run on a simulated GPU: does it succeed, and how much memory does it take?
 
 The trainer's own step runs on fake CUDA tensors. What is on the wrong device, or of a wrong shape or dtype, raises as
-it would on a GPU. Not seen: gaps in the GPU's memory, kernels, and what travels between GPUs.
+it would on a GPU. Fragmentation, kernels and communication between GPUs are not simulated.
 """
 
 from __future__ import annotations
@@ -49,8 +49,8 @@ from pdmd.training.state import State
 from tests.support.simulation.gpu import GPU, fake_gpu
 from tests.support.simulation.meter import Meter
 
-#: All blocks are alike, so a line through networks of so few leads to the whole one.
-FEW, MORE = 3, 4
+#: All blocks are alike, so the whole network is extrapolated linearly from networks with these numbers of blocks.
+FEWER_BLOCKS, MORE_BLOCKS = 3, 4
 
 
 @dataclass(frozen=True)
@@ -72,8 +72,8 @@ class Piece:
         return Piece(memory, self.flops + times * (other.flops - self.flops))
 
 
-class _FirstPart(Batch):
-    """A batch of which only the first part is computed."""
+class _FirstMicroBatch(Batch):
+    """A batch of which only the first micro-batch is computed."""
 
     def parts(self, count: int) -> Iterator[tuple[Batch, float]]:
         return islice(super().parts(count), 1)
@@ -87,7 +87,7 @@ class _Batches(Batches):
 
     def draw(self, state: State, phase: Phase, frames: int, rng: torch.Generator, level: float | None = None) -> Batch:
         batch = super().draw(state, phase, frames, rng, level)
-        return _FirstPart(batch.start, batch.cond, phase.steps, batch.t, batch.eps)
+        return _FirstMicroBatch(batch.start, batch.cond, phase.steps, batch.t, batch.eps)
 
     def _simulate(
         self, state: State, before: tuple[Phase, ...], z: Tensor, rows: Tensor, frames: int, at_once: int
@@ -96,7 +96,7 @@ class _Batches(Batches):
 
 
 def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Piece, Piece]:
-    """An update of F and one of the student, in the last phase, and a network's forward pass, with the memory of
+    """Three pieces of the last phase: a critic update, a student update, and a forward pass with the memory of
     sampling."""
     config = replace(config, prompt_count=1)  # they all have one length
     plan, meter = config.plan(), Meter()
@@ -117,7 +117,7 @@ def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Pie
 
         def next_piece() -> None:
             flops.append(meter.flops)
-            if config.accumulate > 1:  # all parts but the first add to the gradients that are there
+            if config.accumulate > 1:  # all micro-batches but the first add to the gradients that are there
                 make_gradients(trainees.values())
             for name, trainee in trainees.items():
                 meter.name(name, tensors_of(trainee))
@@ -130,7 +130,7 @@ def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Pie
         for trainee in trainees.values():
             trainee.optimizer.step()  # makes its moments
         meter.name(FROZEN, (p for net in teacher.experts for p in net.parameters()))
-        gc.collect()  # networks in the making hold on to memory in circles
+        gc.collect()  # building a network leaves reference cycles
         batches.split = replace(batches.split, before_part=next_piece)
         train.train_step(train.Task(config, teacher, batches), state, stage)
         next_piece()
@@ -142,8 +142,10 @@ def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Pie
         meter.restart()
         teacher.guided(part.start, part.t, part.cond)
         peaks.append(meter.parts(ACTIVATIONS))
-    fit, update, forward = (config.context / len(part) * (end - start) for start, end in pairwise(flops))
-    return Piece(peaks[1], fit), Piece(peaks[2], update), Piece(peaks[3], forward)
+    critic_update, student_update, forward = (
+        config.context / len(part) * (end - start) for start, end in pairwise(flops)
+    )
+    return Piece(peaks[1], critic_update), Piece(peaks[2], student_update), Piece(peaks[3], forward)
 
 
 def make_gradients(trainees: Iterable[Trainee]) -> None:
@@ -162,11 +164,11 @@ def simulate(config: Config) -> dict[str, float]:
     """Bytes of one GPU at each moment of a run, whatever device is set. The teacher may also be a published size."""
     spec = str(SHIPPED.get(config.teacher, config.teacher))
     blueprint, short = read_blueprint(spec), replace(config, device="cuda", fits=1, image_every=0, compile=False)
-    moments, blocks = beside_steps(spec, blueprint, short), blocks_of(blueprint)
-    pieces = [measure(spec, with_blocks(blueprint, min(count, blocks)), short) for count in (FEW, MORE)]
-    times = max(0, blocks - FEW) / (MORE - FEW)
-    fit, update, forward = (few.towards(more, times) for few, more in zip(*pieces, strict=True))
-    step = max(fit, update, key=lambda piece: piece.peak).memory
+    moments, blocks = memory_outside_steps(spec, blueprint, short), blocks_of(blueprint)
+    pieces = [measure(spec, with_blocks(blueprint, min(count, blocks)), short) for count in (FEWER_BLOCKS, MORE_BLOCKS)]
+    times = max(0, blocks - FEWER_BLOCKS) / (MORE_BLOCKS - FEWER_BLOCKS)
+    critic_update, student_update, forward = (few.towards(more, times) for few, more in zip(*pieces, strict=True))
+    step = max(critic_update, student_update, key=lambda piece: piece.peak).memory
     lasting = {name: size for name, size in step.items() if name not in (ACTIVATIONS, GATHERED)}
     if DECODING in moments:  # the networks in training are there, too
         moments[DECODING] += sum(size for name, size in lasting.items() if name != FROZEN)
@@ -174,26 +176,29 @@ def simulate(config: Config) -> dict[str, float]:
 
 
 #: What diffusers' configurations call the number of blocks of a kind.
-COUNTS = ("num_layers", "num_single_layers", "n_layers")
+BLOCK_COUNT_KEYS = ("num_layers", "num_single_layers", "n_layers")
 
 
 def blocks_of(blueprint: Blueprint) -> int:
     """The number of transformer blocks; with several kinds, of the largest equal groups that they form."""
-    return math.gcd(*(blueprint.transformer.get(name, 0) for name in COUNTS))
+    return math.gcd(*(blueprint.transformer.get(name, 0) for name in BLOCK_COUNT_KEYS))
 
 
 def with_blocks(blueprint: Blueprint, count: int) -> Blueprint:
     """A copy with `count` transformer blocks, or groups of them."""
     net, groups = blueprint.transformer, blocks_of(blueprint)
-    return replace(blueprint, transformer=net | {name: net[name] // groups * count for name in COUNTS if name in net})
+    return replace(
+        blueprint, transformer=net | {name: net[name] // groups * count for name in BLOCK_COUNT_KEYS if name in net}
+    )
 
 
 #: The tokens of a prompt, with those of a template around it.
 TOKENS = 550
 
 
-def beside_steps(spec: str, blueprint: Blueprint, config: Config) -> dict[str, float]:
-    """Bytes by moment. The transformers wait on the CPU. What a run keeps on the GPU while it trains is not counted."""
+def memory_outside_steps(spec: str, blueprint: Blueprint, config: Config) -> dict[str, float]:
+    """Bytes for encoding prompts and first frames and for decoding, while the transformers are offloaded. What training
+    keeps on the GPU is not counted."""
     meter, moments = Meter(), dict[str, float]()
     with fake_gpu(meter), torch.no_grad():
         teacher = blank_teacher(spec, with_blocks(blueprint, 1), config.compute)
@@ -201,7 +206,7 @@ def beside_steps(spec: str, blueprint: Blueprint, config: Config) -> dict[str, f
             net.cpu()
 
         def measure(moment: str, run: Callable[[], object]) -> None:
-            gc.collect()  # networks in the making hold on to memory in circles
+            gc.collect()  # building a network leaves reference cycles
             meter.restart()
             run()
             moments[moment] = sum(meter.parts("").values())

@@ -1,0 +1,13 @@
+"""The default training prompts of earlier versions. A run that began with them also resumes with them."""
+
+from __future__ import annotations
+
+from importlib.resources import files
+
+import numpy as np
+
+
+def earlier_captions(n: int, seed: int) -> list[str]:
+    """At most n random lines of prompts/training.txt, deterministic for a seed."""
+    lines = files("pdmd.prompts").joinpath("training.txt").read_text(encoding="utf-8").splitlines()
+    return [lines[i] for i in np.random.default_rng(seed).permutation(len(lines))[:n]]
