@@ -4,8 +4,8 @@ pair/       which files of the two sides belong together
 measure.py  results for the sides that have none yet
 align/      the values of both results, prompt by prompt
 judge/      how each metric changed, and which gates pass (gate_files.py reads them)
-render/     the answer in words, for every format
+render/     the comparison in words, for every format
 
-Beside these: voting/ (what people prefer), accept.py (a new baseline), joint_report.py (`pdmd report`). Folders without
-any pairs go to benchmark/sets/. To gate a metric, give it a margin in benchmark/gates/SUITE.toml.
+Also here: voting/ (human preference), accept.py (a new baseline) and joint_report.py (`pdmd report`). Folders without
+any pairs are compared in benchmark/sets/. To gate a metric, give it a margin in benchmark/gates/SUITE.toml.
 """

@@ -1,7 +1,8 @@
-"""Accept a new result as the baseline. Its result.json then says which one it replaced, when and why.
+"""Accept a new result as the baseline. Its result.json then records which baseline it replaced, when and why.
 
-The first baseline is kept beside it, so that small losses add up. If a result is accepted although a gate failed, the
-loss is known and wanted: the judgement then begins anew with that result. So it does if the two cannot be compared.
+The first baseline is kept too, so that a series of small losses is noticed. If a result is accepted although a gate
+failed, the loss is intended, and that result becomes the first baseline. The same happens if the two results cannot be
+compared.
 """
 
 from __future__ import annotations
@@ -30,8 +31,8 @@ from .render.words import with_summary
 
 @dataclass(frozen=True)
 class Accepted:
-    """The baseline's file, the new entry of its history, and the comparison (None if the two cannot be compared).
-    `anew`: see `keep_first`."""
+    """The baseline's file, the new entry of its history, and the comparison (None if the two cannot be compared). If
+    the first baseline was reset, `anew` says to which result and why; otherwise it is empty."""
 
     path: Path
     entry: dict[str, Any]
@@ -40,16 +41,15 @@ class Accepted:
 
 
 def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *, same_noise: bool = True) -> Accepted:
-    """Replace the baseline by `new`: result.json and the files beside it that a comparison reads, result.json last.
+    """Replace the baseline by `new`: first the other files that a comparison reads, then result.json.
 
-    The two are compared as by `compare`, but a failed gate does not stop it, nor do prompts or estimators of another
-    version. provenance["accepted"] keeps the old baseline's history and gains an entry. The first baseline is kept, too
-    (see align/values.py). Raises UserError if the new result is incomplete, the suites differ, or the baseline is not a
-    result.
+    The two results are compared first, but neither a failed gate nor another version of the prompts or estimators stops
+    the replacement. provenance["accepted"] keeps the old baseline's history and gains an entry. Raises UserError if the
+    new result is incomplete, the suites differ, or the baseline is not a result.
     """
     if not reason.strip():
         raise UserError("a new baseline needs a reason: --reason TEXT")
-    asked = read_gates(gates) if gates else None  # an invalid file is no reason why two results do not compare
+    parsed_gates = read_gates(gates) if gates else None  # outside the try: an invalid file is an error
     target, saved = locate(baseline), read_saved(new)
     if target.resolve() == saved.path.resolve():
         raise UserError(f"{target} is both the baseline and the new result")
@@ -66,14 +66,14 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
         origin = {key: old.provenance.get(key) for key in ("created", "git")}
         replaced = {"model": old.model, "sha256": sha256(target), **origin, "metrics": summary(old)}
         try:
-            comparison = with_summary(judge(align(target, saved.path, same_noise), asked))
+            comparison = with_summary(judge(align(target, saved.path, same_noise), parsed_gates))
             outcome = ": ".join(filter(None, [f"gates {comparison.verdict}", ", ".join(comparison.failed)]))
         except UserError as error:
             outcome = str(error)
         anew = keep_first(target, comparison)
     now = datetime.now(UTC).isoformat(timespec="seconds")
     entry = {"when": now, "reason": reason.strip(), "replaced": replaced, "comparison": without_folders(outcome)}
-    copy_beside(saved.path, target)
+    copy_companion_files(saved.path, target)
     provenance = dict(saved.result.provenance) | {"accepted": [*history, entry]}
     generation = dict(saved.result.generation)
     if folder := result.media_folder(saved.result, saved.path):
@@ -83,10 +83,10 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
 
 
 def keep_first(baseline: Path, comparison: Comparison | None) -> str:
-    """Keep what the next comparisons need of the first baseline. Call this before `baseline` is replaced by a result;
-    `comparison` is of these two, or None if they cannot be compared.
+    """Save or reset the copy of the first baseline. Call this before `baseline` is replaced. `comparison` is that of
+    the old and the new baseline, or None if they cannot be compared.
 
-    Returns the baseline from which losses add up anew, and why; nothing if they add up as before.
+    If the first baseline was reset, returns to which result and why; otherwise an empty string.
     """
     first = baseline.parent / FIRST
     if comparison is None or comparison.failed:
@@ -94,17 +94,17 @@ def keep_first(baseline: Path, comparison: Comparison | None) -> str:
         return f"this one, since {'a gate failed' if comparison else 'it cannot be compared with the one before'}"
     if comparison.first is None:
         anew = "the one before, since the first one cannot be compared" if first_of(baseline) else ""
-        copy_beside(baseline, locate(first))
+        copy_companion_files(baseline, locate(first))
         write_whole(locate(first), partial(shutil.copyfile, baseline))
         return anew
     return ""
 
 
-def copy_beside(source: Path, target: Path) -> None:
-    """Copy the files beside a result.json that a comparison reads, and delete those that the result does not have."""
+def copy_companion_files(source: Path, target: Path) -> None:
+    """Copy the files next to a result.json that a comparison reads, and delete those that the source does not have."""
     for name in BESIDE:
-        here, there = source.with_name(name), target.with_name(name)
-        if here.is_file():
-            write_whole(there, partial(shutil.copyfile, here))
+        source_file, target_file = source.with_name(name), target.with_name(name)
+        if source_file.is_file():
+            write_whole(target_file, partial(shutil.copyfile, source_file))
         else:
-            there.unlink(missing_ok=True)
+            target_file.unlink(missing_ok=True)

@@ -16,12 +16,12 @@ from pdmd.io.strict import Positive, Range, read
 from .. import stats
 from ..metrics.table import COMPANIONS, CONTENT, STATED_BY
 
-#: Of the gates on COMPANIONS, if a gates file does not mention them. They come beside all others, because motion and
-#: diversity also rise with artefacts.
+#: The margin of the gates on fidelity to the prompt, unless a gates file sets it. Every gates file gets these gates,
+#: because artefacts also raise motion and diversity.
 COMPANION_MARGIN = 0.07
 NOT_WORSE: Final = "not-worse"
 NON_INFERIOR: Final = "non-inferior"
-#: What is said of the option and the key of this name, which version 0.1.0 asked for.
+#: Ends the warning about `without_fidelity`, an option and key that version 0.1.0 required.
 UNNEEDED = "is no longer needed: results without fidelity are compared anyway"
 Between0And1 = Annotated[float, Range(0, 1, without=(0, 1))]
 
@@ -42,10 +42,13 @@ class Gate:
 
 @dataclass(frozen=True)
 class Gates:
-    """A gates file. `level` is the confidence of all gates together, those against the first baseline included: these
-    here may use up `share` of the chance of a false alarm. The counts of faults have as much again. Those that the
-    file has to `allow` never fail; without such a list, as in files that are older than the counts, none does.
-    `min_speedup` is how many times as fast as the base the student has to denoise; None: time is not judged."""
+    """The content of a gates file.
+
+    `level` is the joint confidence of all gates, including those against the first baseline, and these gates may use
+    `share` of the false-alarm rate. The artefact counts get the same rate again. Artefacts in `allow` never fail;
+    without that list, as in files older than the counts, no artefact fails. `min_speedup` is how many times as fast as
+    the base the student has to denoise; with None, speed is not gated.
+    """
 
     source: str
     gates: tuple[Gate, ...]
@@ -74,7 +77,7 @@ def default_gates(suite: str) -> Gates:
 
 
 @dataclass(frozen=True)
-class _Table:
+class _GateTable:
     """A gate in a file, under its metric's name."""
 
     margin: Between0And1
@@ -83,8 +86,8 @@ class _Table:
 
 
 @dataclass(frozen=True)
-class _File:
-    gate: Mapping[str, _Table] = field(default_factory=dict)
+class _GatesFile:
+    gate: Mapping[str, _GateTable] = field(default_factory=dict)
     level: Annotated[float, Range(0.5, 1, without=(0.5, 1))] = stats.LEVEL
     suite: str | None = None
     without_fidelity: bool | None = None
@@ -93,9 +96,10 @@ class _File:
 
 
 def parse_gates(text: str | bytes, where: str) -> Gates:
-    """Gates from TOML text, with a gate on each of COMPANIONS added if there is none. Raises UserError."""
+    """Parse gates from TOML text, and add the default gates on fidelity to the prompt where the text has none. Raises
+    UserError if the text is invalid."""
     try:
-        file = read(_File, parse_toml(text), f"gates {where}")
+        file = read(_GatesFile, parse_toml(text), f"gates {where}")
     except ValueError as error:
         raise UserError(f"gates {where}: not TOML ({first_line(error)})") from None
     if file.without_fidelity is not None:
@@ -115,7 +119,7 @@ def check_suite(gates: Gates, suite: str) -> None:
 
 
 def needed(gates: Gates) -> list[str]:
-    """The metrics of a result without which these gates cannot be judged."""
-    others = *COMPANIONS, *CONTENT
-    names = [gate.metric for gate in gates.gates if not gate.optional and gate.metric not in others]
+    """The metrics that a result must have for these gates to be judged."""
+    exempt = *COMPANIONS, *CONTENT
+    names = [gate.metric for gate in gates.gates if not gate.optional and gate.metric not in exempt]
     return [STATED_BY.get(name, name) for name in names]

@@ -12,7 +12,6 @@ from ..metrics.table import LIKENESS, title
 from ..report.markdown import DifferenceInWords, is_teacher, joint
 from ..report.results_page import labelled, results_page
 from ..results.saved import SavedResult, read_saved
-from .align.comparable import check_comparable
 from .align.values import align_saved
 from .gate_files import Gates
 from .judge.comparison import Comparison
@@ -20,7 +19,7 @@ from .judge.verdict import judge
 from .render import words
 from .render.answer import gained_and_kept
 
-PROMPTS = 3  # that a line names
+NAMED_PROMPTS = 3  # in one line
 NO_GATES = Gates("none", ())
 
 
@@ -28,24 +27,25 @@ def joint_report(paths: Sequence[Path], out: Path) -> list[Path]:
     """Write one report.md and report.html of several results on the same prompts into `out`. They open with the paired
     differences from the first result, the base; teachers come first.
 
-    Returns the paths of both. Raises UserError if `out` is a file, if a result comes twice, or if they do not compare.
+    Returns the paths of both. Raises UserError if `out` is a file, if a result is named twice, or if the results cannot
+    be compared.
     """
     saved = base_first(paths)
     return write_joint_report(saved, against_base(saved), out)
 
 
 def base_first(paths: Sequence[Path]) -> list[SavedResult]:
-    """The results at these paths, those of teachers first."""
+    """Load the results at these paths, with the teachers' results first."""
     return sorted(map(read_saved, paths), key=lambda entry: not is_teacher(entry.result))
 
 
 def against_base(saved: Sequence[SavedResult]) -> list[DifferenceInWords]:
-    """How each further result differs from the first one. Raises UserError if they do not compare."""
+    """How each further result differs from the first one. Raises UserError if the results cannot be compared."""
     base, *others = saved
     compared = []
     for entry in others:
-        check_comparable(base, entry, same_noise=False, by_prompt=False)  # their means will stand in one table
-        comparison = judge(align_saved(base, entry, same_noise=False), NO_GATES)
+        aligned = align_saved(base, entry, same_noise=False, by_prompt=False)  # their means share one table
+        comparison = judge(aligned, NO_GATES)
         heading = f"{entry.name} against {base.name}"
         compared.append(DifferenceInWords(heading, gained_and_kept(comparison), differences(comparison)))
     return compared
@@ -72,7 +72,7 @@ def differences(comparison: Comparison) -> list[str]:
         if not (change.judged.interval or change.judged.stopped > 0):
             continue
         line = f"{title(change.metric)}: {words.change_words(change)}"
-        lost = [prompt.id for prompt in change.prompts[:PROMPTS] if prompt.loss > 0]
+        lost = [prompt.id for prompt in change.prompts[:NAMED_PROMPTS] if prompt.loss > 0]
         if change.metric == LIKENESS and lost:  # the page has no values of this metric, since it belongs to two results
             line += f"; least in {', '.join(lost)}"
         lines.append(line)

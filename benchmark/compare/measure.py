@@ -1,4 +1,4 @@
-"""Step 2: measure the sides that have no result yet. The work is that of any benchmark run (benchmark/measuring.py)."""
+"""Step 2: measure the sides that have no result yet, with the same code as any benchmark run."""
 
 from __future__ import annotations
 

@@ -23,7 +23,8 @@ def compare_sides(
     ballots: Ballots | None = None,
     **settings: Any,
 ) -> Comparison:
-    """Compare two folders of media, or saved results. `settings` say how folders are measured (see `pair`).
+    """Compare two folders of media, or saved results. `settings` say how folders are measured: `suite`, `out`, `clips`,
+    and the fields of a benchmark Request.
 
     Raises NoPairsError if no prompt or name is on both sides, and UserError for other bad input.
     """

@@ -1,7 +1,8 @@
-"""The first frames of the image-to-video suite: an image for each prompt, of what its `image` describes.
+"""The first frames of the image-to-video suite: for each prompt, an image of what its `image` field describes.
 
-Those of the embedded world are rendered. Others come from a text-to-image or text-to-video model, which gets the
-description as its prompt. They are generated like samples: resumable, shared among processes, hashed in manifest.jsonl.
+The built-in world renders its first frames. Other first frames come from a text-to-image or text-to-video model, which
+gets the description as its prompt. They are generated like samples: resumable, sharded across ranks, and hashed in
+manifest.jsonl.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from .sample_folder import Media
 if TYPE_CHECKING:
     from pdmd.sample import Model
 
-FOLDER = "first-frames"  # of the rendered ones, beside the folders of the models
+FOLDER = "first-frames"  # of the rendered first frames, next to the models' folders
 
 
 class Renders:
@@ -58,7 +59,7 @@ class Renders:
 
 
 def described(prompt: Prompt, domain: str) -> Prompt:
-    """The prompt for the first frame alone. In the embedded world it states the motion too, so that the objects start
+    """The prompt for the first frame alone. In the built-in world it states the motion too, so that the objects start
     where they have room to move. Raises UserError if the prompt has no `image`."""
     if prompt.image is None:
         raise UserError(f"prompt {prompt.id} has no 'image': it does not describe a first frame")
@@ -79,7 +80,7 @@ def prepare(
 ) -> list[Sample]:
     """Generate the first frames of these prompts that `out` does not hold yet: media/ID-SEED.png. Returns the manifest.
 
-    Raises UserError if a prompt describes none, and if the model itself needs a first frame.
+    Raises UserError if a prompt describes no first frame, or if the model itself needs a first frame.
     """
     prompts = generation.prompts
     descriptions = replace(prompts, prompts=tuple(described(prompt, prompts.domain) for prompt in prompts.prompts))
@@ -109,10 +110,10 @@ def attach(prompts: PromptSet, folder: Path) -> PromptSet:
     with_frames = []
     for prompt in prompts.prompts:
         if prompt.id not in frames:
-            others = [f"{file} {reason}" for file, reason in matched.left_out.items()]
+            left_out = [f"{file} {reason}" for file, reason in matched.left_out.items()]
             raise UserError(
                 f"{folder} has no first frame of prompt {prompt.id}; make it with: pdmd bench prepare-i2v"
-                + (f" ({listed(others, '; ')})" if others else "")
+                + (f" ({listed(left_out, '; ')})" if left_out else "")
             )
         sample = frames[prompt.id]
         path = media.file_of(sample)
@@ -124,8 +125,8 @@ def attach(prompts: PromptSet, folder: Path) -> PromptSet:
 
 
 def check_model(suite: Suite, model: Model, folder: Path | None) -> None:
-    """Raises UserError unless the model makes clips if the suite needs them, starts from first frames exactly if the
-    suite has them, and unless the frames are in `folder` or can be rendered."""
+    """Check that a model fits a suite. Raises UserError if the suite needs clips and the model makes images, if only
+    one of the two uses first frames, or if first frames are needed but there is no `folder` and no renderer."""
     if suite.frames is None and model.frames == 1:
         raise UserError(f"model {model.name} makes single images, but suite {suite.name} needs clips")
     if suite.first_frames and not model.first_frames:
@@ -140,7 +141,7 @@ def check_model(suite: Suite, model: Model, folder: Path | None) -> None:
 
 
 def with_first_frames(generation: Generation, folder: Path | None, out: Path, shard: Shard = ALONE) -> Generation:
-    """The same with a first frame for each prompt: from `folder`, or rendered into `out`/first-frames."""
+    """The generation with a first frame for each prompt: from `folder`, or rendered into `out`/first-frames."""
     if folder is None:
         renders = Renders(generation.prompts.domain)
         prepare(Generation(generation.suite, generation.prompts, renders), out / FOLDER, shard=shard)

@@ -1,4 +1,4 @@
-"""The images or videos in a folder of any tool, and why others are left out."""
+"""The images or videos in any tool's folder, and why other files are left out."""
 
 from __future__ import annotations
 
@@ -36,36 +36,38 @@ class FolderFiles:
 
 
 def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> FolderFiles:
-    """The images, or else the videos, of a folder and its subfolders. Links are followed; hidden files, texts and sound
-    do not count, nor do the `others`: folders that are measured by themselves and may lie inside this one. A folder of
-    nothing but frames is one clip, called ".".
+    """The images of a folder and its subfolders, or its videos if `images` is false.
 
-    Raises UserError if there are none.
+    Links are followed. Hidden files, text and audio are skipped, and so are the `others`: folders that are measured
+    separately and may be inside this one. A folder that holds only frames is one clip, named ".". Raises UserError if
+    there are no such files.
     """
     wanted = "image" if images else "video"
-    unread: dict[Path, str] = {}
-    found: dict[Path, Kind] = {}
+    unusable: dict[Path, str] = {}
+    kinds: dict[Path, Kind] = {}
     if not images and _is_one_clip(folder):
         return FolderFiles([PurePosixPath(".")], {})
     skipped = {_identity(other) for other in others if other.is_dir()} - {_identity(folder)}
-    for path in sorted(_walk(folder, unread, not images, skipped)):
-        if reason := _no_clip(path):
-            unread[path] = reason
-        elif (kind := kind_of(path)) == "unknown":
-            unread[path] = "is neither an image nor a video that can be read"
+    for path in sorted(_walk(folder, unusable, not images, skipped)):
+        if reason := _why_unusable(path):
+            unusable[path] = reason
+            continue
+        kind = kind_of(path)
+        if kind == "unknown":
+            unusable[path] = "is neither an image nor a video that can be read"
         else:
-            found[path] = kind
-    if any(kind == "video" and not path.is_dir() for path, kind in found.items()):
-        frames = {path: "holds frames, beside videos" for path in found if path.is_dir()}
-        unread, found = {**unread, **frames}, {path: kind for path, kind in found.items() if path not in frames}
-    animated = {path.suffix.lower() for path, kind in found.items() if kind == "video"} - VIDEOS
-    files, left_out = [], {_name(path, folder): reason for path, reason in unread.items()}
-    for path, kind in found.items():
+            kinds[path] = kind
+    if any(kind == "video" and not path.is_dir() for path, kind in kinds.items()):
+        frames = {path: "holds frames, beside videos" for path in kinds if path.is_dir()}
+        unusable, kinds = {**unusable, **frames}, {path: kind for path, kind in kinds.items() if path not in frames}
+    animated = {path.suffix.lower() for path, kind in kinds.items() if kind == "video"} - VIDEOS
+    files, left_out = [], {_name(path, folder): reason for path, reason in unusable.items()}
+    for path, kind in kinds.items():
         still = kind == "image" and not images and path.suffix.lower() in animated
         if kind != wanted and not still:
             continue
         file = _name(path, folder)
-        if copy := _copy_of(path, found.keys()):
+        if copy := _copy_of(path, kinds.keys()):
             left_out[file] = copy
         elif still and path.suffix.lower() != STILL_CLIPS:
             left_out[file] = "is a single image"
@@ -74,7 +76,7 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
     if files:
         return FolderFiles(files, left_out)
     why = ""
-    if {*found.values()} & ({"image", "video"} - {wanted}):
+    if {*kinds.values()} & ({"image", "video"} - {wanted}):
         why = ", only " + ("videos: use --suite motion, or --clips" if images else "images: use --suite diversity")
     elif any(folder.glob(".*")):
         why = "; hidden files do not count"
@@ -103,8 +105,8 @@ def _is_one_clip(folder: Path) -> bool:
 
 
 def _identity(folder: Path) -> tuple[int, int]:
-    about = folder.stat()
-    return about.st_dev, about.st_ino
+    status = folder.stat()
+    return status.st_dev, status.st_ino
 
 
 def has_numbered_folders(folder: Path) -> bool:
@@ -117,16 +119,16 @@ def _name(path: Path, folder: Path) -> str:
 
 
 def _walk(
-    folder: Path, unread: dict[Path, str], clips: bool, seen: set[tuple[int, int]] | None = None
+    folder: Path, unusable: dict[Path, str], clips: bool, seen: set[tuple[int, int]] | None = None
 ) -> Iterator[Path]:
-    """Everything in a folder and its subfolders that is not a folder, or, with `clips`, that is one of frames. A folder
-    comes once. `unread` gets those that cannot be read, with the reason."""
+    """The files in a folder and its subfolders. With `clips`, a folder of frames is yielded like a file. Each folder is
+    visited once. Folders that cannot be read are added to `unusable`, with the reason."""
     seen = set() if seen is None else seen
     try:
         identity = _identity(folder)
         entries = sorted(os.scandir(folder), key=lambda entry: entry.name)
     except OSError as error:
-        unread[folder] = f"cannot be read: {error.strerror}"
+        unusable[folder] = f"cannot be read: {error.strerror}"
         return
     if identity in seen:
         return
@@ -136,18 +138,18 @@ def _walk(
             continue
         path = folder / entry.name
         try:
-            holds_more = entry.is_dir() and not (clips and frame_files(path))
+            descend = entry.is_dir() and not (clips and frame_files(path))
         except OSError as error:
-            unread[path] = f"cannot be read: {error.strerror}"
+            unusable[path] = f"cannot be read: {error.strerror}"
             continue
-        if holds_more:
-            yield from _walk(path, unread, clips, seen)
+        if descend:
+            yield from _walk(path, unusable, clips, seen)
         else:
             yield path
 
 
-def _no_clip(path: Path) -> str | None:
-    """Why something with the ending of a clip or image cannot be one. Only a small file is opened."""
+def _why_unusable(path: Path) -> str | None:
+    """Why a path with the extension of a clip or image cannot be one; None if it can. Only small files are opened."""
     if not path.exists():
         return "is a link that leads nowhere; copy the file that it should lead to"
     if path.is_dir():
@@ -160,7 +162,8 @@ def _no_clip(path: Path) -> str | None:
 
 
 def _copy_of(path: Path, others: Collection[Path]) -> str | None:
-    """Why a clip is only a copy of another one. Many tools write a GIF beside it, or a second file with sound."""
+    """Which other clip this file duplicates, in words; None if there is none. Many tools also write a GIF, or a second
+    file with sound."""
     silent = path.with_name(path.stem.removesuffix(WITH_SOUND) + path.suffix)
     if silent != path and silent in others:
         return f"is {silent.name} with sound"
@@ -169,8 +172,8 @@ def _copy_of(path: Path, others: Collection[Path]) -> str | None:
 
 
 def format_in(folder: Path, moving: bool, file: str) -> FrameFormat | None:
-    """The format of a file that is not measured yet; None if it cannot be read. `moving`: a suite of clips will read
-    it."""
+    """The format of a file that is not measured yet; None if it cannot be read. `moving` is true if a suite of clips
+    will read it."""
 
     def look(clip: Clip) -> FrameFormat:
         height, width, _ = next(iter(clip)).shape

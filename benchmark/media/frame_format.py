@@ -1,6 +1,9 @@
-"""The size and frame rate of samples. Flow in pixels a frame depends on both, so only samples that agree in them are
-averaged (scores/items.py) or compared: before two folders are measured, then as a whole (compare/comparable.py), and
-pair by pair (compare/aligned_results.py)."""
+"""The size and frame rate of samples.
+
+Flow in pixels per frame depends on both, so only samples that agree in them are averaged (scores/items.py) or compared.
+A comparison checks them before measuring (compare/pair/checks.py), for whole results (compare/align/comparable.py), and
+pair by pair (compare/align/aligned_results.py).
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass
 
-SAME_RATE = 0.01  # relative: containers round
+RATE_TOLERANCE = 0.01  # relative: containers round
 
 
 @dataclass(frozen=True)
@@ -29,16 +32,18 @@ class FrameFormat:
             return self.size == other.size
         if self.gif != other.gif:
             gif, exact = (self.fps, other.fps) if self.gif else (other.fps, self.fps)
-            stay = 100 / exact if 1 <= exact <= 100 else 1  # of a frame, which programs round, or cut off
-            return any(nearly(gif, rate) for rate in (exact, 100 / int(stay), 100 / round(stay)))
+            duration = 100 / exact if 1 <= exact <= 100 else 1  # in 1/100 s, which programs round or truncate
+            return any(nearly(gif, rate) for rate in (exact, 100 / int(duration), 100 / round(duration)))
         return nearly(self.fps, other.fps)
 
 
 def same_formats(clips: Set[FrameFormat], others: Set[FrameFormat]) -> bool:
     """Whether each clip fits one of the others, and the reverse."""
-    return all(any(clip.fits(other) for other in others) for clip in clips) and all(
-        any(other.fits(clip) for clip in clips) for other in others
-    )
+    return _all_fit(clips, others) and _all_fit(others, clips)
+
+
+def _all_fit(formats: Set[FrameFormat], others: Set[FrameFormat]) -> bool:
+    return all(any(map(candidate.fits, others)) for candidate in formats)
 
 
 def frame_format(width: object, height: object, fps: str, file: str = "") -> FrameFormat:
@@ -52,15 +57,15 @@ def format_of(row: Mapping[str, str]) -> FrameFormat | None:
 
 
 def nearly(value: object, other: object, apart: float = 0) -> bool:
-    """Whether two numbers, or fractions as text, are the same within 1 %, or are no more than `apart`."""
+    """Whether two numbers, or fractions as text, are the same within 1 %, or differ by at most `apart`."""
     a, b = _number(str(value)), _number(str(other))
-    return value == other if a is None or b is None else abs(a - b) <= max(apart, SAME_RATE * abs(b))
+    return value == other if a is None or b is None else abs(a - b) <= max(apart, RATE_TOLERANCE * abs(b))
 
 
 def _number(text: str) -> float | None:
-    above, _, below = text.partition("/")
+    numerator, _, denominator = text.partition("/")
     try:
-        return float(above) / float(below or 1)
+        return float(numerator) / float(denominator or 1)
     except (ValueError, ZeroDivisionError):
         return None
 

@@ -1,18 +1,18 @@
-"""Prompts x seeds -> media/ and manifest.jsonl. A run can stop after any sample and go on later.
+"""Generate a sample for each prompt and seed, into media/ and manifest.jsonl. A run can resume after any sample.
 
 The folder of one model and suite:
 
     media/ID-SEED.mp4   a file for each sample, written under a temporary name, then renamed
-    manifest-K.jsonl    while process K works: a line for each sample whose file is complete
+    manifest-K.jsonl    while rank K works: a line for each sample whose file is complete
     manifest.jsonl      all samples; written before the first is generated and after the last
     others.jsonl        samples that this run does not ask for: a run of fewer prompts does not lose the rest
     generation.json     what made them: model, settings, prompt file
 
-Scoring reads these files and nothing else. A sample that is generated again is the same to the last bit. What
-shares its batch can change its last digits, so each batch is a fixed slice of the suite's samples, and the last one is
-filled up. Another batch size makes other samples: old ones are then replaced.
+Scoring reads these files and nothing else. Generation is deterministic to the last bit. The other samples in a batch
+can change a sample's last digits, so each batch is a fixed slice of the suite's samples, and the last batch is padded.
+Another batch size gives other samples, which replace the old ones.
 
-Under torchrun, only generation is shared out: process 0 gathers what all made, measures it and writes the result.
+Under torchrun, only generation is sharded: rank 0 gathers all samples, measures them and writes the result.
 """
 
 from __future__ import annotations
@@ -43,16 +43,16 @@ if TYPE_CHECKING:
 
 BATCH_SIZE = 8
 #: How many batches have their prompts encoded together.
-ENCODED = 16
+BATCHES_ENCODED_AHEAD = 16
 #: How a model's networks ran, unless its identity says otherwise.
-COMPUTED = {"device": "cpu", "dtype": "float32"}
-PARTS, OTHERS = "manifest-[0-9]*.jsonl", "others.jsonl"
-PATIENCE = timedelta(days=30)  # of processes that wait: the others may have hours of clips left to make
+DEFAULT_COMPUTE = {"device": "cpu", "dtype": "float32"}
+MANIFEST_SHARDS, OTHER_SAMPLES = "manifest-[0-9]*.jsonl", "others.jsonl"
+BARRIER_TIMEOUT = timedelta(days=30)  # other ranks may have hours of clips left to make
 
 
 @dataclass(frozen=True)
 class Shard:
-    """Process `rank` of `count`; `wait` returns once all of them have called it."""
+    """Rank `rank` of `count` processes. `wait` is a barrier: it returns once all ranks have called it."""
 
     rank: int = 0
     count: int = 1
@@ -63,9 +63,9 @@ ALONE = Shard()
 
 
 def own_shard(generates: bool = True) -> Shard:
-    """This process's share under torchrun; the whole without it. If nothing is generated, the first process works
-    alone, also in a cluster's shell, which has the variables of a job. Raises UserError if the processes do not
-    meet."""
+    """This process's shard under torchrun, or all the work without torchrun. If nothing is generated, rank 0 works
+    alone, also in a cluster's shell that has a job's environment variables. Raises UserError if the ranks cannot
+    connect."""
     if os.environ.get("WORLD_SIZE", "1") == "1":
         return ALONE
     if not generates:
@@ -73,7 +73,7 @@ def own_shard(generates: bool = True) -> Shard:
     from pdmd.distributed import processes  # imports torch
 
     if processes.world_size() == 1:
-        processes.meet(PATIENCE)
+        processes.meet(BARRIER_TIMEOUT)
     return Shard(processes.rank(), processes.world_size(), processes.barrier)
 
 
@@ -96,8 +96,8 @@ class Generation:
 
     def identity(self, prompt: Prompt, seed: int) -> str:
         """The hash of everything that determines a sample."""
-        asked = [prompt.id, prompt.text, seed, self.suite.frames, self.batch_size, codec_record(self.codec)]
-        content = [without_path(self.model.identity), float(self.model.fps), *asked]
+        inputs = [prompt.id, prompt.text, seed, self.suite.frames, self.batch_size, codec_record(self.codec)]
+        content = [without_path(self.model.identity), float(self.model.fps), *inputs]
         if prompt.first_frame:
             content.append(prompt.first_frame.sha256)
         return json_sha256(content, sort_keys=True)
@@ -113,7 +113,7 @@ class Generation:
                 "own_noise": True,  # no two prompts share a seed
             },
             "model": {"name": model.name, "domain": model.domain, **model.identity},
-            "computed": {key: model.identity.get(key, default) for key, default in COMPUTED.items()},
+            "computed": {key: model.identity.get(key, default) for key, default in DEFAULT_COMPUTE.items()},
             "prompts": prompts_record(self.prompts),
             "media": {
                 "fps": str(as_fraction(model.fps)),
@@ -133,9 +133,8 @@ def generate(
 ) -> list[Sample]:
     """Generate the samples that `out` does not hold yet. Returns the manifest, in the order of the prompts.
 
-    Of several processes each makes every `shard.count`-th batch; only process 0 returns all samples. `progress` is
-    called with the number of samples that are there and the number that this process waits for.
-    Raises UserError if the disk refuses.
+    Each rank generates every `shard.count`-th batch, and only rank 0 returns all samples. `progress` is called with the
+    number of finished samples and the total that this rank expects. Raises UserError if a file cannot be written.
     """
     model, size = generation.model, generation.batch_size
     wanted = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
@@ -148,18 +147,18 @@ def generate(
     samples = {str(sample.identity): sample for sample in read_manifest(out / "manifest.jsonl")}
     keys = [*wanted]
     batches = [keys[start : start + size] for start in range(0, len(keys), size)]
-    mine = [batch for batch in batches if {*batch} - samples.keys()][shard.rank :: shard.count]
-    total = len({*samples}.union(*mine))
+    rank_batches = [batch for batch in batches if {*batch} - samples.keys()][shard.rank :: shard.count]
+    total = len({*samples}.union(*rank_batches))
     progress(len(samples), total)
-    if shard.rank == 0 and mine:
+    if shard.rank == 0 and rank_batches:
         from pdmd.memory.sampling import outlook  # imports torch
 
-        if text := outlook(model, size * len(mine), generation.suite.frames):
+        if text := outlook(model, size * len(rank_batches), generation.suite.frames):
             print(text)
     to_generate = []
-    for batch in mine:
+    for batch in rank_batches:
         to_generate.append([wanted[key] for key in batch])
-    for batch, videos in zip(mine, generate_batches(generation, to_generate), strict=True):
+    for batch, videos in zip(rank_batches, generate_batches(generation, to_generate), strict=True):
         for key, video in zip(batch, videos, strict=True):
             prompt, seed = wanted[key]
             if key not in samples:
@@ -180,15 +179,15 @@ def generate(
 
 
 def generate_batches(generation: Generation, batches: Sequence[Sequence[tuple[Prompt, int]]]) -> Iterator[np.ndarray]:
-    """The pixels of each batch of prompts and seeds, uint8 (n, frames, H, W, 3). A short batch is filled up for the
-    model. A model that is being timed warms up first."""
+    """The pixels of each batch of prompts and seeds, uint8 (n, frames, H, W, 3). A short batch is padded for the model.
+    A model that is being timed warms up first."""
     model: Any = generation.model
-    filled = [[*batch, *[batch[-1]] * (generation.batch_size - len(batch))] for batch in batches]
-    if filled and getattr(model, "stopwatch", None):
-        _call(model.warm_up, generation, filled[0])
-    for number, (batch, rows) in enumerate(zip(batches, filled, strict=True)):
-        if number % ENCODED == 0 and hasattr(model, "encode_ahead"):  # pdmd's own models have it
-            upcoming = filled[number : number + ENCODED]
+    padded = [[*batch, *[batch[-1]] * (generation.batch_size - len(batch))] for batch in batches]
+    if padded and getattr(model, "stopwatch", None):
+        _call(model.warm_up, generation, padded[0])
+    for number, (batch, rows) in enumerate(zip(batches, padded, strict=True)):
+        if number % BATCHES_ENCODED_AHEAD == 0 and hasattr(model, "encode_ahead"):  # pdmd's own models have it
+            upcoming = padded[number : number + BATCHES_ENCODED_AHEAD]
             model.encode_ahead([_texts(rows) for rows in upcoming])
         videos = _call(model.generate, generation, rows)
         if videos.ndim != 5 or videos.dtype != np.uint8 or len(videos) != len(rows):
@@ -212,25 +211,26 @@ def _call(method: Callable[..., Any], generation: Generation, rows: Sequence[tup
 
 
 def _gather(
-    out: Path, wanted: Mapping[str, object], sound: Callable[[Sample], bool] = lambda sample: True
+    out: Path, wanted: Mapping[str, object], is_intact: Callable[[Sample], bool] = lambda sample: True
 ) -> dict[str, Sample]:
-    """Join the manifest and its parts into manifest.jsonl: the sound samples with these identities, in this order.
+    """Merge the manifest and its shards into manifest.jsonl, and return the intact samples with the `wanted`
+    identities, in that order.
 
-    Other samples go to others.jsonl until they are asked for, unless one of these has their file. A killed run may
-    have left any of the files, and an unfinished last line.
+    All other samples move to others.jsonl until a run asks for them, unless a wanted sample has taken their file. A
+    killed run may have left any of these files, with an unfinished last line.
     """
-    manifest, others, parts = out / "manifest.jsonl", out / OTHERS, sorted(out.glob(PARTS))
-    files = [path for path in (others, manifest, *parts) if path.is_file()]
+    manifest, others, shards = out / "manifest.jsonl", out / OTHER_SAMPLES, sorted(out.glob(MANIFEST_SHARDS))
+    files = [path for path in (others, manifest, *shards) if path.is_file()]
     rows = (sample for path in files for sample in read_manifest(path, torn_tail=True))
     known = {sample.identity: sample for sample in rows if sample.identity}
-    samples = {key: known[key] for key in wanted if key in known and sound(known[key])}
+    samples = {key: known[key] for key in wanted if key in known and is_intact(known[key])}
     written = {sample.file for sample in samples.values()}
     rest = {sample.file: sample for key, sample in known.items() if key not in wanted and sample.file not in written}
     if rest or others.is_file():
         write_text(others, "".join(map(line, rest.values())))
     write_text(manifest, "".join(map(line, samples.values())))
-    for part in parts:
-        part.unlink()
+    for shard in shards:
+        shard.unlink()
     return samples
 
 

@@ -21,8 +21,9 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Glimpse:
-    """`length`, `height` and `width` are the clip's. `first` is its first frame, `strip` has up to STRIP evenly spaced
-    ones, uint8 (h, w, 3). `steps` has each of these with the next frame of the clip; the last with the one before."""
+    """A few frames of a clip, uint8 (h, w, 3). `length`, `height` and `width` are the clip's. `first` is its first
+    frame, and `strip` has up to STRIP evenly spaced frames. `steps` pairs each strip frame with the clip's next frame;
+    the clip's last frame is paired with its predecessor."""
 
     length: int
     height: int
@@ -32,22 +33,22 @@ class Glimpse:
     steps: Sequence[tuple[np.ndarray, np.ndarray]]
 
 
-def evenly(things: Sequence[T], n: int) -> list[T]:
-    """At most n of the things, evenly spaced, with the first and the last."""
-    places = np.linspace(0, len(things) - 1, min(n, len(things))).round().astype(int).tolist()
-    return [things[place] for place in sorted({*places})]
+def evenly(items: Sequence[T], n: int) -> list[T]:
+    """At most n of the items, evenly spaced, with the first and the last."""
+    indices = np.linspace(0, len(items) - 1, min(n, len(items))).round().astype(int).tolist()
+    return [items[index] for index in sorted({*indices})]
 
 
 def glimpse(path: Path) -> Glimpse:
     """What pages show of a video, or of an image as one frame. Raises UserError if it cannot be read."""
 
     def look(clip: Clip) -> Glimpse:
-        places = evenly(range(len(clip)), STRIP)
-        starts = [min(place, len(clip) - 2) for place in places] if len(clip) > 1 else []
-        wanted = sorted({*places, *starts, *(start + 1 for start in starts)})
+        indices = evenly(range(len(clip)), STRIP)
+        starts = [min(index, len(clip) - 2) for index in indices] if len(clip) > 1 else []
+        wanted = sorted({*indices, *starts, *(start + 1 for start in starts)})
         frames = clip.pick(wanted)
-        small = {place: shrunk(frame, STRIP_SIDE) for place, frame in zip(wanted, frames, strict=True)}
-        strip, steps = [small[place] for place in places], [(small[start], small[start + 1]) for start in starts]
+        small = {index: shrunk(frame, STRIP_SIDE) for index, frame in zip(wanted, frames, strict=True)}
+        strip, steps = [small[index] for index in indices], [(small[start], small[start + 1]) for start in starts]
         height, width = frames[0].shape[:2]
         return Glimpse(len(clip), height, width, shrunk(frames[0], THUMB_SIDE), strip, steps)
 

@@ -23,7 +23,7 @@ SHA256 = re.compile("[0-9a-f]{64}")
 MANIFEST, NAME = "manifest", "file name"  # why a sample belongs to its prompt; other reasons are prompts in its name
 PAIRED = "file name, paired with another folder's"  # its id is then the same in both
 NO_SEED = ", without a seed"  # ends the reason if nothing states the seed
-MOVED = 20  # rows that are tried, to see from where a manifest names its files
+ROWS_TRIED = 20  # to find the folder that a manifest's paths are relative to
 
 
 @dataclass(frozen=True)
@@ -50,7 +50,7 @@ class Sample:
         return not self.why.endswith(NO_SEED)
 
 
-#: What a line of a manifest has.
+#: The fields of a line in a manifest.
 FIELDS = ("id", "prompt", "seed", "file", "sha256", "identity")
 
 
@@ -84,7 +84,7 @@ def read_manifest(path: Path, torn_tail: bool = False) -> list[Sample]:
             if not checked:
                 row |= {
                     "id": str(row["id"]) if type(row["id"]) is int else row["id"],
-                    "seed": _whole(row["seed"]),
+                    "seed": _as_integer(row["seed"]),
                     "identity": None,
                 }
                 row["sha256"] = row["sha256"] if SHA256.fullmatch(str(row["sha256"])) else None
@@ -117,8 +117,8 @@ def _damaged(path: Path, number: int) -> UserError:
     return UserError(f"{path}, line {number}: damaged, its check does not match; delete the line and run again")
 
 
-def _whole(value: Any) -> Any:
-    """A seed; programs for tables write 3.0 or "3"."""
+def _as_integer(value: Any) -> Any:
+    """A seed as an integer, if it is one. Spreadsheet programs write 3.0 or "3"."""
     if isinstance(value, str) and value.isdecimal():
         return int(value)
     return int(float(value)) if isinstance(value, (str, float)) and float(value).is_integer() else value
@@ -127,8 +127,8 @@ def _whole(value: Any) -> Any:
 def relative(folder: Path, rows: Sequence[Sample]) -> list[Sample]:
     """The rows of another tool's manifest, with files relative to its folder.
 
-    The tool may name them by whole paths, from the folder that it ran in, or as Windows does. If the folder has none of
-    them, it was moved, or the names begin elsewhere: they lose the folders that lead to it.
+    The tool may write absolute paths, paths relative to its working directory, or Windows paths. If none of the files
+    is found, the folder was moved or the paths start elsewhere, so their leading folders are stripped.
     """
 
     def below(above: Path | PurePosixPath, file: str) -> str:
@@ -139,7 +139,7 @@ def relative(folder: Path, rows: Sequence[Sample]) -> list[Sample]:
     files = [file if "\\" not in file or is_file(folder, file) else file.replace("\\", "/") for file in files]
     files = [below(folder.resolve(), file) for file in files]
     if not any(is_file(folder, file) for file in files):
-        for file in files[:MOVED]:
+        for file in files[:ROWS_TRIED]:
             if PurePosixPath(file).is_absolute() and os.path.exists(file):
                 break  # it is another folder's
             parts = PurePosixPath(file).parts
@@ -151,16 +151,16 @@ def relative(folder: Path, rows: Sequence[Sample]) -> list[Sample]:
 
 
 def is_file(folder: Path, file: str) -> bool:
-    """Whether the folder has this file or clip. An absolute path, or one through "..", is none of its own."""
+    """Whether the folder has this file or clip. An absolute path, or one through "..", is never inside the folder."""
     try:
         return path_inside(folder, file).exists()
     except UserError:
         return False
 
 
-def grouped(things: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
-    """Things by their key, in order."""
+def grouped(items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+    """Items by their key, in order."""
     groups: dict[K, list[T]] = {}
-    for thing in things:
-        groups.setdefault(key(thing), []).append(thing)
+    for item in items:
+        groups.setdefault(key(item), []).append(item)
     return groups

@@ -44,11 +44,12 @@ def read_record(folder: Path) -> dict[str, Any] | None:
 class Media:
     """A folder of samples, ready to be measured by a suite.
 
-    `name` is what reports call it, `domain` says whose prompts it shows. `prompts` is how many there should be, `seeds`
-    how many samples each needs; 0 if any number will do. `clips`: the diversity suite gets clips instead of
-    images. `record` says how the samples were made; it becomes the result's `generation`. `refused` says, by
-    file name, why a sample counts as missing; `left_out` why a file is not a sample; `lacking`, which prompts
-    have no sample. `speed` is the model's, if it was timed while it made them.
+    `name` is what reports call it, and `domain` says whose prompts it shows. `prompts` is the expected number of
+    prompts, and `seeds` the number of samples that each prompt needs (0 if any number will do). With `clips`, the
+    diversity suite gets clips instead of images. `record` says how the samples were made and becomes the result's
+    `generation`. By file name, `refused` says why a sample counts as missing, and `left_out` why a file is not a
+    sample. `lacking` says which prompts have no sample. `speed` is the model's speed, if it was timed during
+    generation.
     """
 
     folder: Path
@@ -71,15 +72,15 @@ class Media:
         return self.seeds > 1 or len({sample.id for sample in self.samples}) < len(self.samples)
 
     def with_samples(self, samples: Sequence[Sample], readings: Sequence[str]) -> Media:
-        """The same with another table of its samples. `readings`: what was assumed of their names to make it."""
+        """A copy with another table of samples. `readings` are the assumptions about file names behind that table."""
         prompts = len({sample.id for sample in samples}) if self.domain == NO_PROMPTS else self.prompts
-        return replace(self, samples=samples, prompts=prompts, record=self._stating(paired=[*readings]))
+        return replace(self, samples=samples, prompts=prompts, record=self._record_with(paired=[*readings]))
 
     def named(self, name: str) -> Media:
-        """The same under another name, which the result states too."""
-        return replace(self, name=name, record=self._stating(name=name))
+        """A copy under another name, which the result records too."""
+        return replace(self, name=name, record=self._record_with(name=name))
 
-    def _stating(self, **facts: Any) -> dict[str, Any]:
+    def _record_with(self, **facts: Any) -> dict[str, Any]:
         """The record with further facts about the model."""
         return {**self.record, "model": {**self.record["model"], **facts}}
 
@@ -98,7 +99,7 @@ class Media:
         return path
 
     def told(self, error: UserError) -> str:
-        """What is wrong with a sample, without the folder: people commit results."""
+        """An error's message without the folder's path, since people commit their results."""
         return str(error).replace(f"{self.folder}{os.sep}", "")
 
     def checksum(self, file: str) -> str:
@@ -113,7 +114,7 @@ class Media:
         return read_video(self.file_of(sample))
 
     def middle(self, sample: Sample) -> tuple[int, np.ndarray]:
-        """How many frames a sample has, and the middle one, uint8 (H, W, 3). Raises UserError like `read`."""
+        """How many frames a sample has, and the middle one, uint8 (H, W, 3). Raises UserError if it cannot be read."""
         return read_through(self.file_of(sample), lambda clip: (len(clip), clip.pick([len(clip) // 2])[0]))
 
 

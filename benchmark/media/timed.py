@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from pdmd.io.progress import Update
 
 from ..speed import Speed
-from .generate import COMPUTED, Generation, Shard, generate, generate_batches
+from .generate import DEFAULT_COMPUTE, Generation, Shard, generate, generate_batches
 
 if TYPE_CHECKING:
     from pdmd.sample import Sampler
@@ -24,10 +24,10 @@ LONGEST_RETIMING_SECONDS = 60
 def generate_and_time(
     generation: Generation, out: Path, progress: Update, shard: Shard, earlier: Speed | None = None
 ) -> Speed | None:
-    """`generate`, and the model's speed. `earlier` is the speed in the folder's last result.
+    """Generate the missing samples and return the model's speed. `earlier` is the speed in the folder's last result.
 
-    Returns None for a model that is not pdmd's own, whose parts cannot be told apart, and in all processes but the
-    first."""
+    Returns None on all ranks but the first, and for a custom model, whose parts cannot be timed separately.
+    """
     from pdmd.sample import Sampler  # imports torch
     from pdmd.stopwatch import hardware
 
@@ -49,7 +49,7 @@ def generate_and_time(
 
 @contextmanager
 def timing(model: Sampler) -> Iterator[Stopwatch]:
-    """Inside, the stopwatch times everything that the model generates."""
+    """In this context, the stopwatch times everything that the model generates."""
     from pdmd.stopwatch import Stopwatch
 
     model.stopwatch = Stopwatch(model.teacher.device)
@@ -73,7 +73,7 @@ def speed_of(model: Sampler, stopwatch: Stopwatch, batch_size: int, first_sample
         samples=stopwatch.samples[DENOISING],
         batch_size=batch_size,
         hardware=hardware(stopwatch.device),
-        dtype=identity.get("dtype", COMPUTED["dtype"]),
+        dtype=identity.get("dtype", DEFAULT_COMPUTE["dtype"]),
         measured=datetime.now(UTC).isoformat(timespec="seconds"),
         first_sample=first_sample,
     )

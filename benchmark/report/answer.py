@@ -1,4 +1,4 @@
-"""The sentence that the report of a single result begins with. compare/render/answer.py has that of two results."""
+"""The sentence that the report of a single result begins with. For two results, see compare/render/answer.py."""
 
 from __future__ import annotations
 

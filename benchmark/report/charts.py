@@ -11,9 +11,9 @@ import numpy as np
 from ..results.result import Metric, Result
 
 BINS = 24
-STEPS = 4  # of an axis
-ROUND = 1, 2, 2.5, 5, 10, 20
-EDGE = 1e-9  # a share that rounding errors stay below
+AXIS_STEPS = 4
+ROUND_STEPS = 1, 2, 2.5, 5, 10, 20
+TOLERANCE = 1e-9  # relative, for rounding errors
 
 
 @dataclass(frozen=True)
@@ -50,14 +50,14 @@ class Chart:
 
 
 def axis(low: float, high: float) -> Axis:
-    """An axis with about STEPS round steps around a range. If the range is a single value, but for rounding errors, it
-    starts at zero."""
-    if math.isclose(low, high, rel_tol=EDGE):
+    """An axis with about AXIS_STEPS round steps around a range. If the range is a single value up to rounding errors,
+    the axis starts at zero."""
+    if math.isclose(low, high, rel_tol=TOLERANCE):
         low, high = min(low, 0), max(high, 0) or float(low == 0)
-    least = (high - low) / STEPS
-    power = 10.0 ** math.floor(math.log10(least))
-    step = next(size * power for size in ROUND if size * power >= least * (1 - EDGE))
-    first, last = math.floor(low / step + EDGE), math.ceil(high / step - EDGE)
+    min_step = (high - low) / AXIS_STEPS
+    power = 10.0 ** math.floor(math.log10(min_step))
+    step = next(size * power for size in ROUND_STEPS if size * power >= min_step * (1 - TOLERANCE))
+    first, last = math.floor(low / step + TOLERANCE), math.ceil(high / step - TOLERANCE)
     ticks = tuple(float(f"{i * step:.12g}") for i in range(first, last + 1))
     return Axis(ticks[0], ticks[-1], ticks)
 
@@ -66,14 +66,17 @@ def bars(results: Mapping[str, Result], names: Sequence[str]) -> list[Chart]:
     """A chart for each metric, whose bars start at zero. `results` are by label."""
     charts = []
     for name in names:
-        rows = [ChartRow(label, metric) for label, r in results.items() if (metric := r.metric(name))]
+        rows = []
+        for label, result in results.items():
+            if metric := result.metric(name):
+                rows.append(ChartRow(label, metric))
         intervals = [row.metric.interval for row in rows if row.metric.interval]
         ends = [row.metric.value for row in rows] + [end for i in intervals for end in (i.low, i.high)]
         charts.append(Chart(name, axis(min(0, *ends), max(0, *ends)), rows))
     return charts
 
 
-def spreads(
+def histograms(
     results: Mapping[str, Result], values: Mapping[str, Mapping[str, Mapping[str, float]]], names: Sequence[str]
 ) -> list[Chart]:
     """A chart of the distribution of each metric that has values by prompt. `values` are by label, metric and prompt
@@ -83,8 +86,8 @@ def spreads(
         by_label = {label: list(values[label][name].values()) for label in results if values[label].get(name)}
         if not by_label:
             continue
-        every = [v for group in by_label.values() for v in group]
-        scale = axis(min(every), max(every))
+        all_values = [v for group in by_label.values() for v in group]
+        scale = axis(min(all_values), max(all_values))
         edges = np.linspace(scale.low, scale.high, BINS + 1)
         rows = []
         for label, group in by_label.items():

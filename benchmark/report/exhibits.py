@@ -1,6 +1,6 @@
 """Samples as a page shows them: an image, or frames of a clip in a strip, with their motion as colour.
 
-The pictures of a clip are kept in the cache, so that a later page on the same file neither reads nor draws it again.
+The pictures of a clip are cached, so a later page on the same file does not decode or render it again.
 """
 
 from __future__ import annotations
@@ -66,8 +66,8 @@ class Shown:
 
 @dataclass(frozen=True)
 class PageMedia:
-    """How a page gets its media: linked, if they are large and it stays in its `folder`; else embedded, as `small`
-    copies if they are large."""
+    """How a page gets its media. With a `folder`, the page stays in that folder and links to the files. Otherwise the
+    files are embedded, as downscaled copies if `small` is set."""
 
     folder: Path | None = None
     small: bool = False
@@ -77,16 +77,18 @@ class PageMedia:
         try:
             path = path_inside(home, row["file"])
             link = relative_url(path, self.folder) if self.folder else ""
-            drawn = cached_pictures(path)
-            if drawn is None:
-                seen = glimpse(path)
-                if seen.length == 1:
-                    picture = picture_uri(seen.first) if self.folder or self.small else image_uri(path)
-                    return Shown(row["seed"], seen.width, seen.height, picture, link=link, read=row.get("read", ""))
-                drawn = render_media(seen)
-                with contextlib.suppress(UserError, OSError):  # without its folder, pages go on
-                    write_cached(_cache_file(path), json.dumps(asdict(drawn)))
-            return replace(drawn, seed=row["seed"], clip=self._clip(path), link=link)
+            pictures = cached_pictures(path)
+            if pictures is None:
+                preview = glimpse(path)
+                if preview.length == 1:
+                    picture = picture_uri(preview.first) if self.folder or self.small else image_uri(path)
+                    return Shown(
+                        row["seed"], preview.width, preview.height, picture, link=link, read=row.get("read", "")
+                    )
+                pictures = render_media(preview)
+                with contextlib.suppress(UserError, OSError):  # the page does not need the cache
+                    write_cached(_cache_file(path), json.dumps(asdict(pictures)))
+            return replace(pictures, seed=row["seed"], clip=self._clip(path), link=link)
         except (UserError, ValueError, cv2.error) as error:
             return Shown(row["seed"], problem=str(error).replace(f"{home}{os.sep}", ""))
 
@@ -149,17 +151,17 @@ def image_uri(path: Path) -> str:
     return data_uri(cv2.imencode(".png", image[..., ::-1])[1].tobytes(), "image/png")
 
 
-def render_media(seen: Glimpse) -> Shown:
+def render_media(preview: Glimpse) -> Shown:
     """The pictures of a clip: its first frame, frames in a strip, and below each the flow to the next as colour."""
     estimator = Dis()
-    flows = [flow_colour(next(iter(estimator.pairs(step))).flow) for step in seen.steps]
-    strip, flow = picture_uri(side_by_side(list(seen.strip))), picture_uri(side_by_side(flows))
-    return Shown("", seen.width, seen.height, picture_uri(seen.first), strip=strip, flow=flow)
+    flows = [flow_colour(next(iter(estimator.pairs(step))).flow) for step in preview.steps]
+    strip, flow = picture_uri(side_by_side(list(preview.strip))), picture_uri(side_by_side(flows))
+    return Shown("", preview.width, preview.height, picture_uri(preview.first), strip=strip, flow=flow)
 
 
 def _cache_file(path: Path) -> Path:
-    """Where the pictures of a clip are kept: by its bytes, and by the code that draws them. Raises OSError if it cannot
-    be read."""
+    """The cache file of a clip's pictures. Its key covers the clip's bytes and the code that renders them. Raises
+    OSError if the clip cannot be read."""
     basis = [sha256(path), sha256(Path(__file__)), sha256(Path(glimpses.__file__)), Dis().provenance()]
     key = json_sha256(basis)
     return cache_folder("pictures") / key[:2] / f"{key}.json"
@@ -204,8 +206,8 @@ def side_by_side(images: list[np.ndarray]) -> np.ndarray:
 
 
 def picture_uri(image: np.ndarray) -> str:
-    """An image, uint8 (H, W, 3), as a data URL: a PNG if it is tiny, else a JPEG. WebP would be smaller, but encoding
-    it took most of a page's time."""
+    """An image, uint8 (H, W, 3), as a data URL: a PNG if it is tiny, else a JPEG. WebP would be smaller, but is much
+    slower to encode."""
     pixels = cv2.cvtColor(image, cv2.COLOR_RGB2BGR)
     if len(image) < SMALL:
         return data_uri(cv2.imencode(".png", pixels)[1].tobytes(), "image/png")

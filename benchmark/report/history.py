@@ -1,5 +1,8 @@
-"""Results of one suite over time, by the step of a checkpoint or by the date -> a page and a picture: a curve for each
-metric, with accepted baselines marked. A baseline also knows those that it replaced."""
+"""Results of one suite over time, as a page and a plot with a curve for each metric.
+
+Results are ordered by their checkpoint's step or by date, and accepted baselines are marked. A baseline also records
+the baselines that it replaced, so these appear too.
+"""
 
 from __future__ import annotations
 
@@ -25,11 +28,11 @@ from .charts import Axis, axis
 from .results_page import PromptGroup, gallery
 
 STEP = re.compile(r"\d+(?=\D*$)")  # the last number of a name
-ON_ONE_CURVE = "size", "frames", "fps"  # details on which two values of a metric have to agree
-SAME_PROMPTS = 0.9  # of the larger result's: another tool's files may lack some
-SHOWN = 8  # results whose samples a page shows
-HEIGHT, EDGE = 150, 8  # of a curve, in pixels, and the space above and below it
-GOOD, LINE = "#1a7f37", "#2f6feb"
+CURVE_DETAILS = "size", "frames", "fps"  # details on which two values of a metric have to agree
+MIN_PROMPT_SHARE = 0.9  # of the larger result's prompts, for one curve; another tool's files may lack some
+MAX_SHOWN_RESULTS = 8  # results whose samples a page shows
+HEIGHT, PADDING = 150, 8  # of a curve, in pixels, and the space above and below it
+ACCEPTED_COLOUR, LINE_COLOUR = "#1a7f37", "#2f6feb"
 
 
 @dataclass(frozen=True)
@@ -52,15 +55,18 @@ class Point:
         """Whether two values of a metric lie on one curve. Another estimator, frame size or set of prompts begins a new
         one."""
         old, new = before.metrics[metric], self.metrics[metric]
-        same = (old.details.get(key) == new.details.get(key) for key in ON_ONE_CURVE)
-        fewer, more = sorted(metric.n + metric.missing for metric in (old, new))
-        return old.estimator == new.estimator and all(same) and fewer >= SAME_PROMPTS * more
+        same = (old.details.get(key) == new.details.get(key) for key in CURVE_DETAILS)
+        smaller_count, larger_count = sorted(metric.n + metric.missing for metric in (old, new))
+        return old.estimator == new.estimator and all(same) and smaller_count >= MIN_PROMPT_SHARE * larger_count
 
 
 def summary(replaced: Result) -> list[dict[str, Any]]:
-    """What a baseline keeps of the metrics of the one before."""
-    used = [{key: m.details[key] for key in ON_ONE_CURVE if key in m.details} for m in replaced.metrics]
-    return [asdict(replace(metric, details=details)) for metric, details in zip(replaced.metrics, used, strict=True)]
+    """The metrics of a replaced baseline, as its successor's history stores them."""
+    rows = []
+    for metric in replaced.metrics:
+        details = {key: metric.details[key] for key in CURVE_DETAILS if key in metric.details}
+        rows.append(asdict(replace(metric, details=details)))
+    return rows
 
 
 def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
@@ -68,25 +74,26 @@ def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
 
     Raises UserError if there is no result, and for one that is damaged.
     """
-    found: dict[str, dict[tuple[str, str], Point]] = {}
+    by_suite: dict[str, dict[tuple[str, str], Point]] = {}
     for path in paths:
-        if not (files := saved_in(path)):
+        files = saved_in(path)
+        if not files:
             raise UserError(f"{path}: there is no result.json; pdmd bench and pdmd compare write them")
         for file in files:
             loaded = result.load(file)
             for point in _points(loaded, file):
-                known = found.setdefault(loaded.suite, {})
+                known = by_suite.setdefault(loaded.suite, {})
                 key = point.model, point.created
                 known[key] = _merged(known[key], point) if key in known else point
-    return {suite: in_order([*points.values()]) for suite, points in found.items()}
+    return {suite: in_order([*points.values()]) for suite, points in by_suite.items()}
 
 
-def _merged(*same: Point) -> Point:
-    """One point of two for the same result, whatever their order: that of the result itself, which has its samples
-    beside it, with the mark and the reason of the baseline."""
-    baseline = next((point for point in same if point.accepted), same[0])
-    itself = min(same, key=lambda point: (point.path is None, point.accepted))
-    return replace(itself, accepted=baseline.accepted, reason=baseline.reason)
+def _merged(*duplicates: Point) -> Point:
+    """Merge two points of the same result, in either order. The merged point has the path of the original result, where
+    the samples are, and the mark and reason of the baseline."""
+    baseline = next((point for point in duplicates if point.accepted), duplicates[0])
+    original = min(duplicates, key=lambda point: (point.path is None, point.accepted))
+    return replace(original, accepted=baseline.accepted, reason=baseline.reason)
 
 
 def _points(loaded: Result, file: Path) -> Iterator[Point]:
@@ -120,7 +127,7 @@ def in_order(points: Sequence[Point]) -> list[Point]:
 
 @dataclass(frozen=True)
 class Dot:
-    """A value on a curve. `number` is the result's, from 0. `joined`: a line leads to it from the dot before."""
+    """A value on a curve. `number` is the result's, from 0. If `joined`, a line connects it to the previous dot."""
 
     point: Point
     number: int
@@ -129,7 +136,7 @@ class Dot:
 
     @property
     def ends(self) -> tuple[float, float]:
-        """Of the value's interval."""
+        """The ends of the value's interval."""
         interval = self.metric.interval
         return (interval.low, interval.high) if interval else (self.metric.value, self.metric.value)
 
@@ -148,13 +155,13 @@ class Curve:
 
     def height(self, value: float) -> float:
         """Where a value stands on the page, in pixels from the top."""
-        return round(EDGE + (HEIGHT - 2 * EDGE) * (1 - self.axis.at(value) / 100), 2)
+        return round(PADDING + (HEIGHT - 2 * PADDING) * (1 - self.axis.at(value) / 100), 2)
 
 
 def curves(points: Sequence[Point]) -> list[Curve]:
     """A curve for each metric that any of the points has; fidelity first."""
     names = dict.fromkeys(name for point in points for name in point.metrics)
-    drawn = []
+    all_curves = []
     for name in sorted(names, key=lambda name: name != "fidelity"):
         dots: list[Dot] = []
         for number, point in enumerate(points):
@@ -162,8 +169,8 @@ def curves(points: Sequence[Point]) -> list[Curve]:
                 joined = bool(dots) and point.continues(dots[-1].point, name)
                 dots.append(Dot(point, number, point.metrics[name], joined))
         ends = [end for dot in dots for end in dot.ends]
-        drawn.append(Curve(name, axis(min(ends), max(ends)), dots))
-    return drawn
+        all_curves.append(Curve(name, axis(min(ends), max(ends)), dots))
+    return all_curves
 
 
 def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None = None) -> list[Path]:
@@ -192,23 +199,28 @@ def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None
 def samples(points: Sequence[Point], folder: Path, prompt: str | None) -> dict[str, Any] | None:
     """What the template needs to show a prompt's samples through time; None if they are not on this machine."""
     saved = [(point, read_saved(point.path)) for point in points if point.path]
-    with_media = [(point, s) for point, s in saved if s.items and (s.home / s.items[0]["file"]).exists()]
-    picked = {f"{p.model}, {p.created[:19].replace('T', ' ')}": s for p, s in evenly(with_media, SHOWN)}
+    with_media = [
+        (point, entry) for point, entry in saved if entry.items and (entry.home / entry.items[0]["file"]).exists()
+    ]
+    picked = {
+        f"{point.model}, {point.created[:19].replace('T', ' ')}": entry
+        for point, entry in evenly(with_media, MAX_SHOWN_RESULTS)
+    }
     if not picked:
         return None
     names = [metric.name for metric in next(iter(picked.values())).result.metrics]
-    by_label = {
-        label: {name: values(s, name).means for name in names if s.result.metric(name)} for label, s in picked.items()
-    }
-    shared = set.intersection(*({*s.first("id")} for s in picked.values()))
+    by_label = {}
+    for label, entry in picked.items():
+        by_label[label] = {name: values(entry, name).means for name in names if entry.result.metric(name)}
+    shared = set.intersection(*({*entry.first("id")} for entry in picked.values()))
     key = prompt or max(sorted(shared), key=lambda key: _range(by_label, names, key), default=None)
-    if key is None or not any(key in s.first("id") for s in picked.values()):
+    if key is None or not any(key in entry.first("id") for entry in picked.values()):
         return None
     return gallery(picked, by_label, folder, [PromptGroup("Samples", [key])])
 
 
 def _range(by_label: Mapping[str, Mapping[str, Mapping[str, float]]], names: Sequence[str], key: str) -> float:
-    """How far the first metric that knows a prompt moved there."""
+    """The range over time of a prompt's value, by the first metric that has a value for the prompt."""
     for name in names:
         numbers = [metrics[name][key] for metrics in by_label.values() if key in metrics.get(name, {})]
         if numbers:
@@ -217,25 +229,29 @@ def _range(by_label: Mapping[str, Mapping[str, Mapping[str, float]]], names: Seq
 
 
 def plot(points: Mapping[str, Sequence[Point]], path: Path) -> None:
-    """The curves of each suite as one picture."""
+    """Plot the curves of all suites into one image file."""
     from matplotlib.figure import Figure
 
-    charts = [(suite, curve) for suite, of_suite in points.items() for curve in curves(of_suite)]
+    charts = [(suite, curve) for suite, suite_points in points.items() for curve in curves(suite_points)]
     columns = min(2, len(charts))
     rows = -(-len(charts) // columns)
-    drawn = Figure(figsize=(5.2 * columns, 2.3 * rows), dpi=120, layout="constrained")
-    axes = drawn.subplots(rows, columns, squeeze=False).ravel()
+    figure = Figure(figsize=(5.2 * columns, 2.3 * rows), dpi=120, layout="constrained")
+    axes = figure.subplots(rows, columns, squeeze=False).ravel()
     for ax in axes[len(charts) :]:
         ax.set_axis_off()
     for ax, (suite, curve) in zip(axes, charts, strict=False):
         before = curve.dots[0]
         for dot in curve.dots:
             if dot.joined:
-                values_of_both = [before.metric.value, dot.metric.value]
-                ax.plot([before.number, dot.number], values_of_both, color=LINE, lw=1.5)
+                segment = [before.metric.value, dot.metric.value]
+                ax.plot([before.number, dot.number], segment, color=LINE_COLOUR, lw=1.5)
             before = dot
-            ax.plot([dot.number, dot.number], dot.ends, color=LINE, lw=1)
-            marker = {"marker": "D", "color": GOOD} if dot.point.accepted else {"marker": "o", "color": LINE}
+            ax.plot([dot.number, dot.number], dot.ends, color=LINE_COLOUR, lw=1)
+            marker = (
+                {"marker": "D", "color": ACCEPTED_COLOUR}
+                if dot.point.accepted
+                else {"marker": "o", "color": LINE_COLOUR}
+            )
             ax.plot(dot.number, dot.metric.value, ls="", ms=5, zorder=3, **marker)
         ends = {0: points[suite][0].day, len(points[suite]) - 1: points[suite][-1].day}
         ax.set_xticks([*ends], [visible(day) for day in ends.values()], fontsize=8)
@@ -243,4 +259,4 @@ def plot(points: Mapping[str, Sequence[Point]], path: Path) -> None:
         ax.set_title(f"{suite}: {title(curve.name)}" if len(points) > 1 else title(curve.name), fontsize=10, loc="left")
         ax.tick_params(axis="y", labelsize=8)
         ax.spines[["top", "right"]].set_visible(False)
-    drawn.savefig(path)
+    figure.savefig(path)

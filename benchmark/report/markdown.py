@@ -1,4 +1,4 @@
-"""Results -> report.md: of one result, or of several on the same prompts."""
+"""report.md, of one result or of several results on the same prompts."""
 
 from __future__ import annotations
 
@@ -20,17 +20,16 @@ from .paper import not_run
 
 #: What a reader has to know about a suite's numbers.
 NOTES = {
-    "diversity": "Noise and artefacts also raise diversity, so always read it beside "
-    "fidelity or prompt_match. "
+    "diversity": "Noise and artefacts also raise diversity, so always read it together with fidelity or prompt_match. "
     "Each prompt counts once, with all its seeds.",
     "camera": "An object that fills much of the frame can be taken for a move of the camera, so look at the clips too.",
     "text": "Each prompt counts once, with all its seeds. The network that reads the images errs in a few words.",
-    "motion": "Noise and artefacts also count as motion, so always read it beside steadiness, and fidelity or "
-    "prompt_match.",
+    "motion": "Noise and artefacts also count as motion, so always read it together with steadiness, and with fidelity "
+    "or prompt_match.",
 }
 
-#: Before what GitHub turns into a link, and into a notification: @name, mail, www. and other addresses, issues.
-LIVE = re.compile(r"@(?=\S)|www(?=\.)|:(?=//)|#(?=\d)|GH-(?=\d)", re.IGNORECASE)
+#: The start of anything that GitHub turns into a link or a notification: @name, mail and web addresses, issues.
+AUTOLINK = re.compile(r"@(?=\S)|www(?=\.)|:(?=//)|#(?=\d)|GH-(?=\d)", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -43,10 +42,10 @@ class DifferenceInWords:
 
 
 def escape(text: str) -> str:
-    """Any text for one line of Markdown, also in a table: without effect as markup, HTML, mathematics or link, and
-    without a message to the people or issues that it seems to name."""
+    """Escape any text for one line of Markdown, also in a table. It has no effect as markup, HTML, mathematics or a
+    link, and does not notify the people or issues that it seems to name."""
     text = re.sub(r"([\\`*_{}\[\]#!|<>&~$])", r"\\\1", visible(" ".join(text.split())))
-    return LIVE.sub(r"\g<0><!-- -->", text)
+    return AUTOLINK.sub(r"\g<0><!-- -->", text)
 
 
 def code(text: str) -> str:
@@ -71,14 +70,11 @@ def table(results: Sequence[Result], labels: Sequence[str] = ()) -> str:
     units = {m.name: m.unit for result in results for m in result.metrics}
     names = sorted(units, key=lambda name: name != "fidelity")
     head = ["model", "n", *(escape(f"{name} ({units[name]})") for name in names)]
-    rows = [
-        [
-            escape(label),
-            f"{min((m.n for m in r.metrics), default=0)} of {r.expected}",
-            *(number(r.metric(n)) for n in names),
-        ]
-        for label, r in zip(labels or [r.model for r in results], results, strict=True)
-    ]
+    rows = []
+    for label, result in zip(labels or [result.model for result in results], results, strict=True):
+        measured = min((metric.n for metric in result.metrics), default=0)
+        cells = [number(result.metric(name)) for name in names]
+        rows.append([escape(label), f"{measured} of {result.expected}", *cells])
     return grid(head, rows)
 
 
@@ -88,12 +84,12 @@ def grid(head: Sequence[object], rows: Iterable[Sequence[object]]) -> str:
 
 
 def markdown(result: Result, picture: Sequence[str], folder: Path) -> str:
-    """The report of one result. `picture` has the lines that show one."""
+    """The report of one result. `picture` has the lines of Markdown that show its picture."""
     flags = [escape(quirk) for metric in result.metrics for quirk in metric.details.get("quirks", [])]
     lines = [f"# {escape(result.suite)}: {escape(result.model)}", "", f"**{escape(summary(result))}**", ""]
     lines += [table([result]), "", *_below_table([result])]
     lines += [f"> {flag}" for flag in flags] + [""] * bool(flags)
-    lines += [*picture, "## The metrics", "", *map(about, result.metrics)]
+    lines += [*picture, "## The metrics", "", *map(metric_details, result.metrics)]
     if result.missing:
         rows = [(escape(m.metric), escape(m.reason), code(m.command).replace("|", "\\|")) for m in result.missing]
         lines += ["", "## Not measured", "", grid(("metric", "reason", "command that measures it"), rows)]
@@ -115,7 +111,7 @@ def _below_table(results: Sequence[Result]) -> list[str]:
     return lines + speeds + [""] * bool(speeds)
 
 
-def about(metric: Metric) -> str:
+def metric_details(metric: Metric) -> str:
     """What a reader may want to know about one metric, as a list item."""
     interval = metric.interval.method if metric.interval else "none, too few samples"
     details = [

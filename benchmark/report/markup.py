@@ -1,4 +1,4 @@
-"""HTML pages: templates that escape all text, and a policy that lets nothing in from outside."""
+"""HTML pages: templates that escape all text, and a content security policy that blocks everything from outside."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from . import charts
 
 
 def isolated(value: object) -> Markup:
-    """Someone else's text for a page: escaped, with control characters shown, and without effect on the direction of
+    """Untrusted text for a page: escaped, with control characters shown, and without effect on the direction of
     the text around it."""
     return Markup("<bdi>{}</bdi>").format(escape(visible(value)))
 

@@ -55,7 +55,8 @@ PAPER: dict[str, tuple[PaperRow, ...]] = {
         ("Wan2.2 image to video", PHASED, 9.84, 0.8364),
     ),
 }
-#: What is the same as in the paper, and what is not.
+#: What is the same as in the paper, and what is not. The prompts always differ, so no result is comparable with the
+#: paper's rows.
 PAPER_NOTES = {
     "diversity": "The metrics and the numbers of prompts and seeds are the paper's. The prompts are pdmd's own, and "
     "they change the values, so compare a student with its teacher and not with the paper's rows.",
@@ -80,8 +81,8 @@ def paper_rows(result: Result) -> tuple[PaperRow, ...]:
 
 
 def not_run(result: Result) -> str:
-    """Which of the paper's metrics did not run for lack of weights, what stands in for them, and how to get them. Empty
-    if all of the suite's ran."""
+    """Which of the paper's metrics did not run for lack of weights, what stands in for them, and how to get the
+    weights. Empty if all of them ran, as far as the suite has them."""
     reasons = {missing.metric: missing.reason for missing in result.missing}
     lacking = []
     for name in STAND_INS:
@@ -95,7 +96,8 @@ def not_run(result: Result) -> str:
     stand_ins = dict.fromkeys(filter(None, (_stand_in(result, name) for name in lacking)))
     if stand_ins:
         sentence += f"; {' and '.join(stand_ins)} stand{'s' * (len(stand_ins) == 1)} in"
-    if by_raft and " --flow" in str(result.provenance.get("command")):
+    chose_dis = " --flow" in str(result.provenance.get("command"))  # a result records this option nowhere else
+    if by_raft and chose_dis:
         return f"{sentence}. Leave out --flow, and add --fetch."
     add = "Add" if can_run() else "Install torch, and add"
     return f"{sentence}. {add} --fetch to download {' and '.join(map(with_size, networks))}."

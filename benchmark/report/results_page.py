@@ -1,4 +1,4 @@
-"""Results -> report.html: of one result, or of several on the same prompts."""
+"""report.html, of one result or of several results on the same prompts."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ from .markdown import DifferenceInWords, facts, next_command, note
 from .paper import CITATION, PAPER_NOTES, not_run, paper_rows
 from .visible_artefacts import artefact_lines, rows_with_artefacts
 
-PICKED = 4  # clips under each heading
-PROMPTS = 42  # whose images a page shows
-SEEDS = 16  # images of one prompt
+CLIPS_PER_HEADING = 4  # clips under each heading
+MAX_PROMPTS = 42  # whose images a page shows
+MAX_SEEDS = 16  # images of one prompt
 
 #: Means by label of the result, metric and prompt id.
 Means = Mapping[str, Mapping[str, Mapping[str, float]]]
@@ -59,15 +59,17 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Se
     suite, paper = first.suite, paper_rows(first)
     metrics = [metric for result in results.values() for metric in result.metrics]
     names = sorted(dict.fromkeys(metric.name for metric in metrics), key=lambda name: name != "fidelity")
-    read = {label: {name: values(entry, name) for name in names} for label, entry in saved.items()}
-    by_label = {label: {name: v.means for name, v in by_name.items()} for label, by_name in read.items()}
-    averaged = {label: {name: v.averaged for name, v in by_name.items()} for label, by_name in read.items()}
+    by_label, averaged = {}, {}
+    for label, entry in saved.items():
+        by_metric = {name: values(entry, name) for name in names}
+        by_label[label] = {name: by_metric[name].means for name in names}
+        averaged[label] = {name: by_metric[name].averaged for name in names}
     texts = {key: text for entry in saved.values() for key, text in entry.first("prompt").items()}
-    faults: dict[str, list[str]] = {fault.says: [] for fault in ARTEFACTS.values()}
+    artefacts: dict[str, list[str]] = {artefact.says: [] for artefact in ARTEFACTS.values()}
     for entry in saved.values():
-        for fault, rows in rows_with_artefacts(entry).items():
-            faults[fault] += [row["id"] for row in rows]
-    groups = by_diversity(by_label, texts) if still(saved) else by_motion(by_label, texts, faults)
+        for artefact, rows in rows_with_artefacts(entry).items():
+            artefacts[artefact] += [row["id"] for row in rows]
+    groups = by_diversity(by_label, texts) if still(saved) else by_motion(by_label, texts, artefacts)
     published = list(paper[0].values) if paper else []  # all rows of a suite have the same metrics
     return markup.render(
         "report/results.html.j2",
@@ -77,7 +79,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Se
         summary=summary(first),
         not_run=not_run(first),
         blank_note=blank_note,
-        faults={label: lines for label, entry in saved.items() if (lines := artefact_lines(entry))},
+        artefacts={label: artefact_lines(entry) for label, entry in saved.items()},
         next=next_command([*results.values()], [entry.path.parent for entry in saved.values()], folder),
         results=results,
         names=names,
@@ -89,7 +91,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Se
         paper_note=PAPER_NOTES.get(suite.split("-")[0], ""),
         note=note(suite),
         bars=charts.bars(results, names),
-        spreads=charts.spreads(results, averaged, names),
+        histograms=charts.histograms(results, averaged, names),
         values=by_label,
         texts=texts,
         facts=facts,
@@ -105,11 +107,12 @@ def still(saved: Mapping[str, SavedResult]) -> bool:
 def gallery(
     saved: Mapping[str, SavedResult], by_label: Means, folder: Path | None, groups: Sequence[PromptGroup]
 ) -> dict[str, Any]:
-    """What a template needs to show these groups of prompts on a page in `folder`; None: a page to send to others."""
+    """What a template needs to show these groups of prompts on a page in `folder`. Without a folder, the page is
+    self-contained."""
     keys = dict.fromkeys(key for group in groups for key in group.ids)
     homes = {label: entry.home for label, entry in saved.items()}
     samples = {(label, key): entry.by_prompt.get(key, []) for label, entry in saved.items() for key in keys}
-    files = [(homes[label], row["file"]) for (label, _), rows in samples.items() for row in rows[:SEEDS]]
+    files = [(homes[label], row["file"]) for (label, _), rows in samples.items() for row in rows[:MAX_SEEDS]]
     media = page_media(folder, files)
 
     def exhibit(label: str, key: str) -> dict[str, Any]:
@@ -117,8 +120,8 @@ def gallery(
         rows = samples[label, key]
         metrics = [metric for metric in saved[label].result.metrics if key in by_label[label].get(metric.name, {})]
         numbers = [(title(m.name), answer(by_label[label][m.name][key], m.unit)) for m in metrics]
-        shown = [media.show(homes[label], row) for row in rows[:SEEDS]]
-        return {"label": label, "facts": numbers, "shown": shown, "hidden": len(rows[SEEDS:])}
+        shown = [media.show(homes[label], row) for row in rows[:MAX_SEEDS]]
+        return {"label": label, "facts": numbers, "shown": shown, "hidden": len(rows[MAX_SEEDS:])}
 
     def block(key: str) -> dict[str, Any]:
         text = next((samples[label, key][0]["prompt"] for label in saved if samples[label, key]), "")
@@ -135,48 +138,51 @@ def gallery(
 
 
 def by_diversity(by_label: Means, texts: Mapping[str, str]) -> list[PromptGroup]:
-    """Prompts from worst to best, by the first metric that sorts them; at most PROMPTS, evenly spaced."""
-    by = next((name for name, row in METRICS.items() if row.ends and mean_over_models(by_label, name)), None)
-    if by is None:
-        return [PromptGroup("The images of each prompt", list(texts)[:PROMPTS])]
-    scores = mean_over_models(by_label, by)
-    sign = 1 if spec(by).direction == "higher" else -1
+    """Prompts from worst to best, by the first metric that sorts them; at most MAX_PROMPTS, evenly spaced."""
+    sort_metric = next((name for name, row in METRICS.items() if row.ends and mean_over_models(by_label, name)), None)
+    if sort_metric is None:
+        return [PromptGroup("The images of each prompt", list(texts)[:MAX_PROMPTS])]
+    scores = mean_over_models(by_label, sort_metric)
+    sign = 1 if spec(sort_metric).direction == "higher" else -1
     ranked = sorted(scores, key=lambda key: sign * scores[key])
     ranked += [key for key in texts if key not in scores]
     mean = "the mean over models of " if len(by_label) > 1 else ""
-    first, last = spec(by).ends
-    return [PromptGroup(f"From {first} to {last}, by {mean}{title(by)}", evenly(ranked, PROMPTS))]
+    first, last = spec(sort_metric).ends
+    return [PromptGroup(f"From {first} to {last}, by {mean}{title(sort_metric)}", evenly(ranked, MAX_PROMPTS))]
 
 
-def by_motion(by_label: Means, texts: Mapping[str, str], faults: Mapping[str, Sequence[str]]) -> list[PromptGroup]:
-    """The most telling clips, each once: those with plain `faults`, by what is wrong; the greatest difference between
-    models, the worst by each guard, most and least motion, typical ones."""
+def by_motion(by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str, Sequence[str]]) -> list[PromptGroup]:
+    """The most informative clips, each once: those with visible `artefacts`, those on which the models differ most, the
+    worst by each guard metric, those with the most and the least motion, and typical clips."""
     flows = [name for name in next(iter(by_label.values())) if name.startswith("optical_flow")]
-    by = next((name for name in flows if mean_over_models(by_label, name)), None)
-    flow = mean_over_models(by_label, by) if by else {}
-    faulty = {key for keys in faults.values() for key in keys}
-    ranked = sorted((key for key in flow if key not in faulty), key=lambda key: -flow[key])
-    wanted = [(f"Clips that {fault}", keys) for fault, keys in faults.items()]
-    if by and len(by_label) > 1:
-        gap = {key: np.ptp([values[by][key] for values in by_label.values()]) for key in flow}
-        wanted.append(("Where the models differ most", sorted(flow, key=lambda key: -gap[key])))
+    flow_metric = next((name for name in flows if mean_over_models(by_label, name)), None)
+    flow = mean_over_models(by_label, flow_metric) if flow_metric else {}
+    with_artefacts = {key for keys in artefacts.values() for key in keys}
+    ranked = sorted((key for key in flow if key not in with_artefacts), key=lambda key: -flow[key])
+    candidates = [(f"Clips that {artefact}", keys) for artefact, keys in artefacts.items()]
+    if flow_metric and len(by_label) > 1:
+        gap = {}
+        for key in flow:
+            gap[key] = np.ptp([means[flow_metric][key] for means in by_label.values()])
+        candidates.append(("Where the models differ most", sorted(flow, key=lambda key: -gap[key])))
     for name in next(iter(by_label.values())):
         reason = spec(name).when_low
-        if reason and (scores := mean_over_models(by_label, name)):
-            wanted.append((f"Lowest {title(name)}: {reason}", sorted(scores, key=scores.__getitem__)))
-    wanted += [("Most motion", ranked), ("Least motion", ranked[::-1])]
-    groups = each_once(wanted, PICKED)
+        scores = mean_over_models(by_label, name) if reason else {}
+        if scores:
+            candidates.append((f"Lowest {title(name)}: {reason}", sorted(scores, key=scores.__getitem__)))
+    candidates += [("Most motion", ranked), ("Least motion", ranked[::-1])]
+    groups = each_once(candidates, CLIPS_PER_HEADING)
     seen = {key for group in groups for key in group.ids}
     middle = ranked[len(ranked) // 4 : -(len(ranked) // 4) or None] or list(texts)
-    typical = evenly([key for key in evenly(middle, 3 * PICKED) if key not in seen], PICKED)
+    typical = evenly([key for key in evenly(middle, 3 * CLIPS_PER_HEADING) if key not in seen], CLIPS_PER_HEADING)
     return groups + ([PromptGroup("Typical", typical)] if typical else [])
 
 
-def each_once(wanted: Iterable[tuple[str, Sequence[str]]], most: int) -> list[PromptGroup]:
-    """Under each heading the first prompts that no earlier one has, at most `most`."""
+def each_once(candidates: Iterable[tuple[str, Sequence[str]]], limit: int) -> list[PromptGroup]:
+    """A group for each heading, with its first `limit` prompts that no earlier group has."""
     groups, seen = [], set[str]()
-    for heading, keys in wanted:
-        picked = [key for key in keys if key not in seen][:most]
+    for heading, keys in candidates:
+        picked = [key for key in keys if key not in seen][:limit]
         seen.update(picked)
         groups += [PromptGroup(heading, picked)] if picked else []
     return groups
@@ -185,4 +191,8 @@ def each_once(wanted: Iterable[tuple[str, Sequence[str]]], most: int) -> list[Pr
 def mean_over_models(by_label: Means, name: str) -> dict[str, float]:
     """A metric's mean over models, for each prompt that has it from all of them."""
     models = [values.get(name, {}) for values in by_label.values()]
-    return {key: float(np.mean([m[key] for m in models])) for key in models[0] if all(key in m for m in models)}
+    means = {}
+    for key in models[0]:
+        if all(key in model for model in models):
+            means[key] = float(np.mean([model[key] for model in models]))
+    return means

@@ -18,22 +18,23 @@ from .answer import blank_note
 from .charts import figure
 from .visible_artefacts import artefact_lines
 
-NAMED = 3  # samples without a value
-ENDLESS = 1_000_000  # characters of a line that is not broken
+MAX_NAMED_SAMPLES = 3  # of those without a value
+UNWRAPPED_WIDTH = 1_000_000  # characters
 
 
 def log(line: str) -> None:
-    """Print a line of other people's words on standard error."""
+    """Print a line on standard error, with its control characters made visible."""
     print_for_people(Text(visible(line)), Console(stderr=True))
 
 
 def print_for_people(content: RenderableType, console: Console | None = None) -> None:
-    """Print for people. Only a terminal gets long lines broken: in a pipe or a file, `grep` finds whole ones."""
+    """Print with rich. Long lines are wrapped only in a terminal, so that `grep` finds whole lines in a pipe or a
+    file."""
     console = console or Console()
     if console.is_terminal:
         console.print(content)
         return
-    console.width = ENDLESS
+    console.width = UNWRAPPED_WIDTH
     with console.capture() as printed:
         console.print(content)
     for line in printed.get().splitlines():
@@ -70,17 +71,17 @@ def show(result: Result, path: Path) -> None:
 
 
 def left_out(result: Result, path: Path) -> Iterator[str]:
-    """The samples that lack a value, with the reason; a line each, and one that says where the others are. The table
-    counts the prompts that have none."""
+    """The samples that lack a value, with the reason; one line each for the first few, and a line that says where the
+    others are listed. The table counts the prompts without any sample."""
     reasons = {
         sample: next(iter(problems.values()))
         for sample, problems in result.problems.items()
         if problems and NOT_AVERAGED not in problems and sample != "prompts"
     }
-    for sample, reason in list(reasons.items())[:NAMED]:
+    for sample, reason in list(reasons.items())[:MAX_NAMED_SAMPLES]:
         named = sample.rpartition("-")[0] or sample
         yield f"left out: {reason}" if named in reason else f"left out: {sample}: {reason}"
-    if len(reasons) > NAMED:
-        yield f"and {len(reasons) - NAMED} more, which {path.with_name('report.md')} lists"
-    if odd := sum(NOT_AVERAGED in problems for problems in result.problems.values()):
-        yield f"{odd} of other sizes or frame rates are not in the means, but in {path.with_name('items.csv')}"
+    if len(reasons) > MAX_NAMED_SAMPLES:
+        yield f"and {len(reasons) - MAX_NAMED_SAMPLES} more, which {path.with_name('report.md')} lists"
+    if other_format := sum(NOT_AVERAGED in problems for problems in result.problems.values()):
+        yield f"{other_format} of other sizes or frame rates are not in the means, but in {path.with_name('items.csv')}"

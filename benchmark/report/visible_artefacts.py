@@ -1,4 +1,4 @@
-"""The faults that the samples of a single result show by themselves, without a base to compare with."""
+"""The visible artefacts that the samples of a single result show without a base to compare with."""
 
 from __future__ import annotations
 
@@ -10,21 +10,22 @@ from ..results.saved import SavedResult
 
 
 def rows_with_artefacts(saved: SavedResult) -> dict[str, list[Row]]:
-    """The samples that have each fault, by what people read about it. Faults that need a partner are left out."""
+    """The samples that have each artefact, by its description. Artefacts that need a partner are left out."""
     rows = [row for row in saved.items if row.get("look") and row["frames"] != "0"]
     if not rows:
         return {}
-    by_fault = {}
-    for name, has_fault in find_artefacts(Samples(rows, rows), student=False).items():
-        if has_fault.any() and not (ARTEFACTS[name].paired or ARTEFACTS[name].in_base):
-            by_fault[ARTEFACTS[name].says] = list(compress(rows, has_fault))
-    return by_fault
+    by_artefact = {}
+    for name, has_artefact in find_artefacts(Samples(rows, rows), student=False).items():
+        if has_artefact.any() and not (ARTEFACTS[name].paired or ARTEFACTS[name].in_base):
+            by_artefact[ARTEFACTS[name].says] = list(compress(rows, has_artefact))
+    return by_artefact
 
 
 def artefact_lines(saved: SavedResult) -> list[str]:
-    """A line for each fault, such as "2 of 20 clips stand still: cat.mp4, dog.mp4"."""
+    """A line for each artefact, such as "2 of 20 clips stand still: cat.mp4, dog.mp4"."""
     what = "clips" if any(row["frames"] not in ("0", "1") for row in saved.items) else "images"
-    return [
-        f"{len(rows)} of {len(saved.items)} {what} {fault}: {listed([row['file'] for row in rows])}"
-        for fault, rows in rows_with_artefacts(saved).items()
-    ]
+    lines = []
+    for artefact, rows in rows_with_artefacts(saved).items():
+        files = listed([row["file"] for row in rows])
+        lines.append(f"{len(rows)} of {len(saved.items)} {what} {artefact}: {files}")
+    return lines

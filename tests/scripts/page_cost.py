@@ -19,5 +19,7 @@ if __name__ == "__main__":
         comparing = sum(os.times()[:4]) - start
         start = time.process_time()
         html = page(comparison, None)
-        drawing = time.process_time() - start
-    print(f"comparison {comparing:.1f} s, page {drawing:.2f} s ({drawing / comparing:.0%}), {len(html) / 1e6:.1f} MB")
+        rendering = time.process_time() - start
+    print(
+        f"comparison {comparing:.1f} s, page {rendering:.2f} s ({rendering / comparing:.0%}), {len(html) / 1e6:.1f} MB"
+    )

@@ -20,10 +20,10 @@ def write_clips(folder: Path) -> None:
             write_video(folder / side / f"{name}.mp4", clip, 8)
 
 
-if __name__ == "__main__":
-    write_clips(Path(sys.argv[1]))
-
-
 def measured(paths: Sequence[Path], **settings: Any) -> list[Path]:
     """The results of folders of media, as the first two steps of a comparison make them."""
     return measure(pair(paths, **settings))
+
+
+if __name__ == "__main__":
+    write_clips(Path(sys.argv[1]))

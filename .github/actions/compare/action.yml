@@ -5,7 +5,7 @@ inputs:
     description: A folder of videos or images, or a result
     required: true
   student:
-    description: The same by the model that may have got worse
+    description: The same kind of folder or result for the model under test
     required: true
   options:
     description: More options of `pdmd compare`, such as `--gates gates.toml` or `--fail-if-undecided`
@@ -24,7 +24,7 @@ outputs:
     description: "`true` if the verdict is `passed`, else `false`"
     value: ${{ steps.report.outputs.passed }}
   summary:
-    description: The answer in a line
+    description: The verdict in one line
     value: ${{ steps.report.outputs.summary }}
 runs:
   using: composite
@@ -38,10 +38,10 @@ runs:
         NAME: ${{ inputs.name }}
       run: python3 "$GITHUB_ACTION_PATH/compare.py"
     - id: page
-      continue-on-error: true  # the answer counts more than its page
+      continue-on-error: true  # a failed upload must not hide the verdict
       uses: actions/upload-artifact@v7
       with:
-        name: ${{ inputs.name }}.html  # of an earlier attempt, which is overwritten
+        name: ${{ inputs.name }}.html  # overwrites the page of an earlier attempt
         path: ${{ steps.compare.outputs.page }}
         archive: false  # so a browser shows it
         overwrite: true

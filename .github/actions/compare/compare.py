@@ -1,5 +1,7 @@
-"""Run `pdmd compare`, and keep what it says in a folder for the page's upload and for report.py. Ends well even if a
-gate failed: report.py is the step that fails."""
+"""Run `pdmd compare` and save its output in a folder, for the upload step and for report.py.
+
+This step succeeds even if a gate failed; report.py is the step that fails the job.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +19,13 @@ def main() -> None:
     command = ["pdmd", "compare", os.environ["BASE"], os.environ["STUDENT"], *shlex.split(os.environ["OPTIONS"])]
     command += ["--markdown", str(folder / "comment.md"), "--json", str(folder / "compare.json"), "--html", str(page)]
     with (folder / "errors.txt").open("w", encoding="utf-8") as errors:
-        running = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, encoding="utf-8")
-        assert running.stderr
-        for line in running.stderr:
+        process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, encoding="utf-8")
+        assert process.stderr
+        for line in process.stderr:
             print(line, end="", file=sys.stderr, flush=True)
             errors.write(line)
     with Path(os.environ["GITHUB_OUTPUT"]).open("a", encoding="utf-8") as outputs:
-        outputs.write(f"folder={folder}\npage={page}\ncode={running.wait()}\n")
+        outputs.write(f"folder={folder}\npage={page}\ncode={process.wait()}\n")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
-"""Tell GitHub what `pdmd compare` found: outputs, annotations, the job's summary and one comment that is updated.
+"""Report the result of `pdmd compare` to GitHub: outputs, annotations, the job summary and a pull-request comment.
 
-Exits as `pdmd compare` did. It needs Python alone.
+Exits with the exit code of `pdmd compare`. It needs only the standard library.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-LONGEST = 60_000  # characters of a comment; GitHub takes 65,536
+MAX_COMMENT_LENGTH = 60_000  # characters of a comment; GitHub takes 65,536
 PER_PAGE = 100
 TIMEOUT = 30  # seconds
-PAUSES = 0, 2  # seconds before the first and the second try
-#: What GitHub's answer can fail with: an error, a broken connection, or a page in place of JSON.
-BROKEN = OSError, http.client.HTTPException, ValueError
+RETRY_DELAYS = 0, 2  # seconds before the first and the second try
+#: How a request can fail: an HTTP error, a broken connection, or a response that is not JSON.
+REQUEST_ERRORS = OSError, http.client.HTTPException, ValueError
 
 
 def main() -> int:
@@ -28,8 +28,8 @@ def main() -> int:
     if (folder / "compare.json").is_file():
         comparison = json.loads((folder / "compare.json").read_text("utf-8"))
         lines = comparison["summary"]
-        older = [line for line in lines[1:] if line.endswith(": FAILED")]  # version 0.2.0 does not list failures
-        failed = [titled(line, comparison.get("titles", {})) for line in comparison.get("failures", older)]
+        failed_lines = [line for line in lines[1:] if line.endswith(": FAILED")]  # version 0.2.0 does not list failures
+        failed = [titled(line, comparison.get("titles", {})) for line in comparison.get("failures", failed_lines)]
         text = (folder / "comment.md").read_text("utf-8")
     else:  # the two could not be compared
         errors = (folder / "errors.txt").read_text("utf-8").strip().splitlines()
@@ -56,69 +56,70 @@ def titled(failure: str, titles: dict[str, str]) -> str:
 
 
 def write(variable: str, text: str) -> None:
-    """Add text to the file that a variable of GitHub's names."""
+    """Append text to the file named by one of GitHub's environment variables."""
     with Path(os.environ[variable]).open("a", encoding="utf-8") as file:
         file.write(text)
 
 
-def escaped(text: str, others: str = "") -> str:
-    """Text for a workflow command, which ends at a line break; a property also at `others`."""
-    for sign in ("%", "\r", "\n", *others):
-        text = text.replace(sign, f"%{ord(sign):02X}")
+def escaped(text: str, delimiters: str = "") -> str:
+    """Escape text for a workflow command, which ends at a line break. A property also needs its `delimiters`
+    escaped."""
+    for character in ("%", "\r", "\n", *delimiters):
+        text = text.replace(character, f"%{ord(character):02X}")
     return text
 
 
 def shortened(text: str) -> str:
-    """The text as a comment may be: its folded parts go first."""
-    if len(text) <= LONGEST:
+    """The text, cut to the maximum length of a comment. The folded sections are dropped first."""
+    if len(text) <= MAX_COMMENT_LENGTH:
         return text
-    return text[: text.find("\n<details>")][:LONGEST] + "\n\nThe job's summary has the rest.\n"
+    return text[: text.find("\n<details>")][:MAX_COMMENT_LENGTH] + "\n\nThe job's summary has the rest.\n"
 
 
 def comment(text: str) -> None:
-    """Write the comment on the pull request, or update ours. Without it, the summary has the answer: whatever happens
-    here changes no exit code."""
+    """Post the comment on the pull request, or update our earlier comment. A failure here does not change the exit
+    code, since the job summary has the same text."""
     event = json.loads(Path(os.environ["GITHUB_EVENT_PATH"]).read_text("utf-8"))
     number = event.get("pull_request", {}).get("number")
     if not number:
         return
     issues = f"{os.environ['GITHUB_API_URL']}/repos/{os.environ['GITHUB_REPOSITORY']}/issues"
     problem = ""
-    for pause in PAUSES:
+    for pause in RETRY_DELAYS:
         time.sleep(pause)
         try:
-            if own := earlier(f"{issues}/{number}/comments", text.partition("\n")[0]):
-                ask("PATCH", f"{issues}/comments/{own}", {"body": text})
+            if comment_id := find_comment(f"{issues}/{number}/comments", text.partition("\n")[0]):
+                call_api("PATCH", f"{issues}/comments/{comment_id}", {"body": text})
             else:
-                ask("POST", f"{issues}/{number}/comments", {"body": text})
+                call_api("POST", f"{issues}/{number}/comments", {"body": text})
             return
-        except BROKEN as error:
+        except REQUEST_ERRORS as error:
             problem = escaped(str(error))
     advice = "The token needs `permissions: pull-requests: write`, which forks do not get"
     print(f"::notice::no comment on the pull request ({problem}); the job's summary has the answer. {advice}")
 
 
-def earlier(comments: str, first_line: str) -> int | None:
-    """The id of our comment, which begins with this line. A stranger may have written one like it."""
+def find_comment(url: str, first_line: str) -> int | None:
+    """The id of our earlier comment, which begins with `first_line`. Imitations by strangers are ignored."""
     for page in range(1, 100):
-        found = ask("GET", f"{comments}?per_page={PER_PAGE}&page={page}")
-        for row in found:
-            a_person = (row.get("user") or {}).get("type") == "User"  # the job's own token makes it a bot's
-            stranger = a_person and row.get("author_association") not in ("OWNER", "MEMBER", "COLLABORATOR")
+        comments = call_api("GET", f"{url}?per_page={PER_PAGE}&page={page}")
+        for row in comments:
+            is_person = (row.get("user") or {}).get("type") == "User"  # the job's own token makes it a bot's
+            stranger = is_person and row.get("author_association") not in ("OWNER", "MEMBER", "COLLABORATOR")
             if row["body"].startswith(first_line) and not stranger:
                 return int(row["id"])
-        if len(found) < PER_PAGE:
+        if len(comments) < PER_PAGE:
             break
     return None
 
 
-def ask(method: str, url: str, content: dict[str, str] | None = None) -> Any:
-    """GitHub's answer, from JSON."""
+def call_api(method: str, url: str, content: dict[str, str] | None = None) -> Any:
+    """Send a request to GitHub's API and return the parsed JSON response."""
     headers = {"Authorization": f"Bearer {os.environ['TOKEN']}", "Accept": "application/vnd.github+json"}
     data = None if content is None else json.dumps(content).encode()
     request = urllib.request.Request(url, data, headers, method=method)
-    with urllib.request.urlopen(request, timeout=TIMEOUT) as answer:
-        return json.load(answer)
+    with urllib.request.urlopen(request, timeout=TIMEOUT) as response:
+        return json.load(response)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
 """Step 3: line up the values of two results, prompt by prompt.
 
 values.py           `align`: everything that the gates will look at
-comparable.py       the same ids for samples that belong together, and whether the results measured the same thing
-aligned_results.py  two results after that
-paired_values.py    one metric's values in both
-equal_noise.py      optical flow, measured again where one clip has more grain than the other
+comparable.py       gives paired samples the same id, and checks that both results measured the same thing
+aligned_results.py  two results with matched ids, and which of their samples can be compared
+paired_values.py    one metric's values in both results
+equal_noise.py      optical flow, measured again where one clip is noisier than its partner
 """

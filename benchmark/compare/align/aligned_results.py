@@ -1,4 +1,4 @@
-"""Two results whose samples belong together: which of them can be compared, and whether they are the same."""
+"""Two results with matched sample ids: which of their samples can be compared, and whether the files are identical."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class AlignedResults:
-    """A base and a student in which samples that belong together have the same id, and seeds that can be
-    compared. `pairs` says how they were found."""
+    """A base and a student whose paired samples have the same id and comparable seeds. `pairs` records how the samples
+    were paired."""
 
     base: SavedResult
     student: SavedResult
@@ -28,7 +28,7 @@ class AlignedResults:
 
     @cached_property
     def other_noise(self) -> frozenset[str]:
-        """The prompts whose seeds differ by intent. For all others, the seeds that both results have count."""
+        """The prompts whose seeds differ on purpose. For all other prompts, only seeds that both results have count."""
         return frozenset(without_common_seed(self.base.samples, self.student.samples))
 
     @cached_property
@@ -37,7 +37,7 @@ class AlignedResults:
         return _by_sample(self.base), _by_sample(self.student)
 
     def in_both(self, base: Mapping[Key, T], student: Mapping[Key, T]) -> tuple[dict[Key, T], dict[Key, T]]:
-        """What belongs to samples of both results. Where the noise differs, all samples count."""
+        """Both mappings, restricted to the samples that both have. Prompts in `other_noise` keep all their samples."""
         shared = base.keys() & student.keys()
 
         def comparable(side: Mapping[Key, T]) -> dict[Key, T]:
@@ -46,8 +46,8 @@ class AlignedResults:
         return comparable(base), comparable(student)
 
     @property
-    def seeds_alone(self) -> list[str]:
-        """How many samples of prompts on both sides have a seed that the other result lacks, in words."""
+    def unpaired_seeds(self) -> list[str]:
+        """For each side, a phrase that counts its samples whose prompt is in the other result but whose seed is not."""
         shared = self.base.by_prompt.keys() & self.student.by_prompt.keys()
         lines = []
         for side, rows, compared in zip(("base", "student"), self.rows, self.in_both(*self.rows), strict=True):
@@ -91,8 +91,8 @@ class AlignedResults:
 
     @cached_property
     def same_files(self) -> bool:
-        """Whether both results are of the same files: by the checksums that they keep, or, if an older result has none,
-        by all values that both have."""
+        """Whether both results were measured on the same files. The checksums decide; if an older result has none, all
+        values that both results have must be equal."""
         base, student = self.rows
         rows = [*base.values(), *student.values()]
         if not base or base.keys() != student.keys():
@@ -113,7 +113,8 @@ def _readable(rows: Mapping[Key, Row]) -> dict[Key, Row]:
 
 
 def _with_partners(ids: Sequence[str], samples: Mapping[str, list[Row]], others: Mapping[str, list[Row]]) -> Samples:
-    """The partner has the same seed, or is the prompt's first sample."""
+    """The samples of these prompts, each with its partner: the other side's sample with the same seed, or else its
+    first sample of the prompt."""
     rows = [row for key in ids for row in samples[key]]
     by_seed = {(row["id"], row["seed"]): row for key in ids for row in others[key]}
     return Samples(rows, [by_seed.get((row["id"], row["seed"]), others[row["id"]][0]) for row in rows])

@@ -18,8 +18,8 @@ from ...results.saved import SavedResult
 from ..pair.checks import check_pairs, formats_of
 from .aligned_results import AlignedResults
 
-#: What two results must agree on, and where generation.json has it. If one of them does not state it, items.csv
-#: decides. The batch size may differ: it only changes the last digits of samples.
+#: The settings that two results must share, and their keys in generation.json. If a result does not record a setting,
+#: items.csv decides. The batch size may differ: it only changes the last digits of samples.
 SETTINGS = {
     "suite version": ("suite", "version"),
     "prompt file's sha256": ("prompts", "sha256"),
@@ -34,16 +34,16 @@ SETTINGS = {
 }
 #: What may differ in an estimator's provenance: the device, and the path of its weights. Their sha256 may not.
 INCIDENTAL = ("device", "weights", "trunk_weights")
-#: And the versions of libraries, which are the same method: a comparison names them (docs/compare.md).
+#: Library versions may differ too, since the method is the same. A comparison mentions them in a note.
 LIBRARIES = ("opencv", "timm", "rapidocr", "package")
 
 
-#: Things that have to agree: what each is called, its value in the base, and its value in the student.
+#: Properties that have to agree: the name of each, its value in the base, and its value in the student.
 Agreements = Iterator[tuple[str, Any, Any]]
 
 
 def with_same_ids(base: SavedResult, student: SavedResult) -> AlignedResults:
-    """Two results in which samples that belong together have the same id, and seeds that can be compared."""
+    """Pair the samples of two results, so that paired samples have the same id and comparable seeds."""
     if table := paired_before(base.samples, student.samples):
         table = replace(table, readings=[*map(str, student.result.generation.get("model", {}).get("paired", []))])
     else:
@@ -54,11 +54,12 @@ def with_same_ids(base: SavedResult, student: SavedResult) -> AlignedResults:
 def check_comparable(
     base: SavedResult, student: SavedResult, same_noise: bool = True, by_prompt: bool = True
 ) -> AlignedResults:
-    """`with_same_ids`. Raises UserError, naming both values, if the results do not measure the same thing.
+    """Pair the samples of two results. Raises UserError, naming both values, if the results do not measure the same
+    thing.
 
-    The models, their steps and their guidance may differ: they are what is compared. Without `same_noise`, the seeds
-    may differ too. `by_prompt`, samples of mixed sizes or frame rates are left to `pair_values`, which compares them
-    one by one; without it, the means have to be over the same kind of samples.
+    The models, their steps and their guidance may differ, since they are what is compared. Without `same_noise`, the
+    seeds may differ too. With `by_prompt`, mixed sizes or frame rates are allowed, because the samples will be compared
+    pair by pair. Without it, both results' means must be over samples of the same format.
     """
     formats = formats_of(base), formats_of(student)
     results = with_same_ids(base, student)
@@ -85,7 +86,7 @@ def _difference(what: str, base: SavedResult, in_base: Any, student: SavedResult
 
 
 def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agreements:
-    """How the samples were made. The seeds are left out without `same_noise`."""
+    """The settings with which the samples were generated. The seeds are left out without `same_noise`."""
     yield "suite", base.result.suite, student.result.suite
     for what, (part, key) in SETTINGS.items():
         before = base.result.generation.get(part, {}).get(key)
@@ -97,7 +98,7 @@ def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agre
 
 
 def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
-    """What each metric that both results have means."""
+    """The unit, direction, estimator and number of seeds of each metric that both results have."""
     for metric in base.result.metrics:
         other = student.result.metric(metric.name)
         if other is None:
@@ -112,7 +113,7 @@ def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
 
 
 def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
-    """The networks and algorithms that measured."""
+    """The provenance of the networks and algorithms that measured the samples."""
     for name, record in base.result.provenance.items():
         other = student.result.provenance.get(name)
         if isinstance(record, Mapping) and isinstance(other, Mapping) and "name" in record:
@@ -149,24 +150,27 @@ def _averaged_formats(saved: SavedResult) -> set[FrameFormat]:
     return set(filter(None, formats))
 
 
-def _without_versions(metric: Metric, of: Result) -> str:
+def _without_versions(metric: Metric, result: Result) -> str:
     """A metric's estimator, without the versions of libraries that its name may have."""
     text = metric.estimator
-    for version in _libraries(of).values():
+    for version in _libraries(result).values():
         text = text.replace(version, "")
     return text
 
 
-def _libraries(of: Result) -> dict[tuple[str, str], str]:
+def _libraries(result: Result) -> dict[tuple[str, str], str]:
     """The versions of the libraries behind a result's estimators, by estimator and library."""
-    records = {name: r for name, r in of.provenance.items() if isinstance(r, Mapping) and "name" in r}
+    records = {
+        name: record for name, record in result.provenance.items() if isinstance(record, Mapping) and "name" in record
+    }
     return {(name, key): str(record[key]) for name, record in records.items() for key in LIBRARIES if key in record}
 
 
 def other_libraries(base: SavedResult, student: SavedResult) -> Iterator[str]:
-    """A line for each library of which two results had different versions."""
+    """A note for each library whose version differs between the two results."""
     after = _libraries(student.result)
     for (name, key), before in _libraries(base.result).items():
-        if (version := after.get((name, key), before)) != before:
+        version = after.get((name, key), before)
+        if version != before:
             what = name if key == "package" else key
             yield f"measured with {what} {before} and {version}, whose last digits differ: in doubt, measure both again"

@@ -1,7 +1,8 @@
-"""Compares the optical flow of two clips under equal noise, since noise has optical flow, too.
+"""Compare the optical flow of two clips at equal noise levels, because noise is measured as flow too.
 
-If one clip of a pair is noisier, the same noise is added to the other, and its flow is measured again. Compression
-changes weak noise. So with weak noise, only the part of a difference counts that noise cannot explain."""
+If one clip of a pair is noisier, noise is added to the other clip and its flow is measured again. Compression alters
+weak noise, so for weak noise only the part of a difference that noise cannot explain counts.
+"""
 
 from __future__ import annotations
 
@@ -29,26 +30,30 @@ from ...scores.workers import TaskProgress, in_parallel
 from .aligned_results import AlignedResults
 
 FLOW = "optical_flow"
-HEARD = 1  # grey level (SD): a larger difference of noise changes the flow. Films without noise differ by up to 0.8
-DROWNED = 5  # grey levels (SD) in the small frames of DIS: with 8 to 10, it misses up to four fifths of the motion
-CLEAR = 4  # grey levels (SD): compression leaves such noise nearly as it was
-TURNS = 3  # pictures of noise that take turns: a frame never has that of the one before
+#: Noise is in grey levels (SD). A larger difference than this changes the flow; clean films differ by up to 0.8.
+NOISE_TOLERANCE = 1
+#: The most noise in DIS's downscaled frames. At 8 to 10, DIS misses up to four fifths of the motion.
+MAX_NOISE = 5
+#: Compression leaves noise above this level nearly unchanged.
+STRONG_NOISE = 4
+#: This many noise images are used in rotation, so that consecutive frames never share their noise.
+NOISE_IMAGES = 3
 
 
 @dataclass(frozen=True)
-class Quiet:
-    """A clip that lacks noise beside its partner. Both are rows of items.csv. `side`: 0 for the base's, 1 for the
-    student one's. `lack` is in grey levels (SD)."""
+class CleanerClip:
+    """A clip with less noise than its partner. `row` and `partner` are rows of items.csv, and `side` is 0 for the base
+    and 1 for the student. `noise_to_add` is in grey levels (SD)."""
 
     side: int
     row: Row
     partner: Row
-    lack: float
+    noise_to_add: float
 
 
-class Grainy:
-    """A clip's frames with more noise: so many grey levels (SD), the same for red, green and blue. Iterating raises
-    UserError if DIS cannot see the motion for noise."""
+class NoisyFrames:
+    """A clip's frames with added `noise`, in grey levels (SD), the same for red, green and blue. Iterating raises
+    UserError if the noise is too strong for DIS to see the motion."""
 
     def __init__(self, frames: Frames, noise: float) -> None:
         self.frames, self.noise = frames, noise
@@ -58,72 +63,73 @@ class Grainy:
 
     def __iter__(self) -> Iterator[np.ndarray]:
         rng, grains = np.random.default_rng(0), list[np.ndarray]()
-        for turn, frame in zip(cycle(range(TURNS)), self.frames, strict=False):
-            if len(grains) < TURNS:
+        for turn, frame in zip(cycle(range(NOISE_IMAGES)), self.frames, strict=False):
+            if len(grains) < NOISE_IMAGES:
                 grain = rng.normal(0, self.noise, frame.shape[:2]).astype(np.float32)
-                if halved(grain).std() > DROWNED:
+                if halved(grain).std() > MAX_NOISE:
                     raise UserError("noise hides the motion")
                 grains.append(cv2.merge([grain.round().astype(np.int16)] * 3))
             yield cv2.add(frame, grains[turn], dtype=cv2.CV_8U)
 
 
 def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[PairedValues, list[str]]:
-    """The optical flow of two results under equal noise, and a note if that changes it. Prompts are left out if it
-    cannot be measured: a clip is gone, RAFT has measured it, or noise hides its motion."""
-    places, quiet = {key: i for i, key in enumerate(paired.ids)}, list[Quiet]()
-    seeds = Counter[tuple[int, str]]()  # that each side's value of a prompt is the mean of
-    for side, noisy in enumerate(reversed(results.samples)):  # whose partners are of this side
+    """The optical flow of two results at equal noise levels, and a note if any flow was measured again. A prompt is
+    left out if that is impossible: a clip is gone, RAFT measured the flow, or noise hides the motion."""
+    positions, cleaner_clips = {key: i for i, key in enumerate(paired.ids)}, list[CleanerClip]()
+    seeds = Counter[tuple[int, str]]()  # how many samples each side's value of a prompt averages
+    for side, noisy in enumerate(reversed(results.samples)):  # `noisy` is the other side
         noises = zip(noisy.rows, noisy.partners, noisy.own("noise"), noisy.partner("noise"), strict=True)
-        for row, partner, noise, less in noises:
-            if row["id"] not in places or not (row[paired.metric] and partner[paired.metric]):
+        for row, partner, noise, partner_noise in noises:
+            if row["id"] not in positions or not (row[paired.metric] and partner[paired.metric]):
                 continue
             seeds[1 - side, row["id"]] += 1
-            if noise > less + HEARD and not (
+            if noise > partner_noise + NOISE_TOLERANCE and not (
                 _mostly_blank(row, paired.metric) or _mostly_blank(partner, paired.metric)
             ):
-                quiet.append(Quiet(side, partner, row, float(np.sqrt(noise**2 - less**2))))
-    if not quiet or paired.same:
+                cleaner_clips.append(CleanerClip(side, partner, row, float(np.sqrt(noise**2 - partner_noise**2))))
+    if not cleaner_clips or paired.same:
         return paired, []
     estimator = VERSIONS.get(results.base.result.provenance.get("flow", {}).get("name", ""))
     sides, flows = (results.base, results.student), (paired.base.copy(), paired.student.copy())
 
-    def measure(clip: Quiet, part: TaskProgress) -> float | None:
-        part.advance(0)
+    def measure(clip: CleanerClip, progress: TaskProgress) -> float | None:
+        progress.advance(0)
         if not estimator:
             return None
         try:
-            return _flow(sides[clip.side].file_of(clip.row), clip.lack, estimator())
+            return _flow(sides[clip.side].file_of(clip.row), clip.noise_to_add, estimator())
         except (OSError, UserError):
             return None
 
-    left = np.ones(len(places), bool)
-    for clip, flow in zip(quiet, in_parallel(quiet, measure), strict=True):
-        place = places[clip.row["id"]]
+    measurable = np.ones(len(positions), bool)
+    for clip, flow in zip(cleaner_clips, in_parallel(cleaner_clips, measure), strict=True):
+        position = positions[clip.row["id"]]
         if flow is None:
-            left[place] = False
+            measurable[position] = False
         else:
-            plain, beside = (float(row[paired.metric]) for row in (clip.row, clip.partner))
-            equal = flow if clip.lack > CLEAR else sorted((plain, beside, flow))[1]
-            flows[clip.side][place] += (equal - plain) / seeds[clip.side, clip.row["id"]]
-    ids = tuple(key for key, place in places.items() if left[place])
-    again = len({clip.row["id"] for clip in quiet} & {*ids})
-    note = f"noise counts as motion: for {again} of the pairs, noise was made equal before the flow was compared"
-    note += f", and {len(left) - len(ids)} were left out" if len(ids) < len(left) else ""
-    return replace(paired, ids=ids, base=flows[0][left], student=flows[1][left]), [note]
+            original_flow, partner_flow = (float(row[paired.metric]) for row in (clip.row, clip.partner))
+            equalised = flow if clip.noise_to_add > STRONG_NOISE else sorted((original_flow, partner_flow, flow))[1]
+            flows[clip.side][position] += (equalised - original_flow) / seeds[clip.side, clip.row["id"]]
+    ids = tuple(key for key, position in positions.items() if measurable[position])
+    remeasured = len({clip.row["id"] for clip in cleaner_clips} & {*ids})
+    note = f"noise counts as motion: for {remeasured} of the pairs, noise was made equal before the flow was compared"
+    note += f", and {len(measurable) - len(ids)} were left out" if len(ids) < len(measurable) else ""
+    return replace(paired, ids=ids, base=flows[0][measurable], student=flows[1][measurable]), [note]
 
 
 def _mostly_blank(row: Row, metric: str) -> bool:
-    """Whether most of a clip's flow is RAFT's guess on blank frames. Noise cannot excuse that, so the pair stays in."""
+    """Whether most of a clip's flow is RAFT's guess on blank frames. Noise cannot explain that, so the pair stays
+    in."""
     corrected = without_blank_frames(row, metric)
     return corrected is not None and corrected < float(row[metric]) / 2
 
 
 def _flow(path: Path, noise: float, estimator: FlowEstimator) -> float:
-    """The mean flow of a clip with so much more noise. Raises OSError or UserError if it cannot be measured."""
+    """The mean flow of a clip with added `noise`. Raises OSError or UserError if it cannot be measured."""
     scores = cache.ScoreCache({"flow": estimator.provenance(), "noise": noise})
-    place = scores.named([digest(path)], {path: state(path)})
-    if row := cache.read(place):
+    cache_file = scores.named([digest(path)], {path: state(path)})
+    if row := cache.read(cache_file):
         return float(row["flow"])
-    flow = read_through(path, lambda clip: mean_flow(Grainy(clip, noise), estimator), moving=True)
-    cache.write(place, {"flow": flow})
+    flow = read_through(path, lambda clip: mean_flow(NoisyFrames(clip, noise), estimator), moving=True)
+    cache.write(cache_file, {"flow": flow})
     return flow

@@ -1,10 +1,10 @@
 """The metrics of two results, prompt by prompt.
 
-Some metrics need both results, since they compare what the samples show, by their embeddings:
+Some metrics need both results, because they compare the embeddings of the samples:
 
-dinov3_likeness               how much a model's images look like the base's of the same prompt
-content                       whether samples are most like the base's of their own prompt
-prompts_alike, seeds_alike    whether prompts and seeds are still different
+dinov3_likeness               the similarity of a model's images to the base's images of the same prompt
+content                       whether samples are most similar to the base's samples of their own prompt
+prompts_alike, seeds_alike    whether different prompts and seeds still give different samples
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 from pathlib import Path
 
 import numpy as np
@@ -34,111 +35,116 @@ from ...results.saved import Key, SavedResult, key_of
 from ...results.values import prompt_means, without_blank
 from .aligned_results import AlignedResults
 
-ROUNDING = 1e-4  # by which the same mean may differ
-FEWEST = 3  # prompts that can be told apart
-FEW = 0.05  # of another tool's samples: so many may be damaged before a gate fails
+ROUNDING = 1e-4  # tolerance for a mean that is computed twice
+MIN_CONTENT_PROMPTS = 3  # the metrics on content compare prompts with each other
+MAX_DAMAGED_SHARE = 0.05  # of another tool's samples; if more are damaged, a gate fails
 
 
-def has(saved: SavedResult, metric: str) -> bool:
+def can_compare(saved: SavedResult, metric: str) -> bool:
     """Whether a result can be compared by a metric."""
     stated = metric in CONTENT or saved.result.metric(STATED_BY.get(metric, metric)) is not None
     return stated and (metric not in STATED_BY or _embeddings_file(saved, metric).is_file())
 
 
 def pair_all(results: AlignedResults) -> list[PairedValues]:
-    """Every metric by which the results can be compared; fidelity first, likeness last. Raises UserError if embeddings
-    are damaged, or from another run than the result beside them."""
+    """The paired values of every metric by which the results can be compared, with fidelity first and `dinov3_likeness`
+    last. Raises UserError if the embeddings are damaged or come from another run than their result."""
     base, student = results.base, results.student
     shared = [m.name for m in base.result.metrics if student.result.metric(m.name) and spec(m.name).by_prompt]
     shared.sort(key=lambda name: name not in COMPANIONS)
-    paired = [(pair_alike if name == PICTURES_ALIKE else pair_values)(results, name) for name in shared]
-    if has(base, CONTENT[0]) and has(student, CONTENT[0]):
+    paired = [(pair_pictures_alike if name == PICTURES_ALIKE else pair_values)(results, name) for name in shared]
+    if can_compare(base, CONTENT[0]) and can_compare(student, CONTENT[0]):
         paired += pair_content(results)
-    if has(base, LIKENESS) and has(student, LIKENESS):
+    if can_compare(base, LIKENESS) and can_compare(student, LIKENESS):
         paired.append(pair_likeness(results))
     return paired
 
 
 def pair_values(results: AlignedResults, metric: str) -> PairedValues:
-    """A metric that both results have, in the order of the base's prompts.
+    """The paired values of a metric that both results have, in the order of the base's prompts.
 
-    A pair counts if its samples have the same size and frame rate, whatever the others have. Another size is a problem
-    only if pdmd made the samples (`may_lack_prompts`). Samples that the student lacks are no loss of this metric
-    (missing_samples.py). Others without a value are a problem, unless they are FEW or have fewer seeds.
+    A pair counts if its two samples have the same size and frame rate. A mismatch is a `problem` only if pdmd generated
+    the samples. Samples that the student lacks are counted in missing_samples.py and are not a loss of this metric.
+    Other samples without a value are a `problem`, unless they are at most MAX_DAMAGED_SHARE of another tool's samples
+    or their prompt has fewer seeds than on the other side.
     """
     base, student = without_blank(results.base, metric), without_blank(results.student, metric)
     before, after = map(prompt_means, results.in_both(base.samples, student.samples))
     shared = [key for key in before if key in after]
     ids = tuple(key for key in shared if key not in results.other_format)
-    by_tools = results.base.may_lack_prompts and results.student.may_lack_prompts
-    without = base.missing.keys() & student.missing.keys() if by_tools or spec(metric).needs_prompt else set()
-    wrong, left_out = list[str](), list[str]()
-    if without:
-        reasons = [why for key, why in base.missing.items() if key in without]
-        left_out.append(f"no value on either side for {len(without)}: {listed(reasons, '; ')}")
+    by_other_tools = results.base.may_lack_prompts and results.student.may_lack_prompts
+    missing_in_both = (
+        base.missing.keys() & student.missing.keys() if by_other_tools or spec(metric).needs_prompt else set()
+    )
+    problems, left_out = list[str](), list[str]()
+    if missing_in_both:
+        reasons = [why for key, why in base.missing.items() if key in missing_in_both]
+        left_out.append(f"no value on either side for {len(missing_in_both)}: {listed(reasons, '; ')}")
     for which, saved, side in (("base", results.base, base), ("student", results.student, student)):
-        wrong += [f"{which}: {text}" for text in side.problems.values()]
-        if missing := {key: why for key, why in side.missing.items() if key not in without}:
+        problems += [f"{which}: {text}" for text in side.problems.values()]
+        if missing := {key: why for key, why in side.missing.items() if key not in missing_in_both}:
             rows = saved.rows(metric)
             what = "prompts" if rows is saved.prompts else "samples"
-            lost = sum(_lost(results, saved, key) for key in missing)
+            lost = sum(_lost_samples(results, saved, key) for key in missing)
             text = f"{which}: no value for {len(missing)} of {len(rows)} {what}: "
-            if lost > FEW * len(saved.items) * saved.may_lack_prompts:
-                wrong.append(text + next(iter(missing.values())))
+            if lost > MAX_DAMAGED_SHARE * len(saved.items) * saved.may_lack_prompts:
+                problems.append(text + next(iter(missing.values())))
             else:
                 left_out.append(text + listed([*missing.values()], "; "))
     if not (results.base.may_lack_prompts or results.student.may_lack_prompts):
-        wrong += [results.other_format[key] for key in shared if key in results.other_format]
-    stated = results.base.result.metric(metric)
-    assert stated is not None
+        problems += [results.other_format[key] for key in shared if key in results.other_format]
+    base_metric = results.base.result.metric(metric)
+    assert base_metric is not None
     return PairedValues(
         metric=metric,
-        direction=stated.direction,
+        direction=base_metric.direction,
         base=np.array([before[key] for key in ids]),
         student=np.array([after[key] for key in ids]),
         ids=ids,
-        unit=stated.unit,
-        problem=listed(wrong, "; ") if wrong else None if ids else "no prompt has it on both sides",
+        unit=base_metric.unit,
+        problem=listed(problems, "; ") if problems else None if ids else "no prompt has it on both sides",
         left_out=tuple(left_out),
     )
 
 
-def _lost(results: AlignedResults, saved: SavedResult, key: Key) -> int:
-    """How many samples a missing value stands for: those that cannot be read, else all. None of those that are missing
-    for another reason: the student's that cannot be read, and prompts with fewer seeds than on the other side."""
+def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
+    """How many samples a missing value stands for: the unreadable ones if there are any, otherwise all. Returns 0 for
+    the student's unreadable samples, which are counted separately, and for a prompt with fewer seeds than on the other
+    side."""
     rows = [row for row in saved.by_prompt.get(key[0], ()) if key[1] in ("", row["seed"])]  # of the sample, or prompt
     other = results.student if saved is results.base else results.base
-    unread = sum(row["frames"] == "0" for row in rows)
-    fewer = len(saved.by_prompt.get(key[0], ())) < len(other.by_prompt.get(key[0], ()))
-    return 0 if fewer or (unread and saved is results.student) else unread or len(rows)
+    unreadable = sum(row["frames"] == "0" for row in rows)
+    has_fewer_seeds = len(saved.by_prompt.get(key[0], ())) < len(other.by_prompt.get(key[0], ()))
+    return 0 if has_fewer_seeds or (unreadable and saved is results.student) else unreadable or len(rows)
 
 
-def pair_alike(results: AlignedResults, metric: str) -> PairedValues:
-    """`pictures_alike` among the images that both results have: in a folder with more images, the nearest is nearer."""
+def pair_pictures_alike(results: AlignedResults, metric: str) -> PairedValues:
+    """`pictures_alike`, recomputed on the images that both results have, because the nearest neighbour is closer in a
+    folder with more images."""
     paired = pair_values(results, metric)
 
-    def likeness_to_nearest(samples: Samples) -> np.ndarray:
+    def similarity_to_nearest(samples: Samples) -> np.ndarray:
         similarities = nearest(samples.looks).tolist()
         means = prompt_means(dict(zip(map(key_of, samples.rows), similarities, strict=True)))
         return np.array([means[key] for key in paired.ids])
 
     base, student = results.samples
-    return replace(paired, base=likeness_to_nearest(base), student=likeness_to_nearest(student))
+    return replace(paired, base=similarity_to_nearest(base), student=similarity_to_nearest(student))
 
 
 def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]:
     """DINOv2's embeddings of the base and of the student, for the samples that both have."""
-    base = _of_samples(_embeddings(results.base, CONTENT[0]), results.base, results.readable[0])
-    student = _of_samples(_embeddings(results.student, CONTENT[0]), results.student, results.readable[1])
+    base = _shared_embeddings(_embeddings(results.base, CONTENT[0]), results.base, results.readable[0])
+    student = _shared_embeddings(_embeddings(results.student, CONTENT[0]), results.student, results.readable[1])
     return base, student
 
 
 def pair_content(results: AlignedResults) -> list[PairedValues]:
-    """The metrics of CONTENT, as far as there are enough prompts or seeds. What is missing is left to the other
-    metrics."""
+    """The metrics of CONTENT for which there are enough prompts or seeds. Missing samples are skipped here, since the
+    other metrics report them."""
     base, student = content_embeddings(results)
     shared = [key for key in base if key in student]
-    several = [key for key in shared if min(len(base[key]), len(student[key])) > 1]
+    with_several_seeds = [key for key in shared if min(len(base[key]), len(student[key])) > 1]
 
     def paired(metric: str, measure: Callable[..., np.ndarray], ids: list[str]) -> PairedValues:
         before = measure([base[key] for key in ids])
@@ -146,30 +152,30 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
         return PairedValues(metric, spec(metric).direction, before, after, tuple(ids), spec(metric).unit)
 
     comparable = []
-    if len(shared) >= FEWEST:
+    if len(shared) >= MIN_CONTENT_PROMPTS:
         content = partial(told_apart, base=[base[key] for key in shared])
         one_sample_each = all(len(base[key]) == 1 for key in shared)
         comparable.append(replace(paired("content", content, shared), base_against_itself=one_sample_each))
         comparable.append(paired("prompts_alike", prompts_alike, shared))
-    if len(several) > 1:
-        comparable.append(paired("seeds_alike", seeds_alike, several))
+    if len(with_several_seeds) > 1:
+        comparable.append(paired("seeds_alike", seeds_alike, with_several_seeds))
     return comparable
 
 
-def _of_samples(vectors: Embeddings, saved: SavedResult, readable: Mapping[str, Sequence[Row]]) -> Embeddings:
-    """The embeddings without those of samples that the other result lacks, or that cannot be read there."""
-    alone = {*map(key_of, saved.items)} - {key_of(row) for rows in readable.values() for row in rows}
+def _shared_embeddings(vectors: Embeddings, saved: SavedResult, readable: Mapping[str, Sequence[Row]]) -> Embeddings:
+    """A result's embeddings, restricted to the samples that both results have and can read."""
+    unpaired = set(map(key_of, saved.items)) - set(map(key_of, chain.from_iterable(readable.values())))
     shared: Embeddings = {}
     for prompt, seeds in vectors.items():
         for seed, vector in seeds.items():
-            if (prompt, str(seed)) not in alone:
+            if (prompt, str(seed)) not in unpaired:
                 shared.setdefault(prompt, {})[seed] = vector
     return shared
 
 
 def pair_likeness(results: AlignedResults) -> PairedValues:
-    """The base's likeness to itself and the student's to the base. Raises UserError if the embeddings beside a
-    result are from another run."""
+    """`dinov3_likeness`: the base's similarity to itself, paired with the student's similarity to the base. Raises
+    UserError if a result's embeddings come from another run."""
     paired = pair_values(results, SIMILARITY)
     base, student = _embeddings(results.base, LIKENESS), _embeddings(results.student, LIKENESS)
     for saved, vectors, stated in ((results.base, base, paired.base), (results.student, student, paired.student)):

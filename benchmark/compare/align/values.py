@@ -1,7 +1,7 @@
-"""The values of two results side by side, with what people should know about how they were paired.
+"""The values of two results side by side, with notes on how their samples were paired.
 
-Each accepted baseline may have lost a little, and after some of them half is gone. So a student is also lined up with
-the first baseline, which lies in a folder beside the present one.
+Each accepted baseline may have lost a little, and these losses add up. So a student is also aligned with the first
+baseline, which is kept in a subfolder of the current baseline.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from .paired_values import pair_all
 @dataclass(frozen=True)
 class Aligned:
     """Two `results` and the `values` of each metric that both have. `noise_notes` say where flow was measured again,
-    `notes` how the samples were paired. `first` is the same for the first baseline, if one is kept; or the reason why
-    it cannot be compared."""
+    and `notes` say how the samples were paired. If a first baseline is kept, `first` is its alignment with the student,
+    or the reason why the two cannot be compared."""
 
     results: AlignedResults
     values: Sequence[PairedValues]
@@ -54,13 +54,15 @@ def align(baseline: Path, new: Path, same_noise: bool = True) -> Aligned:
 
 
 def first_of(baseline: Path) -> Path | None:
-    """The folder of the first baseline, if it is not the present one."""
+    """The folder of the first baseline, if it is not the current baseline."""
     first = locate(baseline).parent / FIRST
     return first if locate(first).is_file() else None
 
 
-def align_saved(base: SavedResult, student: SavedResult, same_noise: bool) -> Aligned:
-    results = check_comparable(base, student, same_noise)
+def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_prompt: bool = True) -> Aligned:
+    """Line up two loaded results. Without `by_prompt`, their means must also be over samples of the same size and frame
+    rate. Raises UserError if the results cannot be compared."""
+    results = check_comparable(base, student, same_noise, by_prompt)
     all_values, noise_notes = [], list[str]()
     for values in pair_all(results):
         values = replace(values, same=results.same_files)
@@ -91,7 +93,7 @@ def _left_out(all_values: Sequence[PairedValues]) -> Iterator[str]:
 
 
 def _pairing(results: AlignedResults) -> Iterator[str]:
-    """What people have to know about how the samples were paired, a line each."""
+    """Notes on how the samples were paired, one line each."""
     base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
     suite = results.base.result.generation.get("prompts", {}).get("n") or 0
     both = len(base & student)
@@ -101,8 +103,8 @@ def _pairing(results: AlignedResults) -> Iterator[str]:
         yield f"prompts on both sides: {both} (base: {len(base)}, student: {len(student)}, suite: {suite or 'unknown'})"
     if results.copies and not results.same_files:
         yield f"{len(results.copies)} of the student's files are identical to the base's: {listed(results.copies)}"
-    if results.seeds_alone:
-        yield f"only seeds that both sides have are compared; left out: {listed(results.seeds_alone)}"
+    if results.unpaired_seeds:
+        yield f"only seeds that both sides have are compared; left out: {listed(results.unpaired_seeds)}"
     yield from _other_lengths(results)
     if results.other_format:
         differing = list(results.other_format.values())

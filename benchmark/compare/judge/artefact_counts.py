@@ -1,7 +1,8 @@
-"""Counts of visible faults: "5 of 20 clips stand still" is certain, however wide the interval of a mean is.
+"""Counts of visible artefacts. "5 of 20 clips stand still" is a finding, however wide the interval of a mean is.
 
-The base may have faults too. So a count fails only if it is certain that the student has more of them. With few prompts
-nothing is certain: then a fault of most samples is undecided, and named. artefacts/detectors.py defines the faults.
+The base may have artefacts too, so a count fails only if the student has significantly more of them. With few prompts
+nothing is significant; an artefact of most samples is then reported as undecided. artefacts/detectors.py defines the
+artefacts.
 """
 
 from __future__ import annotations
@@ -22,26 +23,26 @@ from ..gate_files import Gates
 from .gates import FAILED, PASSED
 
 MISSING = "missing"  # the count of missing_samples.py
-#: The student may have a fault in this share of the samples more than the base has.
+#: The student may have an artefact in this share of the samples more than the base has.
 ALLOWED_RISE = 0.05
-#: A fault that rises by more than this share of the samples is named, however few prompts there are.
+#: An artefact that rises by more than this share of the samples is named, however few prompts there are.
 OBVIOUS_RISE = 0.5
-#: Faults that a sample shows by itself get this share of the chance of a false alarm. The others get the rest.
+#: Artefacts that are detected without a partner get this share of the false-alarm rate; paired ones get the rest.
 UNPAIRED_ALPHA_SHARE = 0.8
-#: A paired fault is listed if the sign test's p is at most the first value (four prompts against none), or at most the
-#: second (three against none) if it rose by LISTED_RISE.
+#: A paired artefact is listed if the sign test's p is at most the first value (four prompts against none), or at most
+#: the second (three against none) if it rose by LISTED_RISE.
 LISTED_P, LISTED_P_IF_FREQUENT, LISTED_RISE = 0.07, 0.13, 1 / 6
-#: The headline also names a rise that is not certain, if the base does not have the fault at all: from this many
-#: prompts and this share of the samples on, or from two prompts on for a rare fault. See reports/viewer.
+#: The headline also names a rise that is not significant, if the base does not have the artefact at all: from this many
+#: prompts and this share of the samples on, or from two prompts on for a rare artefact. See reports/viewer.
 HEADLINE_PROMPTS, HEADLINE_RISE, HEADLINE_PROMPTS_IF_RARE = 4, 0.25, 2
 ROUNDING = 1e-9
 
 
 @dataclass(frozen=True)
 class ArtefactCount:
-    """How many samples of the base and of the student have a fault, of `of` each, and the prompts of the student's.
-    `what` they are: clips or images. `p` is the one-sided chance of so many more in the student if both are equally
-    faulty. A headline names what is `notable`."""
+    """How many samples of the `base` and of the `student` have an artefact, out of `of` samples each. `prompts` are the
+    student's affected prompts, and `what` is "clips" or "images". `p` is the one-sided p-value of the increase. The
+    headline mentions the count if it is `notable`."""
 
     name: str
     what: str
@@ -69,11 +70,11 @@ class ArtefactCount:
 
 
 @dataclass(frozen=True)
-class _Seen:
-    """Which samples of the base and of the student have a fault (n,). `worse` prompts have it in a larger share of the
-    student's samples, and `better` prompts in a larger share of the base's."""
+class _Detections:
+    """Which samples of the base and of the student have an artefact (n,). `worse` prompts have it in a larger share of
+    the student's samples, and `better` prompts in a larger share of the base's."""
 
-    fault: Artefact
+    artefact: Artefact
     in_base: np.ndarray
     in_student: np.ndarray
     worse: int
@@ -89,105 +90,112 @@ class _Seen:
 
 
 def count_artefacts(results: AlignedResults, gates: Gates) -> tuple[ArtefactCount, ...]:
-    """The counts of all faults that any sample has, judged together at the gates' level.
+    """The counts of all artefacts that any sample has, tested jointly at the gates' level.
 
-    There are none if a result lacks the signs: an older one, or one of the embedded world. Raises UserError if the
-    gates allow a fault that does not exist.
+    There are no counts if a result lacks the artefacts' statistics, as older results and those of the built-in world
+    do. Raises UserError if the gates allow an unknown artefact.
     """
     for name in gates.allow or ():
-        check_known(f"gates {gates.source}: allow names no fault {name!r}", name, [*ARTEFACTS, MISSING])
+        check_known(f"gates {gates.source}: allow names no artefact {name!r}", name, [*ARTEFACTS, MISSING])
     base, student = results.samples
-    sightings = _faults_seen(base, student)
-    certain = _certain(sightings, gates.share * (1 - gates.level))
+    detections = _detect(base, student)
+    significant = _significant(detections, gates.share * (1 - gates.level))
     allowed = ARTEFACTS if gates.allow is None else gates.allow
     moving = any(row["frames"] != "1" for row in (*base.rows, *student.rows))
     counts = []
-    for name, seen in sightings.items():
-        if _is_listed(seen):
+    for name, detected in detections.items():
+        if _is_listed(detected):
             count = ArtefactCount(
                 name=name,
                 what="clips" if moving else "images",
-                says=seen.fault.says,
+                says=detected.artefact.says,
                 of=len(student.rows),
-                base=int(seen.in_base.sum()),
-                student=int(seen.in_student.sum()),
-                prompts=tuple(dict.fromkeys(student.prompts[seen.in_student].tolist())),
-                p=seen.p,
-                notable=_is_notable(seen, name in certain),
-                status=PASSED if name in allowed else _status(seen, name in certain),
+                base=int(detected.in_base.sum()),
+                student=int(detected.in_student.sum()),
+                prompts=tuple(dict.fromkeys(student.prompts[detected.in_student].tolist())),
+                p=detected.p,
+                notable=_is_notable(detected, name in significant),
+                status=PASSED if name in allowed else _status(detected, name in significant),
             )
             counts.append(count)
     return tuple(counts)
 
 
-def _faults_seen(base: Samples, student: Samples) -> dict[str, _Seen]:
-    """The faults that some sample has, and that both results have the signs for."""
+def _detect(base: Samples, student: Samples) -> dict[str, _Detections]:
+    """The artefacts that some sample has, and that both results have the statistics for."""
     if not (any(row.get("look") for row in base.rows) and any(row.get("look") for row in student.rows)):
         return {}
     in_base, in_student = find_artefacts(base, student=False), find_artefacts(student)
-    sightings = {}
-    for name, fault in ARTEFACTS.items():
-        unknown = fault.needs and (np.isnan(base.own(fault.needs)).all() or np.isnan(student.own(fault.needs)).all())
+    detections = {}
+    for name, artefact in ARTEFACTS.items():
+        unknown = artefact.needs and (
+            np.isnan(base.own(artefact.needs)).all() or np.isnan(student.own(artefact.needs)).all()
+        )
         if unknown or not (in_base[name].any() or in_student[name].any()):
             continue
         before, after = _share_by_prompt(base, in_base[name]), _share_by_prompt(student, in_student[name])
         worse, better = int((after > before).sum()), int((after < before).sum())
-        if fault.in_twos:
+        if artefact.in_twos:
             worse, better = (worse + 1) // 2, (better + 1) // 2
-        sightings[name] = _Seen(fault, in_base[name], in_student[name], worse, better)
-    return sightings
+        detections[name] = _Detections(artefact, in_base[name], in_student[name], worse, better)
+    return detections
 
 
-def _share_by_prompt(samples: Samples, has_fault: np.ndarray) -> np.ndarray:
-    return np.bincount(samples.prompt_numbers, has_fault) / np.bincount(samples.prompt_numbers)
+def _share_by_prompt(samples: Samples, has_artefact: np.ndarray) -> np.ndarray:
+    return np.bincount(samples.prompt_numbers, has_artefact) / np.bincount(samples.prompt_numbers)
 
 
-def _certain(sightings: Mapping[str, _Seen], alpha: float) -> set[str]:
-    """The faults that certainly rose. All of them together have a chance of `alpha` for a false alarm."""
-    certain = set[str]()
+def _significant(detections: Mapping[str, _Detections], alpha: float) -> set[str]:
+    """The artefacts that increased significantly, with a joint false-alarm rate of `alpha`."""
+    significant = set[str]()
     for paired, share in (False, UNPAIRED_ALPHA_SHARE), (True, 1 - UNPAIRED_ALPHA_SHARE):
-        family = {name: (seen.worse, seen.better) for name, seen in sightings.items() if seen.fault.paired == paired}
-        certain |= certainly_more(family, share * alpha)
-    return certain
+        family = {
+            name: (detected.worse, detected.better)
+            for name, detected in detections.items()
+            if detected.artefact.paired == paired
+        }
+        significant |= certainly_more(family, share * alpha)
+    return significant
 
 
-def _is_listed(seen: _Seen) -> bool:
-    """Whether the answer mentions a fault at all. Some pairs differ in a paired fault by chance alone."""
-    if not seen.fault.paired or seen.rise > OBVIOUS_RISE:
+def _is_listed(detected: _Detections) -> bool:
+    """Whether the comparison mentions an artefact at all. Some pairs differ in a paired artefact by chance alone."""
+    if not detected.artefact.paired or detected.rise > OBVIOUS_RISE:
         return True
-    return seen.p <= (LISTED_P_IF_FREQUENT if seen.rise > LISTED_RISE - ROUNDING else LISTED_P)
+    return detected.p <= (LISTED_P_IF_FREQUENT if detected.rise > LISTED_RISE - ROUNDING else LISTED_P)
 
 
-def _is_notable(seen: _Seen, certain: bool) -> bool:
-    """Whether the headline names a fault."""
-    if seen.rise > OBVIOUS_RISE:
+def _is_notable(detected: _Detections, significant: bool) -> bool:
+    """Whether the headline names an artefact."""
+    if detected.rise > OBVIOUS_RISE:
         return True
-    if seen.fault.rare:
-        enough = seen.worse >= HEADLINE_PROMPTS_IF_RARE
+    if detected.artefact.rare:
+        frequent = detected.worse >= HEADLINE_PROMPTS_IF_RARE
     else:
-        enough = seen.worse >= HEADLINE_PROMPTS and seen.rise > HEADLINE_RISE - ROUNDING
-    only_student = enough and not seen.in_base.any()
-    return seen.rise > ALLOWED_RISE - ROUNDING and (certain or only_student)
+        frequent = detected.worse >= HEADLINE_PROMPTS and detected.rise > HEADLINE_RISE - ROUNDING
+    only_student = frequent and not detected.in_base.any()
+    return detected.rise > ALLOWED_RISE - ROUNDING and (significant or only_student)
 
 
-def _status(seen: _Seen, certain: bool) -> str:
-    obvious = seen.rise > OBVIOUS_RISE
-    proven = certain or (obvious and seen.fault.sure)
-    if proven and seen.rise > ALLOWED_RISE - ROUNDING:
+def _status(detected: _Detections, significant: bool) -> str:
+    obvious = detected.rise > OBVIOUS_RISE
+    proven = significant or (obvious and detected.artefact.sure)
+    if proven and detected.rise > ALLOWED_RISE - ROUNDING:
         return FAILED
     return UNDECIDED if obvious else PASSED
 
 
 def chance(worse: int, better: int) -> float:
-    """The one-sided sign test: the chance of so many worse ones if each of them is like the flip of a coin."""
+    """The p-value of the one-sided sign test: the probability of at least `worse` worse prompts if each difference is a
+    coin flip."""
     return float(special.bdtr(better, worse + better, 0.5))
 
 
 def certainly_more(discordant: Mapping[str, tuple[int, int]], alpha: float) -> set[str]:
-    """The counts that rose, with a chance of at most `alpha` that any of them is a false alarm.
+    """The counts that increased significantly, with a family-wise false-alarm rate of at most `alpha`.
 
-    It is Bonferroni's correction by Tarone (Biometrics 46:515, 1990): a count with so few differences that it can never
-    be certain does not make the others less so.
+    This is Tarone's variant of the Bonferroni correction (Biometrics 46:515, 1990): a count with too few differences
+    ever to be significant does not make the other tests stricter.
     """
     smallest_p = [0.5 ** (worse + better) for worse, better in discordant.values()]
     tests = 1

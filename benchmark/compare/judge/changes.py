@@ -1,4 +1,5 @@
-"""How a metric changed from the base to the student: its means, the interval of the change, and each prompt's part."""
+"""How a metric changed from the base to the student: its means, the interval of the change, and the change of each
+prompt."""
 
 from __future__ import annotations
 
@@ -14,8 +15,8 @@ from .comparison import Change, Judged, PromptChange
 
 
 def change_of(values: PairedValues, level: float, margin: float | None) -> Change:
-    """How a metric changed from the base to the student; without its prompts. `margin` is the gate's, None without
-    a gate."""
+    """How a metric changed from the base to the student, with `prompts` left empty. `margin` is the gate's margin, or
+    None without a gate."""
     scale, judged = values.scale, values.judged
     change, interval = _mean_change(values, level)
     direction = verdict(_gain(judged, level), None if margin is None else scale.inner(margin))
@@ -48,7 +49,7 @@ def _gain(values: PairedValues, level: float) -> Interval | None:
 
 
 def _mean_change(values: PairedValues, level: float) -> tuple[float, Interval | None]:
-    """The mean change, student minus base, and its interval, as people state them."""
+    """The mean change, student minus base, and its interval, in the units that reports use."""
     scale, gain = values.scale, _gain(values, level)
     change = -scale.stated(_mean(scale(values.base, values.student).drops))
     if gain is None:

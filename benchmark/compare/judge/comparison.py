@@ -1,4 +1,4 @@
-"""What a comparison of two results says, as data."""
+"""The comparison of two results, as data."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .coverage import Coverage
 from .gates import FAILED, PASSED, UNDECIDED, Outcome
 
 SCHEMA_VERSION = 1
-DECIMALS = 6  # of a change; the others are rounding errors
+DECIMALS = 6  # of a change; later digits are rounding errors
 #: What the JSON of a comparison calls these fields.
 JSON_KEYS = {"base": "old", "student": "new", "base_file": "old_file", "student_file": "new_file", "faults": "odd"}
 
@@ -34,8 +34,8 @@ class PromptChange:
 
 @dataclass(frozen=True)
 class Judged:
-    """What the verdict on a metric rests on: the change over `n` prompts, for flow only those that move on both sides.
-    `stopped` more prompts than before stand still."""
+    """The change that a metric's verdict is based on, over `n` prompts; for flow, these are the prompts that move on
+    both sides. `stopped` is how many more prompts stand still in the student than in the base."""
 
     n: int
     change: float
@@ -46,8 +46,8 @@ class Judged:
 @dataclass(frozen=True)
 class Change:
     """How one metric changed. `base` and `student` are means over the `n` prompts that both have; `change` is student
-    minus base, or, on the scale "ratio", the ratio of geometric means minus 1, where one that stands still has
-    FLOW_FLOOR. `prompts` run from the greatest loss to the greatest gain."""
+    minus base, or, on the scale "ratio", the ratio of geometric means minus 1, where a prompt that stands still counts
+    as FLOW_FLOOR. `prompts` run from the greatest loss to the greatest gain."""
 
     metric: str
     unit: str
@@ -68,7 +68,8 @@ class Change:
     def losses(self) -> tuple[float, float]:
         """Both ends of the judged interval, the lower one first, as losses: positive where the student is worse;
         zeros without an interval."""
-        if (interval := self.judged.interval) is None:
+        interval = self.judged.interval
+        if interval is None:
             return 0.0, 0.0
         ends = round(interval.low, DECIMALS), round(interval.high, DECIMALS)
         return ends if self.direction == "lower" else (-ends[1], -ends[0])
@@ -88,8 +89,9 @@ class ResultOrigin:
 @dataclass(frozen=True, repr=False)
 class Comparison:
     """Everything that a report of a comparison needs. `level` is the confidence of the intervals, and of all gates
-    together. `first` compares the student with the first accepted baseline, if another one is kept. `same_files`:
-    both results are of the same files. `faults` counts the samples that have one. `results` are what was compared."""
+    together. `first` compares the student with the first accepted baseline, if that is not the base. `same_files` is
+    true if both results were measured on the same files. `faults` has the counts of visible artefacts and of missing
+    samples. `results` are the two results that were compared."""
 
     schema_version: int
     suite: str
@@ -105,8 +107,8 @@ class Comparison:
     first: Comparison | None = None
     same_files: bool = False
     faults: tuple[ArtefactCount, ...] = ()
-    people: tuple[Preference, ...] = ()  # what they prefer, by question
-    coverage: Coverage | None = None  # no gate judges it
+    people: tuple[Preference, ...] = ()  # human preference, by question
+    coverage: Coverage | None = None  # has no gate
     speedup: Speedup | None = None  # if both models were timed
 
     def __str__(self) -> str:
@@ -116,7 +118,8 @@ class Comparison:
 
     @property
     def failed(self) -> list[str]:
-        """The metrics whose gates failed, and the names of the failed counts, against the baseline or the first one."""
+        """The metrics whose gates failed, and the names of the failed counts, against the current or the first
+        baseline."""
         failed = [outcome.metric for outcome in self.outcomes if outcome.status == FAILED]
         failed += [count.name for count in self.faults if count.status == FAILED]
         return list(dict.fromkeys([*failed, *(self.first.failed if self.first else [])]))
@@ -133,13 +136,13 @@ class Comparison:
 
     @property
     def lost(self) -> set[str]:
-        """What failed, and the metrics of which a loss is shown."""
+        """Everything that failed, and the metrics with a significant loss."""
         return {*self.failed, *(c.metric for c in self.changes if c.losses[0] > 0)}
 
     @property
     def verdict(self) -> str:
-        """ "passed", "undecided" or "failed". Since the first baseline, only what was lost counts. If nothing was
-        measured, nothing has passed."""
+        """One of "passed", "undecided" and "failed". Against the first baseline, only significant losses count. If
+        nothing was measured, the verdict is "undecided"."""
         statuses = {*self.statuses.values()}
         if first := self.first:
             statuses |= {status for name, status in first.statuses.items() if name in first.lost}

@@ -1,4 +1,4 @@
-"""Coverage of prompted sets: does the student reach all the places where its base is?"""
+"""Coverage for prompted samples: does the student reach all modes of its base?"""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ...metrics.sets.coverage import NEIGHBOURS, covered, expected_coverage
 from ...metrics.table import CONTENT
 from ...stats import Interval
 from ..align.aligned_results import AlignedResults
-from ..align.paired_values import FEWEST, content_embeddings, has
+from ..align.paired_values import MIN_CONTENT_PROMPTS, can_compare, content_embeddings
 
 
 @dataclass(frozen=True)
@@ -32,12 +32,13 @@ class Coverage:
 
 
 def coverage_of(results: AlignedResults) -> Coverage | None:
-    """None if a result has no embeddings of DINOv2, or if there are too few prompts."""
-    if not (has(results.base, CONTENT[0]) and has(results.student, CONTENT[0])):
+    """The student's coverage of the base. None if a result has no DINOv2 embeddings, or if there are too few
+    prompts."""
+    if not (can_compare(results.base, CONTENT[0]) and can_compare(results.student, CONTENT[0])):
         return None
     base, student = content_embeddings(results)
     prompts = [key for key in base if key in student]
-    if len(prompts) < FEWEST:
+    if len(prompts) < MIN_CONTENT_PROMPTS:
         return None
     reference = np.concatenate([list(base[key].values()) for key in prompts])
     samples = np.concatenate([list(student[key].values()) for key in prompts])

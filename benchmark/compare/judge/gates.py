@@ -1,4 +1,4 @@
-"""Deciding the gates, all together. Every verdict comes from here; words, pages and files only hand it on.
+"""Decide all gates jointly. Every verdict comes from here; text, pages and files only report it.
 
 A gate allows a metric a mean loss over prompts, its margin:
 
@@ -32,7 +32,7 @@ BY_FLOW = "but the optical flow shows that the motion is kept"
 ABOVE_CHANCE = "but clearly better than chance, and one sample of the base per prompt cannot show more"
 #: The `content` that is lost if samples have nothing to do with their prompts.
 CONTENT_AT_CHANCE = 0.5
-ARTEFACTS = "artefacts also raise motion and diversity"
+ARTEFACT_CAVEAT = "artefacts also raise motion and diversity"
 
 
 @dataclass(frozen=True)
@@ -62,18 +62,18 @@ class Outcome:
 
     @property
     def blind(self) -> bool:
-        """Whether there are too few prompts for a non-inferior gate to pass a sound model."""
+        """Whether there are too few prompts for a non-inferior gate to pass an unchanged model."""
         return self.unchanged is not None and self.unchanged < POWER
 
 
 def decide(
-    gates: Gates, paired: Mapping[str, PairedValues], absent: Mapping[str, str], faults: Sequence[str] = ()
+    gates: Gates, paired: Mapping[str, PairedValues], absent: Mapping[str, str], artefacts: Sequence[str] = ()
 ) -> tuple[Outcome, ...]:
     """The outcome of every gate, in the file's order.
 
     `paired` holds the metrics that both results have, `absent` why a metric that only one of them has fails its gate. A
-    gate on any other metric was not measured. `faults` say what samples certainly have more often. Like a guard that
-    fails, they make a gain doubtful.
+    gate on any other metric was not measured. `artefacts` describes the artefacts that increased significantly. Like a
+    failed guard metric, they make a gain doubtful.
     """
     alpha = gates.share * (1 - gates.level)
     outcomes, tested = {}, {}
@@ -89,8 +89,8 @@ def decide(
     all_p_values = list(chain.from_iterable(tested.values()))
     steps, strictest = iter(stats.holm(all_p_values, alpha)), alpha / max(1, len(all_p_values))
     for gate, p_values in tested.items():
-        own_steps = [next(steps) for _ in p_values]
-        outcomes[gate.metric] = _not_worse(gate, paired[gate.metric], own_steps, strictest, gates.level)
+        gate_steps = [next(steps) for _ in p_values]
+        outcomes[gate.metric] = _not_worse(gate, paired[gate.metric], gate_steps, strictest, gates.level)
 
     in_order = []
     for gate in gates.gates:
@@ -101,7 +101,7 @@ def decide(
     failed_guards = [
         outcome.metric for outcome in in_order if outcome.status == FAILED and spec(outcome.metric).is_guard
     ]
-    doubts = [*(f"{title(metric)} failed" for metric in failed_guards), *faults]
+    doubts = [*(f"{title(metric)} failed" for metric in failed_guards), *artefacts]
     for i, outcome in enumerate(in_order):
         if outcome.status == PASSED:
             in_order[i] = _doubted(outcome, paired[outcome.metric], gates.level, doubts)
@@ -123,8 +123,9 @@ def decide_speed(gates: Gates, speedup: Speedup | None) -> tuple[Outcome, ...]:
 
 
 def _settled(gate: Gate, paired: PairedValues | None, absent: str | None) -> Outcome | None:
-    """The outcome of a gate without a test; None if it needs one."""
-    if problem := absent or (paired and paired.problem):
+    """The outcome of a gate that needs no statistical test; None if the gate needs a test."""
+    problem = absent or (paired and paired.problem)
+    if problem:
         return _outcome(gate, FAILED, problem)
     if paired is None:
         return _outcome(gate, NOT_MEASURED, "not both results have it")
@@ -139,21 +140,22 @@ def _settled(gate: Gate, paired: PairedValues | None, absent: str | None) -> Out
 
 
 def _p_values(gate: Gate, paired: PairedValues) -> list[float]:
-    """Of "the mean loss is within the margin", and of the same for the share of prompts that have lost all motion, if
-    they are enough to prove it: an idle test would weaken the others."""
+    """The p-value of "the mean loss is within the margin". A second p-value tests the share of prompts that have lost
+    all motion, but only if there are enough such prompts: a test that cannot reject would weaken the others."""
     losses, stopped = paired.judged.losses, paired.stopped
     mean = losses.margin_p_value(losses.inner(gate.margin)) if len(losses.drops) >= FEWEST else 1.0
     return [mean, stopped.margin_p_value(gate.margin)] if stopped.count >= FEWEST else [mean]
 
 
 def _not_worse(gate: Gate, paired: PairedValues, steps: Sequence[Step], alpha: float, level: float) -> Outcome:
-    """`steps` are Holm's for `_p_values`; `alpha` is the first and strictest, that for a loss in this metric alone. The
-    loss may exceed the margin if its two-sided interval at `level` does."""
-    losses, (step, *of_stopped) = paired.judged.losses, steps
-    for last in of_stopped:
-        if last.rejected:
-            bound, reason = paired.stopped.bound(last.level), "too many prompts have lost all motion"
-            return _outcome(gate, FAILED, reason, bound=bound, level=last.level, adjusted=last.adjusted)
+    """The outcome of a not-worse gate. `steps` are Holm's steps for the gate's p-values. `alpha` is the level of Holm's
+    first and strictest step, which applies if only this metric has a loss. The gate is undecided if the test does not
+    reject but the two-sided interval at `level` reaches beyond the margin."""
+    losses, (step, *stopped_steps) = paired.judged.losses, steps
+    for stop in stopped_steps:
+        if stop.rejected:
+            bound, reason = paired.stopped.bound(stop.level), "too many prompts have lost all motion"
+            return _outcome(gate, FAILED, reason, bound=bound, level=stop.level, adjusted=stop.adjusted)
     if len(losses.drops) < FEWEST:
         return _outcome(gate, UNDECIDED, f"fewer than {FEWEST} prompts move on both sides")
     margin, interval = losses.inner(gate.margin), losses.interval(level)
@@ -193,7 +195,7 @@ def _non_inferior(gate: Gate, paired: PairedValues, level: float) -> Outcome:
 def _with_other_evidence(
     outcome: Outcome, paired: PairedValues, outcomes: Mapping[str, Outcome], level: float
 ) -> Outcome:
-    """An undecided gate passes in two cases where its own test would stay undecided for any sound student.
+    """An undecided gate passes in two cases where its own test would stay undecided for any good student.
 
     The dynamic degree is a yes or no about the optical flow, so it needs many more prompts than the flow does. And a
     base with one sample of each prompt has a `content` of 1 by construction, which no student can reach.
@@ -214,7 +216,7 @@ def _doubted(outcome: Outcome, paired: PairedValues, level: float, doubts: Seque
     gain = paired.judged.gains.interval(level)
     if not doubts or gain is None or gain.low <= 0 or spec(outcome.metric).is_guard:
         return outcome
-    return replace(outcome, status=UNDECIDED, reason=f"improved, but {doubts[0]}: {ARTEFACTS}")
+    return replace(outcome, status=UNDECIDED, reason=f"improved, but {doubts[0]}: {ARTEFACT_CAVEAT}")
 
 
 def _outcome(gate: Gate, status: str, reason: str, **numbers: Any) -> Outcome:

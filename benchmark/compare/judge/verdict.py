@@ -1,4 +1,5 @@
-"""From aligned values to a Comparison: how each metric changed, which faults rose, and which gates pass."""
+"""From aligned values to a Comparison: how each metric changed, which artefacts became more frequent, and which gates
+pass."""
 
 from __future__ import annotations
 
@@ -11,7 +12,7 @@ from ...paired_tests import BETTER, UNDECIDED
 from ...results.saved import SavedResult
 from ...speed import speedup
 from ..align.aligned_results import AlignedResults
-from ..align.paired_values import has
+from ..align.paired_values import can_compare
 from ..align.values import Aligned
 from ..gate_files import NOT_WORSE, Gates, check_suite, default_gates
 from ..voting.votes import Ballots, count_votes
@@ -24,10 +25,10 @@ from .missing_samples import count_missing
 
 
 def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None = None) -> Comparison:
-    """Judge the student by the `gates`, or by the suite's own, and count people's `ballots`.
+    """Judge the student by the `gates`, or by the suite's default gates, and count the `ballots` of human voters.
 
-    If a first baseline is kept, the student is judged against that one too, and each of the two comparisons gets half
-    the chance of a false alarm. Raises UserError if the gates do not fit the results, or if no vote is on their clips.
+    If a first baseline is kept, the student is judged against it too, and each of the two comparisons gets half of the
+    false-alarm rate. Raises UserError if the gates do not fit the results, or if no vote is about their clips.
     """
     gates = gates or default_gates(aligned.results.base.result.suite)
     if aligned.first is None:
@@ -44,32 +45,32 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
 def _judged(aligned: Aligned, gates: Gates) -> Comparison:
     results = aligned.results
     _check_gates(gates, results)
-    faults = (*count_missing(results, gates), *count_artefacts(results, gates))
-    failed_counts = [str(count) for count in faults if count.status == FAILED]
+    artefacts = (*count_missing(results, gates), *count_artefacts(results, gates))
+    failed_counts = [str(count) for count in artefacts if count.status == FAILED]
     by_metric = {values.metric: values for values in aligned.values}
     outcomes = decide(gates, by_metric, _absent(gates, results), failed_counts)
     changes, doubts = _changes(aligned, outcomes, gates.level)
-    faster = speedup(results.base.result.speed, results.student.result.speed)
+    timing = speedup(results.base.result.speed, results.student.result.speed)
     return Comparison(
         schema_version=SCHEMA_VERSION,
         suite=results.base.result.suite,
-        base=_source(results.base),
-        student=_source(results.student),
+        base=_origin(results.base),
+        student=_origin(results.student),
         gates=gates.source,
         level=gates.level,
         changes=tuple(changes),
-        outcomes=(*outcomes, *decide_speed(gates, faster)),
+        outcomes=(*outcomes, *decide_speed(gates, timing)),
         notes=(*aligned.noise_notes, *doubts, *aligned.notes),
         same_files=results.same_files,
-        faults=faults,
+        faults=artefacts,
         results=results,
         coverage=coverage_of(results),
-        speedup=faster,
+        speedup=timing,
     )
 
 
 def _changes(aligned: Aligned, outcomes: tuple[Outcome, ...], level: float) -> tuple[list[Change], list[str]]:
-    """How each metric changed, and a note for each gain that its gate doubts."""
+    """How each metric changed, and a note for each gain that may be due to artefacts."""
     outcome_of = {outcome.metric: outcome for outcome in outcomes}
     changes, doubts = [], []
     for values in aligned.values:
@@ -87,22 +88,22 @@ def _with_first(comparison: Comparison, first: Aligned | str, gates: Gates) -> C
     be compared, a note says why."""
     if isinstance(first, Aligned):
         not_worse = tuple(replace(gate, require=NOT_WORSE) for gate in gates.gates)
-        lenient = replace(gates, gates=not_worse, min_speedup=None)  # the first one may be from another machine
+        lenient = replace(gates, gates=not_worse, min_speedup=None)  # the first baseline may be from another machine
         try:
-            since = _judged(first, lenient)
+            since_first = _judged(first, lenient)
         except UserError as error:
             first = str(error)
         else:
-            without_prompts = tuple(replace(change, prompts=()) for change in since.changes)
-            return replace(comparison, first=replace(since, changes=without_prompts))
+            without_prompts = tuple(replace(change, prompts=()) for change in since_first.changes)
+            return replace(comparison, first=replace(since_first, changes=without_prompts))
     return replace(comparison, notes=(*comparison.notes, f"the first baseline is left out: {first}"))
 
 
 def _check_gates(gates: Gates, results: AlignedResults) -> None:
-    """Raise UserError for gates of another suite, or on metrics that nobody computed."""
+    """Raise UserError for gates of another suite, or on metrics that neither result has."""
     check_suite(gates, results.base.result.suite)
     computed = {metric.name for metric in (*results.base.result.metrics, *results.student.result.metrics)}
-    computed |= {name for name in STATED_BY if has(results.base, name)}
+    computed |= {name for name in STATED_BY if can_compare(results.base, name)}
     others = [gate for gate in gates.gates if gate.metric not in COMPANIONS]
     for gate in others:
         if not spec(gate.metric).by_prompt:
@@ -125,7 +126,7 @@ def _absent(gates: Gates, results: AlignedResults) -> dict[str, str]:
     """
     absent = {}
     for gate in gates.gates:
-        in_base, in_student = has(results.base, gate.metric), has(results.student, gate.metric)
+        in_base, in_student = can_compare(results.base, gate.metric), can_compare(results.student, gate.metric)
         if in_base == in_student or (gate.optional and (in_student or not _had_metric(results.student, gate.metric))):
             continue
         which, lacking = ("student", results.student) if in_base else ("base", results.base)
@@ -136,14 +137,15 @@ def _absent(gates: Gates, results: AlignedResults) -> dict[str, str]:
 
 
 def _had_metric(saved: SavedResult, metric: str) -> bool:
-    """Whether the version that wrote this result already had the metric. Such a result has the metric or says why not.
-    The metrics of CONTENT are never listed, but they came in the same version as the column `look`."""
+    """Whether the version that wrote this result already had the metric. Such a result has the metric or records why it
+    is missing. The metrics of CONTENT are never listed, but they were added in the same version as the column
+    `look`."""
     name, result = STATED_BY.get(metric, metric), saved.result
     stated = {m.name for m in result.metrics} | {m.metric for m in result.missing}
     return name in stated or (name in CONTENT and any("look" in row for row in saved.items[:1]))
 
 
-def _source(saved: SavedResult) -> ResultOrigin:
+def _origin(saved: SavedResult) -> ResultOrigin:
     provenance, model = saved.result.provenance, saved.result.generation.get("model", {})
     git = provenance.get("git") or {}
     settings = [f"{key} {model[key]}" for key in ("sampler", "steps", "guidance") if model.get(key) is not None]

@@ -1,4 +1,4 @@
-"""Whether two sides can be compared at all. This looks at folders before hours of measuring, and at results."""
+"""Whether two sides can be compared at all. Folders are checked before they are measured, which may take hours."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def formats_of(saved: SavedResult) -> Formats:
 
 def check_pairs(pairs: JointTable, paths: Sequence[Path], formats: Sequence[Formats], same_noise: bool = True) -> None:
     """Raises UserError if two sides have no pair, if no pair has the same size and frame rate, or, with
-    `same_noise`, if the seeds of a prompt differ. The formats are asked for only until one pair has the same."""
+    `same_noise`, if the seeds of a prompt differ. Formats are read only until one pair matches."""
     if not pairs.pairs:
         why = f"; {UNCOUNTABLE}" if UNCOUNTABLE in pairs.readings else ""
         first = [" and ".join(unit.id for unit in units[:2]) or "nothing" for units in pairs.alone]

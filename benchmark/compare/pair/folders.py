@@ -20,14 +20,15 @@ from .checks import check_pairs, formats_of
 if TYPE_CHECKING:
     from ...request import Request
 
-MOST = 0.9  # of the pairs that names give: if a suite's prompts give fewer, the names count
+#: If the suite's prompts pair fewer than this share of the files that names alone pair, the names are used.
+MIN_PAIRED_SHARE = 0.9
 
 
-def pair_first(
+def pair_and_check(
     paths: Sequence[Path], saved: Mapping[Path, SavedResult], request: Request, same_noise: bool
 ) -> list[Media]:
-    """Pair the files of two `paths`, and say how. Some of the paths may be `saved` results. Returns the media of
-    `request`. Raises UserError, before hours of measuring, if they cannot be compared."""
+    """Pair the files of two `paths`, log how they were paired, and return the media of `request`. Some of the paths may
+    be `saved` results. Raises UserError if they cannot be compared."""
     from ...request import distinct_names
 
     pairs, media = pair_folders(paths, saved, request)
@@ -58,10 +59,10 @@ def pair_folders(
     pairs = paired(folders)
     unnamed = any(media.left_out for media in folders) or len({media.domain for media in folders}) > 1
     if unnamed and not (request.prompts or request.limit or request.domain):
-        unread = replace(request, domain=NO_PROMPTS).match_media(alone=False)
-        by_name = paired(unread)
-        if len(pairs.pairs) < MOST * len(by_name.pairs):
-            pairs, folders = by_name, unread
+        without_prompts = replace(request, domain=NO_PROMPTS).match_media(alone=False)
+        by_name = paired(without_prompts)
+        if len(pairs.pairs) < MIN_PAIRED_SHARE * len(by_name.pairs):
+            pairs, folders = by_name, without_prompts
     sides = dict(zip((path.resolve() for path in paths), pairs.sides, strict=True))
     folders = [media.with_samples(sides[media.folder.resolve()], pairs.readings) for media in folders]
     readings = list(pairs.readings)
@@ -72,8 +73,8 @@ def pair_folders(
 
 
 def summary(pairs: JointTable, names: Sequence[str]) -> Iterator[str]:
-    """How many pairs there are, how they were found, and which files have no partner; a line each. Nothing if there
-    are none."""
+    """Lines that say how many pairs there are, how they were found, and which files have no partner. Yields nothing if
+    there are no pairs."""
     if not pairs.pairs:
         return
     yield f"{len(pairs.pairs)} pair{'s' * (len(pairs.pairs) != 1)} of {names[0]} and {names[1]}"

@@ -1,7 +1,8 @@
 """Step 5: put a Comparison into words. All formats share them.
 
-words.py            `say`: the headline, a sentence for each metric, the cells of tables
+words.py            the headline, a sentence for each metric, and the cells of tables
+answer.py           one sentence on what a student gains and what it keeps
 next_step.py        what to do about a failed or undecided comparison
 formats.py          the terminal, Markdown, JUnit XML and JSON
-comparison_page.py  a page for a browser, and a cell of a notebook
+comparison_page.py  a page for a browser (comparison.html.j2), and a cell of a notebook
 """

@@ -1,4 +1,4 @@
-"""What a student gains and what it keeps, in one sentence. Reports of a student beside its teacher begin with it."""
+"""What a student gains and what it keeps, in one sentence. Joint reports of a student and its teacher begin with it."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from ..judge.comparison import Change, Comparison
 from . import words
 
 #: The topics that the answer reports as a percentage of the base, and the word that it uses for each.
-KEPT = {"motion": "motion", "diversity": "diversity", "text": "readable words", "fidelity": "fidelity"}
+TOPIC_NOUNS = {"motion": "motion", "diversity": "diversity", "text": "readable words", "fidelity": "fidelity"}
 
 
 def gained_and_kept(comparison: Comparison) -> str:
-    """Such as "20 times fewer calls, 17 times as fast; keeps 93 % of the motion (88 to 98)". It ends with what spoils
-    these figures, such as clips that stand still."""
+    """Such as "20 times fewer calls, 17 times as fast; keeps 93 % of the motion (88 to 98)". The sentence ends with any
+    caveats, such as clips that stand still."""
     changes = {change.metric: change for change in comparison.changes if change.n and not change.problem}
-    shares, others, spoilers = [], [], words.seen_at_once(comparison)
-    for topic, noun in KEPT.items():
+    shares, other_changes, caveats = [], [], words.headline_artefacts(comparison)
+    for topic, noun in TOPIC_NOUNS.items():
         change = next((changes[name] for name in TOPICS[topic] if name in changes), None)
         if change is None:
             continue
@@ -30,12 +30,12 @@ def gained_and_kept(comparison: Comparison) -> str:
         if share:
             shares.append(share)
         else:
-            others.append(f"{title(change.metric)}: {words.change_words(change)}")
+            other_changes.append(f"{title(change.metric)}: {words.change_words(change)}")
         if share and change.judged.stopped > 0:
-            spoilers.append(f"{change.judged.stopped} of {change.n} prompts have lost all motion")
-    clauses = [str(comparison.speedup or ""), f"keeps {' and '.join(shares)}" if shares else "", *others]
+            caveats.append(f"{change.judged.stopped} of {change.n} prompts have lost all motion")
+    clauses = [str(comparison.speedup or ""), f"keeps {' and '.join(shares)}" if shares else "", *other_changes]
     sentence = "; ".join(filter(None, clauses)) or "no metric can be compared"
-    return f"{sentence}, but {' and '.join(spoilers)}" if spoilers else sentence
+    return f"{sentence}, but {' and '.join(caveats)}" if caveats else sentence
 
 
 def _share_kept(change: Change, noun: str) -> str:

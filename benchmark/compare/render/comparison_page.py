@@ -26,12 +26,12 @@ PICTURE = Markup(
     '<figure style="margin:.3em 0"><figcaption>{}</figcaption>'
     '<img src="{}" alt="first to last frame" style="max-width:100%"></figure>'
 )
-NAME = 100  # bytes of a model's name in that of a page; file systems allow 255 in all
-PROMPTS = 3  # with the greatest losses of a metric, and as many with the greatest gains
+MAX_NAME_BYTES = 100  # of a model's name in a page's file name; file systems allow 255 in all
+SHOWN_PROMPTS = 3  # with the greatest losses of a metric, and as many with the greatest gains
 
 
 def page(comparison: Comparison, folder: Path | None) -> str:
-    """The HTML page, to be saved in `folder`; None: it can be sent to others, so it links to no clip."""
+    """The HTML page, to be saved in `folder`. Without a folder, the page links to no clip and can be sent to others."""
     base, student = f"base: {comparison.base.model}", f"student: {comparison.student.model}"
     means: dict[str, dict[str, dict[str, float]]] = {base: {}, student: {}}
     for change in comparison.changes:
@@ -50,42 +50,43 @@ def page(comparison: Comparison, folder: Path | None) -> str:
             {base: comparison.results.base, student: comparison.results.student},
             means,
             folder,
-            worth_a_look(comparison),
+            prompts_to_show(comparison),
         ),
     )
 
 
 def write(comparison: Comparison, folder: Path) -> Path:
-    """Write the page into the folder of the results, where it may link to large clips: under the names of both, so that
-    each comparison keeps its own, and as compare.html, which is always the last one."""
+    """Write the page into the folder of the results, where it may link to large clips, and return its path. The file is
+    named after both results, so each comparison keeps its page. compare.html is a copy of the latest page."""
     folders = (side.path.resolve().parent for side in (comparison.results.base, comparison.results.student))
-    names = [os.fsencode(path.name)[-NAME:].decode(errors="ignore") for path in folders]
-    own, html = folder / f"compare-{'-'.join(names)}.html", page(comparison, folder)
-    for path in (folder / "compare.html", own):
+    names = [os.fsencode(path.name)[-MAX_NAME_BYTES:].decode(errors="ignore") for path in folders]
+    named_page, html = folder / f"compare-{'-'.join(names)}.html", page(comparison, folder)
+    for path in (folder / "compare.html", named_page):
         write_text(path, html)
-    return own
+    return named_page
 
 
 def failures_first(comparison: Comparison) -> list[Change]:
     return sorted(comparison.changes, key=lambda change: change.metric not in comparison.failed)
 
 
-def worth_a_look(comparison: Comparison) -> list[PromptGroup]:
-    """The first prompts of each count that rose, then for each metric those with the greatest losses and the greatest
-    gains; each prompt once."""
-    wanted = [(str(count), count.prompts) for count in comparison.faults if count.student > count.base]
+def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
+    """The first prompts of each artefact that increased, then for each metric those with the greatest losses and the
+    greatest gains; each prompt once."""
+    candidates = [(str(count), count.prompts) for count in comparison.faults if count.student > count.base]
     for change in failures_first(comparison):
         name, reason = title(change.metric), spec(change.metric).when_low
         lost = f"Greatest losses: {name}" + (f" ({reason})" if reason else "")
-        wanted.append((lost, tuple(p.id for p in change.prompts if p.loss > 0)))
-        wanted.append((f"Greatest gains: {name}", tuple(p.id for p in reversed(change.prompts) if p.loss < 0)))
-    return each_once(wanted, PROMPTS)
+        candidates.append((lost, tuple(p.id for p in change.prompts if p.loss > 0)))
+        candidates.append((f"Greatest gains: {name}", tuple(p.id for p in reversed(change.prompts) if p.loss < 0)))
+    return each_once(candidates, SHOWN_PROMPTS)
 
 
 def forest(change: Change, margin: float | None) -> dict[str, float | None] | None:
     """Where a change, the ends of its interval, and the gate's margin stand on an axis with 0 in the middle, in percent
     of its width. None without an interval."""
-    if (interval := change.judged.interval) is None:
+    interval = change.judged.interval
+    if interval is None:
         return None
     ends = interval.low, interval.high
     reach = 1.1 * max(*map(abs, ends), margin or 0) or 1.0
@@ -103,23 +104,23 @@ class ShownComparison(Comparison):
 
 
 def shown(comparison: Comparison) -> ShownComparison:
-    """The same comparison, for people who may be in a notebook."""
+    """The same comparison, able to display itself in a notebook."""
     return ShownComparison(**vars(comparison))
 
 
 def worst_pair(comparison: Comparison) -> Markup:
-    """Both samples of the prompt with the greatest loss, by a metric that failed if one did. Empty if nothing was lost
+    """Both samples of the prompt with the greatest loss, preferring a metric that failed. Empty if nothing was lost
     or the samples are gone."""
     change = next((c for c in failures_first(comparison) if c.prompts and c.prompts[0].loss > 0), None)
     if change is None:
         return Markup("")
     worst = change.prompts[0]
-    shown = Markup("<p>Greatest loss in {}: {}</p>").format(title(change.metric), visible(worst.prompt or worst.id))
+    html = Markup("<p>Greatest loss in {}: {}</p>").format(title(change.metric), visible(worst.prompt or worst.id))
     base, student = comparison.results.base, comparison.results.student
     for saved, file, value in ((base, worst.base_file, worst.base), (student, worst.student_file, worst.student)):
         sample = PageMedia().show(saved.home, {"seed": "", "file": file})
         if sample.problem:
             return Markup("")
         caption = f"{visible(saved.name)}: {value:.3g} {change.unit}"
-        shown += PICTURE.format(caption, sample.strip or sample.picture)
-    return shown
+        html += PICTURE.format(caption, sample.strip or sample.picture)
+    return html

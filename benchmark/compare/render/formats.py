@@ -25,9 +25,9 @@ from . import words
 from .answer import gained_and_kept
 from .next_step import next_step
 
-PROMPTS = 5  # with the greatest losses, and as many with the greatest gains, for each metric in Markdown
+SHOWN_PROMPTS = 5  # with the greatest losses, and as many with the greatest gains, for each metric in Markdown
 PROMPT_LENGTH = 120  # characters of a prompt in Markdown
-WIDE = 80  # characters of a terminal that has room for all columns
+FULL_WIDTH = 80  # characters of a terminal that has room for all columns
 COUNTS = "tests", "failures", "errors", "skipped"  # of a suite in JUnit XML
 NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")  # characters that XML 1.0 forbids
 
@@ -35,7 +35,7 @@ NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")  
 def terminal(comparison: Comparison, width: int) -> Group:
     """For rich: the answers in words, the metrics' table, the notes. `width` is the terminal's, in characters."""
     table = Table(box=box.SIMPLE, padding=(0, 1, 0, 0), show_edge=False, pad_edge=False)
-    columns = len(words.METRIC_HEAD) if width >= WIDE else words.NARROW
+    columns = len(words.METRIC_HEAD) if width >= FULL_WIDTH else words.NARROW
     for name in words.METRIC_HEAD[:columns]:
         table.add_column(name, overflow="fold", no_wrap=name != "change")
     for row in words.metric_rows(comparison):
@@ -43,7 +43,8 @@ def terminal(comparison: Comparison, width: int) -> Group:
     answers = [_plain(answer, "red" if answer.status == FAILED else "") for answer in words.answers(comparison)]
     legend = _plain(words.metric_legend(comparison), "dim")
     headline = _plain(words.headline(comparison), "bold")
-    todo = [_plain(f"What to do: {step}"), Text()] if (step := next_step(comparison)) else []
+    step = next_step(comparison)
+    todo = [_plain(f"What to do: {step}"), Text()] if step else []
     parts: list[Text | Table] = [headline, Text(), _bullets(answers), Text(), *todo, table, Text(), legend]
     if notes := words.notes(comparison):
         parts.append(_bullets(list(map(_plain, notes))))
@@ -51,7 +52,7 @@ def terminal(comparison: Comparison, width: int) -> Group:
 
 
 def _plain(text: object, style: str = "") -> Text:
-    """Text without effect on the terminal."""
+    """Text with its control characters made visible, so that they have no effect on the terminal."""
     return Text(visible(text), style)
 
 
@@ -65,7 +66,7 @@ def _bullets(lines: Sequence[Text]) -> Table:
 
 def show(comparison: Comparison, console: Console | None = None) -> None:
     console = console or Console()
-    print_for_people(terminal(comparison, console.width if console.is_terminal else WIDE), console)
+    print_for_people(terminal(comparison, console.width if console.is_terminal else FULL_WIDTH), console)
 
 
 def markdown(comparison: Comparison) -> str:
@@ -99,51 +100,54 @@ def _changed_most(change: Change) -> list[list[str]]:
         text = prompt.prompt if len(prompt.prompt) <= PROMPT_LENGTH else prompt.prompt[: PROMPT_LENGTH - 1] + "…"
         return [prompt.id, text, f"{prompt.base:.4g}", f"{prompt.student:.4g}"]
 
-    lost = [p for p in change.prompts if p.loss > 0][:PROMPTS]
-    gained = [p for p in change.prompts if p.loss < 0][-PROMPTS:]
+    lost = [p for p in change.prompts if p.loss > 0][:SHOWN_PROMPTS]
+    gained = [p for p in change.prompts if p.loss < 0][-SHOWN_PROMPTS:]
     return [row(prompt) for prompt in (*lost, *gained)]
 
 
 def _table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    return grid(head, [[escape(cell) for cell in row] for row in rows])
+    return grid(head, [list(map(escape, row)) for row in rows])
 
 
 def junit(comparison: Comparison) -> str:
-    """JUnit XML with one test case for each gate and each count of a fault. The gates against the first accepted
-    baseline are a suite and a class of their own: of two tests with the same class and name, GitLab and Jenkins show
-    one."""
-    name, of = f"pdmd compare {comparison.suite}", f"pdmd.{comparison.suite}"
-    suites = [_test_suite(comparison, name, of)]
+    """JUnit XML with one test case for each gate and each artefact count. The gates against the first accepted
+    baseline get their own suite and class, because GitLab and Jenkins show only one of two tests with the same class
+    and name."""
+    name, classname = f"pdmd compare {comparison.suite}", f"pdmd.{comparison.suite}"
+    suites = [_test_suite(comparison, name, classname)]
     if comparison.first:
-        suites.append(_test_suite(comparison.first, f"{name}, since the first baseline", f"{of}.first"))
-    counts = {key: str(sum(int(suite.attrib[key]) for suite in suites)) for key in COUNTS}
+        suites.append(_test_suite(comparison.first, f"{name}, since the first baseline", f"{classname}.first"))
+    counts = {}
+    for key in COUNTS:
+        counts[key] = str(sum(int(suite.attrib[key]) for suite in suites))
     root = ET.Element("testsuites", {"name": _xml(name), **counts})
     root.extend(suites)
     ET.indent(root)
     return ET.tostring(root, encoding="utf-8", xml_declaration=True).decode() + "\n"
 
 
-def _test_suite(comparison: Comparison, name: str, of: str) -> ET.Element:
-    answers = {answer.metric: answer for answer in words.own_answers(comparison)}
-    statuses = [o.status for o in comparison.outcomes] + [count.status for count in comparison.faults]
+def _test_suite(comparison: Comparison, name: str, classname: str) -> ET.Element:
+    answers = {answer.metric: answer for answer in words.current_answers(comparison)}
+    statuses = [outcome.status for outcome in comparison.outcomes] + [count.status for count in comparison.faults]
     counts = len(statuses), statuses.count(FAILED), 0, statuses.count(NOT_MEASURED) + statuses.count(UNDECIDED)
     suite = ET.Element("testsuite", {"name": _xml(name), **dict(zip(COUNTS, map(str, counts), strict=True))})
-    for o in comparison.outcomes:
-        case = ET.SubElement(suite, "testcase", {"classname": _xml(of), "name": _xml(o.metric)})
-        if o.status == NOT_MEASURED:
-            _tell(case, o.status, o.reason)
+    for outcome in comparison.outcomes:
+        case = ET.SubElement(suite, "testcase", {"classname": _xml(classname), "name": _xml(outcome.metric)})
+        if outcome.status == NOT_MEASURED:
+            _record_status(case, outcome.status, outcome.reason)
             continue
-        answer, scale = answers[o.metric], comparison.scales.get(o.metric, "")
-        details = f"loss {words.loss_text(o, scale)}, gate catches {words.sensitivity(o, scale)}"
-        _tell(case, o.status, answer.text, details)
+        answer, scale = answers[outcome.metric], comparison.scales.get(outcome.metric, "")
+        details = f"loss {words.loss_text(outcome, scale)}, gate catches {words.sensitivity(outcome, scale)}"
+        _record_status(case, outcome.status, answer.text, details)
     for count in comparison.faults:
-        case = ET.SubElement(suite, "testcase", {"classname": _xml(of), "name": _xml(count.name)})
-        _tell(case, count.status, count.text)
+        case = ET.SubElement(suite, "testcase", {"classname": _xml(classname), "name": _xml(count.name)})
+        _record_status(case, count.status, count.text)
     return suite
 
 
-def _tell(case: ET.Element, status: str, text: str, details: str = "") -> None:
-    """Write what happened into a test case. JUnit knows no undecided one: it counts as skipped, never as passed."""
+def _record_status(case: ET.Element, status: str, text: str, details: str = "") -> None:
+    """Write a status into a test case. JUnit has no status "undecided", so such a case counts as skipped, never as
+    passed."""
     if status == PASSED:
         ET.SubElement(case, "system-out").text = _xml("; ".join(filter(None, [f"{text}: {status}", details])))
         return
@@ -156,8 +160,8 @@ def _xml(text: str) -> str:
 
 
 def as_json(comparison: Comparison) -> str:
-    """The whole comparison. It starts with what failed, what to do, and the names that people read. Programs split
-    `failures` at the first colon, so each starts with its gate's name."""
+    """The whole comparison as JSON. It starts with the failures, the next step, and the titles of the metrics. Programs
+    split `failures` at the first colon, so each starts with its gate's name."""
     failures = [answer.under(answer.metric) for answer in words.answers(comparison) if answer.status == FAILED]
     titles = {name: title(name) for name in (*comparison.scales, *comparison.statuses)}
     content: dict[str, object] = {"failures": failures, "next_step": next_step(comparison), "titles": titles}

@@ -1,4 +1,4 @@
-"""What to do after a comparison that did not pass. The causes are those of docs/symptoms.md."""
+"""What to do after a comparison that did not pass. docs/symptoms.md explains the causes."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from .words import advice
 
 #: Thumbnails of a pair that correlate less than this show different scenes.
 OTHER_SCENE = 0.5
-#: More seeds for a prompt, or a wider margin, are no useful advice.
-MOST_SEEDS, WIDEST_MARGIN = 16, 0.5
-#: What to try, and the metrics and faults that call for it.
+#: The advice never asks for more seeds per prompt or a wider margin than this.
+MAX_SEEDS, MAX_MARGIN = 16, 0.5
+#: What to try, and the metrics and artefacts that call for it.
 REMEDIES = {
     "the student moves too little: train with a higher guidance, or with --method phased if you used another": (
         "optical_flow dynamic_degree still halted dead"
@@ -49,11 +49,11 @@ def next_step(comparison: Comparison) -> str:
         return "; or ".join(_ways_to_decide(comparison))
     if comparison.verdict != FAILED:
         return ""
-    faults = [count.name for count in comparison.faults if count.status == FAILED]
+    artefacts = [count.name for count in comparison.faults if count.status == FAILED]
     unjudged = {outcome.metric for outcome in comparison.outcomes if outcome.bound is None}
     if comparison.failed == [SPEED]:
         return "time both in one run, with pdmd bench --with-teacher on an idle device; or lower min_speedup"
-    for name in *faults, *(metric for metric in comparison.failed if metric not in unjudged):
+    for name in *artefacts, *(metric for metric in comparison.failed if metric not in unjudged):
         for remedy, symptoms in REMEDIES.items():
             if name.removesuffix(DIS) in symptoms.split():
                 return remedy if name == "missing" else f"{remedy} (docs/symptoms.md)"
@@ -66,7 +66,8 @@ def _ways_to_decide(comparison: Comparison) -> Iterator[str]:
     if _shows_other_scenes(comparison):
         yield "sample both models from the same noise, which needs far fewer prompts (these pairs show other scenes)"
     yield f"{advice(comparison)} (get some with: pdmd prompts {comparison.suite})"
-    if undecided and (seeds := _seeds_needed(comparison, undecided)):
+    seeds = _seeds_needed(comparison, undecided) if undecided else ""
+    if seeds:
         yield seeds
     if margins := _margins_that_pass(comparison, undecided):
         yield f"accept what is shown so far, with these margins in --gates FILE: {', '.join(margins)}"
@@ -82,14 +83,14 @@ def _shows_other_scenes(comparison: Comparison) -> bool:
 
 
 def _seeds_needed(comparison: Comparison, undecided: Sequence[Outcome]) -> str:
-    """How many seeds would do with the same prompts. That only works if chance, and not the prompt, makes the losses
-    differ, so it is a lower limit."""
+    """Advice on how many seeds would decide the gates with the same prompts. The number is a lower bound, because more
+    seeds only help if the losses vary by chance and not by prompt."""
     by_prompt = comparison.results.readable[1]
     if len(by_prompt) < FEWEST:
         return ""
     seeds_now = min(map(len, by_prompt.values()))
     seeds = math.ceil(seeds_now * max(outcome.needed or 0 for outcome in undecided) / len(by_prompt))
-    return f"make at least {seeds} seeds for each of these prompts" if seeds <= MOST_SEEDS else ""
+    return f"make at least {seeds} seeds for each of these prompts" if seeds <= MAX_SEEDS else ""
 
 
 def _margins_that_pass(comparison: Comparison, undecided: Sequence[Outcome]) -> list[str]:
@@ -97,6 +98,6 @@ def _margins_that_pass(comparison: Comparison, undecided: Sequence[Outcome]) -> 
     changes = {change.metric: change for change in comparison.changes}
     margins = {outcome.metric: math.floor(100 * changes[outcome.metric].losses[1] + 1) / 100 for outcome in undecided}
     others = [name for name, status in comparison.statuses.items() if status == UNDECIDED and name not in margins]
-    if others or any(not outcome.margin < margins[outcome.metric] <= WIDEST_MARGIN for outcome in undecided):
+    if others or any(not outcome.margin < margins[outcome.metric] <= MAX_MARGIN for outcome in undecided):
         return []
     return [f"{metric} {margin:g}" for metric, margin in margins.items()]

@@ -17,10 +17,10 @@ from ..judge.gates import ABOVE_CHANCE, BY_FLOW, FAILED, NOT_MEASURED, PASSED, O
 
 UNGUARDED = "nothing here checks that the samples show their prompts: look at them before you trust a gain"
 METRIC_HEAD = ("metric", "base", "student", "change", "n", "p")
-NARROW = 4  # of these columns: what fits on a phone and in a small terminal
+NARROW = 4  # this many of the columns fit on a phone and in a small terminal
 SAME_FILES = "both folders hold the same files: was the student's LoRA applied?"
-UNCLEAR = 10  # an unclear change is unknown if the motion may even have grown by this factor
-OF_RATIOS = "For optical flow: the average factor by which a moving prompt changed, not the change of the two means."
+MAX_KNOWN_FACTOR = 10  # a change is "unknown" if its interval includes both 0 and this factor
+RATIO_LEGEND = "For optical flow: the average factor by which a moving prompt changed, not the change of the two means."
 GATE_HEAD = ("gate", "allowed loss", "loss", "catches")
 
 
@@ -52,16 +52,16 @@ def word(status: str) -> str:
 
 
 def headline(comparison: Comparison) -> str:
-    result, seen = comparison.verdict, " and ".join(seen_at_once(comparison))
-    said = f"{result}, but {seen}" if seen else result
-    if result == FAILED:
+    verdict, artefacts = comparison.verdict, " and ".join(headline_artefacts(comparison))
+    outcome = f"{verdict}, but {artefacts}" if artefacts else verdict
+    if verdict == FAILED:
         counts = {count.name for count in comparison.faults}
         metrics = [with_gate(name) for name in comparison.failed if name not in counts]
-        said = f"FAILED: {', '.join(filter(None, [seen, *metrics]))}"
-    if result == UNDECIDED:
-        said += f"{';' if seen else ','} {advice(comparison)}"
+        outcome = f"FAILED: {', '.join(filter(None, [artefacts, *metrics]))}"
+    if verdict == UNDECIDED:
+        outcome += f"{';' if artefacts else ','} {advice(comparison)}"
     same = f"; {SAME_FILES}" if comparison.same_files else ""
-    return f"{comparison.suite}: {comparison.student.model} against {comparison.base.model}: {said}{same}"
+    return f"{comparison.suite}: {comparison.student.model} against {comparison.base.model}: {outcome}{same}"
 
 
 def with_gate(metric: str) -> str:
@@ -79,37 +79,38 @@ def advice(comparison: Comparison) -> str:
     return f"compare about {-(-n // step) * step} prompts" if n else "compare more prompts"
 
 
-def seen_at_once(comparison: Comparison) -> list[str]:
-    """The counts that a headline names: those that failed, or the notable ones if nothing failed."""
+def headline_artefacts(comparison: Comparison) -> list[str]:
+    """The artefact counts for a headline: the failed counts, or the notable counts if nothing failed."""
     return [c.brief for c in comparison.faults if (c.status == FAILED if comparison.failed else c.notable)]
 
 
 def answers(comparison: Comparison) -> list[MetricAnswer]:
-    """One sentence for every metric that either result has, failures first; then one for every loss that is shown since
-    the first accepted baseline, and for every failure."""
-    if (first := comparison.first) is None:
-        return own_answers(comparison)
+    """One sentence for every metric that either result has, with failures first. They are followed by one sentence for
+    every significant loss or failure since the first accepted baseline."""
+    first = comparison.first
+    if first is None:
+        return current_answers(comparison)
     since = f"since the first baseline ({first.base.created[:10]}): "
-    later = [replace(a, text=since + a.text) for a in own_answers(first) if a.metric in first.lost]
-    return own_answers(comparison) + later
+    since_first = [replace(a, text=since + a.text) for a in current_answers(first) if a.metric in first.lost]
+    return current_answers(comparison) + since_first
 
 
-def own_answers(comparison: Comparison) -> list[MetricAnswer]:
-    """The answers without those about the first baseline."""
+def current_answers(comparison: Comparison) -> list[MetricAnswer]:
+    """The answers about the current baseline only."""
     outcomes = {o.metric: o for o in comparison.outcomes if o.status != NOT_MEASURED}
     changes = {c.metric: c for c in comparison.changes}
-    said = []
+    sentences = []
     if speed_gate := outcomes.pop(SPEED, None):
-        said.append(MetricAnswer(SPEED, speed_gate.reason, speed_gate.status))
+        sentences.append(MetricAnswer(SPEED, speed_gate.reason, speed_gate.status))
     elif comparison.speedup:
-        said.append(MetricAnswer(SPEED, str(comparison.speedup), ""))
-    said += [answer(changes.get(metric), outcome) for metric, outcome in outcomes.items()]
-    said += [answer(change, None) for metric, change in changes.items() if metric not in outcomes]
+        sentences.append(MetricAnswer(SPEED, str(comparison.speedup), ""))
+    sentences += [answer(changes.get(metric), outcome) for metric, outcome in outcomes.items()]
+    sentences += [answer(change, None) for metric, change in changes.items() if metric not in outcomes]
     for count in comparison.faults:
         if count.student > count.base:
-            said.append(MetricAnswer(count.name, count.text, count.status if count.status != PASSED else ""))
-    said += [MetricAnswer(preference.name, str(preference), "") for preference in comparison.people]
-    return sorted(said, key=lambda a: a.status != FAILED)
+            sentences.append(MetricAnswer(count.name, count.text, count.status if count.status != PASSED else ""))
+    sentences += [MetricAnswer(preference.name, str(preference), "") for preference in comparison.people]
+    return sorted(sentences, key=lambda a: a.status != FAILED)
 
 
 def answer(change: Change | None, outcome: Outcome | None) -> MetricAnswer:
@@ -154,7 +155,8 @@ def limit(change: Change, outcome: Outcome) -> str:
 def change_words(change: Change) -> str:
     """A change with its interval, such as "36 % less motion (34 to 38)" or "no clear change (7.1 % less to 5.6 % more
     motion)"."""
-    if (judged := change.judged).stopped <= 0:
+    judged = change.judged
+    if judged.stopped <= 0:
         return _mean_words(change)
     still = f"{judged.stopped} of {change.n} prompts have lost all motion"
     return f"{_mean_words(change)}, and {still}" if judged.interval else still
@@ -183,9 +185,11 @@ def _mean_words(change: Change) -> str:
 
 
 def unknown(change: Change) -> bool:
-    """Whether too few and too uneven prompts say nothing at all of a ratio."""
+    """Whether a ratio's interval is too wide to say anything, as it is with few and very uneven prompts."""
     interval = change.judged.interval
-    return interval is not None and change.scale == Ratio.name and interval.low <= 0 and interval.high > UNCLEAR
+    return (
+        interval is not None and change.scale == Ratio.name and interval.low <= 0 and interval.high > MAX_KNOWN_FACTOR
+    )
 
 
 def number(value: float, scale: str, digits: int = 3, sign: str = "") -> str:
@@ -222,11 +226,11 @@ def sensitivity(outcome: Outcome, scale: str) -> str:
 
 
 def notes(comparison: Comparison) -> list[str]:
-    """What a reader has to know beside the answers."""
+    """The notes that follow the answers: coverage, what was left out, and what could not be judged."""
     judged = {o.metric.removesuffix(DIS) for o in comparison.outcomes if o.status != NOT_MEASURED}
     unguarded = [] if judged & {*COMPANIONS, "content"} else [UNGUARDED]
-    unsure = [f"{title(o.metric)} {sensitivity(o, '')}" for o in comparison.outcomes if o.blind]
-    few = [f"too few prompts: {', '.join(unsure)}"] if unsure else []
+    underpowered = [f"{title(o.metric)} {sensitivity(o, '')}" for o in comparison.outcomes if o.blind]
+    too_few_prompts = [f"too few prompts: {', '.join(underpowered)}"] if underpowered else []
     still = [
         f"{title(c.metric)} over all {c.n} prompts: {with_interval(c.change, c.interval, c.scale)}; still ones count "
         f"as {FLOW_FLOOR} pixels a frame"
@@ -234,25 +238,25 @@ def notes(comparison: Comparison) -> list[str]:
         if c.judged.n < c.n
     ]
     coverage = [str(comparison.coverage)] if comparison.coverage else []
-    return [*coverage, *few, *still, *comparison.notes, *unguarded, *_not_judged(comparison, judged)]
+    return [*coverage, *too_few_prompts, *still, *comparison.notes, *unguarded, *_not_judged(comparison, judged)]
 
 
 def _not_judged(comparison: Comparison, judged: Set[str]) -> Iterator[str]:
     """The gated metrics that not both results have, and which of them `--fetch` would add."""
     absent = [o.metric for o in comparison.outcomes if o.metric.removesuffix(DIS) not in judged]
     lacking = SOURCES.keys() - {"qwen_vl"} - {spec(metric).network for metric in judged}
-    lacking -= {"dinov2", "musiq"} if "fidelity" in judged else set()  # the embedded world does without
-    fetched = [metric for metric in absent if spec(metric).network in lacking]
-    if all(len(rows) == 1 for rows in comparison.results.student.by_prompt.values()):  # which have no diversity
-        fetched = [metric for metric in fetched if not compares_seeds(STATED_BY.get(metric, metric))]
-    unnamed = *COMPANIONS, "factor_diversity", "seeds_alike", *fetched
+    lacking -= {"dinov2", "musiq"} if "fidelity" in judged else set()  # the built-in world does not need them
+    fetchable = [metric for metric in absent if spec(metric).network in lacking]
+    if all(len(rows) == 1 for rows in comparison.results.student.by_prompt.values()):  # no diversity with one seed
+        fetchable = [metric for metric in fetchable if not compares_seeds(STATED_BY.get(metric, metric))]
+    unnamed = *COMPANIONS, "factor_diversity", "seeds_alike", *fetchable
     if others := [metric for metric in absent if metric not in unnamed]:
         yield f"not in both results, so not judged: {', '.join(map(title, others))}"
-    if fetched:
+    if fetchable:
         small = f"; without a GPU, this is enough for content (88 MB): {fetch_command('dinov2')}"
         torch = "" if can_run() else "with torch installed, "
-        names = ", ".join(map(title, fetched))
-        yield f"{torch}--fetch would add {names}" + (small if "content" in fetched and can_run() else "")
+        names = ", ".join(map(title, fetchable))
+        yield f"{torch}--fetch would add {names}" + (small if "content" in fetchable and can_run() else "")
 
 
 def metric_rows(comparison: Comparison) -> list[list[str]]:
@@ -275,10 +279,10 @@ def with_interval(change: float, interval: Interval | None, scale: str) -> str:
 
 
 def gate_rows(comparison: Comparison) -> list[list[str]]:
-    """The rows of the table of gates (see GATE_HEAD). Gates without a measurement are left out."""
+    """The rows of the table of gates, under GATE_HEAD. Gates without a measurement are left out."""
     rows = []
     for o in comparison.outcomes:
-        if o.status != NOT_MEASURED and o.metric != SPEED:  # that one has no loss, and its answer says all
+        if o.status != NOT_MEASURED and o.metric != SPEED:  # the gate on speed has no loss to list
             scale = comparison.scales.get(o.metric, "")
             rows.append([with_gate(o.metric), amount(o.margin, scale), loss_text(o, scale), sensitivity(o, scale)])
     return rows
@@ -301,7 +305,7 @@ def origins(comparison: Comparison) -> list[tuple[str, str]]:
 
 def metric_legend(comparison: Comparison) -> str:
     legend = f"Change: student against base, with its {100 * comparison.level:g} % interval over prompts."
-    return f"{legend} {OF_RATIOS}" if Ratio.name in comparison.scales.values() else legend
+    return f"{legend} {RATIO_LEGEND}" if Ratio.name in comparison.scales.values() else legend
 
 
 def gate_legend(comparison: Comparison) -> str:

@@ -18,8 +18,8 @@ from ...stats import LEVEL, Interval, _wilson_arms
 from ..align.aligned_results import AlignedResults
 from .blind import QUESTION, blind_pairs
 
-FOR_LEFT = {"left": 1.0, "same": 0.5, "right": 0.0}  # what an answer gives to the clip on the left
-MOST = 1000  # people: if even more would have to vote, hardly anybody sees a difference
+SCORE_OF_LEFT = {"left": 1.0, "same": 0.5, "right": 0.0}  # by answer
+MAX_VOTERS = 1000  # if more people would have to vote, hardly anybody sees a difference
 
 
 @dataclass(frozen=True)
@@ -33,7 +33,7 @@ class Vote:
 
 @dataclass(frozen=True)
 class Ballot:
-    """What one person answered, in the order of time: a later vote on a pair replaces an earlier one."""
+    """What one person answered, in chronological order: a later vote on a pair replaces an earlier one."""
 
     pdmd_votes: Annotated[int, Range(1, 1)]  # the version of the file
     question: str
@@ -43,7 +43,7 @@ class Ballot:
 
 @dataclass(frozen=True)
 class Ballots:
-    """One for each session, by the file that it is from. `left_out` says why other files do not count, a line each."""
+    """One ballot for each session, by its file. `left_out` says why other files do not count, one line each."""
 
     by_file: Mapping[Path, Ballot]
     left_out: tuple[str, ...]
@@ -55,7 +55,7 @@ class Preference:
 
     `share` is the student's part of the votes; a vote for no difference (`ties`) gives half to each side. `interval` is
     None if a single person voted, or all on one prompt. `more` votes on the same prompts would probably decide: 0 if it
-    is decided, None if even those of MOST people would not.
+    is decided, None if even those of MAX_VOTERS people would not.
     """
 
     question: str
@@ -126,7 +126,7 @@ def count_votes(ballots: Ballots, results: AlignedResults) -> tuple[tuple[Prefer
         if len(known) < len(votes):
             left_out.append(f"{path.name}: {len(votes) - len(known)} of {len(votes)} votes are on other clips")
         for prompt, student, vote in known:
-            value = FOR_LEFT[vote.choice]
+            value = SCORE_OF_LEFT[vote.choice]
             share = value if vote.left == student else 1 - value
             answers.setdefault(ballot.question, []).append((prompt, ballot.session, share))
     if not answers:
@@ -138,30 +138,30 @@ def count_votes(ballots: Ballots, results: AlignedResults) -> tuple[tuple[Prefer
 def preference(question: str, prompts: Sequence[str], people: Sequence[str], shares: Sequence[float]) -> Preference:
     """The student's share of the votes. Each vote has its prompt, its person and what it gives to the student.
 
-    Votes on one prompt are alike, and so are those of one person. The variance allows for both: Cameron, Gelbach and
-    Miller 2011, J. Business & Economic Statistics 29:238. It gives the number of independent votes that would say as
-    much: Korn and Graubard 1998, Survey Methodology 24:193. For this number, the interval is Wilson's, with the
+    Votes on one prompt are correlated, and so are the votes of one person. The variance allows for both: Cameron,
+    Gelbach and Miller 2011, J. Business & Economic Statistics 29:238. It gives the effective number of independent
+    votes: Korn and Graubard 1998, Survey Methodology 24:193. For this number, the interval is Wilson's, with the
     quantile of Student's t for the number of prompts or people, whichever is smaller.
     """
     x = np.array(shares)
-    n, share, voters, asked = len(x), float(x.mean()), len({*people}), len({*prompts})
-    interval, more = None, None
-    if min(voters, asked) > 1:
-        by_prompt, by_person, alone = (_variance(x, groups) for groups in (prompts, people, range(n)))
-        variance = max(by_prompt + by_person - alone, by_prompt, by_person)
-        z = float(special.stdtrit(min(voters, asked) - 1, (1 + LEVEL) / 2))
-        below, above = _wilson_arms(share, int(_independent(share, variance, n)), z)
+    n, share, voters, n_prompts = len(x), float(x.mean()), len({*people}), len({*prompts})
+    interval, further_votes = None, None
+    if min(voters, n_prompts) > 1:
+        by_prompt, by_person, unclustered = (_variance(x, groups) for groups in (prompts, people, range(n)))
+        variance = max(by_prompt + by_person - unclustered, by_prompt, by_person)
+        z = float(special.stdtrit(min(voters, n_prompts) - 1, (1 + LEVEL) / 2))
+        below, above = _wilson_arms(share, int(_effective_votes(share, variance, n)), z)
         interval = Interval(share - below, share + above, LEVEL, "Wilson, votes clustered by prompt and by person")
         # More people make the variance smaller, but not the part that comes from the choice of prompts.
-        crowd = np.arange(voters, max(MOST, voters) + 1)
-        of_prompts = max(by_prompt - alone, 0)
-        variances = of_prompts + (variance - of_prompts) * voters / crowd
-        z = special.stdtrit(np.minimum(crowd, asked) - 1, (1 + LEVEL) / 2)
-        decided = abs(share - 0.5) * np.sqrt(_independent(share, variances, n * crowd / voters)) > z / 2
+        voter_counts = np.arange(voters, max(MAX_VOTERS, voters) + 1)
+        prompt_variance = max(by_prompt - unclustered, 0)
+        variances = prompt_variance + (variance - prompt_variance) * voters / voter_counts
+        z = special.stdtrit(np.minimum(voter_counts, n_prompts) - 1, (1 + LEVEL) / 2)
+        decided = abs(share - 0.5) * np.sqrt(_effective_votes(share, variances, n * voter_counts / voters)) > z / 2
         if decided.any():
-            more = int(float(f"{(crowd[decided.argmax()] - voters) * n / voters:.2g}"))
-    ties = int((x == FOR_LEFT["same"]).sum())
-    return Preference(question, share, interval, n, ties, voters, asked, more)
+            further_votes = int(float(f"{(voter_counts[decided.argmax()] - voters) * n / voters:.2g}"))
+    ties = int((x == SCORE_OF_LEFT["same"]).sum())
+    return Preference(question, share, interval, n, ties, voters, n_prompts, further_votes)
 
 
 def _variance(x: np.ndarray, groups: Iterable[object]) -> float:
@@ -171,7 +171,7 @@ def _variance(x: np.ndarray, groups: Iterable[object]) -> float:
     return float(len(sums) / (len(sums) - 1) * (sums**2).sum() / len(x) ** 2)
 
 
-def _independent(share: float, variance: float | np.ndarray, n: float | np.ndarray) -> np.ndarray:
+def _effective_votes(share: float, variance: float | np.ndarray, n: float | np.ndarray) -> np.ndarray:
     """The number of independent votes, at most n, whose share has this variance."""
     single = share * (1 - share)
     return np.floor(single / np.maximum(variance, single / n) if single else n)

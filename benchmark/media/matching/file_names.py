@@ -1,6 +1,6 @@
-"""A file's name as a row of words and numbers. Letter case, spaces and punctuation do not matter.
+"""A file's name as a sequence of words and numbers. Letter case, spaces and punctuation do not matter.
 
-One name alone only shows times, random ids, and numbers that the word "seed" marks. What its other numbers mean is
+A single name only reveals times, random ids, and numbers that the word "seed" marks. What its other numbers mean is
 decided from whole folders, in name_rule.py.
 """
 
@@ -18,7 +18,7 @@ WAN = re.compile(
     r"_(?P<prompt>.+)_\d{8}_\d{6}",
     re.DOTALL,
 )
-#: What is one word although it has punctuation in it: a date with a time, a random id, a decimal fraction.
+#: These count as one word although they contain punctuation: a date with a time, a random id, a decimal fraction.
 COMPOUND = (
     r"(?P<time>(?<!\d)20\d\d-?[01]\d-?[0-3]\d[-_ T]?[0-2]\d[-_:.h]?[0-5]\d(?:[-_:.m]?[0-5]\d)?(?!\d))"
     r"|(?P<id>[0-9a-fA-F]{8}-(?:[0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12})"
@@ -28,10 +28,10 @@ UNSIGNED = re.compile(COMPOUND.replace("NEGATIVE", ""))
 SIGNED = re.compile(COMPOUND.replace("NEGATIVE", r"(?<=[\s_=])-\d+(?:\.\d+)?(?![^\W_])|"))
 #: A name that ends in a running number as ComfyUI writes it. That number is not a seed.
 COUNTED = re.compile(r"(?:.*[-_ ])?(?:\d{5,}_|0\d{4,})", re.DOTALL)
-#: A longer row of digits is not read as a number.
-MOST_DIGITS = 20
+#: A longer run of digits is not read as a number.
+MAX_DIGITS = 20
 #: How many names one line shows.
-SHOWN = 3
+MAX_LISTED = 3
 
 
 class _Letters(dict[int, str]):
@@ -58,7 +58,7 @@ def compact(parts: Iterable[str]) -> str:
 
 
 def is_number(text: str) -> bool:
-    return text.isdecimal() and len(text) <= MOST_DIGITS
+    return text.isdecimal() and len(text) <= MAX_DIGITS
 
 
 @dataclass(frozen=True)
@@ -78,8 +78,8 @@ class Word:
 
 @dataclass(frozen=True)
 class Name:
-    """A file's path as it is `written`, without its ending, and its `words`. `counted`: it ends in a running number.
-    `has_prompt`: the tool that wrote it is known to put the prompt there."""
+    """A file's path as it is `written`, without its extension, and its `words`. It is `counted` if it ends in a running
+    number. `has_prompt` is true if the tool that wrote the file is known to put the prompt into the name."""
 
     written: str
     words: tuple[Word, ...]
@@ -146,5 +146,5 @@ def in_file_name(text: str) -> str:
 
 def listed(texts: Sequence[str], between: str = ", ") -> str:
     """The first of several texts, and how many more there are."""
-    others = f" and {len(texts) - SHOWN} more" if len(texts) > SHOWN else ""
-    return between.join(texts[:SHOWN]) + others
+    others = f" and {len(texts) - MAX_LISTED} more" if len(texts) > MAX_LISTED else ""
+    return between.join(texts[:MAX_LISTED]) + others

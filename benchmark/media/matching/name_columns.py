@@ -3,7 +3,7 @@
     rank0_a_red_fox-0.png        rank0 | a red fox | 0
     rank1_two_dogs-1.png         rank1 | two dogs  | 1
 
-What is left of a name without some columns is its key. name_rule.py decides which columns to leave out.
+A name's key is what remains when some columns are left out. name_rule.py decides which columns those are.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from .file_names import Name, compact, is_number
 #: What the form of a column's numbers, or the word before them, says about it. A "tag" has letters, as m003 or step500
 #: has. A "setting" has a fraction or a sign. A "counter" is ComfyUI's. A "plain" number may be anything.
 Kind = Literal["seed", "time", "id", "process", "counter", "setting", "tag", "plain"]
-#: Kinds that a tool fills in while it writes files. They never say what was asked for.
+#: Kinds that a tool fills in while it writes files. They never identify the prompt.
 INCIDENTAL = ("process", "id", "time")
 
 PROCESS = re.compile(r"(?:rank|gpu|proc|worker|node) ?\d+")
@@ -33,7 +33,7 @@ PROMPT_WORDS = 3
 @dataclass(frozen=True, eq=False)
 class NameColumn:
     """`place` names the column. For each name, `indices` has the words that belong to it, and `values` their text, or
-    an empty one. `last`: no other number but a time or an id follows in the file's own name."""
+    an empty one. `last` is true if no other number follows in the file's base name, except a time or an id."""
 
     place: str
     kind: Kind
@@ -55,7 +55,7 @@ class NameColumn:
 
     @cached_property
     def counts_files(self) -> bool:
-        """Whether the files are numbered through, without a gap. Two such columns agree whatever the files show."""
+        """Whether the column numbers the files consecutively. Two such columns agree whatever the files show."""
         if not (self.unique and all(map(is_number, self.values))):
             return False
         numbers = [int(value) for value in self.values]
@@ -88,8 +88,8 @@ class FolderNames:
         """Whether most names are long enough to be prompts, apart from their folders' names."""
         prompts = 0
         for row, name in enumerate(self.names):
-            own_words = self._words(row, self.columns, depth=0) or self._words(row, self.columns, depth=1)
-            prompts += name.has_prompt or len(own_words) >= PROMPT_WORDS
+            name_words = self._words(row, self.columns, depth=0) or self._words(row, self.columns, depth=1)
+            prompts += name.has_prompt or len(name_words) >= PROMPT_WORDS
         return 2 * prompts > len(self.names)
 
     def keys(self, ignored: Iterable[NameColumn], depth: int | None = None, added: bool = False) -> list[str]:
@@ -98,13 +98,15 @@ class FolderNames:
         request = frozenset(ignored), depth, added
         if request not in self._keys:
             skipped = frozenset() if added else self.added
-            rows = (self._words(row, request[0], depth) for row in range(len(self.names)))
-            self._keys[request] = [compact(word for word in row if word not in skipped) for row in rows]
+            keys = []
+            for row in range(len(self.names)):
+                keys.append(compact(word for word in self._words(row, request[0], depth) if word not in skipped))
+            self._keys[request] = keys
         return self._keys[request]
 
     @cached_property
     def only_numbers(self) -> bool:
-        """Whether the files' own names have no words."""
+        """Whether the files' base names have no words."""
         return not any(self._words(row, self.columns, depth=0) for row in range(len(self.names)))
 
     def indices(self, row: int, columns: Iterable[NameColumn]) -> set[int]:
@@ -139,7 +141,7 @@ def _other_columns(names: Sequence[Name], seeds: NameColumn | None) -> list[Name
     name, because prompts differ in length."""
     columns = []
     for kind in "time", "id":
-        indices = [tuple(i for i, word in enumerate(name.words) if word.kind == kind) for name in names]
+        indices = [_indices_of_kind(name, kind) for name in names]
         if any(indices):
             columns.append(NameColumn(kind, kind, indices, _values(names, indices)))
     for in_folder in False, True:
@@ -152,6 +154,10 @@ def _other_columns(names: Sequence[Name], seeds: NameColumn | None) -> list[Name
     return sorted(columns, key=_mean_position)
 
 
+def _indices_of_kind(name: Name, kind: str) -> tuple[int, ...]:
+    return tuple(i for i, word in enumerate(name.words) if word.kind == kind)
+
+
 def _columns_by_position(names: Sequence[Name], free: Sequence[Sequence[int]], part: str) -> list[NameColumn]:
     """The columns among the `free` words of each name. Positions are tried from both ends inwards."""
     columns: list[NameColumn] = []
@@ -160,9 +166,13 @@ def _columns_by_position(names: Sequence[Name], free: Sequence[Sequence[int]], p
     for distance in range(usual_length):
         for position in -1 - distance, distance:
             indices = []
-            for name, own, used in zip(names, free, taken, strict=True):
-                usable = distance < len(own) and own[position] not in used and name.words[own[position]].has_digit
-                indices.append((own[position],) if usable else ())
+            for name, candidates, used in zip(names, free, taken, strict=True):
+                usable = (
+                    distance < len(candidates)
+                    and candidates[position] not in used
+                    and name.words[candidates[position]].has_digit
+                )
+                indices.append((candidates[position],) if usable else ())
             if 2 * sum(map(bool, indices)) > len(names):
                 last = part == "name" and (position == -1 or _only_shared_words_follow(names, indices))
                 kind = _kind(names, indices, last)
@@ -173,7 +183,7 @@ def _columns_by_position(names: Sequence[Name], free: Sequence[Sequence[int]], p
 
 
 def _only_shared_words_follow(names: Sequence[Name], indices: Sequence[tuple[int, ...]]) -> bool:
-    """Whether all names end alike after a column, as cat_0_base.png and dog_1_base.png do."""
+    """Whether all names have the same ending after a column, as cat_0_base.png and dog_1_base.png do."""
     endings = set()
     for name, index in zip(names, indices, strict=True):
         if index:
@@ -200,7 +210,10 @@ def _kind_of_word(name: Name, index: int, last: bool) -> Kind:
 
 
 def _values(names: Sequence[Name], indices: Sequence[tuple[int, ...]]) -> list[str]:
-    return [compact(name.words[i].text for i in index) for name, index in zip(names, indices, strict=True)]
+    values = []
+    for name, index in zip(names, indices, strict=True):
+        values.append(compact(name.words[i].text for i in index))
+    return values
 
 
 def _mean_position(column: NameColumn) -> float:

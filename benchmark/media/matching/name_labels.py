@@ -12,8 +12,9 @@ from .name_sides import DEPTHS, Side
 
 @dataclass(frozen=True)
 class Label:
-    """What a file's name says. Files with the same `prompt` are samples of one prompt, which is then called so.
-    `keys` has the key at each of DEPTHS, and `short_keys` the same without the words that one folder adds."""
+    """What a file's name says. Files with the same `prompt` are samples of one prompt, and that text becomes the
+    prompt's id. `keys` has the name's key at each of DEPTHS, and `short_keys` has the keys without the words that only
+    one folder adds."""
 
     prompt: str
     seed: int | None
@@ -40,18 +41,18 @@ def labels_of(side: Side, has_samples: bool) -> list[Label]:
     labels, prompts = [], dict[str, str]()
     for row, name in enumerate(folder.names):
         seed = int(seeds.values[row]) if seeds and is_number(seeds.values[row]) else None
-        own_keys, own_short_keys = [key[row] for key in keys], [key[row] for key in short_keys]
+        file_keys, file_short_keys = [key[row] for key in keys], [key[row] for key in short_keys]
         left_out = folder.indices(row, side.ignored)
-        if not own_keys[0] and seed is not None:  # the name is nothing but a seed, so the seed tells the prompt
-            own_keys = own_short_keys = [f"seed{seed}"] * len(DEPTHS)
+        if not file_keys[0] and seed is not None:  # the name is nothing but a seed, so the seed identifies the prompt
+            file_keys = file_short_keys = [f"seed{seed}"] * len(DEPTHS)
             left_out = set()
-        prompt = prompts.setdefault(own_keys[0], name.without(left_out)) if left_out else ""
-        labels.append(Label(prompt, seed, own_keys, own_short_keys))
+        prompt = prompts.setdefault(file_keys[0], name.without(left_out)) if left_out else ""
+        labels.append(Label(prompt, seed, file_keys, file_short_keys))
     return labels
 
 
 def in_words(sides: Sequence[Side], folders: Sequence[Sequence[str]], has_samples: bool, doubt: str) -> str:
-    """One line that says what each number of a name was taken for; empty if nothing had to be assumed."""
+    """One line that says how each number in a name was interpreted; empty if nothing had to be assumed."""
     examples: dict[tuple[str, ...], str] = {}
     for side, files in zip(sides, folders, strict=True):
         roles = _roles(side, has_samples)
@@ -72,14 +73,14 @@ def in_words(sides: Sequence[Side], folders: Sequence[Sequence[str]], has_sample
 
 
 def _roles(side: Side, has_samples: bool) -> dict[NameColumn, str]:
-    """What each column that varies was taken for."""
+    """How each varying column was interpreted."""
     seeds, roles = _seeds(side, has_samples), {}
     for column in [*side.folder.columns, side.folder.seeds]:
         if column is None or column.constant:
             continue
         if column is seeds:
             roles[column] = "is the seed"
-        elif column in side.telling:
+        elif column in side.prompt_columns:
             roles[column] = "tells the prompt"
         else:
             roles[column] = "only numbers the samples" if has_samples and not seeds else "does not count"
@@ -87,7 +88,7 @@ def _roles(side: Side, has_samples: bool) -> dict[NameColumn, str]:
 
 
 def _could_be_seeds(side: Side) -> bool:
-    """Whether files were taken for different prompts that differ only in a plain last number after some words."""
-    last = [column for column in side.telling if column.last and column.kind in ("plain", "counter")]
+    """Whether files count as different prompts although they differ only in a plain last number after some words."""
+    last = [column for column in side.prompt_columns if column.last and column.kind in ("plain", "counter")]
     groups = side.groups(set(last))
     return side.folder.seeds is None and "" not in groups and len(groups) < len(side.groups())

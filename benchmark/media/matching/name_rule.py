@@ -1,6 +1,6 @@
 """The one rule for numbers in file names. It reads the names of both folders together.
 
-A number tells the prompt, unless one of these says otherwise, in this order:
+A number identifies the prompt, unless one of these rules applies, in this order:
 
 1. The word "seed" marks it as a seed.
 2. It is the same in all names of a folder, and the other folder does not have it. The same goes for words.
@@ -8,7 +8,7 @@ A number tells the prompt, unless one of these says otherwise, in this order:
 4. The names differ without it, and it looks like a counter, a process, a time or an id.
 5. It is the last number, and without it the names fall into small groups: the samples of one prompt.
 
-name_columns.py finds the numbers, and name_labels.py reports the result. table.py pairs the files by what is left of
+name_columns.py finds the numbers, and name_labels.py reports the result. pairing.py pairs the files by what is left of
 their names.
 """
 
@@ -23,19 +23,20 @@ from .name_columns import INCIDENTAL, FolderNames, NameColumn
 from .name_labels import Label, in_words, labels_of
 from .name_sides import DEPTHS, Side
 
-#: Two readings are rivals unless one pairs this many times as many names, and more than a FEW more. Some numbers agree
-#: by chance.
-CLEARLY, FEW = 1.25, 2
-#: So many of a folder's columns are tried in all combinations.
-MOST_TRIED = 5
+#: One interpretation only beats another if it pairs more than CLEAR_FACTOR times as many names, and more than
+#: CHANCE_MATCHES additional names, since some numbers agree by chance.
+CLEAR_FACTOR, CHANCE_MATCHES = 1.25, 2
+#: At most this many of a folder's columns are tried in all combinations.
+MAX_TRIED_COLUMNS = 5
 #: If a few groups have more files each than this, they are categories of prompts, and not samples of one prompt.
-MOST_SAMPLES = 16
+MAX_SAMPLES = 16
 
 
 @dataclass(frozen=True)
 class NameLabels:
-    """The `labels` of each folder's files, and a `line` that says how names were read. `by_order`: the names only count
-    the files, in the order of their keys. `short_texts` has each known text without the words that one folder adds."""
+    """The `labels` of each folder's files, and a `line` that says how names were read. `by_order` is true if the names
+    only count the files, so that they are paired in the order of their keys. `short_texts` has each known text without
+    the words that one folder adds."""
 
     labels: Sequence[Sequence[Label]]
     line: str
@@ -47,7 +48,7 @@ def read_names(
     folders: Sequence[Sequence[str]], known: Sequence[Collection[str]] = ((), ()), grouped: bool = False
 ) -> NameLabels:
     """Read the file names of one folder, or of two. `known` has the ids and texts of each folder's prompts, where a
-    manifest or a suite states them. `grouped`: the last number is known to tell samples of one prompt apart."""
+    manifest or a suite states them. With `grouped`, the last number is known to tell samples of one prompt apart."""
     signed = any(_signs_matter(files) for files in folders)
     sides = []
     for files, texts in zip(folders, known, strict=False):
@@ -83,7 +84,7 @@ def _all_words(name: Name) -> tuple[str, ...]:
 
 def shared_words(texts: Sequence[Collection[str]], other_texts: Sequence[Collection[str]]) -> set[str]:
     """The words that all `texts` have, but not all the others, such as "student". If the texts differ only in
-    numbers, all their words are shared; then those stay that the most similar other text has."""
+    numbers, all their words are shared; then the words of the most similar other text are excluded."""
     if not texts or not other_texts:
         return set()
     shared = set(texts[0]).intersection(*texts)
@@ -148,8 +149,8 @@ class _Option:
 def _ignore_disagreeing(base: Side, student: Side) -> str:
     """Ignore the columns without which most names have a partner. Returns what is unclear about that choice."""
     options = _options(base, student)
-    most = max(option.common for option in options)
-    rivals = [option for option in options if _is_close(option.common, most)]
+    most_common = max(option.common for option in options)
+    rivals = [option for option in options if _is_close(option.common, most_common)]
     best = min(rivals, key=lambda option: (option.suspects, -option.common))
     doubt = ""
     for rival in options:
@@ -161,7 +162,7 @@ def _ignore_disagreeing(base: Side, student: Side) -> str:
 
 
 def _unexplained(side: Side, ignored: Set[NameColumn]) -> str:
-    """A doubt in words, if a number was ignored only because the folders disagree on it, and others decided instead."""
+    """A warning if a number was ignored only because the folders disagree on it, and others decided instead."""
     varying = [column for column in side.folder.columns if not column.constant and column.kind not in INCIDENTAL]
     for column in varying if len(varying) > 1 else ():
         if column in ignored and not column.follows_order and column.kind != "counter":
@@ -171,17 +172,17 @@ def _unexplained(side: Side, ignored: Set[NameColumn]) -> str:
     return ""
 
 
-def _is_close(count: int, most: int) -> bool:
-    return CLEARLY * count >= most or count + FEW >= most
+def _is_close(count: int, best_count: int) -> bool:
+    return CLEAR_FACTOR * count >= best_count or count + CHANCE_MATCHES >= best_count
 
 
 def _options(base: Side, student: Side) -> list[_Option]:
-    """The readings that are worth a thought. The first one ignores nothing."""
+    """The plausible choices of columns to ignore. The first choice ignores nothing."""
     nothing = frozenset[NameColumn]()
     options = [_option(base, student, nothing, nothing)]
     if options[0].common == len(base.folder.names) == len(student.folder.names):
         return options
-    base_columns, student_columns = _tried(base, student), _tried(student, base)
+    base_columns, student_columns = _candidate_columns(base, student), _candidate_columns(student, base)
     if [column.place for column in base_columns] == [column.place for column in student_columns]:
         choices = list(zip(_subsets(base_columns), _subsets(student_columns), strict=True))
     else:
@@ -203,21 +204,21 @@ def _option(base: Side, student: Side, in_base: frozenset[NameColumn], in_studen
     base_sets, student_sets = base.key_sets(in_base, with_seeds), student.key_sets(in_student, with_seeds)
     for base_names, student_names in product(base_sets, student_sets):
         count = len((base_names & student_names) - {""})
-        if count > CLEARLY * common:  # folders' names count, unless they clearly keep files apart
+        if count > CLEAR_FACTOR * common:  # folders' names count, unless they clearly keep files apart
             common = count
-    remaining = {*base.telling, *student.telling} - in_base - in_student
+    remaining = {*base.prompt_columns, *student.prompt_columns} - in_base - in_student
     return _Option((in_base, in_student), common, sum(column.follows_order for column in remaining))
 
 
-def _tried(side: Side, other: Side) -> list[NameColumn]:
+def _candidate_columns(side: Side, other: Side) -> list[NameColumn]:
     """The columns that may disagree. A number that all names of both folders have cannot."""
     constants = [column.distinct for column in other.folder.columns if column.constant]
-    columns = [column for column in side.telling if column.distinct not in constants]
-    return sorted(columns, key=lambda column: column.constant)[:MOST_TRIED]
+    columns = [column for column in side.prompt_columns if column.distinct not in constants]
+    return sorted(columns, key=lambda column: column.constant)[:MAX_TRIED_COLUMNS]
 
 
 def _subsets(columns: Sequence[NameColumn]) -> list[frozenset[NameColumn]]:
-    return [frozenset(some) for size in range(len(columns) + 1) for some in combinations(columns, size)]
+    return [frozenset(subset) for size in range(len(columns) + 1) for subset in combinations(columns, size)]
 
 
 def _may_ignore(side: Side, columns: Set[NameColumn]) -> bool:
@@ -250,16 +251,16 @@ def _partners(base: Side, student: Side, option: _Option) -> dict[int, set[int]]
 
 def _ignore_incidental(sides: Sequence[Side]) -> None:
     for side in sides:
-        suspects = [column for column in side.telling if column.kind in INCIDENTAL]
-        suspects += [column for column in side.telling if column.counts_files and not column.last]
+        suspects = [column for column in side.prompt_columns if column.kind in INCIDENTAL]
+        suspects += [column for column in side.prompt_columns if column.counts_files and not column.last]
         for column in suspects:
             columns = _with_counterpart(sides, side, column)
-            if column in side.telling and _none_needs(sides, columns):
+            if column in side.prompt_columns and _needed_by_no_side(sides, columns):
                 _ignore_unless_pairs_are_lost(sides, columns)
 
 
-def _none_needs(sides: Sequence[Side], columns: Sequence[Set[NameColumn]]) -> bool:
-    return all(_is_not_needed(side, own) for side, own in zip(sides, columns, strict=True))
+def _needed_by_no_side(sides: Sequence[Side], columns: Sequence[Set[NameColumn]]) -> bool:
+    return all(_is_not_needed(side, side_columns) for side, side_columns in zip(sides, columns, strict=True))
 
 
 def _is_not_needed(side: Side, columns: Set[NameColumn]) -> bool:
@@ -277,13 +278,13 @@ def _is_not_needed(side: Side, columns: Set[NameColumn]) -> bool:
 
 def _find_samples(sides: Sequence[Side], grouped: bool) -> None:
     for side in sides:
-        varying = [column for column in side.telling if not column.constant]
+        varying = [column for column in side.prompt_columns if not column.constant]
         if not varying or not _may_number_samples(side, varying[-1]):
             continue
         columns = _with_counterpart(sides, side, varying[-1])
         merges = len(side.groups({varying[-1]})) < len(side.groups())
         are_samples = merges and (grouped or _look_like_samples(side, {varying[-1]}))
-        if are_samples or _none_needs(sides, columns):
+        if are_samples or _needed_by_no_side(sides, columns):
             _ignore_unless_pairs_are_lost(sides, columns)
 
 
@@ -302,13 +303,13 @@ def _may_number_samples(side: Side, column: NameColumn) -> bool:
 def _look_like_samples(side: Side, columns: Set[NameColumn]) -> bool:
     """Whether the files that differ only in these columns are samples of one prompt. They are not in clip_1, clip_2,
     clip_3, nor in a few large categories, nor if the numbers run on from folder to folder."""
-    processes = {column for column in side.telling if column.kind == "process"}
+    processes = {column for column in side.prompt_columns if column.kind == "process"}
     groups = side.groups(columns | processes)
     if "" in groups:
         return False
     if all(column.kind == "time" for column in columns if not column.constant):
         return len(groups) > 1 or side.folder.reads_like_prompts
-    if len(groups) == 1 or min(groups.values()) > max(MOST_SAMPLES, len(groups)):
+    if len(groups) == 1 or min(groups.values()) > max(MAX_SAMPLES, len(groups)):
         return False
     run_on = any(column.counts_files or column.kind == "id" for column in columns if column.last or column.kind == "id")
     return not (side.folder.only_numbers and run_on)
@@ -318,7 +319,7 @@ def _with_counterpart(sides: Sequence[Side], side: Side, column: NameColumn) -> 
     """For each side the columns to ignore: this one, and on the other side the one that shares most of its values."""
     columns = []
     for other in sides:
-        shared = {candidate: len(candidate.distinct & column.distinct) for candidate in other.telling}
+        shared = {candidate: len(candidate.distinct & column.distinct) for candidate in other.prompt_columns}
         fitting = [candidate for candidate in shared if shared[candidate]]
         fitting.sort(key=lambda candidate: (candidate.place == column.place, shared[candidate], candidate.last))
         columns.append({column} if other is side else set(fitting[-1:]))
@@ -327,15 +328,15 @@ def _with_counterpart(sides: Sequence[Side], side: Side, column: NameColumn) -> 
 
 def _ignore_unless_pairs_are_lost(sides: Sequence[Side], columns: Sequence[Set[NameColumn]]) -> None:
     if len(sides) == 1 or _partnered(sides, columns) >= _partnered(sides, [set(), set()]):
-        for side, own in zip(sides, columns, strict=True):
-            side.ignored |= own
+        for side, side_columns in zip(sides, columns, strict=True):
+            side.ignored |= side_columns
 
 
 def _partnered(sides: Sequence[Side], columns: Sequence[Set[NameColumn]]) -> int:
     """How many files of both sides have a key that the other side has too, if these columns are ignored."""
     count = 0
-    for own, other in (0, 1), (1, 0):
+    for this, other in (0, 1), (1, 0):
         others = set[str]().union(*sides[other].key_sets(columns[other])) - {""}
-        keys = [sides[own].folder.keys(sides[own].ignored | columns[own], depth) for depth in DEPTHS]
-        count += sum(not others.isdisjoint(of_file) for of_file in zip(*keys, strict=True))
+        keys = [sides[this].folder.keys(sides[this].ignored | columns[this], depth) for depth in DEPTHS]
+        count += sum(not others.isdisjoint(file_keys) for file_keys in zip(*keys, strict=True))
     return count

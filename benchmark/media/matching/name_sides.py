@@ -1,4 +1,4 @@
-"""One of the folders whose names are being read: which of its numbers are ignored so far, and the keys that leaves."""
+"""A folder while its file names are interpreted: which numbers are ignored so far, and the resulting keys."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ DEPTHS = (None, 1, 0)
 
 @dataclass
 class Side:
-    """A folder while it is read. `known` has the ids and texts of prompts that something else than a name states.
-    `ignored` are the columns that do not tell the prompt."""
+    """A folder while its file names are interpreted. `known` has the ids and texts of the prompts that a manifest or a
+    suite states. `ignored` are the columns that do not identify the prompt."""
 
     folder: FolderNames
     known: Collection[str]
@@ -24,16 +24,16 @@ class Side:
     _key_sets: dict[tuple[frozenset[NameColumn], bool], list[set[str]]] = field(default_factory=dict)
 
     @property
-    def telling(self) -> list[NameColumn]:
-        """The columns that still tell the prompt."""
+    def prompt_columns(self) -> list[NameColumn]:
+        """The columns that still identify the prompt."""
         return [column for column in self.folder.columns if column not in self.ignored]
 
     def short(self, text: str) -> str:
         return compact(word for word in words(text) if word not in self.folder.added)
 
     def key_sets(self, without: Set[NameColumn] = frozenset(), with_seeds: bool = False) -> list[set[str]]:
-        """All that its prompts are called, at each of DEPTHS, if these columns are ignored too. `with_seeds`: all that
-        its samples are called."""
+        """The keys of the folder's prompts at each of DEPTHS, if the columns `without` are ignored too. With
+        `with_seeds`, the keys include the marked seeds and so identify samples."""
         request = frozenset(self.ignored | without), with_seeds
         if request not in self._key_sets:
             known = {self.short(text) for text in self.known}

@@ -51,7 +51,10 @@ def named_after(files: Sequence[str], prompts: Sequence[Prompt]) -> dict[str, Na
     for known, added, cut in rounds:
         index = _index(known, added)
         for file, name in names.items():
-            if file not in named and (fitting := _look_up(name, index, added, cut)):
+            if file in named:
+                continue
+            fitting = _look_up(name, index, added, cut)
+            if fitting:
                 named[file] = _by_punctuation(name, fitting)
     ids = {prompt.id: prompt for prompt in prompts}
     for file in files:  # as in nature/007.mp4, where the folder is not the prompt and the number is not a seed
@@ -67,9 +70,9 @@ def stated_seed(file: str) -> int | None:
 
 def _index(known: Sequence[Mapping[Prompt, Sequence[str]]], added: Set[str]) -> TextIndex[Prompt]:
     entries = []
-    for called in known:
-        for prompt, own_words in called.items():
-            entries.append((compact(word for word in own_words if word not in added), prompt))
+    for words_by_prompt in known:
+        for prompt, prompt_words in words_by_prompt.items():
+            entries.append((compact(word for word in prompt_words if word not in added), prompt))
     return TextIndex(entries)
 
 
@@ -81,37 +84,39 @@ def _look_up(name: Name, index: TextIndex[Prompt], added: Set[str], cut: bool) -
 
 
 def _readings(name: Name, added: Set[str]) -> Iterator[tuple[str, int | None]]:
-    """What a name may call its prompt, and the seed in that case. The surest reading comes first."""
+    """The keys by which a name may refer to its prompt, each with the seed that it implies. The most reliable comes
+    first."""
     parts = _parts(name, added)
-    own_words = tuple(word for word in parts.words if word not in added)
-    if parts.words and not own_words and _parts(name).ending:
+    name_words = tuple(word for word in parts.words if word not in added)
+    if parts.words and not name_words and _parts(name).ending:
         return  # a number alone is not a prompt's name
     if not added:
         yield compact(word.text for word in name.words if word.kind not in ("time", "id")), None
-    yield compact(own_words + parts.ending), None
-    yield compact(own_words), parts.seed
-    if len(own_words) > 1 and is_number(own_words[0]):  # as in 0012_a_cat.mp4
-        yield compact(own_words[1:] + parts.ending), None
-        yield compact(own_words[1:]), parts.seed
+    yield compact(name_words + parts.ending), None
+    yield compact(name_words), parts.seed
+    if len(name_words) > 1 and is_number(name_words[0]):  # as in 0012_a_cat.mp4
+        yield compact(name_words[1:] + parts.ending), None
+        yield compact(name_words[1:]), parts.seed
 
 
 def _parts(name: Name, added: Set[str] = frozenset()) -> _Parts:
-    """The words of the file's own name, or of its folder's if it has only a seed. `added` words may follow the seed."""
+    """The words of the file's base name, or of its folder's name if the base name has only a seed. `added` words may
+    follow the seed."""
     seeds = {i: seed for i, seed in name.marked_seeds().items() if name.words[i].depth <= 1}
     if seeds:  # an earlier "seed 3" belongs to the prompt
         last = max(seeds)
         seeds = {i: seed for i, seed in seeds.items() if seed == seeds[last]}
     rest = [word for i, word in enumerate(name.words) if i not in seeds and word.kind not in ("time", "id")]
-    own_words = [word.text for word in rest if word.depth == 0]
+    name_words = [word.text for word in rest if word.depth == 0]
     folder_words = [word.text for word in rest if word.depth == 1]
     if seeds:
         ending = tuple(name.words[i].text for i in seeds)
-        return _Parts(tuple(own_words or folder_words), ending, seeds[max(seeds)])
-    while own_words and own_words[-1] in added and not is_number(own_words[-1]):
-        own_words.pop()
-    if own_words and is_number(own_words[-1]) and not name.has_prompt:
-        return _Parts(tuple(own_words[:-1] or folder_words), (own_words[-1],), int(own_words[-1]))
-    return _Parts(tuple(own_words or folder_words))
+        return _Parts(tuple(name_words or folder_words), ending, seeds[max(seeds)])
+    while name_words and name_words[-1] in added and not is_number(name_words[-1]):
+        name_words.pop()
+    if name_words and is_number(name_words[-1]) and not name.has_prompt:
+        return _Parts(tuple(name_words[:-1] or folder_words), (name_words[-1],), int(name_words[-1]))
+    return _Parts(tuple(name_words or folder_words))
 
 
 def _by_punctuation(name: Name, named: Named) -> Named:

@@ -1,9 +1,9 @@
 """The table of samples: which file belongs to which prompt and seed, for one folder (`own_table`) or for two together
 (`joint_table`). A result keeps it in items.csv.
 
-The surest source is a manifest, then the id or text of a prompt in a file's name (matching.py), then the name alone
-(name_rule.py). A prompt with its samples is a unit. Two units are paired by the first of WAYS in which they fit only
-each other. The time that this takes is proportional to the number of units.
+The most reliable source is a manifest, then the id or text of a prompt in a file's name (prompts.py), then the name
+alone (name_rule.py). A prompt with its samples is a unit. Two units are paired by the first of WAYS in which they fit
+only each other. Pairing takes linear time in the number of units.
 """
 
 from __future__ import annotations
@@ -19,11 +19,12 @@ from .name_rule import NameLabels, read_names
 from .name_sides import DEPTHS
 from .text_index import TextIndex
 
-#: What two units may have in common, the surest first. A name counts with all its folders, with one, and with none.
+#: What two units may have in common, the most reliable first. A name counts with all its folders, with one, and with
+#: none.
 NAMES = ("path", "name in its folder", "name")
 SHORT_NAMES = tuple(f"short {way}" for way in NAMES)
 WAYS = ("id and prompt", "prompt", "id", *NAMES, *SHORT_NAMES)
-#: Ways that an answer mentions, in words that follow "by".
+#: Ways of pairing that a comparison mentions, as phrases that follow "by".
 WITHOUT_ADDED, CUT, IN_ORDER = (
     "name without what one side adds",
     "the beginning of a name that was cut",
@@ -35,7 +36,7 @@ UNCOUNTABLE = "the numbers of the files only count them, so they do not say whic
 @dataclass(frozen=True, eq=False)
 class Unit:
     """A prompt with its samples. `id` is a file's name if no prompt is known, without the seed if there are several
-    samples. `seeds` has None where nothing states a sample's seed. `keys` is what it is called in each of WAYS."""
+    samples. `seeds` has None where nothing states a sample's seed. `keys` has its keys for each of WAYS."""
 
     id: str
     samples: Sequence[Sample]
@@ -58,12 +59,12 @@ class JointTable:
     readings: Sequence[str] = ()
 
 
-def own_table(samples: Sequence[Sample], most: int = 1) -> list[Sample]:
-    """The samples of one folder, with the prompts and seeds that their names give them. Up to `most` files whose names
-    differ only in their last number count as samples of one prompt."""
+def own_table(samples: Sequence[Sample], max_samples: int = 1) -> list[Sample]:
+    """The samples of one folder, with the prompts and seeds that their names give them. Up to `max_samples` files whose
+    names differ only in their last number count as samples of one prompt."""
     files = [sample.file for sample in samples]
     reading = read_names([files])
-    if len(samples) <= most:
+    if len(samples) <= max_samples:
         as_samples = read_names([files], grouped=True)
         if len({label.prompt for label in as_samples.labels[0]}) == 1:
             reading = as_samples
@@ -101,7 +102,7 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
 def paired_before(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable | None:
     """The joint table of two saved results, by their ids alone. None unless they were paired by name before, with each
     other or with a third result that both know."""
-    was_paired = [all(sample.why.startswith(PAIRED) for sample in side) for side in (base, student)]
+    was_paired = [_was_paired(base), _was_paired(student)]
     if not any(was_paired) or not all(sample.only_named for sample in (*base, *student)):
         return None
     base_units, student_units = _units_by_id(base), _units_by_id(student)
@@ -115,12 +116,16 @@ def paired_before(base: Sequence[Sample], student: Sequence[Sample]) -> JointTab
     return _joined((base, student), pairs, (only_base, only_student))
 
 
+def _was_paired(samples: Sequence[Sample]) -> bool:
+    return all(sample.why.startswith(PAIRED) for sample in samples)
+
+
 def without_common_seed(base: Sequence[Sample], student: Sequence[Sample]) -> list[str]:
     """The prompts that the two sides made from different noise, if most prompts are like that; else none."""
     ids = {sample.id for sample in base} & {sample.id for sample in student}
     same = {(sample.id, sample.seed) for sample in base} & {(sample.id, sample.seed) for sample in student}
-    apart = sorted(ids - {id for id, _ in same})
-    return apart if 2 * len(apart) > len(ids) else []
+    disjoint = sorted(ids - {id for id, _ in same})
+    return disjoint if 2 * len(disjoint) > len(ids) else []
 
 
 # From samples to units
@@ -132,7 +137,7 @@ def _known_texts(samples: Sequence[Sample]) -> set[str]:
 
 
 def _has_groups(samples: Sequence[Sample]) -> bool:
-    """Whether the folder's own table has several files for a prompt that only their names tell."""
+    """Whether the folder's own table has several files for a prompt that is known only from the file names."""
     files = {(sample.id, sample.file) for sample in samples if sample.only_named}
     return len({id for id, _ in files}) < len(files)
 
@@ -171,7 +176,7 @@ def _stated_seeds(samples: Sequence[Sample]) -> list[int | None]:
 
 
 def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[str, set[str]]:
-    """What a unit is called in each of WAYS. A stated id or prompt also counts as its name."""
+    """A unit's keys for each of WAYS. A stated id or prompt also counts as its name."""
     prompt = compact(words(sample.prompt))
     keys = {"id and prompt": {prompt and f"{id}\n{prompt}"}, "prompt": {prompt}}
     keys["id"] = {sample.file if sample.only_named and not label.prompt else "" if sample.only_named else id}
@@ -186,7 +191,8 @@ def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[st
 
 
 def _pair_by_keys(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, str]:
-    """The units that fit only each other, each pair with the way that an answer should mention, or an empty text."""
+    """The units that fit only each other, each pair with the way that the comparison should mention, or an empty
+    text."""
     pairs: dict[Pair, str] = {}
     for ways, cut, mention in (WAYS[:6], False, ""), (SHORT_NAMES, False, WITHOUT_ADDED), (WAYS, True, CUT):
         paired = {unit for pair in pairs for unit in pair}
@@ -208,7 +214,8 @@ def _pair_by_keys(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, s
 
 
 def _fitting(units: Sequence[Unit], others: Sequence[Unit], way: str, cut: bool = False) -> list[Pair]:
-    """Each unit with each of the others that is called the same in this way; if `cut`, whose name starts so."""
+    """All pairs of a unit and one of the `others` that share a key for this way. With `cut`, the unit's key only has to
+    be a prefix of the other's."""
     index = TextIndex((key, other) for other in others for key in other.keys[way])
     look_up = index.starting_with if cut else index.equal_to
     pairs = []
@@ -234,7 +241,7 @@ def _examples(pairs: dict[Pair, str]) -> list[str]:
 
 
 def _fits_several(base: Sequence[Unit], student: Sequence[Unit]) -> str:
-    """Why the first file is left alone whose name is on both sides; empty if there is none."""
+    """Why the first unpaired file whose name is on both sides has no partner; empty if there is no such file."""
     for units, others in (base, student), (student, base):
         for unit, pairs in grouped(_fitting(units, others, "name"), lambda pair: pair[0]).items():
             if len(pairs) > 1:
@@ -268,8 +275,8 @@ def _joined(
 
 
 def _relabelled(unit: Unit, id: str, partner_seeds: Sequence[int | None] = ()) -> dict[Sample, Sample]:
-    """A unit's samples under a new id. Without seeds of its own it gets its partner's; if neither has any, both number
-    their samples."""
+    """A unit's samples under a new id. A unit without seeds takes its partner's seeds. If neither has seeds, both
+    number their samples."""
     seeds = list(unit.seeds)
     if None in (*seeds, *partner_seeds):
         known = seeds if None not in seeds else list(partner_seeds) if None not in partner_seeds else []

@@ -6,7 +6,7 @@ Four ways are tried, in this order:
 2. manifest.jsonl with id, seed and file of each sample, and optionally the prompt. A row belongs to the suite if its id
    does and the text, if stated, is the same. If no row does, the manifest has prompts of its own.
 3. File names, as named_prompts.py reads them. A name without a seed gets the suite's.
-4. No prompts: each file is an item of its own, or one of several seeds, by its name (table.py).
+4. No prompts: each file is an item of its own, or one of several seeds, by its name (pairing.py).
 """
 
 from __future__ import annotations
@@ -50,10 +50,11 @@ def match(
     alone: bool = True,
     others: Sequence[Path] = (),
 ) -> Media:
-    """Match a folder to the first `limit` prompts of a suite for a domain, or of the user's own prompt `file`. `alone`:
-    it is not compared with another one. Files in the `others`, folders that are measured too, are not its own.
+    """Match a folder to the first `limit` prompts of a suite for a domain, or of the user's own prompt `file`. `alone`
+    is true if the folder is not compared with another one. Files inside the `others`, which are folders that are
+    measured too, are skipped.
 
-    Without a domain, it is the one that most files belong to, by manifest or name; in a tie it is "open". Raises
+    `domain` defaults to the domain that most files belong to, by manifest or name, and to "open" in a tie. Raises
     UserError for a folder without media, a damaged manifest, an unknown domain, and a folder that according to its
     record shows other prompts.
     """
@@ -62,12 +63,12 @@ def match(
     matched = _match_folder(folder, suite, file, limit, domain, alone, others)
     samples, refused = _once_each(matched.samples)
     if not matched.prompts:  # else they belong to the first prompts already
-        first = {*[*dict.fromkeys(sample.id for sample in samples)][:limit]}
-        samples = [sample for sample in samples if sample.id in first]
-    there = {sample.id for sample in samples}
-    asked = [prompt.id for prompt in matched.prompts.prompts] if matched.prompts else []
-    prompts = len(asked) or max(len(there), matched.record.get("prompts", {}).get("n", 0))
-    lacking = [key for key in asked if key not in there]
+        first_ids = {*[*dict.fromkeys(sample.id for sample in samples)][:limit]}
+        samples = [sample for sample in samples if sample.id in first_ids]
+    present = {sample.id for sample in samples}
+    expected_ids = [prompt.id for prompt in matched.prompts.prompts] if matched.prompts else []
+    prompts = len(expected_ids) or max(len(present), matched.record.get("prompts", {}).get("n", 0))
+    lacking = [key for key in expected_ids if key not in present]
     record = _record(folder, suite, matched)
     return Media(
         folder=folder,
@@ -86,7 +87,7 @@ def match(
 
 
 def how_matched(media: Media) -> str:
-    """One line for people: how many files belong to how many prompts, and what says so."""
+    """One line for the log: how many files belong to how many prompts, and how they were matched."""
     files = len(media.samples)
     if media.domain == NO_PROMPTS:
         together = f"grouped by name into {media.prompts}" if media.prompts < files else "each is measured by itself"
@@ -113,7 +114,8 @@ def _match_folder(
         if record is None:
             return _match_rows(relative(folder, rows), sets, limit, (domain or "open").replace(NO_PROMPTS, "open"))
         _check_record(folder, record, suite, file, domain)
-        if limit and (stated := record.get("prompts")):
+        stated = record.get("prompts")
+        if limit and stated:
             record["prompts"] = stated | {"n": min(stated.get("n", 0), limit)}
         return Match(rows, _domain(record), "by its own record", record=record)
     media = media_files(folder, images=suite.frames == 1, others=others)
@@ -124,7 +126,7 @@ def _match_folder(
         named = f"{sets[0].prompts[0].id}.mp4"
         raise UserError(f"--prompts {file}: no file in {folder} is named after one of them, such as {named}")
     samples = [Sample(str(file), "", 0, str(file), why=NAME) for file in media.files]
-    samples = own_table(samples, most=len(suite.seeds) if alone else 1)
+    samples = own_table(samples, max_samples=len(suite.seeds) if alone else 1)
     return Match(samples, NO_PROMPTS, "no prompts: each file is an item of its own", left_out=media.left_out)
 
 
@@ -156,7 +158,8 @@ def _record(folder: Path, suite: Suite, matched: Match) -> dict[str, Any]:
 
 
 def _once_each(samples: Sequence[Sample]) -> tuple[list[Sample], dict[str, str]]:
-    """One sample for each id and seed, and those refused: if a seed comes twice, nothing says which file counts."""
+    """One sample for each id and seed, and the refused files with the reason. If a seed occurs twice, there is no way
+    to know which file counts."""
     files = grouped(samples, lambda sample: (sample.id, sample.seed))
     refused = {}
     for (_, seed), same in files.items():
@@ -221,7 +224,8 @@ def match_names(files: Sequence[PurePosixPath], prompts: PromptSet) -> Match:
 
 
 def _with_seeds(matched: Match, suite: Suite) -> Iterator[Sample]:
-    """The samples with the suite's seeds where their names state none: in the order of time if they state that."""
+    """The samples, with the suite's seeds where their names state none. Names with a time or an id get consecutive
+    seeds."""
     assert matched.prompts
     first = {prompt.id: suite.seeds_of(prompt)[0] for prompt in matched.prompts.prompts}
     for sample in matched.samples:

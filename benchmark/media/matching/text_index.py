@@ -11,15 +11,17 @@ T = TypeVar("T", bound=Hashable)
 
 #: A key with fewer letters and digits is not the beginning of a prompt that was cut.
 CUT_LENGTH = 20
-#: At most this many answers are returned. Callers only need to know that there are several.
-SEVERAL = 8
+#: At most this many items are returned. Callers only need to know that there are several.
+MAX_MATCHES = 8
 
 
 class TextIndex(Generic[T]):
+    """Items by their text. Several items may have the same text."""
+
     def __init__(self, entries: Iterable[tuple[str, T]]) -> None:
         self._items: dict[str, list[T]] = {}
         for text, item in entries:
-            if text and len(self._items.setdefault(text, [])) < SEVERAL and item not in self._items[text]:
+            if text and len(self._items.setdefault(text, [])) < MAX_MATCHES and item not in self._items[text]:
                 self._items[text].append(item)
 
     @cached_property
@@ -35,7 +37,7 @@ class TextIndex(Generic[T]):
             return []
         first = bisect_right(self._sorted_texts, key)
         items: list[T] = []
-        for text in self._sorted_texts[first : first + SEVERAL]:
+        for text in self._sorted_texts[first : first + MAX_MATCHES]:
             if text.startswith(key):
                 items += self._items[text]
         return list(dict.fromkeys(items))

@@ -475,7 +475,7 @@ def test_a_change_that_two_prompts_leave_open_is_unknown(tmp_path) -> None:
     assert json.loads((tmp_path / "c.json").read_text())["changes"][1]["interval"]["high"] > 1e5
 
 
-def test_a_joint_report_goes_on_with_the_base_first(tmp_path) -> None:
+def test_a_joint_report_suggests_a_comparison_with_the_base_first(tmp_path) -> None:
     kinds = {"student": "student", "teacher": "teacher"}
     results = [
         write(tmp_path / name, flow(1), change=lambda row, kind=kind: put("generation", "model", "kind")(row, kind))
@@ -551,7 +551,7 @@ def test_a_slow_slide_is_judged_against_the_first_baseline(old, tmp_path) -> Non
     assert [suite.get("failures") for suite in (suites, *suites)] == ["1", "0", "1"]
     assert suites[1].find(".//failure").get("message") == lost.partition(": ")[2]
     names = [(case.get("classname"), case.get("name")) for case in suites.iter("testcase")]
-    assert len({*names}) == len(names)  # of two alike, GitLab shows one
+    assert len({*names}) == len(names)  # GitLab shows only one of two equal names
     assert json.loads(formats.as_json(comparison))["first"]["old"]["model"] == "old"
     assert accept(base, third, "slower scenes are wanted").anew == "this one, since a gate failed"
     assert compare(base, third).first is None

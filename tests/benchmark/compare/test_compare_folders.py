@@ -63,7 +63,7 @@ def test_two_folders_of_clips_are_measured_and_compared(cli, tmp_path, capsys) -
     assert cli("compare", "student/clips", "bench/motion/base-clips") == 0  # a folder and a result: more motion
 
 
-def test_a_student_that_made_the_base_s_files_is_told(cli, tmp_path, capsys) -> None:
+def test_a_student_that_made_the_base_s_files_is_reported(cli, tmp_path, capsys) -> None:
     clips(tmp_path / "base", 6, NAMES[:3])
     shutil.copytree(tmp_path / "base", tmp_path / "student")
     assert cli("compare", "base", "student") == 0
@@ -184,7 +184,7 @@ def test_folders_without_a_pair_of_one_format_are_refused_before_measuring(cli, 
     assert not (tmp_path / "bench").exists()
 
 
-def test_files_named_after_prompts_of_the_embedded_world_are_of_its_domain(tmp_path) -> None:
+def test_files_named_after_prompts_of_the_built_in_world_are_of_its_domain(tmp_path) -> None:
     suite = get_suite("motion")
     texts = [prompt.text for prompt in load_prompts(suite, "sprites", limit=2).prompts]
     assert match(clips(tmp_path / "by text", 6, texts), suite).domain == "sprites"
@@ -199,7 +199,7 @@ def test_folders_without_a_common_name_are_refused(cli, tmp_path, capsys) -> Non
 
 
 def test_images_are_compared_without_a_network(cli, tmp_path, capsys) -> None:
-    """A sound student draws other pictures. Another repeats its first one for each prompt."""
+    """A good student makes other images. Another student repeats its first image for each prompt."""
     rng = np.random.default_rng(0)
     for folder, kind in (("base", "png"), ("sound", "webp"), ("repeats", "png")):
         (tmp_path / folder).mkdir()
@@ -290,7 +290,7 @@ def test_every_answer_says_what_to_do_after_a_failure(cli, tmp_path, capfd) -> N
     assert all("the student moves too little: train with a higher guidance" in answer for answer in answers)
 
 
-def test_every_fault_and_default_gate_has_a_remedy() -> None:
+def test_every_artefact_and_default_gate_has_a_remedy() -> None:
     gated = {gate.metric.removesuffix("_dis") for suite in SUITES for gate in default_gates(suite).gates}
     assert {*ARTEFACTS, *gated} <= set(" ".join(REMEDIES.values()).split())
 

@@ -187,7 +187,7 @@ def browser(tmp_path) -> Iterator[Callable[[Path, int], Browser]]:
 
 
 @pytest.mark.skipif(CHROMIUM is None, reason="no Chromium here; install Debian's package chromium")
-def test_somebody_votes_by_mouse_and_keyboard_and_goes_on_later(results, tmp_path, browser) -> None:
+def test_somebody_votes_by_mouse_and_keyboard_and_resumes_later(results, tmp_path, browser) -> None:
     page = tmp_path / "vote.html"
     write_blind_page(results, page)
     students = {pair.student for pair in blind_pairs(results)}
@@ -252,7 +252,7 @@ def test_each_person_counts_once_and_other_files_are_named(results, tmp_path) ->
         read_ballots([tmp_path / "nowhere"])
 
 
-def test_the_interval_holds_although_votes_of_one_prompt_and_person_are_alike() -> None:
+def test_the_interval_holds_although_votes_of_one_prompt_and_person_are_correlated() -> None:
     rng, held, decided, draws = np.random.default_rng(0), 0, 0, 300
     prompt, person = (places.ravel().tolist() for places in np.indices((30, 8)))
     truth = float(special.ndtr(0.4 / np.sqrt(1 + 0.5**2 + 0.5**2)))  # the mean over all prompts and people

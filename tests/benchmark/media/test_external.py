@@ -178,7 +178,7 @@ def test_prompts_that_no_file_is_named_after_are_refused(odd, tmp_path) -> None:
 
 @pytest.fixture
 def odd(tmp_path) -> Path:
-    """Ten prompts' folder: two sound clips, and one of each odd case."""
+    """Ten prompts' folder: two valid clips, and one of each odd case."""
     folder = tmp_path / "theirs"
     folder.mkdir()
     for number, name in ((0, "m000.mp4"), (1, "m001_seed1.mp4"), (7, "m007.mp4"), (8, "../outside.mp4")):
@@ -200,7 +200,7 @@ def odd(tmp_path) -> Path:
     return folder
 
 
-def test_odd_files_are_named_in_a_line_each_and_the_run_goes_on(odd, tmp_path, cli, capsys) -> None:
+def test_odd_files_are_named_in_a_line_each_and_the_run_continues(odd, tmp_path, cli, capsys) -> None:
     before = state(odd)
     assert cli("bench", "--media", odd, "--domain", "sprites", "--limit", 10, "--out", "out", "--quiet") == 0
     assert state(odd) == before

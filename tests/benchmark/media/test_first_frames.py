@@ -70,7 +70,7 @@ def make_heir(make_renderer):
     return Heir
 
 
-def test_models_go_on_from_rendered_first_frames(make_renderer, make_heir, tmp_path) -> None:
+def test_models_start_from_rendered_first_frames(make_renderer, make_heir, tmp_path) -> None:
     blind = make_renderer("blind")
     blind.first_frames = True  # it takes the first frame and shows another
     paths = run_suite(Request(SUITE, [make_heir("heir"), blind], tmp_path, limit=4, quiet=True))

@@ -118,7 +118,7 @@ def test_animated_images_are_clips(tmp_path) -> None:
     assert read_through(tmp_path / "still.webp", lambda clip: (clip.still, len(clip)), moving=True) == (True, 16)
 
 
-def test_files_of_unusual_endings_are_told_by_their_content(tmp_path, monkeypatch) -> None:
+def test_files_of_unusual_extensions_are_recognised_by_their_content(tmp_path, monkeypatch) -> None:
     """Clips and images are read, text and sound do not count, and everything else is named."""
     pixels = np.random.default_rng(0).integers(0, 255, (3, 32, 32, 3), np.uint8)
     write_video(tmp_path / "a.mp4", pixels, 8)

@@ -8,7 +8,7 @@ import os
 import re
 import shutil
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from html.parser import HTMLParser
 from pathlib import Path
 from urllib.parse import unquote
@@ -264,10 +264,10 @@ def test_the_clips_worth_a_look_come_once_each() -> None:
     assert groups["Lowest fidelity: what the prompt states is missing or wrong"] == ["100", "101", "102", "103"]
     assert all("055" <= key <= "165" for key in groups["Typical"])
     every = [key for ids in groups.values() for key in ids]
-    assert len(every) == len(set(every)) == 4 * page.PICKED
+    assert len(every) == len(set(every)) == 4 * page.CLIPS_PER_HEADING
 
 
-def test_intervals_are_drawn_where_they_are(images) -> None:
+def test_intervals_are_plotted_where_they_are(images) -> None:
     found = checked(images / "one" / "report.html")
     saved = read_saved(images / "one").result
     interval = saved.metric("factor_diversity").interval
@@ -290,8 +290,22 @@ def test_several_results_share_a_table_and_a_page(images, tmp_path, cli) -> None
     assert re.search(
         r"two against one: keeps .* 0 % of the fidelity .* fidelity: 1 worse", " ".join(found.text.split())
     )
-    assert "0.708" not in found.text  # the paper's: these numbers cannot stand beside it
+    assert "0.708" not in found.text  # the paper's numbers say nothing about the built-in world
     checked(images / "report.html")
+
+
+def test_the_paper_s_numbers_come_with_the_warning_that_the_prompts_differ(images, tmp_path) -> None:
+    """pdmd's prompts are not the paper's, so no page may present its numbers as comparable."""
+    saved = read_saved(images / "one")
+    generation = {**saved.result.generation, "prompts": {"domain": "open", "version": 1}}
+    metrics = (*saved.result.metrics, replace(saved.result.metrics[0], name="lpips", value=0.5))
+    result = replace(saved.result, generation=generation, metrics=metrics)
+    prompts = [{**row, "lpips": "0.5"} for row in saved.prompts]
+    html = page.results_page({"one": replace(saved, result=result, prompts=prompts)}, tmp_path)
+    assert "0.708" in html
+    assert "which are on other prompts" in html
+    assert "compare a student with its teacher and not with the paper" in html
+    assert "comparable" not in html.lower()
 
 
 def test_several_results_of_other_prompts_are_refused(images, hostile, tmp_path) -> None:
