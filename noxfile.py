@@ -64,7 +64,10 @@ TORTURE = [
 VERSIONS = [f"tests/teachers/test_{name}.py" for name in ("families", "ddpm", "lora", "fine_tune", "hub")]
 VERSIONS += ["tests/export", "tests/distributed", "tests/media", "tests/memory/test_simulated_gpu.py"]
 VERSIONS += [f"tests/benchmark/features/test_{name}.py" for name in ("dino", "lpips", "musiq")]
-VERSIONS += [f"tests/benchmark/metrics/test_{name}.py" for name in ("formulas", "prompt_match")]
+VERSIONS += [
+    f"tests/benchmark/metrics/test_{name}.py"
+    for name in ("optical_flow", "dynamic_degree", "dinov3_similarity", "lpips", "factor_diversity", "prompt_match")
+]
 
 
 def install(session: nox.Session, extra: str = "[dev]") -> None:
@@ -103,7 +106,7 @@ def train(
     """The teacher's default student, or what is left of its training; `rest` is what was made from it."""
     what = ["--method", method, "--teacher", teacher, *options]
     if (run / "config.json").exists():
-        session.log(f"going on with {run}; to start anew, delete {run} and {rest}")
+        session.log(f"resuming {run}; to start anew, delete {run} and {rest}")
         what = ["--resume"]
     session.run("pdmd", "train", *what, "--out", str(run), env=ENV)
 
@@ -300,14 +303,14 @@ def gpu(session: nox.Session) -> None:
 
 
 def measure_paper_metrics(session: nox.Session, run: Path, out: Path) -> None:
-    """A student beside its teacher by the paper's four metrics, if their weights can be fetched. No gate judges these:
-    the baselines are by metrics that need no download."""
+    """Measure a student and its teacher by the paper's four metrics, if their weights can be fetched. No gate judges
+    these: the baselines are by metrics that need no download."""
     for suite in "motion", "diversity":
         options = [f"--suite={suite}", f"--model={run}", f"--limit={RAFT_PROMPTS}", f"--out={out / suite}"]
         try:
             session.run("pdmd", "bench", *options, "--with-teacher", "--fetch", "--quiet")
         except CommandFailed:
-            session.warn(f"going on without the paper's metrics of {suite}")
+            session.warn(f"continuing without the paper's metrics of {suite}")
 
 
 @nox.session
@@ -316,7 +319,7 @@ def regression(session: nox.Session) -> None:
 
     Everything lands under bench/regression/: a Markdown, an HTML and a JUnit file a suite, and in paper/ the paper's
     four metrics. It begins anew, since what another state of the code has left there would be judged in place of this
-    one; `-- --resume` goes on.
+    one; `-- --resume` continues.
     """
     install(session)
     out = Path("bench/regression")

@@ -12,6 +12,8 @@ on:
       - "pdmd/run.py"
       - "pdmd/training/checkpoints.py"
       - "pdmd/training/state.py"
+      - "pdmd/training/resume.py"
+      - "pdmd/export/**"
       - "pdmd/step.py"
       - "pdmd/trainees.py"
       - "pdmd/media/**"

@@ -66,7 +66,7 @@ def write_graphs(model: Sampler, folder: Path) -> dict[str, Any]:
 
 
 def describe_world() -> dict[str, Any]:
-    """What the page's prompts and its reader have to know of the embedded world."""
+    """What the page's prompts and its reader have to know of the built-in world."""
     period = world.GROUND_PERIOD
     tiles = {name: world.ground(name)[:period, :period].reshape(-1, 3) for name in world.GROUNDS}
     limits = {

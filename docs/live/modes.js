@@ -1,4 +1,4 @@
-// The second view: recorded trainings on the mixture. Its groups grow and fade as in docs/modes.png.
+// The second view: recorded trainings on the mixture. Its modes grow and fade as in docs/modes.png.
 
 const NAMES = { dmd: "DMD, 1 step", sgts: "SGTS, 4 steps", phased: "Phased DMD, 4 steps" };
 const EXTENT = 1.8; // half the side of a picture in the teacher's units
@@ -11,7 +11,7 @@ const steps = methods.dmd.map(({ step }) => step);
 const slider = $("#step");
 let timer = null;
 
-/** A circle for each group, as large as its share of the points. */
+/** A circle for each mode, as large as its share of the points. */
 function circles(svg, shares, className) {
   return means.map(([x, y], k) => {
     const circle = document.createElementNS("http://www.w3.org/2000/svg", "circle");
@@ -44,7 +44,7 @@ function show() {
       disc.style.r = `${RADIUS * Math.sqrt(shares[k])}px`;
       disc.classList.toggle("far", Math.max(shares[k] / weights[k], weights[k] / shares[k]) > far);
     });
-    caption.textContent = `${Math.round(100 * wrong)} % in the wrong group`;
+    caption.textContent = `${Math.round(100 * wrong)} % in the wrong mode`;
   }
 }
 

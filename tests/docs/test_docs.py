@@ -15,7 +15,11 @@ from pdmd.config import Config
 from tests.scripts.settings_page import page, sections
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("reports/**/*.md"), ROOT / "prompts" / "README.md"]
+FOLDERS = "docs", "reports", "prompts", "examples", "pdmd", "benchmark", "tests", ".github"
+PAGES = sorted([*ROOT.glob("*.md"), *(path for folder in FOLDERS for path in (ROOT / folder).rglob("*.md"))])
+#: Other files that may name a page of the manual. Tests are left out, because they also name pages of an installation.
+SOURCE_FOLDERS = "pdmd", "benchmark", "examples", "docs", ".github"
+SOURCE_SUFFIXES = {".py", ".toml", ".j2", ".js", ".yml", ".ipynb"}
 
 
 def test_the_settings_page_is_up_to_date():
@@ -31,7 +35,10 @@ def test_every_setting_has_a_sentence():
 
 def anchors(page: Path) -> set[str]:
     """The anchors of a page's headings, as GitHub and mkdocs write them; "" for the page itself."""
-    headings = re.findall(r"^#+ (.*)", page.read_text(encoding="utf-8"), re.MULTILINE) if page.suffix == ".md" else ()
+    if page.suffix != ".md":
+        return {""}
+    prose = re.sub(r"```.*?```", "", page.read_text(encoding="utf-8"), flags=re.DOTALL)  # comments are no headings
+    headings = re.findall(r"^#+ (.*)", prose, re.MULTILINE)
     return {"", *(re.sub(r"[^\w\- ]", "", heading.lower()).strip().replace(" ", "-") for heading in headings)}
 
 
@@ -40,6 +47,26 @@ def test_links_lead_to_files_and_headings(path):
     links = re.findall(r"""(?:\]\(|src=")([^)#\s"]*)#?([^)\s"]*)""", path.read_text(encoding="utf-8"))
     inside = [(path.parent / to if to else path, anchor) for to, anchor in links if "://" not in to]
     assert [f"{to}#{anchor}" for to, anchor in inside if not to.exists() or anchor not in anchors(to)] == []
+
+
+def test_pages_that_the_source_names_exist():
+    """Messages, help and docstrings send people to docs/NAME.md, sometimes with an anchor."""
+    sources = [ROOT / "noxfile.py", ROOT / "pyproject.toml", ROOT / "benchmark" / "result.schema.json"]
+    for folder in SOURCE_FOLDERS:
+        sources += [path for path in (ROOT / folder).rglob("*") if path.suffix in SOURCE_SUFFIXES]
+    named, broken = set(), []
+    for source in sources:
+        for name, anchor in re.findall(r"\b(docs/[\w-]+\.md)(?:#([\w-]+))?", source.read_text(encoding="utf-8")):
+            named.add(name)
+            if not (ROOT / name).is_file() or anchor not in anchors(ROOT / name):
+                broken.append(f"{source.relative_to(ROOT)}: {name}#{anchor}")
+    assert "docs/settings.md" in named
+    assert broken == []
+
+
+def test_the_website_lists_every_page():
+    navigation = set(re.findall(r"[\w-]+\.md", (ROOT / "mkdocs.yml").read_text(encoding="utf-8")))
+    assert navigation == {"index.md", *(path.name for path in ROOT.glob("docs/*.md"))}
 
 
 def test_pictures_in_the_manual_are_markdown():
@@ -70,4 +97,4 @@ def test_modules_that_are_run_exist():
 
 def test_files_that_nox_tests_exist():
     sessions = runpy.run_path(str(ROOT / "noxfile.py"))
-    assert [path for path in sessions["VERSIONS"] + sessions["TORTURE"] if not (ROOT / path).is_file()] == []
+    assert [path for path in sessions["VERSIONS"] + sessions["TORTURE"] if not (ROOT / path).exists()] == []

@@ -58,7 +58,7 @@ def test_the_clips_that_readme_compares(tmp_path):
     assert f"`{comparison.summary[0]}`" in (EXAMPLES.parent / "README.md").read_text()
 
 
-def test_the_one_file_shows_that_phases_keep_the_groups():
+def test_the_one_file_shows_that_phases_keep_the_modes():
     """README quotes its answer, whose digits depend on the processor."""
     done = subprocess.run([sys.executable, EXAMPLES / "phased_dmd.py"], capture_output=True, text=True, check=True)
     sgts, phased = map(int, re.findall(r"(\d+)% of the points are in the wrong group", done.stdout))

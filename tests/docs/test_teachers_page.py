@@ -1,4 +1,4 @@
-"""docs/teachers.md says how models are sampled and what they take, and docs/teachers.md promises no smaller GPU."""
+"""docs/teachers.md says how the published models are sampled and how much memory they need."""
 
 import json
 import re
@@ -22,13 +22,13 @@ DOCS = Path(__file__).resolve().parents[2] / "docs"
 SIMULATED = Path(__file__).with_name("simulated.json")
 
 
-def test_the_page_says_how_pdmd_samples_and_what_a_run_takes_of_the_cpu():
+def test_the_page_says_how_pdmd_samples_and_how_much_host_memory_a_run_needs():
     rows = re.findall(r"^\| `(\S+)` \|(.*)\|$", (DOCS / "teachers.md").read_text(encoding="utf-8"), re.MULTILINE)
     cells = {(name, row.count("|")): [cell.strip() for cell in row.split("|")] for name, row in rows}
     for name, model in PUBLISHED.items():
         assert cells[name, 7] == constants(model)
         config = make_config(teacher=name, overrides=["device=cuda"])
-        assert cells[name, 1][0] == f"{estimate.needs(find_size(name), config)['cpu'] / 1e9:.0f}"
+        assert cells[name, 5][-1] == f"{estimate.needs(find_size(name), config)['cpu'] / 1e9:.0f}"
 
 
 def test_the_manual_says_what_every_published_model_takes_of_which_gpu():
