@@ -1,13 +1,12 @@
-"""The paper's tables on the embedded world: `pdmd reproduce`.
+"""`pdmd reproduce`: tests the paper's claims on the built-in models. The command is in commands/reproduce.py.
 
-command        the command; from here a table goes through the modules below
 tables         the tables as data: which variants are compared, and which should lead
-make_table     chooses learning rates, trains and measures what is missing, writes one table
+make_table     chooses learning rates, trains and measures the missing students, and writes one table
 students       how a student is trained
-model_results  students and base model through the suites; results that are committed
+model_results  measures the students and the base model, and caches the results in committed files
 verdict        when an ordering holds; pure functions
-page           a table as Markdown; all verdicts on one page
+paper_page     a table's Markdown page, its CSV file, and its row in README.md
 
-sections, freeze          further sections of single tables
-one_dimension, modes      the two tables that train no `sprites`
+sections, freeze        additional sections of single tables
+one_dimension, modes    the two tables that train no students of `sprites`
 """

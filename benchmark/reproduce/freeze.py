@@ -1,15 +1,14 @@
 """Does a longer second phase change what a clip shows, or only how clean it looks? (table `freeze`)
 
-Two students share the first expert; the second one's second phase has four times the updates. Clips of the same prompt
-and noise are read by the embedded world's reader. Composition: the share of factors that come out the same, and the
-distance between the objects. Detail: how far a clip is from a clean render of what was read in it.
+Two students share the first expert, and one of them has four times the updates in its second phase. The reader of
+`sprites` reads their clips of the same prompt and noise. Composition is measured by the share of equal factors and by
+the distance between the objects. Detail is measured by a clip's distance from a clean render of what was read in it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -22,7 +21,7 @@ from pdmd.sprites import reader, world
 
 from ..report.markdown import grid
 from ..results.saved import SavedResult
-from .paper_page import PartResult, Section, orderings
+from .paper_page import PartResult, Section
 from .students import ReproduceOptions
 from .tables import BASE
 from .verdict import Ordering, aligned, tested, with_verdicts
@@ -39,6 +38,10 @@ class ClipReading:
     detail: float | None
 
 
+#: A model's clips by prompt id.
+Clips = dict[str, ClipReading]
+
+
 def clean_distance(frames: np.ndarray, reading: reader.Reading) -> float | None:
     """Root mean square difference, in levels of 255, between a clip uint8 (F, H, W, 3) and a clean render of what was
     read in it. None unless the clip shows one legible object."""
@@ -49,7 +52,7 @@ def clean_distance(frames: np.ndarray, reading: reader.Reading) -> float | None:
     return float(np.sqrt(np.mean((frames.astype(np.float64) - clean) ** 2)))
 
 
-def read_clips(saved: SavedResult) -> dict[str, ClipReading]:
+def read_clips(saved: SavedResult) -> Clips:
     """The clips of a result, by prompt id."""
     clips = {}
     for row in saved.items:
@@ -60,34 +63,26 @@ def read_clips(saved: SavedResult) -> dict[str, ClipReading]:
 
 
 def same_factors(a: ClipReading, b: ClipReading) -> float:
-    """The share of factors that both clips show, and show alike."""
+    """The share of factors that are legible and equal in both clips."""
     pairs = [(a.reading.factors[name], b.reading.factors[name]) for name in SpritesReader().choices(clips=True)]
     return sum(x is not None and x == y for x, y in pairs) / len(pairs)
 
 
 def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
-    """Composition and detail."""
+    """The section that compares the two students' clips in composition and in detail."""
     (result,) = results
-    clips = {label: [read_clips(saved) for saved in row] for label, row in result.results.items()}
+    clips = {label: list(map(read_clips, row)) for label, row in result.results.items()}
     short, long, base = clips[SHORT], clips[LONG], clips[BASE] * len(clips[SHORT])
     to_long, to_base = f"{SHORT} and {LONG}", f"{SHORT} and base"
     pairs = {to_long: (short, long), to_base: (short, base)}
     if len(short) > 1:
         pairs[f"{SHORT} and {SHORT} of another training seed"] = (short, [*short[1:], short[0]])
 
-    table = partial(pd.DataFrame, dtype=float)  # None becomes NaN
-
-    def pairwise(measure: Callable[[ClipReading, ClipReading], float | None]) -> dict[str, pd.DataFrame]:
-        """A measure of two clips of the same prompt and noise: a row per training seed, a column per prompt."""
-        return {
-            label: table([{key: measure(a[key], b[key]) for key in a} for a, b in zip(*sides, strict=True)])
-            for label, sides in pairs.items()
-        }
-
-    factors, apart = pairwise(same_factors), pairwise(lambda a, b: reader.track_distance(a.reading, b.reading))
-    detail = {
-        label: table([{key: x.detail for key, x in seed.items()} for seed in row]) for label, row in clips.items()
-    }
+    factors, apart = {}, {}
+    for label, (first, second) in pairs.items():
+        factors[label] = _pairwise(same_factors, first, second)
+        apart[label] = _pairwise(_track_distance, first, second)
+    detail = {label: _details(row) for label, row in clips.items()}
     judged = [  # one ordering per metric, so that Holm has nothing to adjust
         *_judge(SAME, (to_long, to_base), factors[to_long], factors[to_base]),
         *_judge(APART, (to_long, to_base), apart[to_base], apart[to_long]),
@@ -103,21 +98,39 @@ def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Se
         ("", DETAIL, "clips, by training seed"),
         [(label, _mean(values), ", ".join(map(str, values.count(axis=1)))) for label, values in detail.items()],
     )
-    text = f"""## Composition and detail
-
-Are the first experts of both students the same to the last bit? {"Yes." if same_expert else "**No.**"}
+    text = f"""Are the first experts of both students the same, bit for bit? {"Yes." if same_expert else "**No.**"}
 
 {composition_table}
 
-{detail_table}
-
-{orderings(judged)}"""
-    return [Section("", text, judged)]
+{detail_table}"""
+    return [Section("Composition and detail", text, judged)]
 
 
-def _judge(metric: str, pair: tuple[str, str], more: pd.DataFrame, less: pd.DataFrame) -> list[Ordering]:
-    """The verdict on "more minus less is positive", over the prompts that both have."""
-    a, b = aligned(more, less)
+def _pairwise(
+    measure: Callable[[ClipReading, ClipReading], float | None], first: Sequence[Clips], second: Sequence[Clips]
+) -> pd.DataFrame:
+    """A measure of two clips of the same prompt and noise: a row per training seed, a column per prompt."""
+    rows = []
+    for a, b in zip(first, second, strict=True):
+        rows.append({key: measure(a[key], b[key]) for key in a})
+    return pd.DataFrame(rows, dtype=float)  # None becomes NaN
+
+
+def _track_distance(a: ClipReading, b: ClipReading) -> float | None:
+    return reader.track_distance(a.reading, b.reading)
+
+
+def _details(by_seed: Sequence[Clips]) -> pd.DataFrame:
+    """Each clip's distance from its clean render: a row per training seed, a column per prompt."""
+    rows = []
+    for clips in by_seed:
+        rows.append({key: clip.detail for key, clip in clips.items()})
+    return pd.DataFrame(rows, dtype=float)
+
+
+def _judge(metric: str, pair: tuple[str, str], larger: pd.DataFrame, smaller: pd.DataFrame) -> list[Ordering]:
+    """The verdict on whether `larger` exceeds `smaller`, over the prompts that both have."""
+    a, b = aligned(larger, smaller)
     return with_verdicts([tested(metric, pair, a - b, "")])
 
 

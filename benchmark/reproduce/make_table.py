@@ -1,4 +1,4 @@
-"""Makes a table: trains and measures the students that it lacks, judges, and writes the page with the pictures."""
+"""Makes a table: trains and measures its missing students, tests its claims, and writes its page and plots."""
 
 from __future__ import annotations
 
@@ -19,82 +19,86 @@ from ..metrics.world.frechet_sprites import NAME as FRECHET
 from ..report.markdown import grid
 from ..results.saved import SavedResult, read_saved
 from .model_results import find_result, read_values, results_of, suite_prompts, teacher_of
-from .paper_page import PartResult, origin, publish, section, what_was_run
+from .paper_page import PartResult, learning_rates_text, origin, publish, section
 from .sections import SECTIONS
 from .students import ReproduceOptions, StudentRun, base_model, train, train_all
 from .tables import ALL_METHODS, BASE, TABLES, Part
 from .verdict import judge_part
 
 SWEEP = "sweep"  # the name of these samples and of the table
-RATES = (1e-4, 2e-4, 4e-4)
-SEED = 0  # so that the student with the chosen rate is one that the tables need
+LEARNING_RATES = (1e-4, 2e-4, 4e-4)
+SEED = 0  # so that the student with the chosen learning rate can be reused in the tables
 METRICS = ("fidelity", FRECHET, "factor_diversity", "sprites_distance")
 PICTURE_PROMPTS = 2
 PICTURE_FRAMES = 5  # of a clip
 
 
 def learning_rates(options: ReproduceOptions, methods: Collection[str]) -> dict[str, float]:
-    """The learning rate of each method: the one given with `--set lr`, or else the best of three.
+    """The learning rate of each method: the value of `--set lr`, or else the best of three.
 
-    Writes the comparison to sweep.md, with other methods too if their results are there. Raises UserError if a method
-    diverges at all three.
+    Writes the comparison to sweep.md, including other methods whose results are cached. Raises UserError if a method
+    diverges at all three learning rates.
     """
     if options.lr is not None or not methods:
         return dict.fromkeys(methods, options.lr or 0.0)
     if options.limit is not None and options.limit < LEAST_PROMPTS:
         raise UserError(f"the choice of learning rates needs --limit {LEAST_PROMPTS} or more; or add --set lr=RATE")
-    students = {
-        method: [StudentRun(variant, options.teacher, lr, SEED) for lr in RATES]
-        for method, variant in ALL_METHODS.items()
-    }
-    missing = [s for method in methods for s in students[method] if not find_result(options, SWEEP, s)]
+    students = {}
+    for method, variant in ALL_METHODS.items():
+        students[method] = [StudentRun(variant, options.teacher, lr, SEED) for lr in LEARNING_RATES]
+    missing = [run for method in methods for run in students[method] if not find_result(options, SWEEP, run)]
     diverged = train(options, missing, lambda student: results_of(options, SWEEP, [student]))
     chosen, lines = {}, []
     for method, row in students.items():
-        results = {s.lr: saved.result for s in row if (saved := find_result(options, SWEEP, s))}
+        cached = {student.lr: find_result(options, SWEEP, student) for student in row}
+        results = {lr: saved.result for lr, saved in cached.items() if saved}
         if method not in methods and len(results) < len(row):
             continue
         if not results:
             raise UserError(f"{method} diverges at every learning rate: {next(iter(diverged.values()))}")
-        values = {lr: {metric.name: metric.value for metric in result.metrics} for lr, result in results.items()}
+        values = {}
+        for lr, result in results.items():
+            values[lr] = {metric.name: metric.value for metric in result.metrics}
         chosen[method] = best = min(values, key=lambda lr: values[lr][FRECHET])
-        note = "chosen" + ", at the end of the range" * (best in (RATES[0], RATES[-1]))
+        note = "chosen" + ", at the end of the range" * (best in (LEARNING_RATES[0], LEARNING_RATES[-1]))
         for lr, numbers in values.items():
             lines.append((method, f"{lr:g}", *(f"{numbers[name]:.4f}" for name in METRICS), note if lr == best else ""))
-    lines += [(name, "", *("–" for _ in METRICS), reason) for name, reason in diverged.items()]
+    lines += [(name, "", *["–"] * len(METRICS), reason) for name, reason in diverged.items()]
     n = len(suite_prompts(options, SWEEP).prompts)
     text = f"""# Learning rates
 
-{origin(options)}
+Each method gets the learning rate with the smallest `{FRECHET}`, the distance of its clips from the teacher's.
+The critic's learning rate is twice the student's.
 
 {grid(("method", "learning rate", *METRICS, ""), lines)}
 
-Chosen is the rate with the smallest `{FRECHET}`, the distance of the clips from the base model's. F's learning rate
-is twice the student's. One training seed ({SEED}) with all updates; n = {n} prompts x 8 seeds, as clips. The prompts
-are held out from all training and are not the benchmark's; `results/{SWEEP}.jsonl` has them.
+Training seed {SEED}, with all updates. n = {n} prompts, 8 clips per prompt. The prompts are held out from training and
+are not the benchmark's; `results/{SWEEP}.jsonl` has them.
+
+{origin(options)}
 """
     write_text(options.out / f"{SWEEP}.md", text)
     return chosen
 
 
 def students_of(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> dict[str, list[StudentRun]]:
-    """The students of each row, one per training seed. `rates`: method -> learning rate."""
+    """The students of each row, one per training seed. `rates` has each method's learning rate."""
     teacher, seeds = teacher_of(options, part.samples), range(options.seeds or part.seeds)
-    return {
-        label: [StudentRun(variant, teacher, variant.lr or rates[variant.method], seed) for seed in seeds]
-        for label, variant in part.rows.items()
-    }
+    students = {}
+    for label, variant in part.rows.items():
+        students[label] = [StudentRun(variant, teacher, variant.lr or rates[variant.method], seed) for seed in seeds]
+    return students
 
 
 def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float]:
-    """Train and measure every student that these comparisons lack; method -> learning rate.
+    """Train and measure every student that these comparisons lack. Returns each method's learning rate.
 
     Each student is measured right after its training, so a crash costs one student at most.
     """
     for part in parts:
-        base_model(teacher_of(options, part.samples))  # raises UserError for a wrong one before anything is trained
-    chosen = dict.fromkeys(variant.method for part in parts for variant in part.rows.values() if variant.lr is None)
-    rates = learning_rates(options, list(chosen))
+        base_model(teacher_of(options, part.samples))  # raises UserError for a wrong teacher before anything is trained
+    methods = dict.fromkeys(variant.method for part in parts for variant in part.rows.values() if variant.lr is None)
+    rates = learning_rates(options, list(methods))
     lacking: dict[StudentRun, list[Part]] = {}
     for part in parts:
         for student in chain.from_iterable(students_of(part, options, rates).values()):
@@ -105,38 +109,45 @@ def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float
         for part in lacking[student]:
             results_of(options, part.samples, [student], media=part.media)
 
-    train_all(options, sorted(lacking, key=lambda student: student.seed), measure)  # if stopped, there are whole seeds
+    # Seed by seed, so that an interrupted run leaves complete seeds.
+    train_all(options, sorted(lacking, key=lambda student: student.seed), measure)
     return rates
 
 
 def make(name: str, options: ReproduceOptions, rates: Mapping[str, float]) -> Path:
-    """Write one of TABLES, whose students are there; the path of its page."""
+    """Write one of TABLES, whose students are already measured. Returns the path of its page."""
     table = TABLES[name]
     results = [part_result(part, options, rates) for part in table.parts]
     sections = [section(result, plot(name, result, options)) for result in results]
     if name in SECTIONS:
         sections += SECTIONS[name](results, options)
-    head = f"# {table.title}\n\n{origin(options)} [How to read it](README.md)\n\n{table.note}\n"
-    text = "\n".join([head, *(part.text for part in sections), what_was_run(results, options)])
-    return publish(options.out / f"{name}.md", table.title, text, sections)
+    note = f"{table.note}\n\n{learning_rates_text(results, options)}"
+    return publish(options.out / f"{name}.md", table.title, note, sections, origin(options))
 
 
 def part_result(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> PartResult:
-    """Judge a part's claims by its students."""
+    """Read the results of a part's students, and test its claims."""
     students = students_of(part, options, rates)
     by_name = results_of(options, part.samples, list(chain.from_iterable(students.values())), media=part.media)
-    results = {BASE: [by_name[BASE]]} | {label: [by_name[s.name] for s in row] for label, row in students.items()}
-    every = [saved for row in results.values() for saved in row]
-    metrics = ["fidelity", *(name for name in part.metrics if all(name in saved.rows(name)[0] for saved in every))]
+    results = {BASE: [by_name[BASE]]}
+    for label, row in students.items():
+        results[label] = [by_name[student.name] for student in row]
+    metrics = ["fidelity"]
+    for name in part.metrics:
+        if all(name in saved.rows(name)[0] for saved in by_name.values()):
+            metrics.append(name)
     rows = {label: read_values(row, metrics) for label, row in results.items()}
     return PartResult(part, students, results, metrics, rows, judge_part(part, rows))
 
 
 def plot(table: str, result: PartResult, options: ReproduceOptions) -> Path:
-    """Draw a part's picture, a row per model, if all samples are on this machine; else the old one stays. Its path."""
+    """Plot a part's samples, a row per model, and return the picture's path.
+
+    An existing picture is left as it is if any samples are not on this machine.
+    """
     path = options.out / f"{table}-{re.sub('[^a-z]+', '-', result.part.title.lower())}.png"
-    here = options.runs / "bench" / result.part.samples
-    folders = {label: here / row[0].name for label, row in result.results.items()}
+    bench = options.runs / "bench" / result.part.samples
+    folders = {label: bench / row[0].name for label, row in result.results.items()}
     if not all((folder / "result.json").is_file() for folder in folders.values()):
         return path
     prompts = dict(list(result.prompts.items())[:PICTURE_PROMPTS])

@@ -1,8 +1,8 @@
 """Results of students and of the base model, by the benchmark's suites.
 
-Training a student takes minutes to hours, its result a few kilobytes. So results are committed, a line per model in
-OUT/results/SAMPLES.jsonl. A model's line is read instead of training and measuring the model again, if it names the
-same teacher and the same settings. Each line ends with the sha256 of what stands before it.
+Training a student takes minutes to hours, but its result is only a few kilobytes. So results are cached and committed,
+one line per model in OUT/results/SAMPLES.jsonl. A cached line is used if it names the same teacher and the same
+settings. Each line ends with the sha256 of its content.
 """
 
 from __future__ import annotations
@@ -37,9 +37,9 @@ from .tables import BASE, FLOW_READ
 
 #: A student, or the teacher as base model.
 Model = StudentRun | Guided
-#: Columns of items.csv that the tables read, beside those of the metrics.
+#: Columns of items.csv that the tables read, in addition to the metrics' columns.
 COLUMNS = ("id", "seed", "prompt", "frames", "height", "width", "fps", FLOW_READ)
-#: What each model makes: the suite's images or clips.
+#: What each model generates: the suite's images or clips.
 SAMPLES = {
     "images": get_suite("diversity"),
     "clips": get_suite("diversity", clips=True),
@@ -52,7 +52,7 @@ PROMPTS = {"sweep": Path(str(files("pdmd.prompts").joinpath("sprites", "sweep.js
 
 
 def teacher_of(options: ReproduceOptions, samples: str) -> str:
-    """The teacher of the models that make these samples."""
+    """The teacher of the models that generate these samples."""
     return options.i2v_teacher if SAMPLES[samples].first_frames else options.teacher
 
 
@@ -71,22 +71,23 @@ def results_of(
     """
     base = base_model(teacher_of(options, samples))
     by_name: dict[str, Model] = {BASE: base, **{model.name: model for model in models}}
-    results = {name: saved for name, m in by_name.items() if (saved := find_result(options, samples, m))}
+    cached = {name: find_result(options, samples, model) for name, model in by_name.items()}
+    results = {name: saved for name, saved in cached.items() if saved}
     missing = [name for name in by_name if media or name not in results]
     if missing:
         measure_here(options, samples, base)  # the others are compared with its samples
     for name in missing:
-        here = measure_here(options, samples, by_name[name])
+        measured = measure_here(options, samples, by_name[name])
         if name not in results:
-            save_result(options, samples, by_name[name], here)
-        results[name] = here
-    for saved in results.values():  # one from another machine may have another version of an estimator
+            save_result(options, samples, by_name[name], measured)
+        results[name] = measured
+    for saved in results.values():  # a cached result may come from another version of an estimator
         check_comparable(results[BASE], saved)
     return results
 
 
 def base_at_guidance(options: ReproduceOptions, samples: str, weights: Sequence[float]) -> list[SavedResult]:
-    """The results of the base model at other guidance weights."""
+    """The results of the base model at other guidance scales."""
     models = [Guided(load_teacher(teacher_of(options, samples), weight)) for weight in weights]
     for model, weight in zip(models, weights, strict=True):
         model.name += f"-w{weight:g}"
@@ -95,19 +96,19 @@ def base_at_guidance(options: ReproduceOptions, samples: str, weights: Sequence[
 
 
 def measure_here(options: ReproduceOptions, samples: str, model: Model) -> SavedResult:
-    """The result of a model with its samples, in `options.runs`. It is measured unless it is there."""
+    """The result of a model with its samples, in `options.runs`. The model is measured if it is missing."""
     loaded = load_model(str(model.folder(options))) if isinstance(model, StudentRun) else model
     suite, out, file = SAMPLES[samples], options.runs / "bench" / samples, PROMPTS.get(samples)
     base = base_model(teacher_of(options, samples)).name
     request = Request(suite, [loaded], out, prompts=file, limit=options.limit, batch_size=16, reports=False, base=base)
-    if not _is_whole(out / loaded.name, loaded, suite_prompts(options, samples)):
+    if not _has_result(out / loaded.name, loaded, suite_prompts(options, samples)):
         with claim(out, print):  # another process may be measuring the same model
             print(f"{out}: {loaded.name}", flush=True)
             run_suite(request)
     return read_saved(out / loaded.name)
 
 
-def _is_whole(folder: Path, model: Any, prompts: PromptSet) -> bool:
+def _has_result(folder: Path, model: Any, prompts: PromptSet) -> bool:
     """Whether a folder has a result of exactly this model and these prompts."""
     try:
         generation = result.load(folder / "result.json").generation
@@ -123,16 +124,19 @@ def read_values(results: Sequence[SavedResult], metrics: Sequence[str]) -> dict[
 
     Raises UserError if a prompt lacks a value. Only FLOW_READ may lack values, which are NaN.
     """
-    row = {metric: pd.DataFrame([_by_prompt(saved, metric) for saved in results]) for metric in metrics}
+    row = {}
+    for metric in metrics:
+        row[metric] = pd.DataFrame([_by_prompt(saved, metric) for saved in results])
     distances = [saved.result.metric(FRECHET) for saved in results]
     return row | {FRECHET: pd.DataFrame({"": [distance and distance.value for distance in distances]}, dtype=float)}
 
 
 def _by_prompt(saved: SavedResult, metric: str) -> Mapping[str, float]:
-    found = values(saved, metric)
-    if (wrong := [*found.missing.values(), *found.problems.values()]) and metric != FLOW_READ:
-        raise UserError(f"{saved.path}: {metric} of {wrong[0]}; run the command again")
-    return found.means
+    by_prompt = values(saved, metric)
+    problems = [*by_prompt.missing.values(), *by_prompt.problems.values()]
+    if problems and metric != FLOW_READ:
+        raise UserError(f"{saved.path}: {metric} of {problems[0]}; run the command again")
+    return by_prompt.means
 
 
 def lines_file(options: ReproduceOptions, samples: str) -> Path:
@@ -141,7 +145,7 @@ def lines_file(options: ReproduceOptions, samples: str) -> Path:
 
 
 def save_line(options: ReproduceOptions, samples: str, model: Model, content: Mapping[str, Any]) -> None:
-    """Write a model's line, in place of an older one."""
+    """Write a model's line, replacing its earlier line."""
     row = {"model": model.name, **_identity(options, model), **content}
     line = json.dumps(row | {"sha256": json_sha256(row)}) + "\n"
     options.runs.mkdir(parents=True, exist_ok=True)
@@ -170,7 +174,7 @@ def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str
             "restore it, or delete it to measure again"
         )
     identity = _identity(options, model)
-    if isinstance(model, StudentRun):  # settings that are newer than the line
+    if isinstance(model, StudentRun):  # settings that the line lacks count as their defaults
         row["settings"] = json.loads(json.dumps(dataclasses.asdict(Config()))) | row["settings"]
     return row if identity == {key: row[key] for key in identity} else None
 
@@ -187,8 +191,12 @@ def save_result(options: ReproduceOptions, samples: str, model: Model, saved: Sa
 
 
 def find_result(options: ReproduceOptions, samples: str, model: Model) -> SavedResult | None:
-    """A model's result over the prompts of these options; None if it is not saved. Raises UserError as `find_line`."""
-    if (row := find_line(options, samples, model)) is None:
+    """A model's result over the prompts of these options; None if it is not cached.
+
+    Raises UserError if the cached line was changed.
+    """
+    row = find_line(options, samples, model)
+    if row is None:
         return None
     file = lines_file(options, samples)
     saved = result.from_json(row["result"], file)
@@ -199,7 +207,7 @@ def find_result(options: ReproduceOptions, samples: str, model: Model) -> SavedR
 
 
 def _identity(options: ReproduceOptions, model: Model) -> dict[str, Any]:
-    """What decides a model's samples, as JSON gives it back: the teacher, and all settings of training or sampling."""
+    """The teacher and all settings of training or sampling, in the form that JSON stores them."""
     if isinstance(model, StudentRun):
         sha256, settings = teacher_sha256(model.teacher), dataclasses.asdict(model.config(options))
     else:
@@ -215,5 +223,5 @@ def _lines(options: ReproduceOptions, samples: str) -> list[str]:
 
 
 def _name(line: str) -> str:
-    """The model of a line, which is its first value; the whole line need not be parsed for it."""
+    """The model's name in a line, read without parsing the whole line."""
     return line.partition('"model": "')[2].partition('"')[0]

@@ -1,4 +1,4 @@
-"""How much of a mixture's 16 modes each method keeps, where the teacher's score is exact; and what costs them.
+"""How well each method preserves the weights of a mixture's 16 modes, where the teacher's score is exact.
 
 Students of the mixture train in seconds to minutes, so every comparison has five training seeds.
 """
@@ -19,13 +19,13 @@ from pdmd.teachers.families.mixture import WEIGHTS, Modes
 
 from ..report.markdown import grid
 from .model_results import find_line, save_line
-from .paper_page import MODES, Section, by_seed, origin, publish, verdict_grid
+from .paper_page import MODES, Section, mean_text, origin, publish, seeds_text
 from .students import MIXTURES, ReproduceOptions, StudentRun, train_all
 from .tables import ALL_METHODS, BASE, BOUNDARIES, INTERVALS, INTERVALS_4, PHASE_COUNTS, TARGETS, Variant, pairs_of
 from .verdict import judge_seeds
 
-TITLE = "How much of a mixture's modes each method keeps"
-SEEDS, SEEDS_ELSEWHERE, LR = 5, 2, 5e-4
+TITLE = "How well each method preserves a mixture's modes"
+SEEDS, OTHER_MIXTURE_SEEDS, LR = 5, 2, 5e-4
 FINISHED, NORMALISED = ("fake_samples=finished",), ("weight=normalised",)
 ROWS = {
     **ALL_METHODS,
@@ -37,7 +37,7 @@ ROWS = {
     "naive": TARGETS["naive"],
     "disjoint": INTERVALS["disjoint"],
     "4 phases, disjoint": INTERVALS_4["disjoint"],
-    "sgts, 16 fits": Variant("sgts-fits16", "sgts", ("fits=16",)),
+    "sgts, 16 critic updates": Variant("sgts-fits16", "sgts", ("fits=16",)),
     "sgts, 4 x": Variant("sgts-1600", "sgts", ("generator_steps=1600",)),
     "phased, 4 x": Variant("phased-1600", "phased", ("generator_steps=1600",)),
     "dmd, normalised": Variant("dmd-normalised", "dmd", NORMALISED),
@@ -62,13 +62,13 @@ CLAIMS = {
     "The paper's claims": (
         "phased > sgts; phased > dmd; phased > naive; phased > disjoint; base > phased; base > sgts; base > dmd"
     ),
-    "What costs the modes": (
+    "What distorts the modes": (
         "few-step > sgts; phased > 4 phases; no SGTS inside > phased; phased > after step 1; "
-        "after step 1, no SGTS > after step 1; phased > after step 3; sgts, 16 fits > sgts; sgts > sgts, 4 x; "
-        "phased > phased, 4 x; phased, 4 x > sgts, 4 x"
+        "after step 1, no SGTS > after step 1; phased > after step 3; sgts, 16 critic updates > sgts; "
+        "sgts > sgts, 4 x; phased > phased, 4 x; phased, 4 x > sgts, 4 x"
     ),
-    "Asked after these results": "4 phases > 4 phases, disjoint",
-    "What F learns from, and what lasts": (
+    "Asked afterwards": "4 phases > 4 phases, disjoint",
+    "What the critic learns from, and what lasts": (
         "sgts, finished > sgts; phased > phased, finished; sgts, both > sgts, finished; "
         "sgts, both, 4 x > sgts, finished, 4 x; sgts, both, 4 x > sgts, normalised, 4 x; "
         "sgts, both, 4 x > phased, 4 x; sgts, both, 4 x > phased"
@@ -78,97 +78,105 @@ CLAIMS = {
         "phased, both, 4 x > phased, 4 x; phased, both, 4 x > phased, normalised, 4 x; "
         "phased, both, 4 x > sgts, both, 4 x"
     ),
-    "What F learns from, with DMD's weight": "sgts, both > sgts, normalised; phased, both > phased, normalised",
+    "What the critic learns from, with DMD's weight": (
+        "sgts, both > sgts, normalised; phased, both > phased, normalised"
+    ),
     "Each step by itself": (
         "stepwise > sgts; stepwise > phased; stepwise > sgts, both; stepwise, 4 x > sgts, both, 4 x; "
         "stepwise, 4 x > phased, 4 x; stepwise, 4 x > phased, both, 4 x"
     ),
 }
-#: By row: what each student kept, one per training seed.
+#: By row: the modes of each student, one per training seed.
 Results = Mapping[str, Sequence[Modes]]
 PAIRS = {title: pairs_of(claims, ROWS) for title, claims in CLAIMS.items()}
-ELSEWHERE = ("sgts", "sgts, both", "phased, both", "stepwise")  # also trained on the other mixtures
-DRAWN = (BASE, "dmd", "sgts", "phased", "stepwise", "sgts, 4 x", "phased, 4 x", "stepwise, 4 x")
+OTHER_MIXTURE_ROWS = ("sgts", "sgts, both", "phased, both", "stepwise")  # also trained on the other mixtures
+PLOTTED = (BASE, "dmd", "sgts", "phased", "stepwise", "sgts, 4 x", "phased, 4 x", "stepwise, 4 x")
+NOTE = f"""The teacher is a Gaussian mixture in the plane, so its score is exact. The students are small MLPs.
+TV is the total variation between the modes' shares of the samples and the modes' weights: 0 if they agree, and at
+most 1. `a > b` means that a has the smaller TV, and the lead is the TV of b divided by the TV of a.
+
+All rows use the recipe `mixture-paper` with learning rate {LR:g}, twice that for the critic. They differ as follows:
+
+- **phased** has two phases with the boundary after step 2. **after step k** moves the boundary.
+- **no SGTS**: every batch runs the whole phase.
+- **4 x**: four times the student updates.
+- **finished**: the critic learns from finished samples only.
+- **normalised**: DMD's weight of the student's gradient, which **stepwise** always has here.
+- **both**: finished and normalised."""
 
 
 def make(options: ReproduceOptions) -> Path:
-    """Train the students that are missing, measure, judge; the path of modes.md."""
+    """Train and measure the missing students, test the claims, and write modes.md. Returns its path."""
     results = results_on(options, "", ROWS, SEEDS)
-    others = {name: results_on(options, name, ELSEWHERE, SEEDS_ELSEWHERE) for name in MIXTURES if name}
-    nearness = {label: [1 / modes.weights_tv for modes in row] for label, row in results.items()}
-    judged = {title: judge_seeds(nearness, pairs, MODES) for title, pairs in PAIRS.items()}
+    others = {name: results_on(options, name, OTHER_MIXTURE_ROWS, OTHER_MIXTURE_SEEDS) for name in MIXTURES if name}
+    nearness = {}
+    for label, row in results.items():
+        nearness[label] = [1 / modes.weights_tv for modes in row]
+    verdicts = [Section(title, orderings=judge_seeds(nearness, pairs, MODES)) for title, pairs in PAIRS.items()]
     path = options.out / "modes.md"
     write_whole(path.with_suffix(".png"), lambda part: plot(results, part))
+    sections = [*verdicts, means_section(results, options), other_mixtures_section(others, options)]
+    return publish(path, TITLE, NOTE, sections, origin(options))
 
-    def tv(row: Sequence[Modes]) -> str:
-        return by_seed([modes.weights_tv for modes in row], 3)
 
-    lines = [(label, tv(row), by_seed([modes.spread for modes in row], 3)) for label, row in results.items()]
-    elsewhere = [(label, *(tv(rows[label]) for rows in others.values())) for label in (BASE, *ELSEWHERE)]
-    families = "\n\n".join(f"## {title}\n\n{verdict_grid(family)}" for title, family in judged.items())
-    text = f"""# {TITLE}
+def mean_tv(row: Sequence[Modes]) -> str:
+    """The total variation of a row's modes, averaged over training seeds."""
+    return mean_text([modes.weights_tv for modes in row], 3)
 
-{origin(options)}
 
-The teacher is a Gaussian mixture in the plane. Its velocity is known in closed form, so the score is exact. Students
-are small MLPs.
+def means_section(results: Results, options: ReproduceOptions) -> Section:
+    """The total variation and the spread of every row on the default mixture, with the plot."""
+    lines = []
+    for label, row in results.items():
+        lines.append((label, mean_tv(row), mean_text([modes.spread for modes in row], 3)))
+    text = f"""{grid(("", "TV", "spread within a mode / true spread"), lines)}
 
-![each mode's share of the samples over its weight](modes.png)
+{seeds_text(range(options.seeds or SEEDS))} n = {SAMPLES} samples. The teacher's TV is its sampling error with 40 steps.
 
-{grid(("", "TV of the modes' weights", "spread within a mode / true"), lines)}
+![each mode's share of the samples divided by its weight](modes.png)"""
+    return Section("Total variation", text)
 
-TV is the total variation between the modes' shares of {SAMPLES} samples and the modes' weights: 0 if they agree, at
-most 1. Means over training seeds {", ".join(map(str, range(options.seeds or SEEDS)))}, with each seed's value in
-brackets. The base model's TV is the error of {SAMPLES} samples with 40 steps. The picture shows each mode's share over
-its weight.
 
-{families}
-
-## Other mixtures
-
-No setting was chosen on these. TV of the modes' weights, with each training seed's value in brackets:
-
-{grid(("", *(name.replace("-", " ") for name in others)), elsewhere)}
-
-A verdict has the TV of the second over the first's ([how to read it](README.md)). The test is Student's, on log TV
-paired by training seed, with p adjusted by Holm over each table. "phased" has two
-phases with the boundary after step 2; "after step k" moves the boundary. "no SGTS inside": every batch runs the whole
-phase. "4 x": four times the student updates. "finished": F learns from finished samples alone. "normalised": DMD's
-weight of the student's gradient. "both": these two. Everything else is equal: the recipe's settings, learning rate
-{LR:g}, twice that for F.
-
-{chr(10).join(f"    {StudentRun(variant, 'mixture', LR, 0).command(options)}" for variant in ROWS.values())}
-"""
-    every_ordering = [ordering for family in judged.values() for ordering in family]
-    return publish(path, TITLE, text, [Section("", "", every_ordering)])
+def other_mixtures_section(by_mixture: Mapping[str, Results], options: ReproduceOptions) -> Section:
+    """The total variation on the mixtures that no setting was chosen on."""
+    lines = []
+    for label in (BASE, *OTHER_MIXTURE_ROWS):
+        lines.append((label, *(mean_tv(results[label]) for results in by_mixture.values())))
+    table = grid(("TV", *(name.replace("-", " ") for name in by_mixture)), lines)
+    seeds = seeds_text(range(options.seeds or OTHER_MIXTURE_SEEDS))
+    return Section("Other mixtures", f"{table}\n\nNo setting was chosen on these mixtures. {seeds}")
 
 
 def results_on(options: ReproduceOptions, mixture: str, labels: Iterable[str], seeds: int) -> Results:
-    """What the base model and the students of some rows keep of one of MIXTURES. Trains the students without a saved
-    result."""
+    """The modes of the base model and of some rows' students on one of MIXTURES. Trains the students that have no
+    cached result."""
     samples = f"modes-{mixture}" if mixture else "modes"
-    students = {
-        label: [StudentRun(ROWS[label], "mixture", LR, seed, mixture) for seed in range(options.seeds or seeds)]
-        for label in labels
-    }
-    every = [student for row in students.values() for student in row]
-    kept = {student: Modes(**line["modes"]) for student in every if (line := find_line(options, samples, student))}
+    students = {}
+    for label in labels:
+        students[label] = [
+            StudentRun(ROWS[label], "mixture", LR, seed, mixture) for seed in range(options.seeds or seeds)
+        ]
+    all_students = [student for row in students.values() for student in row]
+    cached = {student: find_line(options, samples, student) for student in all_students}
+    measured = {student: Modes(**line["modes"]) for student, line in cached.items() if line}
 
     def measure_student(student: StudentRun) -> None:
-        kept[student] = measure(load_model(str(student.folder(options))))
-        save_line(options, samples, student, {"modes": dataclasses.asdict(kept[student])})
+        measured[student] = measure(load_model(str(student.folder(options))))
+        save_line(options, samples, student, {"modes": dataclasses.asdict(measured[student])})
 
-    train_all(options, [student for student in every if student not in kept], measure_student)
-    base = measure(Guided(MIXTURES[mixture]))
-    return {BASE: [base]} | {label: [kept[student] for student in row] for label, row in students.items()}
+    train_all(options, [student for student in all_students if student not in measured], measure_student)
+    results = {BASE: [measure(Guided(MIXTURES[mixture]))]}
+    for label, row in students.items():
+        results[label] = [measured[student] for student in row]
+    return results
 
 
 def plot(rows: Results, to: Path) -> None:
     """The lattice of modes, a panel per row: each mode's share over its weight, mean over training seeds."""
-    figure = Figure(figsize=(1.75 * len(DRAWN) + 0.9, 2.3), dpi=150, layout="constrained")
-    axes = figure.subplots(1, len(DRAWN))
+    figure = Figure(figsize=(1.75 * len(PLOTTED) + 0.9, 2.3), dpi=150, layout="constrained")
+    axes = figure.subplots(1, len(PLOTTED))
     side = round(len(WEIGHTS) ** 0.5)
-    for axis, label in zip(axes, DRAWN, strict=True):
+    for axis, label in zip(axes, PLOTTED, strict=True):
         row = rows[label]
         share = np.mean([modes.shares for modes in row], 0) / (np.array(WEIGHTS) / sum(WEIGHTS))
         image = axis.imshow(np.log2(np.maximum(share, 1 / 16)).reshape(side, side).T, "RdBu_r", vmin=-2, vmax=2)

@@ -1,4 +1,4 @@
-"""The paper's Figure 2: which target F needs within a subinterval, in one dimension (Phased DMD, arXiv 2510.27684).
+"""The paper's Figure 2: which target the critic needs within a subinterval (Phased DMD, arXiv 2510.27684).
 
 The data are the points {-1, 0, 1, 2}, the subinterval is (0.5, 1]. Three small networks are trained by regression: on
 x0 over the whole interval, on x_s with the exact target, and on x_s with the naive target. Each is sampled from the
@@ -20,14 +20,18 @@ from pdmd.io.files import write_whole
 from pdmd.teachers.families.mixture import MLP, Mixture
 
 from ..report.markdown import grid
-from .paper_page import FROM_FLOW, Section, origin, publish, verdict_grid
+from .paper_page import FROM_FLOW, Section, origin, publish, seeds_text
 from .students import ReproduceOptions
-from .verdict import judge_seeds
+from .verdict import Ordering, judge_seeds
 
 POINTS = Mixture(means=((-1.0,), (0.0,), (1.0,), (2.0,)), weights=(0.25,) * 4, std=0.0)
 S = 0.5
 STEPS, BATCH, LR, SEEDS, WIDTH = 1500, 512, 4e-3, 3, 64  # of the training
-EULER, N, DRAWN = 100, 2000, 25  # Euler steps from t = 1 to t = s; trajectories compared, and drawn
+EULER_STEPS, TRAJECTORIES, PLOTTED = (
+    100,
+    2000,
+    25,
+)  # Euler steps from t = 1 to t = s; trajectories compared, and plotted
 NOISE_SEED = 1234
 #: Each network: its row in the table, the title of its panel, and its colour.
 NETWORKS = {
@@ -51,7 +55,7 @@ def batch(name: str, x0: Tensor, rng: torch.Generator) -> tuple[Tensor, Tensor, 
 
 
 def regress(name: str, seed: int) -> nn.Module:
-    """One of NETWORKS, a 4-layer MLP, trained."""
+    """Train one of NETWORKS, a 4-layer MLP."""
     rng = torch.Generator().manual_seed(seed)
     net = MLP(1, rng, width=WIDTH, hidden=3)
     optimizer = torch.optim.Adam(net.parameters(), LR)
@@ -68,9 +72,9 @@ def regress(name: str, seed: int) -> nn.Module:
 
 @torch.no_grad()
 def trajectories(velocity: Callable[[Tensor, Tensor], Tensor], z: Tensor) -> Tensor:
-    """Euler steps from the noise z (n,) at t = 1 to t = s: (EULER + 1, n)."""
+    """Euler steps from the noise z (n,) at t = 1 to t = s: (EULER_STEPS + 1, n)."""
     x, path = z[:, None], [z]
-    for t, s in pairwise(torch.linspace(1, S, EULER + 1).tolist()):
+    for t, s in pairwise(torch.linspace(1, S, EULER_STEPS + 1).tolist()):
         x = flow.euler(x, velocity(x, torch.full((len(x),), t)), t, s)
         path.append(x[:, 0])
     return torch.stack(path)
@@ -82,8 +86,8 @@ def distance(x: Tensor, other: Tensor) -> float:
 
 
 def plot(paths: Mapping[str, Tensor], from_flow: Mapping[str, Sequence[float]], to: Path) -> None:
-    """Three panels: each network's trajectories (EULER + 1, DRAWN) over those of the exact flow."""
-    times = torch.linspace(1, S, EULER + 1)
+    """Three panels: each network's trajectories (EULER_STEPS + 1, PLOTTED) over those of the exact flow."""
+    times = torch.linspace(1, S, EULER_STEPS + 1)
     figure = Figure(figsize=(10.5, 3.6), dpi=200, layout="constrained")
     axes = figure.subplots(1, 3, sharex=True, sharey=True)
     for axis, (name, (_, title, colour)) in zip(axes, NETWORKS.items(), strict=True):
@@ -102,10 +106,10 @@ def plot(paths: Mapping[str, Tensor], from_flow: Mapping[str, Sequence[float]], 
 
 
 def make(options: ReproduceOptions) -> Path:
-    """Train, compare and write figure2.md and .png; the path of the first."""
+    """Train and compare the networks, and write figure2.md and figure2.png. Returns the page's path."""
     seeds = range(options.seeds or SEEDS)
-    z = torch.randn(N, generator=torch.Generator().manual_seed(NOISE_SEED))
-    quantiles = torch.special.ndtri((torch.arange(DRAWN) + 0.5) / DRAWN)
+    z = torch.randn(TRAJECTORIES, generator=torch.Generator().manual_seed(NOISE_SEED))
+    quantiles = torch.special.ndtri((torch.arange(PLOTTED) + 0.5) / PLOTTED)
     truth = trajectories(POINTS.exact_velocity, z)[-1]
     paths = {"flow": trajectories(POINTS.exact_velocity, quantiles)}
     ends: dict[str, list[Tensor]] = {name: [] for name in NETWORKS}  # x at t = s, by training seed
@@ -114,7 +118,9 @@ def make(options: ReproduceOptions) -> Path:
             net = regress(name, seed)
             ends[name].append(trajectories(net, z)[-1])
             paths[name] = trajectories(net, quantiles)
-    from_flow = {name: [distance(end, truth) for end in ends[name]] for name in NETWORKS}
+    from_flow = {}
+    for name in NETWORKS:
+        from_flow[name] = [distance(end, truth) for end in ends[name]]
     from_full = {name: list(map(distance, ends[name], ends["full"])) for name in NETWORKS}
 
     judged = judge_seeds(from_flow, ORDERINGS, FROM_FLOW)
@@ -127,22 +133,24 @@ def make(options: ReproduceOptions) -> Path:
         return f"{sum(distances) / len(distances):.4f} ({min(distances):.4f} to {max(distances):.4f})"
 
     rows = [(row, cell(from_flow[name]), cell(from_full[name])) for name, (row, *_) in NETWORKS.items()]
-    text = f"""# The 1-D check: which target F needs within a subinterval
+    return write_page(path, rows, seeds, judged, origin(options))
 
-{origin(options)}
 
-![trajectories](figure2.png)
+def write_page(
+    path: Path, rows: Sequence[Sequence[str]], seeds: Sequence[int], judged: Sequence[Ordering], made_by: str
+) -> Path:
+    """Write the page with the verdicts and the `rows` of distances. Returns its path."""
+    note = f"""This is Figure 2 of Phased DMD (arXiv 2510.27684). The data are {{-1, 0, 1, 2}} in equal parts,
+and s = {S}. The naive target should end further from the exact flow than the exact target does, and further than the
+network trained on x0 (`full`)."""
+    text = f"""{grid(("the critic's target", "from the exact flow", "from the network trained on x0"), rows)}
 
-{grid(("F's target", "from the exact flow", "from the network trained on x0"), rows)}
-
-The table has the mean |difference| at t = s between trajectories from the same noise: mean (least to greatest) over
-training seeds {", ".join(map(str, seeds))}; n = {N} trajectories per seed. The data are {{-1, 0, 1, 2}} in equal parts,
-s = {S}.
-
-{verdict_grid(judged)}
+The table has the mean absolute difference at t = s between trajectories from the same noise.
+{seeds_text(seeds)} Brackets have the range over seeds.
+n = {TRAJECTORIES} trajectories of {EULER_STEPS} Euler steps, with noise seed {NOISE_SEED}.
 Each network is a 4-layer MLP of width {WIDTH}, trained for {STEPS} Adam steps with batch {BATCH} and peak learning
-rate {LR}. Sampling takes {EULER} Euler steps from t = 1 to t = {S}; the exact flow takes the same steps with the
-closed-form velocity. The noise is standard normal, with seed {NOISE_SEED}. The picture shows {DRAWN} quantiles of the
-noise and the last training seed. The check is Figure 2 of Phased DMD, arXiv 2510.27684.
-"""
-    return publish(path, "The 1-D check", text, [Section("", text, judged)])
+rate {LR}.
+
+![trajectories of the last training seed](figure2.png)"""
+    title = "The critic's target in one dimension"
+    return publish(path, title, note, [Section("Distance from the exact flow", text, judged)], made_by)

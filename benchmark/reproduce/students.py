@@ -1,4 +1,4 @@
-"""The students that the tables compare: how each is trained, and where it lies.
+"""The students that the tables compare: how each is trained, and where it is saved.
 
 A student is trained once, however many tables it is in.
 """
@@ -29,28 +29,29 @@ from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.names import STUDENT
 from pdmd.training.batches import Batches
+from pdmd.training.reporter import Reporter
 
 from .tables import Variant
 
-#: Settings over the recipe. On the embedded world: twice the recipe's student updates, because what SGTS costs shows
-#: late in training; new starts of the second phase in each step (`pool=0`); no health figures, which would take a tenth
-#: of the time.
+#: Settings that override the recipe of `sprites`. The student updates are doubled, because the cost of SGTS shows late
+#: in training. `pool=0` samples new starts for the second phase in each step. Validation is off, because it would take
+#: a tenth of the time.
 WORLD_SETTINGS = ("keep=1", "probe_every=0", "generator_steps=480", "pool=0")
 MIXTURE_SETTINGS = ("keep=1", "probe_every=180")
-#: F's learning rate over the student's, as in the embedded teacher's recipe.
-FAKE_LR = 2.0
-WAIT = 20.0  # seconds between two looks at what another process does
+#: The critic's learning rate divided by the student's, as in the built-in teacher's recipe.
+CRITIC_LR_FACTOR = 2.0
+POLL_SECONDS = 20.0  # how often to check on a student that another process trains
 
 
 def unequal_weights(count: int) -> tuple[float, ...]:
-    """Weights of up to 1 : 4, without order."""
+    """Mode weights that differ by a factor of up to 4, in a scrambled order."""
     return tuple((count / 3 + (7 * k) % count) / count for k in range(count))
 
 
 RING = tuple((1.4 * math.cos(k * math.pi / 4), 1.4 * math.sin(k * math.pi / 4)) for k in range(8))
 POINTS = zscore(np.random.default_rng(0).standard_normal((12, 10)))
-#: The usual mixture, and others that no setting was chosen on. Each has about unit variance, as the students' networks
-#: expect.
+#: The default mixture, and others that no setting was chosen on. Each has about unit variance, as the students'
+#: networks expect.
 MIXTURES = {
     "": Mixture(),
     "ring-of-8": Mixture(RING, unequal_weights(8)),
@@ -81,7 +82,7 @@ class ReproduceOptions:
 
 @dataclass(frozen=True)
 class StudentRun:
-    """One training run of a variant. `mixture`: which of MIXTURES, if that is its teacher."""
+    """One training run of a variant. `mixture` is a key of MIXTURES, and matters only for the teacher `mixture`."""
 
     variant: Variant
     teacher: str
@@ -94,13 +95,13 @@ class StudentRun:
         return f"{Path(self.teacher).name}-{self.variant.name}-lr{self.lr:g}-seed{self.seed}"
 
     def settings(self, options: ReproduceOptions) -> list[str]:
-        """All settings over the recipe, as key=value."""
+        """All settings that override the recipe, as key=value."""
         texts = [
             *(MIXTURE_SETTINGS if self.teacher == "mixture" else WORLD_SETTINGS),
             *self.variant.settings,
             f"seed={self.seed}",
             f"lr={self.lr:g}",
-            f"fake_lr={FAKE_LR * self.lr:g}",
+            f"fake_lr={CRITIC_LR_FACTOR * self.lr:g}",
             *(text for text in options.overrides if text.partition("=")[0] != "lr"),
         ]
         if self.variant.last_phase > 1:
@@ -116,7 +117,7 @@ class StudentRun:
         return options.runs / "students" / self.mixture / self.name
 
     def task(self, options: ReproduceOptions) -> trainer.Task:
-        """What `trainer.train` needs. Loads the teacher."""
+        """The config, teacher and batches of this training run. Loads the teacher."""
         config = self.config(options)
         if self.teacher != "mixture":
             return trainer.prepare(config)
@@ -124,7 +125,7 @@ class StudentRun:
         return trainer.Task(config, teacher, Batches(teacher, config))
 
     def command(self, options: ReproduceOptions) -> str:
-        """The `pdmd train` command that trains this student, if it has the usual mixture or another teacher."""
+        """The `pdmd train` command that trains this student, unless its teacher is a non-default mixture."""
         parts = [f"pdmd train --method {self.variant.method} --teacher {self.teacher}"]
         if name := recipe(self.teacher):
             parts.append(f"--recipe {name}")
@@ -133,13 +134,13 @@ class StudentRun:
 
 
 def recipe(teacher: str) -> Path | None:
-    """The name of the recipe of the tables' students; None if it is the embedded teacher's default one."""
+    """The name of the recipe of the tables' students; None if they use the teacher's default recipe."""
     return None if teacher == "sprites-i2v" else Path("mixture-paper" if teacher == "mixture" else "sprites-paper")
 
 
 @cache
 def base_model(teacher: str) -> Guided:
-    """The teacher as the base model. Raises UserError unless it is one of the embedded world."""
+    """The teacher as the base model. Raises UserError unless its domain is the built-in world."""
     model = Guided(load_teacher(teacher))
     if model.domain != "sprites":
         raise UserError(
@@ -177,7 +178,7 @@ def train(
             except trainer.Diverged as error:
                 diverged[student.name] = str(error)
         if elsewhere == waiting:
-            time.sleep(WAIT)
+            time.sleep(POLL_SECONDS)
         waiting = elsewhere
     return diverged
 
@@ -185,8 +186,9 @@ def train(
 def train_all(
     options: ReproduceOptions, students: Sequence[StudentRun], measure: Callable[[StudentRun], object]
 ) -> None:
-    """Like `train`, for students that are all needed. Raises UserError if one diverged."""
-    if diverged := train(options, students, measure):
+    """Train and measure the students that are not finished. Raises UserError if any student diverged."""
+    diverged = train(options, students, measure)
+    if diverged:
         raise UserError(f"{', '.join(diverged)}: {next(iter(diverged.values()))}")
 
 
@@ -197,15 +199,15 @@ def check_folder(options: ReproduceOptions, student: StudentRun) -> None:
         return
     content = parse_json(path.read_bytes())
     before = dataclasses.asdict(from_dict(dict(content["config"]), str(path)))
-    other = [key for key, value in dataclasses.asdict(student.config(options)).items() if before[key] != value]
+    changed = [key for key, value in dataclasses.asdict(student.config(options)).items() if before[key] != value]
     if "made_of" in content and content["made_of"]["teacher"].get("sha256") != teacher_sha256(student.teacher):
-        other.append("teacher")
-    if other:
-        raise UserError(f"{path.parent} was trained with another {', '.join(other)}; give another --runs")
+        changed.append("teacher")
+    if changed:
+        raise UserError(f"{path.parent} was trained with another {', '.join(changed)}; give another --runs")
 
 
 def train_here(options: ReproduceOptions, student: StudentRun) -> bool:
-    """Train a student to its end, unless another process does; whether it is finished."""
+    """Train a student to the end, unless another process is training it. Returns whether it is finished."""
     check_folder(options, student)
     folder, config = student.folder(options), student.config(options)
     if has_student(folder / STUDENT):
@@ -221,14 +223,14 @@ def train_here(options: ReproduceOptions, student: StudentRun) -> bool:
                 return False
         raise
 
-    def report(step: int, total: int, *_: object) -> None:
+    def print_progress(step: int, total: int, *_: object) -> None:
         if step % 100 == 0 or step in (1, total):
             print(f"{folder.name}: {step} of {total} student updates", flush=True)
 
     with closing(run):
-        if not has_student(run.student):  # another process was faster
-            if not student.mixture:  # else no command trains it
+        if not has_student(run.student):  # another process may have finished it meanwhile
+            if not student.mixture:  # no command trains on a non-default mixture
                 print(student.command(options), flush=True)
-            trainer.train(run, student.task(options), resume, report, print)
-            shutil.rmtree(run.checkpoints)  # each is a copy of all networks
+            trainer.train(run, student.task(options), resume, Reporter(on_step=print_progress, warn=print))
+            shutil.rmtree(run.checkpoints)  # each checkpoint is a copy of all networks
     return True

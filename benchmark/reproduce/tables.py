@@ -1,6 +1,6 @@
 """The students and the tables as data. `figure2` is in one_dimension.py, `modes` in modes.py.
 
-`pdmd --help` reads the names of the tables here, so nothing is imported that takes long.
+`pdmd --help` reads the names of the tables here, so this module has no slow imports.
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 BASE = "base"  # the row of the base model
-#: A column of items.csv: the mean flow of the objects that the embedded world's reader sees, pixels a frame. Empty for
-#: a clip in which no object is legible.
+#: A column of items.csv: the mean flow of the objects that the reader of `sprites` sees, in pixels per frame. Empty
+#: for a clip in which no object is legible.
 FLOW_READ = "flow_read"
 DIVERSITY = ("dinov3_similarity", "lpips", "sprites_similarity", "sprites_distance", "factor_diversity")
 MOTION = ("optical_flow", "dynamic_degree", "optical_flow_dis", "dynamic_degree_dis", FLOW_READ)
@@ -33,10 +33,10 @@ def pairs_of(claims: str, rows: Iterable[str]) -> Pairs:
 
 @dataclass(frozen=True)
 class Variant:
-    """A method with settings beside the recipe; `name` appears in the student's folder name.
+    """A method with settings that override the recipe. `name` appears in the student's folder name.
 
-    `lr`: its learning rate; None: the best of three for its method (make_table.py).
-    `last_phase`: the second of two phases has that many times its usual student updates, the first has its usual ones.
+    `lr` is its learning rate; with None, the best of three learning rates for its method is used. `last_phase`
+    multiplies the student updates of the second of two phases, and leaves the first phase as it is.
     """
 
     name: str
@@ -50,9 +50,10 @@ class Variant:
 class Part:
     """One comparison: a variant per row, and the base model.
 
-    `samples`: what each model makes (model_results.SAMPLES). `claims`: which row should lead which, on each of
-    `metrics` and, with `fidelity`, on that too. All but fidelity is compared at equal fidelity only. `seeds`: training
-    seeds per student. `looks`: see verdict.with_verdicts. `media`: the table needs the samples themselves.
+    `samples` names what each model generates, such as "images" or "motion". `claims` says which row should lead which
+    on each of `metrics`, and also on fidelity if `fidelity` is set. The other metrics are compared at equal fidelity
+    only. `seeds` is the number of training seeds per student. `looks` is the number of interim analyses, by which the
+    p-values are multiplied. `media` is set if the table needs the samples themselves.
     """
 
     title: str
@@ -75,8 +76,10 @@ class Part:
 
 @dataclass(frozen=True)
 class Table:
-    """`note`: what a reader has to know first. `in_all`: whether `pdmd reproduce all` makes it; the others take hours
-    more, for what these leave undecided. sections.py adds sections to some tables."""
+    """The comparisons of one page. `note` is what a reader has to know first.
+
+    `in_all` says whether `pdmd reproduce all` makes the table. The other tables take hours more.
+    """
 
     title: str
     parts: tuple[Part, ...]
@@ -99,7 +102,7 @@ DMD, FEW_STEP, SGTS, PHASED = (Variant(name, name) for name in ("dmd", "few-step
 ALL_METHODS = {"dmd": DMD, "few-step": FEW_STEP, "sgts": SGTS, "phased": PHASED}
 MOTION_METHODS = {"dmd": DMD, "sgts": SGTS, "phased": PHASED}
 TARGETS = {"exact": PHASED, "naive": Variant("phased-naive", "phased", ("target=naive",))}
-#: sgts is phased with one phase, to the last bit.
+#: sgts is phased with one phase, bit for bit.
 PHASE_COUNTS = {"1 phase": SGTS, "2 phases": PHASED, "4 phases": Variant("phased-4", "phased", ("phases=4",))}
 BOUNDARIES = {
     "after step 1": Variant("phased-first1", "phased", ("boundary=1",)),
@@ -119,41 +122,42 @@ TWICE = {
     "phased, 2 x": Variant("phased-twice", "phased", ("generator_steps=960",)),
 }
 
-#: Student updates with which each student costs the same number of network calls, as `same_price.py` counted them at
-#: commit e58d5e0. "finished": F learns from finished samples alone.
+#: Student updates with which each student costs the same number of network calls, as counted by
+#: benchmark/reproduce/same_price.py at commit e58d5e0. With "finished", the critic sees only finished samples.
 UPDATES = {"sgts": 320, "sgts, finished": 261, "phased": 401, "phased, finished": 367, "stepwise": 188}
-WITHOUT_F = 186  # 20 calls for each sample of an update, where `sgts` makes 11.6
-WEIGHTS = (2.0, 3.0, 4.5)  # of the teacher's guidance; its own is 3
+TRAJECTORY_UPDATES = 186  # 20 calls for each sample of an update, where `sgts` makes 11.6
+WEIGHTS = (2.0, 3.0, 4.5)  # guidance scales of the teacher, whose default is 3
 CURVES = ("sgts", "phased", "stepwise")
 
 
 def same_price(label: str, weight: float = 3.0) -> Variant:
-    """A student of UPDATES with this weight of the teacher's guidance."""
+    """A row of UPDATES, trained by pdmd's recipe with this guidance scale."""
     method, _, finished = label.partition(", ")
     settings = ["fits=1", "image_fits=4", "ema=0.95", "pool=512", *["fake_samples=finished"] * bool(finished)]
     settings += [f"generator_steps={UPDATES[label]}", f"guidance={weight:g}"]
     return Variant(f"curves-{label.replace(', ', '-')}-w{weight:g}", method, tuple(settings), lr=2e-4)
 
 
-def without_f(weight: float) -> Variant:
-    """The same without F."""
-    settings = ("ema=0.95", "beta1=0.9", f"generator_steps={WITHOUT_F}", f"guidance={weight:g}")
+def without_critic(weight: float) -> Variant:
+    """A `trajectory` student, which has no critic, for the same number of network calls as the rows of UPDATES."""
+    settings = ("ema=0.95", "beta1=0.9", f"generator_steps={TRAJECTORY_UPDATES}", f"guidance={weight:g}")
     return Variant(f"trajectory-w{weight:g}", "trajectory", settings, lr=5e-4)
 
 
-def at(label: str, weight: float) -> str:
+def guided(label: str, weight: float) -> str:
     """The name of a method's row with this guidance."""
     return f"{label}, w = {weight:g}"
 
 
 SAME_PRICE = (
-    "All students cost the same number of network calls, so their numbers of updates differ. How far `stepwise` pulls "
-    "its steps to the finished sample was chosen with training seed 0, on these same prompts."
+    "Students with a critic use pdmd's recipe: an EMA, and one critic update per step on clips. All students cost the "
+    "same number of network calls, so their numbers of updates differ. How far `stepwise` pulls its steps to the "
+    "finished sample was chosen with training seed 0, on these same prompts."
 )
 SAME_PRICE_CLAIMS = (
     "sgts, finished > sgts; phased, finished > phased; stepwise > sgts; phased > sgts; phased > stepwise"
 )
-MORE_GUIDANCE = "; ".join(f"{at(label, max(WEIGHTS))} > {at(label, min(WEIGHTS))}" for label in CURVES)
+MORE_GUIDANCE = "; ".join(f"{guided(label, max(WEIGHTS))} > {guided(label, min(WEIGHTS))}" for label in CURVES)
 
 DIVERSITY_CLAIMS = "phased > sgts; phased > dmd; base > phased; base > sgts; base > dmd"
 POWER_CLAIMS = "phased > sgts; base > phased; base > sgts"
@@ -175,16 +179,13 @@ TABLES = {
             Part("Image to video", "motion-i2v", MOTION_METHODS, MOTION, "phased > sgts; base > sgts"),
         ),
         "The paper's claims: phased has more motion than sgts, and the base model of text to video has more than all. "
-        "`flow_read` is the true flow as the embedded world's reader sees it: the objects' speed times their share of "
-        "the frame. The metrics in `_dis` are estimates from optical flow. Image to video uses the learning rates of "
-        "text to video.",
+        "Image to video uses the learning rates of text to video.",
     ),
     "target": Table(
         "The exact against the naive target",
         images_and_clips(TARGETS, "exact > naive"),
-        "F can be trained on the exact target of a subinterval or on the naive one, eps - x_s. The naive target is "
-        "wrong if a phase ends above t = 0 ([figure2](figure2.md) shows it in one dimension), so exact should have the "
-        "higher fidelity.",
+        "The critic can be trained on the exact target of a subinterval or on the naive target, eps - x_s. The naive "
+        "target is [biased](figure2.md) if a phase ends above t = 0, so exact should have the higher fidelity.",
     ),
     "intervals": Table(
         "Nested against disjoint intervals",
@@ -192,9 +193,9 @@ TABLES = {
             *images_and_clips(INTERVALS, "nested > disjoint", title="Two phases"),
             *images_and_clips(INTERVALS_4, "nested > disjoint", title="Four phases"),
         ),
-        "Phase k draws t from (t_k, 1) with nested intervals, and from (t_k, t_{k-1}) with disjoint ones. The paper "
+        "Phase k samples t from (t_k, 1) with nested intervals, and from (t_k, t_{k-1}) with disjoint ones. The paper "
         "finds artefacts with disjoint intervals, so nested should have the higher fidelity. The first phase is the "
-        "same in both: with two phases one differs, with four phases three do.",
+        "same in both.",
     ),
     "phases": Table(
         "The number of phases and the boundary between two",
@@ -208,8 +209,7 @@ TABLES = {
             ),
         ),
         "All students have the same number of updates, shared by their phases. The paper does not say where the "
-        "boundary should lie. The comparison of boundaries has one training seed, so it decides nothing and only says "
-        "where to look. After step 2, 79 % of what a prompt leaves open is settled (`reports/paper/decided.md`).",
+        "boundary should lie. The comparison of boundaries has one training seed, so it decides nothing.",
     ),
     "freeze": Table(
         "A longer second phase after the same first phase",
@@ -223,9 +223,9 @@ TABLES = {
             "phased, 2 x > sgts, 2 x; phased, 2 x > sgts; sgts > sgts, 2 x; phased > phased, 2 x; base > phased, 2 x",
             fidelity=False,
         ),
-        "Does the cost of SGTS, or of a phase, grow with training? Learning rates are the same; student updates and "
-        "fits of F are doubled. Phased shares its updates between two experts, so at 2 x each expert has as many as "
-        "sgts has at 1 x.",
+        "Does the cost of SGTS, or of a phase, grow with training? The learning rates stay the same, and the student "
+        "and critic updates are doubled. Phased shares its updates between two experts, so at 2 x each expert has as "
+        "many updates as sgts has at 1 x.",
         in_all=False,
     ),
     "power": Table(
@@ -242,33 +242,35 @@ TABLES = {
         in_all=False,
     ),
     "methods": Table(
-        "The methods for the same price",
+        "The methods at equal training cost",
         images_and_clips({label: same_price(label) for label in UPDATES}, SAME_PRICE_CLAIMS, seeds=5),
-        f"{SAME_PRICE} **finished**: F learns from finished samples alone (`fake_samples=finished`). The first "
-        "two comparisons were chosen before the students were trained, the others when training seed 0 was known.",
+        f"{SAME_PRICE} With **finished**, the critic learns from finished samples only (`fake_samples=finished`). "
+        "The first two comparisons were chosen before the students were trained, the others when training seed 0 was "
+        "known.",
         in_all=False,
     ),
     "trajectory": Table(
-        "A student without F",
+        "A student without a critic",
         images_and_clips(
-            {at("trajectory", w): without_f(w) for w in WEIGHTS[1:]}
-            | {at(label, w): same_price(label, w) for label in CURVES for w in WEIGHTS[1:]},
-            "; ".join(f"{at('trajectory', w)} > {at(label, w)}" for w in WEIGHTS[1:] for label in CURVES),
+            {guided("trajectory", w): without_critic(w) for w in WEIGHTS[1:]}
+            | {guided(label, w): same_price(label, w) for label in CURVES for w in WEIGHTS[1:]},
+            "; ".join(f"{guided('trajectory', w)} > {guided(label, w)}" for w in WEIGHTS[1:] for label in CURVES),
             seeds=5,
         ),
-        f"{SAME_PRICE} w: the weight of the teacher's guidance. Rate and momentum of `trajectory` were chosen on other "
-        "prompts. Its students with w = 3 are of commit 3bb2a0c, which drew at random where a step asks the teacher.",
+        f"{SAME_PRICE} w is the teacher's guidance scale. The learning rate and momentum of `trajectory` were chosen "
+        "on other prompts. Its students with w = 3 are from commit 3bb2a0c, which queried the teacher at random points "
+        "of a step.",
         in_all=False,
     ),
     "curves": Table(
-        "Methods over the guidance",
+        "The methods at three guidance scales",
         images_and_clips(
-            {at(label, w): same_price(label, w) for label in CURVES for w in WEIGHTS}, MORE_GUIDANCE, seeds=5
+            {guided(label, w): same_price(label, w) for label in CURVES for w in WEIGHTS}, MORE_GUIDANCE, seeds=5
         ),
-        "Guidance changes fidelity, diversity and motion. So each method is trained with several weights w of the "
-        f"teacher's guidance. {SAME_PRICE} These comparisons were chosen when the curves were known. Before that, "
-        "one question was asked: which method keeps more at equal fidelity? The curves of `sgts` share no fidelity "
-        "with the others, so it is undecided.",
+        f"Each method is trained with several guidance scales w of the teacher. {SAME_PRICE}\n\n"
+        "These comparisons were chosen when the curves were known. The question asked in advance was which method "
+        "keeps more at equal fidelity. It is undecided, because the curves of `sgts` share no fidelity with the "
+        "others.",
         in_all=False,
     ),
 }

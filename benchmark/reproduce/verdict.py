@@ -33,10 +33,12 @@ Row = Mapping[str, pd.DataFrame]
 class Ordering:
     """Whether the model `first` has more of `metric` than `second`.
 
-    `lead`: by how much, on the metric's scale; the mean over `n` prompts, with Student's 95 % interval. `d`: the lead
-    over the prompts' standard deviation. `over_prompts` and `over_seeds`: the two p-values. All are None where there
-    are too few prompts or training seeds. `with_verdicts` sets the rest: `p` is the larger p-value after Holm, None if
-    one is missing, and `reason` says why an ordering is undecided.
+    `lead` is the mean difference over `n` prompts on the metric's scale, and `interval` is its 95 % t interval. `d` is
+    the lead divided by its standard deviation over prompts. `over_prompts` and `over_seeds` are the two p-values. These
+    are None if there are too few prompts or training seeds.
+
+    `p` is the larger p-value after Holm's adjustment, or None if either is missing. `reason` says why the ordering is
+    undecided.
     """
 
     metric: str
@@ -51,6 +53,11 @@ class Ordering:
     reason: str = ""
     p: float | None = None
     verdict: str = UNDECIDED
+
+    @property
+    def claim(self) -> str:
+        """The ordering as the pages print it, such as "phased > sgts"."""
+        return f"{self.first} > {self.second}"
 
 
 def tested(metric: str, pair: tuple[str, str], leads: np.ndarray, reason: str) -> Ordering:
@@ -74,7 +81,10 @@ def tested(metric: str, pair: tuple[str, str], leads: np.ndarray, reason: str) -
 
 
 def t_test(differences: np.ndarray) -> float | None:
-    """Student's two-sided p-value for a mean of zero. Equal differences give 0, or 1 if all are 0; one gives None."""
+    """The two-sided p-value of a t test for a mean of zero; None for fewer than two differences.
+
+    Equal differences give 0, or 1 if they are all 0.
+    """
     if len(differences) < 2:
         return None
     return min(1.0, 2 * stats.t_margin_p_value(differences * np.sign(differences.mean()), 0.0))
@@ -83,8 +93,8 @@ def t_test(differences: np.ndarray) -> float | None:
 def unequal(first: float, second: float, base: float, with_base: bool = False) -> str:
     """Why two models of these fidelities may not be compared in diversity or motion; "" if they may.
 
-    They may if they are within 2 points of each other and within 5 of the base model. `with_base`: the first model is
-    the base model, and 5 points suffice.
+    They may if they are within 2 points of each other and within 5 of the base model. With `with_base`, the first
+    model is the base model, and 5 points suffice.
     """
     if not with_base and abs(first - second) > NEAR_EACH_OTHER + ROUNDING:
         return f"fidelity {first:.3f} against {second:.3f}"
@@ -95,7 +105,7 @@ def unequal(first: float, second: float, base: float, with_base: bool = False) -
 def with_verdicts(family: Sequence[Ordering], looks: int = 1) -> list[Ordering]:
     """The verdicts on one family of orderings, with p-values adjusted by Holm over the family.
 
-    `looks`: how often the data were judged while more came in; p-values are multiplied by it.
+    `looks` is the number of interim analyses of the growing data. The p-values are multiplied by it.
     """
     larger = [
         1.0 if x.over_prompts is None or x.over_seeds is None else max(x.over_prompts, x.over_seeds) for x in family
@@ -126,7 +136,8 @@ def judge_seeds(values: Mapping[str, Sequence[float]], pairs: Pairs, metric: str
     """The verdicts on students that have no prompts: whether the first of a pair has more of a positive quantity than
     the second. There is one test only.
 
-    `values`: one value per training seed, the same seeds for every model, or a single value. Leads are logarithms.
+    `values` has one value per training seed, with the same seeds for every model, or a single value.
+    Leads are logarithms.
     """
     family = []
     for first, second in pairs:
@@ -142,11 +153,16 @@ def seed_means(values: pd.DataFrame) -> list[float]:
     return [float(np.mean(row.dropna().to_numpy())) for _, row in values.iterrows() if row.count()]
 
 
-def over(rows: Mapping[str, Row], ids: Container[str]) -> dict[str, Row]:
-    """The values of some prompts."""
-    return {
-        label: {metric: x[[key for key in x if key in ids]] for metric, x in row.items()} for label, row in rows.items()
-    }
+def select_prompts(rows: Mapping[str, Row], ids: Container[str]) -> dict[str, Row]:
+    """The rows with only the prompts in `ids`."""
+
+    def select(values: pd.DataFrame) -> pd.DataFrame:
+        return values[[key for key in values if key in ids]]
+
+    selected: dict[str, Row] = {}
+    for label, row in rows.items():
+        selected[label] = {metric: select(values) for metric, values in row.items()}
+    return selected
 
 
 def aligned(first: pd.DataFrame, second: pd.DataFrame) -> tuple[np.ndarray, np.ndarray]:

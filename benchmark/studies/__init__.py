@@ -1,1 +1,5 @@
-"""Measurements that are commands of their own."""
+"""Stand-alone measurements, each run with `python -m`.
+
+gpu/           checks and times pdmd on a GPU
+two_experts    writes a copy of `sprites` with two experts
+"""

@@ -2,8 +2,8 @@
 
     python -m pdmd.benchmark.studies.two_experts FOLDER
 
-The real low-noise expert was never trained above its border, but F starts from it and has to learn there. This copy
-shows whether that harms the student (reports/lora/README.md).
+The real low-noise expert was never trained above its boundary, but the critic starts from it and has to learn there.
+This copy shows whether that harms the student (reports/lora/README.md).
 """
 
 from __future__ import annotations
@@ -24,40 +24,41 @@ from pdmd.teachers import expert_at
 from pdmd.teachers.load import load_teacher
 
 #: The noise level between the two experts of Wan2.2-A14B.
-BORDER = 0.875
+BOUNDARY = 0.875
 #: The low-noise expert mistakes pure noise for this level.
-MISTAKEN = 0.5
+PERCEIVED_PURE_NOISE = 0.5
 
 
-def believed(t: Tensor) -> Tensor:
-    """The noise levels that the low-noise expert takes t for: right up to the border, then more and more wrong."""
-    above = ((t - BORDER) / (1 - BORDER)).clamp(min=0)
-    return t.clamp(max=BORDER) - above * (BORDER - MISTAKEN)
+def perceived_level(t: Tensor) -> Tensor:
+    """The noise level that the low-noise expert perceives at t: correct up to the boundary, then increasingly wrong."""
+    above = ((t - BOUNDARY) / (1 - BOUNDARY)).clamp(min=0)
+    return t.clamp(max=BOUNDARY) - above * (BOUNDARY - PERCEIVED_PURE_NOISE)
 
 
 def mislead(transformer: WanTransformer3DModel) -> None:
-    """Train the time embedding alone, so that the transformer acts at each level as it did at the `believed` one."""
+    """Fine-tune only the time embedding, so that the transformer acts at each level as at the perceived level."""
     embedder = transformer.condition_embedder
     t = torch.linspace(0, 1, 4001)
-    waves = embedder.timesteps_proj(1000 * t)
+    sinusoids = embedder.timesteps_proj(1000 * t)
     with torch.no_grad():
-        target = embedder.time_embedder(embedder.timesteps_proj(1000 * believed(t)))
+        target = embedder.time_embedder(embedder.timesteps_proj(1000 * perceived_level(t)))
     optimizer = torch.optim.Adam(embedder.time_embedder.parameters(), lr=1e-3)
     schedule = torch.optim.lr_scheduler.LinearLR(optimizer, 1.0, 0.0, total_iters=600)
     for _ in range(600):
         optimizer.zero_grad()
-        (embedder.time_embedder(waves) - target).pow(2).mean().backward()
+        (embedder.time_embedder(sinusoids) - target).pow(2).mean().backward()
         optimizer.step()
         schedule.step()
 
 
 def write(folder: Path) -> None:
+    """Write the two-expert teacher into a new folder."""
     shutil.copytree(Path(sprites.__file__).parent / "teacher", folder, ignore=shutil.ignore_patterns("SHA256SUMS"))
     low_noise = WanTransformer3DModel.from_pretrained(folder / "transformer")
     mislead(low_noise)
     low_noise.save_pretrained(folder / "transformer_2")
     index = json.loads((folder / "model_index.json").read_text())
-    index |= {"transformer_2": index["transformer"], "boundary_ratio": BORDER}
+    index |= {"transformer_2": index["transformer"], "boundary_ratio": BOUNDARY}
     (folder / "model_index.json").write_text(json.dumps(index, indent=2))
 
 

@@ -91,8 +91,8 @@ def test_rounding_changes_losses_by_less_than_is_allowed(method, monkeypatch):
         return y * (1 + 1e-5 * torch.randn(y.shape, generator=rng))
 
     monkeypatch.setattr(torch.nn.functional, "linear", noisy)
-    found = training.trace(method, "mixture", (), "cpu")
-    row = within(found, expected, abs(expected), training.ALLOWED["float32"])
+    actual = training.trace(method, "mixture", (), "cpu")
+    row = within(actual, expected, abs(expected), training.ALLOWED["float32"])
     assert row["passed"]
     assert row["difference"] > 0
 
@@ -110,7 +110,7 @@ def test_a_checkout_works_without_an_installation():
 
 
 def test_the_default_recipe_takes_about_a_day():
-    """Health checks, prompts and the samples that the second phase starts from come on top."""
+    """Validation, encoding the prompts and the samples that the second phase starts from take extra time."""
     config = make_config(teacher="wan2.1-1.3b")
     flops, (gpus, utilisation) = step_flops(find_size("wan2.1-1.3b"), config), read_gpus()
     (speed,) = (gpu.bfloat16 for gpu in gpus if gpu.name == "H100")

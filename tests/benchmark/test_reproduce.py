@@ -15,7 +15,7 @@ import pytest
 from pdmd.benchmark.metrics.world.fidelity import fidelity
 from pdmd.benchmark.reproduce import freeze, one_dimension, students, verdict
 from pdmd.benchmark.reproduce.make_table import learning_rates
-from pdmd.benchmark.reproduce.paper_page import cell
+from pdmd.benchmark.reproduce.paper_page import Section, cell, publish
 from pdmd.benchmark.reproduce.students import ReproduceOptions, StudentRun
 from pdmd.benchmark.reproduce.tables import DMD, FLOW_READ, PHASED, TABLES, Part, Variant
 from pdmd.benchmark.reproduce.verdict import FAILS, HOLDS, UNDECIDED, Ordering
@@ -95,7 +95,7 @@ def test_no_difference_is_shown_in_one_in_twenty_at_most() -> None:
         (0.90, 0.84, True, False),
     ],
 )
-def test_diversity_and_motion_are_compared_at_equal_fidelity_alone(first, second, with_base, equal) -> None:
+def test_diversity_and_motion_are_compared_only_at_equal_fidelity(first, second, with_base, equal) -> None:
     reason = verdict.unequal(first, second, 0.90 if second != 0.84 or first != 0.86 else 0.88, with_base)
     assert (reason == "") == equal
     found = judged(made_up(1.5), reason)
@@ -143,7 +143,7 @@ def test_the_reader_reads_as_it_did() -> None:
             assert reader.mean_flow(reading) == pytest.approx(row["flow_read"], rel=1e-3)
 
 
-def test_a_longer_student_differs_in_the_steps_of_its_last_phase_alone() -> None:
+def test_a_longer_student_differs_only_in_the_steps_of_its_last_phase() -> None:
     options = ReproduceOptions(overrides=("lr=1e-3", "generator_steps=10"))
     short, longer = (
         StudentRun(v, "sprites", 1e-3, 1).config(options) for v in (PHASED, Variant("x", "phased", last_phase=4))
@@ -153,7 +153,7 @@ def test_a_longer_student_differs_in_the_steps_of_its_last_phase_alone() -> None
 
 
 def test_what_diverged_or_is_trained_elsewhere_does_not_hold_up_the_rest(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(students, "WAIT", 0.1)
+    monkeypatch.setattr(students, "POLL_SECONDS", 0.1)
     monkeypatch.setattr(mixture, "FIT_STEPS", 20)  # of the first network for another mixture
     options = ReproduceOptions(overrides=("batch=4", "generator_steps=2"), runs=tmp_path)
     theirs = StudentRun(DMD, "mixture", 1e-3, 0, "ring-of-8")
@@ -188,6 +188,9 @@ def test_the_committed_results_give_the_committed_page(table, tmp_path, cli) -> 
     shutil.copytree(PAPER / "results", tmp_path / "out" / "results")
     assert cli("reproduce", table, "--out", "out", "--runs", "runs") == 0
     assert table_rows(tmp_path / "out" / f"{table}.md") == table_rows(PAPER / f"{table}.md")
+    assert (tmp_path / "out" / f"{table}.csv").read_text() == (PAPER / f"{table}.csv").read_text()
+    (counts,) = table_rows(tmp_path / "out" / "README.md")[2:]
+    assert counts in table_rows(PAPER / "README.md")
     if table != "modes":
         assert table_rows(tmp_path / "out" / "sweep.md") == table_rows(PAPER / "sweep.md")
     assert not (tmp_path / "runs" / "students").exists()  # nothing was trained
@@ -215,11 +218,12 @@ def test_a_table_from_the_command_to_the_page(tiny, tmp_path, monkeypatch, cli, 
     for part in ("Images", "Clips"):
         assert f"\n## {part}\n\n|  | fidelity |" in page
         assert f"![{part}](target-{part.lower()}.png)" in page
-        assert f"\n\n{part}\n\n|  | fidelity |" in listed
+        assert f"\n{part},exact > naive,fidelity,1," in (out / "target.csv").read_text()
         assert (out / f"target-{part.lower()}.png").is_file()
-    assert page.count("Training seed 0. n = 1 prompts") == page.count("\n| exact > naive | fidelity |") == 2
-    assert HOLDS not in page  # one training seed
-    assert re.search(r"\n\| exact > naive \| [+-][\d.e-]+, p – \|", listed)
+    assert page.count("Training seed 0. n = 1 prompts") == page.count("\n| exact > naive | ") == 2
+    assert re.search(r"\n\*\*Verdicts: \d+ undecided\.\*\*", page)  # one training seed
+    assert "](target.md) | 0 | 0 | " in listed
+    assert re.search(r"\n\| exact > naive \| [+-][\d.e-]+, p – \|", page)
     assert cli(*command, "--runs", "elsewhere") == 0
     assert table_rows(out / "target.md") == re.findall(r"^\|.*", page, re.MULTILINE)
     assert (out / "README.md").read_text() == listed
@@ -247,7 +251,7 @@ def test_every_table_from_end_to_end(tiny, tmp_path, cli) -> None:
     for table in ("all", "longer", "power", "methods", "trajectory", "curves"):
         assert cli("reproduce", table, *tiny, "--out", "out", "--runs", "runs") == 0
     assert {page.stem for page in (tmp_path / "out").glob("*.md")} == {"README", "figure2", "modes", *TABLES}
-    assert "the same to the last bit? Yes." in (tmp_path / "out" / "freeze.md").read_text()
+    assert "the same, bit for bit? Yes." in (tmp_path / "out" / "freeze.md").read_text()
 
 
 def test_learning_rates_need_enough_prompts_or_are_given(tmp_path) -> None:
@@ -268,15 +272,24 @@ def test_the_sweep_s_prompts_are_none_of_the_benchmark_s() -> None:
 
 def test_figure2_is_judged_over_training_seeds_and_bad_input_is_one_line(tmp_path, monkeypatch, cli, capsys) -> None:
     monkeypatch.setattr(one_dimension, "STEPS", 20)
-    monkeypatch.setattr(one_dimension, "EULER", 10)
+    monkeypatch.setattr(one_dimension, "EULER_STEPS", 10)
     assert cli("reproduce", "figure2", "--seeds", 2, "--out", tmp_path) == 0
     assert "\n| naive > exact | x" in (tmp_path / "figure2.md").read_text()
-    assert "\n| naive > exact | x" in (tmp_path / "README.md").read_text()
+    assert "](figure2.md) | 0 | 0 | 2 | 0 |" in (tmp_path / "README.md").read_text()
     assert cli("reproduce", "table2", "--teacher", "absent") == 2
     assert "no model 'absent'" in capsys.readouterr().err
 
 
-def test_the_summary_marks_what_holds_what_does_not_and_what_may_not_be_judged() -> None:
+def test_the_readme_keeps_its_handwritten_opening_and_the_other_tables(tmp_path) -> None:
+    readme = Path(shutil.copy(PAPER / "README.md", tmp_path))
+    before = readme.read_text(encoding="utf-8")
+    (old_row,) = (row for row in table_rows(readme) if "(target.md)" in row)
+    orderings = [Ordering(FLOW_READ, *PAIR, 3, verdict=FAILS)]
+    publish(tmp_path / "target.md", "New", "A note.", [Section("Clips", orderings=orderings)], "")
+    assert readme.read_text(encoding="utf-8") == before.replace(old_row, "| [New](target.md) | 0 | 1 | 0 | 0 |")
+
+
+def test_a_cell_marks_what_holds_what_does_not_and_what_may_not_be_judged() -> None:
     ratio = Ordering("flow_read", *PAIR, 3, 0.1, over_prompts=0.012, over_seeds=0.01, p=0.012)
     assert cell(ratio) == "x 1.11, p 0.012"
     assert cell(replace(ratio, metric="factor_diversity", verdict=HOLDS)) == "**+0.1, p 0.012**"

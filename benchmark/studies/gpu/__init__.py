@@ -1,6 +1,10 @@
 """The first minutes on a GPU: does the trainer run there, and how fast? `python -m pdmd.benchmark.studies.gpu`.
 
-`__main__` runs the parts one after the other, each in a process of its own, and writes the report. `parts` and
-`training` measure. A part's function takes what it needs of `part` (its name), `device`, `tiny` and `seconds`. It
-yields the rows of a table, whose first column is `what`.
+__main__    runs each part in its own process, and writes the report
+parts       helpers for measuring, and the parts that check kernels, the benchmark's networks and a whole student
+training    the parts that compare losses with the CPU and time training steps
+blank       teachers with random weights
+
+A part's function takes the keyword arguments that it needs of `part` (its name), `device`, `tiny` and `seconds`. It
+yields the rows of a table whose first column is `what`.
 """

@@ -32,10 +32,9 @@ from pdmd.io.files import write_text
 from ...results.provenance import record as provenance
 
 MODULE = "pdmd.benchmark.studies.gpu"
-GPUS = ("nvidia-smi", "--query-gpu=name,memory.total,driver_version,power.limit", "--format=csv,noheader")
-#: Name -> title; when the part is stopped, in seconds after the first one began; the function that measures. What a
-#: part leaves of its time is for the next ones. The quickest and most telling parts come first; the first import of
-#: torch can take a minute.
+NVIDIA_SMI = ("nvidia-smi", "--query-gpu=name,memory.total,driver_version,power.limit", "--format=csv,noheader")
+#: Name -> title, deadline in seconds from the start of the first part, and the function that measures. Unused time goes
+#: to the next parts. The quickest and most informative parts come first. The first import of torch can take a minute.
 PARTS = {
     "device": ("What the GPU reaches", 90, "parts.kernels"),
     "losses": ("The same losses as on the CPU", 150, "training.losses"),
@@ -47,8 +46,8 @@ PARTS = {
     "processes": ("Two processes", 495, "training.two_processes"),
     "compile": ("Compiled blocks", 530, "training.compiled"),
 }
-TINY_PATIENCE = 4  # tiny sizes run on CPUs, which take longer: a part may end this many times later
-LOG = 4000  # characters of a failed part's output that the report keeps: its end
+TINY_TIME_FACTOR = 4  # tiny sizes run on CPUs, which are slower, so the deadlines are multiplied by this
+LOG_CHARACTERS = 4000  # the report keeps this much of the end of a failed part's output
 
 
 def rows_of(part: str, device: str, tiny: bool, seconds: float) -> Iterator[dict[str, Any]]:
@@ -59,10 +58,11 @@ def rows_of(part: str, device: str, tiny: bool, seconds: float) -> Iterator[dict
 
 
 def run_part(command: Sequence[str], seconds: float) -> dict[str, Any]:
-    """Run a command that prints its rows as JSON, one a line. After `seconds` it is killed with its children; the rows
-    that are there count.
+    """Run a command that prints its rows as JSON, one per line. After `seconds` it is killed with its children, and the
+    rows printed so far are kept.
 
-    `error` is empty if it ran to its end. `log` has the end of its other output if it or a check failed.
+    In the result, `error` is empty if the command finished. `log` has the end of its other output if the command or a
+    check failed.
     """
     start, error = time.monotonic(), ""
     with tempfile.TemporaryFile("w+", encoding="utf-8", errors="replace") as output:
@@ -86,7 +86,7 @@ def run_part(command: Sequence[str], seconds: float) -> dict[str, Any]:
         ended = f"ended by signal {-code}" if code < 0 else f"exit code {code}"
         error = ": ".join([ended, *log[-1:]])
     part = {"seconds": time.monotonic() - start, "rows": rows, "code": code, "error": error}
-    return part | {"log": "" if passed(part) else "\n".join(log)[-LOG:]}
+    return part | {"log": "" if passed(part) else "\n".join(log)[-LOG_CHARACTERS:]}
 
 
 def passed(part: Mapping[str, Any]) -> bool:
@@ -97,7 +97,11 @@ def passed(part: Mapping[str, Any]) -> bool:
 def gpus() -> list[str]:
     """Name, memory, driver and power limit of each GPU; empty if nvidia-smi does not answer."""
     try:
-        return subprocess.run(GPUS, capture_output=True, text=True, timeout=20, check=True).stdout.strip().splitlines()
+        return (
+            subprocess.run(NVIDIA_SMI, capture_output=True, text=True, timeout=20, check=True)
+            .stdout.strip()
+            .splitlines()
+        )
     except (OSError, subprocess.SubprocessError):
         return []
 
@@ -105,13 +109,13 @@ def gpus() -> list[str]:
 def measure(names: Sequence[str], device: str, tiny: bool, out: Path) -> bool:
     """Run the parts, and write the report to `out` after each one. Returns whether all ran to their end and all checks
     passed."""
-    found = gpus()
-    name = re.sub(r"[^a-z0-9]+", "-", (found[0].partition(",")[0] if found else "cpu").lower())
+    gpu_lines = gpus()
+    name = re.sub(r"[^a-z0-9]+", "-", (gpu_lines[0].partition(",")[0] if gpu_lines else "cpu").lower())
     path = out / f"{name}-{time.strftime('%Y%m%d-%H%M')}"
     report = provenance() | {
         "name": path.name,
         "command": shlex.join(["python", "-m", MODULE, *sys.argv[1:]]),
-        "gpus": found,
+        "gpus": gpu_lines,
         "allocator": os.environ.get("PYTORCH_CUDA_ALLOC_CONF", ""),
         "planned": len(names),
         "parts": [],
@@ -119,7 +123,7 @@ def measure(names: Sequence[str], device: str, tiny: bool, out: Path) -> bool:
     start = time.monotonic()
     for name in names:
         title, end, _ = PARTS[name]
-        left = max(0.0, end * (TINY_PATIENCE if tiny else 1) - (time.monotonic() - start))
+        left = max(0.0, end * (TINY_TIME_FACTOR if tiny else 1) - (time.monotonic() - start))
         print(f"{title} (at most {left:.0f} s)", flush=True)
         options = ["--device", device, "--seconds", f"{left:.0f}", *["--tiny"] * tiny]
         part = run_part([sys.executable, "-m", MODULE, "--rows-of", name, *options], left)
@@ -157,7 +161,9 @@ def page(report: Mapping[str, Any]) -> str:
 def part_text(part: Mapping[str, Any]) -> str:
     """A part's rows as a Markdown table with a column for each key, and why it did not run to its end."""
     names = list(dict.fromkeys(name for row in part["rows"] for name in row))
-    cells = [names, ["---"] * len(names), *([cell(row.get(name, "")) for name in names] for row in part["rows"])]
+    cells = [names, ["---"] * len(names)]
+    for row in part["rows"]:
+        cells.append([cell(row.get(name, "")) for name in names])
     lines = [f"| {' | '.join(line)} |" for line in cells if names]
     return "\n".join([*lines, *([f"\n**Not finished**: {cell(part['error'])}"] if part["error"] else [])])
 
@@ -175,14 +181,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--out", type=Path, default=Path("reports/gpu"), help="the folder of the report")
     parser.add_argument("--part", action="append", help=f"only this part; repeatable: {', '.join(PARTS)}")
-    parser.add_argument("--device", default="cuda", help="in torch's names")
+    parser.add_argument("--device", default="cuda", help="a torch device, such as cuda or cpu")
     parser.add_argument("--tiny", action="store_true", help="tiny sizes, which say nothing about speed")
     parser.add_argument("--rows-of", help=argparse.SUPPRESS)  # the process of a part
     parser.add_argument("--seconds", type=float, default=0.0, help=argparse.SUPPRESS)
     args = parser.parse_args()
     if args.rows_of:
         for row in rows_of(args.rows_of, args.device, args.tiny, args.seconds):
-            sys.stdout.write(json.dumps(row) + "\n")  # at once: a child of this process may be printing too
+            sys.stdout.write(json.dumps(row) + "\n")  # one write, because a child process may be printing too
         return
     for name in args.part or []:
         check_known(f"--part {name}", name, PARTS)

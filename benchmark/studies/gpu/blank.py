@@ -1,4 +1,4 @@
-"""Teachers without weights of their own: what a step takes does not depend on the weights."""
+"""Teachers with random weights. The time and memory of a step do not depend on the weights."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from pdmd.teachers.sources.model_files import read_settings
 from pdmd.teachers.sources.pipeline_folder import settings_folder
 from pdmd.teachers.sources.published import Blueprint
 
-#: Tokens of a prompt. Wan fills them up to 512.
+#: Tokens of a prompt. Wan pads them to 512.
 TOKENS = 128
 
 
@@ -27,35 +27,38 @@ class _Tokenizer:
 
 
 class _Embeddings(Embeddings):
-    """The same embedding for every prompt, without a text encoder. Without a `row`, what was added, in memory."""
+    """Returns the embedding `row` for every prompt, without a text encoder.
+
+    Without a `row`, it computes embeddings and caches them in memory.
+    """
 
     def __init__(self, row: Rows | None = None) -> None:
-        self.row, self.made = row, dict[str, Rows]()
+        self.row, self.cache = row, dict[str, Rows]()
 
     def beside(self, part: str) -> Embeddings:
         return _Embeddings()
 
     def add(self, prompts: Sequence[str], embed: Any, *_: object) -> None:
         if not self.row:
-            self.made |= zip(prompts, embed(list(prompts)), strict=True)
+            self.cache |= zip(prompts, embed(list(prompts)), strict=True)
 
     def rows(self, prompts: Sequence[str], embed: Any, device: torch.device) -> list[Rows]:
-        self.add([prompt for prompt in prompts if prompt not in self.made], embed)
-        return [self.row or self.made[prompt] for prompt in prompts]
+        self.add([prompt for prompt in prompts if prompt not in self.cache], embed)
+        return [self.row or self.cache[prompt] for prompt in prompts]
 
 
 def blank_teacher(spec: str, blueprint: Blueprint, compute: Compute) -> PipelineTeacher:
     """A teacher built from a blueprint and ready to run."""
     family = FAMILIES[blueprint.pipeline]
 
-    def part(config: dict[str, Any]) -> Any:
+    def build(config: dict[str, Any]) -> Any:
         return getattr(diffusers, config["_class_name"]).from_config(config)
 
-    experts = [in_dtype(part(blueprint.transformer), getattr(torch, compute.dtype)) for _ in range(blueprint.experts)]
+    experts = [in_dtype(build(blueprint.transformer), getattr(torch, compute.dtype)) for _ in range(blueprint.experts)]
     second = {"transformer_2": experts[1]} if len(experts) > 1 else {}
     pipeline = family.pipeline_class(
-        vae=part(blueprint.vae),
-        scheduler=part(blueprint.scheduler),
+        vae=build(blueprint.vae),
+        scheduler=build(blueprint.scheduler),
         tokenizer=_Tokenizer(),
         text_encoder=None,
         transformer=experts[0],

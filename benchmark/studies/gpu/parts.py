@@ -1,5 +1,8 @@
-"""How a part measures, and the parts that need no training step. Each imports what it needs when it runs, so that the
-first one answers within seconds, and a package that is missing stops only the parts that need it."""
+"""Helpers for measuring, and the parts that check kernels, the benchmark's networks and a whole student.
+
+Each part imports what it needs when it runs. So the first part answers within seconds, and a missing package stops only
+the parts that need it.
+"""
 
 from __future__ import annotations
 
@@ -25,16 +28,16 @@ from pdmd.teachers import check_device
 #: Column -> number, text, or whether a check passed.
 Row = dict[str, Any]
 
-#: Side of the matrices; heads, tokens and width of a head of the attention: those of Wan2.1-14B.
+#: The side of the matrices, and the attention's heads, tokens and head dimension, as in Wan2.1-14B.
 SIZES, TINY_SIZES = (8192, (40, 32760, 128)), (64, (2, 64, 16))
 #: How far the benchmark's networks may be from the CPU's values, as a share of the largest one. By default a GPU's
 #: convolutions round their input to 10 bits (TF32).
-ALLOWED = 1e-2
+TOLERANCE = 1e-2
 #: The default student's result on a CPU; a checkout has it.
 BASELINE = Path(__file__).parents[3] / "reports" / "baselines" / "motion"
-#: The share of the time that is left for training; the rest is for the benchmark.
-TRAINING = 0.6
-TINY = ("generator_steps=2", "batch=2", "fits=1", "pool=2", "prompt_count=4", "probe_every=0")
+#: The share of the remaining time that training gets; the rest is for the benchmark.
+TRAINING_SHARE = 0.6
+TINY_SETTINGS = ("generator_steps=2", "batch=2", "fits=1", "pool=2", "prompt_count=4", "probe_every=0")
 
 
 def attempt(what: str, measure: Callable[[], Row]) -> Row:
@@ -50,14 +53,14 @@ def attempt(what: str, measure: Callable[[], Row]) -> Row:
 
 
 def within(values: np.ndarray, expected: np.ndarray, scale: Any, allowed: float) -> Row:
-    """Passes if the values differ from those that are expected by at most this share of `scale`."""
+    """A check that passes if |values - expected| / scale is at most `allowed` everywhere."""
     difference = float((abs(values - expected) / scale).max())
     return {"difference": difference, "allowed": allowed, "passed": difference <= allowed}
 
 
 def timed(run: Callable[[], object], device: str) -> Row:
-    """The seconds of a call, including what it started on a GPU; there also the most memory that tensors took, and what
-    the allocator took for them."""
+    """The seconds of a call, including the GPU work that it queued. On a GPU the row also has the peak allocated and
+    reserved memory."""
     on_gpu = device.startswith("cuda")
     if on_gpu:
         torch.cuda.synchronize(device)
@@ -68,24 +71,24 @@ def timed(run: Callable[[], object], device: str) -> Row:
         return {"seconds": time.perf_counter() - start}
     torch.cuda.synchronize(device)
     seconds = time.perf_counter() - start
-    tensors, taken = torch.cuda.max_memory_allocated(device), torch.cuda.max_memory_reserved(device)
-    return {"seconds": seconds, "GB": tensors / 1e9, "GB with gaps": taken / 1e9}
+    allocated, reserved = torch.cuda.max_memory_allocated(device), torch.cuda.max_memory_reserved(device)
+    return {"seconds": seconds, "GB": allocated / 1e9, "GB with gaps": reserved / 1e9}
 
 
 def speed(device: str, operations: float, seconds: float) -> Row:
-    """Columns with the speed, and its share of what the GPU's data sheet says."""
+    """Columns with the speed, and its share of the GPU's peak by the data sheet."""
     row = {"TFLOP": operations / 1e12, "TFLOP/s": operations / seconds / 1e12}
     peak = peak_flops(torch.cuda.get_device_name(device)) if device.startswith("cuda") else None
     return row | ({"of the peak": operations / seconds / peak} if peak else {})
 
 
 def kernels(device: str, tiny: bool, **_: object) -> Iterator[Row]:
-    """A product of matrices, and attention forward and backward, by torch's choice of kernel and by cuDNN's if there is
-    one. Raises UserError if the device does not work."""
+    """Time a matrix product, and attention forward and backward with torch's default kernel and with cuDNN's, if
+    available. Raises UserError if the device does not work."""
     check_device(device)
     if device.startswith("cuda"):
-        about = torch.cuda.get_device_properties(device)
-        yield {"what": f"{about.name}, {about.total_memory / 1e9:.0f} GB, torch {torch.__version__}"}
+        properties = torch.cuda.get_device_properties(device)
+        yield {"what": f"{properties.name}, {properties.total_memory / 1e9:.0f} GB, torch {torch.__version__}"}
     side, (heads, tokens, width) = TINY_SIZES if tiny else SIZES
 
     def fastest(what: str, operations: float, run: Callable[[], object]) -> Row:
@@ -139,44 +142,45 @@ def networks(device: str, **_: object) -> Iterator[Row]:
 
             def compare(run: Callable[[str], np.ndarray] = run) -> Row:
                 expected = run("cpu")
-                return within(run(device), expected, abs(expected).max(), ALLOWED)
+                return within(run(device), expected, abs(expected).max(), TOLERANCE)
 
             yield attempt(what, compare)
 
 
 def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Row]:
-    """The default student of `sprites`, trained with fewer steps if the time is short, and the motion suite, beside the
-    result of a student from a CPU."""
+    """Train the default student of `sprites` and run the motion suite on it. The last row is a student from a CPU, for
+    comparison. The student gets fewer steps if time is short."""
     from pdmd import train
     from pdmd.config import make_config
     from pdmd.run import Run
     from pdmd.sample import load_model
     from pdmd.teachers import Compute
     from pdmd.training import state
+    from pdmd.training.reporter import Reporter
 
     from ...request import Request
     from ...results import result
     from ...run import run_suite
     from ...suites import get_suite
 
-    def figures(what: str, path: Path) -> Row:
+    def metrics_row(what: str, path: Path) -> Row:
         return {"what": what} | {metric.name: metric.value for metric in result.load(path).metrics}
 
     start = time.monotonic()
-    config = make_config("phased", "sprites", None, [f"device={device}", *(TINY if tiny else ())])
+    config = make_config("phased", "sprites", None, [f"device={device}", *(TINY_SETTINGS if tiny else ())])
     task = train.prepare(config)
-    first = state.begin(task.teacher, config)
-    each = statistics.median([train.train_step(task, first, 0)["seconds"] for _ in range(5)][1:])
-    yield {"what": "a step of training", "seconds": each}
-    left = TRAINING * (seconds - (time.monotonic() - start))
-    steps = max(2, min(config.generator_steps, int(left / each)))
+    initial = state.begin(task.teacher, config)
+    step_seconds = statistics.median([train.train_step(task, initial, 0)["seconds"] for _ in range(5)][1:])
+    yield {"what": "a step of training", "seconds": step_seconds}
+    left = TRAINING_SHARE * (seconds - (time.monotonic() - start))
+    steps = max(2, min(config.generator_steps, int(left / step_seconds)))
     with tempfile.TemporaryDirectory() as name:
         start, run = time.monotonic(), Run.create(Path(name) / "run", replace(config, generator_steps=steps))
-        train.train(run, task, False, lambda *_: None, print)
+        train.train(run, task, False, Reporter(warn=print))
         yield {"what": f"training, {steps} steps", "seconds": time.monotonic() - start}
         start, model = time.monotonic(), load_model(str(run.folder), compute=Compute(device=device))
         limit, out = 2 if tiny else None, Path(name) / "bench"
         (path,) = run_suite(Request(get_suite("motion"), [model], out, limit=limit, device=device, quiet=True))
-        yield figures("this student", path) | {"seconds": time.monotonic() - start}
+        yield metrics_row("this student", path) | {"seconds": time.monotonic() - start}
     if BASELINE.exists():
-        yield figures("a student from a CPU, 240 steps", BASELINE / "result.json")
+        yield metrics_row("a student from a CPU, 240 steps", BASELINE / "result.json")

@@ -38,25 +38,26 @@ from pdmd.teachers.sources.pipeline_folder import read_blueprint
 from pdmd.train import Task, prepare, train, train_step
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
+from pdmd.training.reporter import Reporter
 
 from .blank import blank_teacher
 from .parts import Row, attempt, speed, timed, within
 
-#: The logged figures that are compared, and the largest relative difference that is allowed between GPU and CPU.
-FIGURES = ("fake_loss", "gradient", "gradient_norm", "normaliser/50%")
+#: The logged metrics that are compared, and the largest relative difference that is allowed between GPU and CPU.
+METRICS = ("fake_loss", "gradient", "gradient_norm", "normaliser/50%")
 ALLOWED = {"float32": 5e-3, "bfloat16": 0.1}
 #: Four updates of the student on clips and on single frames, in both phases.
-SHORT = (
+SHORT_RUN = (
     "generator_steps=4", "batch=4", "fits=1", "pool=4", "prompt_count=8", "image_every=2", "probe_every=0",
 )  # fmt: skip
 ADAPTERS = ("student=lora", "fake=lora", "student_rank=4", "fake_rank=4")
-HALF = "dtype=bfloat16"
+BFLOAT16 = "dtype=bfloat16"
 #: With these the weights hardly move, so that the rounding of one step does not add to that of the next.
-STILL = ("lr=1e-6", "fake_lr=1e-6")
-#: Ways to run the networks of `sprites`: settings of both runs, and those of the run on the GPU alone.
-WAYS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
-    "as a large model runs": (ADAPTERS, (HALF, "checkpointing=true", "offload=true", "accumulate=2")),
-    "bfloat16": (STILL, (HALF,)),
+TINY_LEARNING_RATES = ("lr=1e-6", "fake_lr=1e-6")
+#: Ways to run the networks of `sprites`: the settings of both runs, and the settings of only the run on the GPU.
+RUN_MODES: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
+    "as a large model runs": (ADAPTERS, (BFLOAT16, "checkpointing=true", "offload=true", "accumulate=2")),
+    "bfloat16": (TINY_LEARNING_RATES, (BFLOAT16,)),
     "LoRA with LoRA": (ADAPTERS, ()),
     "offload": ((), ("offload=true",)),
     "checkpointing": ((), ("checkpointing=true",)),
@@ -69,23 +70,23 @@ README_COMMAND = ("batch=1", "accumulate=1", "prompt_count=4", "probe_every=0")
 #: A training step on one clip, whose rollouts have one step.
 ONE_CLIP = ("dtype=bfloat16", "checkpointing=true", "batch=1", "fits=1")
 #: The paper's setting, and what is tried if it does not fit.
-SAVINGS: tuple[tuple[str, ...], ...] = (("fake=full",), ("fake=lora",), ("fake=lora", "offload=true"))
+MEMORY_SAVINGS: tuple[tuple[str, ...], ...] = (("fake=full",), ("fake=lora",), ("fake=lora", "offload=true"))
 
 
 def trace(method: str, teacher: str, settings: Sequence[str], device: str) -> np.ndarray:
-    """The FIGURES of each step of a short run, (steps, figures)."""
-    config = replace(make_config(method, teacher, None, [*SHORT, *settings]), device=device)
+    """The METRICS of each step of a short run, (steps, metrics)."""
+    config = replace(make_config(method, teacher, None, [*SHORT_RUN, *settings]), device=device)
     task = prepare(config)
     with tempfile.TemporaryDirectory() as folder:
         run = Run.create(Path(folder) / "run", config)
-        train(run, task, False, lambda *_: None, print)
+        train(run, task, False, Reporter(warn=print))
         return logged(run.metrics)
 
 
 def logged(metrics: Path) -> np.ndarray:
-    """The FIGURES in a run's log, (steps, figures)."""
+    """The METRICS in a run's log, (steps, metrics)."""
     rows = [json.loads(line) for line in metrics.read_text().splitlines()]
-    return np.array([[row[name] for name in FIGURES if name in row] for row in rows])
+    return np.array([[row[name] for name in METRICS if name in row] for row in rows])
 
 
 @cache
@@ -93,21 +94,24 @@ def on_cpu(method: str, settings: tuple[str, ...]) -> np.ndarray:
     return trace(method, "sprites", settings, "cpu")
 
 
-def against_cpu(what: str, method: str, device: str, both: tuple[str, ...] = (), alone: tuple[str, ...] = ()) -> Row:
-    """`sprites` on the device against a run on the CPU, which lacks the settings `alone` and so is in float32."""
+def against_cpu(
+    what: str, method: str, device: str, shared: tuple[str, ...] = (), device_only: tuple[str, ...] = ()
+) -> Row:
+    """Compare a run of `sprites` on the device with a float32 run on the CPU, which lacks `device_only`."""
 
     def measure() -> Row:
         torch.backends.cudnn.allow_tf32 = False  # a CPU's convolutions do not round their input to 10 bits
-        expected, found = on_cpu(method, both), trace(method, "sprites", (*both, *alone), device)
-        return within(found, expected, abs(expected), ALLOWED["bfloat16" if HALF in alone else "float32"])
+        expected = on_cpu(method, shared)
+        actual = trace(method, "sprites", (*shared, *device_only), device)
+        return within(actual, expected, abs(expected), ALLOWED["bfloat16" if BFLOAT16 in device_only else "float32"])
 
     return attempt(what, measure)
 
 
 def losses(device: str, tiny: bool, **_: object) -> Iterator[Row]:
-    """Every method, and every way to run networks."""
+    """Compare the losses with the CPU's, for every method and every one of RUN_MODES."""
     yield against_cpu("phased", "phased", device)
-    for way, settings in list(WAYS.items())[: 1 if tiny else None]:
+    for way, settings in list(RUN_MODES.items())[: 1 if tiny else None]:
         yield against_cpu(f"phased, {way}", "phased", device, *settings)
     for method in [] if tiny else [method for method in METHODS if method != "phased"]:
         yield against_cpu(method, method, device)
@@ -119,7 +123,7 @@ def compiled(device: str, **_: object) -> Iterator[Row]:
 
 
 def two_processes(device: str, **_: object) -> Iterator[Row]:
-    """`pdmd train` in two processes, which share weights and batch, against one process on the same device."""
+    """`pdmd train` on two ranks, which shard the weights and the batch, against one process on the same device."""
     if device == "cuda" and torch.cuda.device_count() < 2:
         yield {"what": "left out: there is one GPU"}
         return
@@ -127,7 +131,7 @@ def two_processes(device: str, **_: object) -> Iterator[Row]:
 
     def measure() -> Row:
         with tempfile.TemporaryDirectory() as folder:
-            train_together([*SHORT, f"device={device}"], Path(folder) / "run")
+            train_together([*SHORT_RUN, f"device={device}"], Path(folder) / "run")
             together = logged(Path(folder) / "run" / "metrics.jsonl")
         return within(together, alone, abs(alone), ALLOWED["float32"])
 
@@ -162,7 +166,7 @@ class RandomEncoder(Embeddings):
 
 
 def random_teacher(spec: str, config: Config) -> Any:
-    """A published teacher with random weights, which are drawn on the device and in the dtype that it runs in."""
+    """A published teacher with random weights, which are sampled on the device and in the dtype that it runs in."""
     before = torch.get_default_dtype()
     torch.set_default_dtype(getattr(torch, config.dtype))
     try:
@@ -192,11 +196,11 @@ def first_minute(device: str, tiny: bool, **_: object) -> Iterator[Row]:
 
 
 def training_step(part: str, device: str, tiny: bool, **_: object) -> Iterator[Row]:
-    """Seconds and peak memory of an update of F and of one of the student, on one clip; then what both together reach
-    of the GPU's speed, and the memory that was expected. The first of SAVINGS that fits is used, or else the last."""
+    """Seconds and peak memory of a critic update and of a student update, on one clip. The last row has their combined
+    speed and the estimated memory. Uses the first of MEMORY_SAVINGS that fits, or else the last."""
     spec = str(SPRITES) if tiny else part
     size = find_size(spec)
-    for savings in SAVINGS:
+    for savings in MEMORY_SAVINGS:
         config = make_config("dmd", part, None, [*ONE_CLIP, *savings, f"device={device}"])
         if total(size, config) <= room(device, 1):
             break
@@ -206,7 +210,7 @@ def training_step(part: str, device: str, tiny: bool, **_: object) -> Iterator[R
     phase, state = plan.phases[0], states.begin(teacher, config)
 
     def updates(frames: int) -> list[Row]:
-        """The two parts of a training step on a clip of this length."""
+        """The critic update and the student update on a clip of this length."""
         nets, rng = state.networks(teacher), random_stream(config.seed)
         batch = draw(plan, phase, noise(teacher, [0], frames), teacher.encode([""]).to(teacher.device), rng)
         parts = {"an update of F": fit_fake, "an update of the student": update_student}
