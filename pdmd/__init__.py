@@ -1,9 +1,12 @@
 """Few-step distillation of diffusion models by distribution matching, and its measurement.
 
 The method, in reading order:  flow, plan, rollout, loss, step (with draw and trainees, its helpers)
-A run:                         config, recipes/, train, training/, run, resume, sample, export/
+A run:                         config, recipes/, train, training/, run, distributed/, memory/
+Using a student:               sample, export/, origin (its teacher), stopwatch, modes (plots for the mixture)
 The models:                    teachers/, domains/, sprites/ (the built-in test world)
-The command line:              cli, train_command, doctor
+The command line:              cli, commands/
+Files:                         io/, media/, prompt_files/
+Earlier versions:              compat
 The benchmark:                 pdmd.benchmark, which is the folder benchmark/ of a checkout
 """
 

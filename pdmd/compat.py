@@ -12,12 +12,19 @@ from typing import TYPE_CHECKING, Any
 from pdmd._earlier_names import EarlierNames
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from torch import Generator, Tensor, nn
 
+    from pdmd.io.progress import Bars
     from pdmd.plan import Phase, Plan
+    from pdmd.prompt_files.prompt_file import Log
+    from pdmd.run import Run
     from pdmd.step import Update
     from pdmd.teachers import Cond, Teacher
     from pdmd.trainees import Trainee
+    from pdmd.training.reporter import OnStep, Reporter
+    from pdmd.training.task import Task
 
 MOVED_MODULES = {
     "pdmd.export.graphs": "pdmd.export.onnx_graphs",
@@ -50,6 +57,7 @@ MOVED_NAMES = {
         "random_stream": "pdmd.draw:random_stream",
         "update_generator": "pdmd.compat:update_generator",
     },
+    "pdmd.train": {"Report": "pdmd.training.reporter:OnStep"},
     "pdmd.teachers.families": {"FAMILIES": "pdmd.teachers.load_pipeline:FAMILIES"},
     "pdmd.teachers.families.images": {
         "LONGEST_PROMPT": "pdmd.teachers.families.pipeline:LONGEST_PROMPT",
@@ -123,4 +131,39 @@ def _accept_first_fit_fake(step: Any) -> None:
     step.fit_fake = either
 
 
-sys.meta_path.insert(0, EarlierNames(MOVED_MODULES, MOVED_NAMES, {"pdmd.step": _accept_first_fit_fake}))
+#: The keywords of `prepare` up to version 0.3.0, and today's.
+PREPARE_KEYWORDS = {"say": "warn", "begun": "resumed_sha256", "tune": "tuning_log"}
+
+
+def _accept_separate_callbacks(trainer: Any) -> None:
+    """Make `pdmd.train.train` also take its callbacks one by one, and `prepare` its earlier keywords."""
+    from pdmd.io.progress import no_bars
+    from pdmd.training.reporter import Reporter, ignore
+
+    todays_train, todays_prepare = trainer.train, trainer.prepare
+
+    @functools.wraps(todays_train)
+    def train(
+        run: Run,
+        task: Task,
+        resume: bool,
+        report: Reporter | OnStep,
+        say: Log = ignore,
+        bars: Bars = no_bars,
+        tell: Log = ignore,
+    ) -> Path:
+        if not isinstance(report, Reporter):
+            report = Reporter(on_step=report, warn=say, log=tell, bars=bars)
+        return todays_train(run, task, resume, report)
+
+    @functools.wraps(todays_prepare)
+    def prepare(*arguments: Any, **keywords: Any) -> Task:
+        renamed = {PREPARE_KEYWORDS.get(name, name): value for name, value in keywords.items()}
+        return todays_prepare(*arguments, **renamed)
+
+    del train.__wrapped__  # so that `inspect.signature` shows all that it takes
+    trainer.train, trainer.prepare = train, prepare
+
+
+ADAPTERS = {"pdmd.step": _accept_first_fit_fake, "pdmd.train": _accept_separate_callbacks}
+sys.meta_path.insert(0, EarlierNames(MOVED_MODULES, MOVED_NAMES, ADAPTERS))

@@ -15,29 +15,22 @@ from pdmd.errors import UserError, check_choices, check_known
 from pdmd.io.files import cache_folder, parse_toml
 from pdmd.io.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
 from pdmd.plan import METHODS, FakeSamples, Interval, Plan, Regression, Target, WarmStart, Weight, with_options
-from pdmd.recipes import FOR_IMAGES, find_recipe
+from pdmd.recipes import DEFAULT_METHOD, Recipe, find_recipe
 from pdmd.teachers import Compute, Guidance, faster_dtype
 from pdmd.teachers.sources.names import lora_paths
 
 Training = Literal["full", "lora"]
 Precision = Literal["float32", "bfloat16", "auto"]
-# More than this is a slip, and would fill the memory before it is noticed.
+# Larger values are typos, and would fill the memory before anybody notices.
 Steps = Annotated[int, Range(1, 1000)]
 Samples = Annotated[int, Range(0, 10**6)]
-#: An adapter needs this many times the learning rate of a whole network to learn as fast: docs/teachers.md.
+#: A LoRA adapter needs this many times the learning rate of full fine-tuning to learn as fast.
 ADAPTER_RATE = 10
-#: The settings that a resumed run may change: where its files lie, how it is computed and watched, and its length.
+#: The settings that a resumed run may change: where its files are, how it is computed and validated, and its length.
 ON_RESUME = (
     *("teacher", "teacher_lora", "start_from", "prompts", "embeddings"),
     *("device", "dtype", "accumulate", "context", "checkpointing", "offload", "compile", "attention", "tune"),
     *("keep_attention", "checkpoint_every", "keep", "probe_every", "stop_if_stuck", "generator_steps"),
-)
-#: Whoever sets one of these without a method means `phased`: they are about its phases or about F.
-OF_PHASED = (
-    *("phases", "boundary", "sgts", "interval", "early_steps", "phase_steps", "pool", "pool_refresh"),
-    *("warm_start", "warm_start_method", "warm_start_lr"),
-    *("fits", "image_fits", "reuse_sample", "target", "weight", "t_shift", "fake_samples"),
-    *("fake", "fake_rank", "fake_alpha", "fake_lr", "fake_lr_width", "fake_experts"),
 )
 #: Values as Python writes them, where TOML differs.
 PYTHON_WORDS = {"True": True, "False": False, "None": None}
@@ -45,108 +38,105 @@ PYTHON_WORDS = {"True": True, "False": False, "None": None}
 
 @dataclass(frozen=True)
 class Config:
-    """Every setting of a run. None: the method or the teacher decides. docs/settings.md is written from the comments:
-    a heading on a line of its own, and one sentence beside each field."""
+    """Every setting of a run. None means that the method or the teacher decides. docs/settings.md is generated from the
+    comments: a heading on a line of its own, and a description beside each field."""
 
     # Start here
-    method: str = "phased"  # [Which there are, and each teacher's default](train.md).
+    method: str = DEFAULT_METHOD  # [The methods, and each teacher's default](train.md).
     teacher: str = "sprites"  # `sprites`, `sprites-i2v`, `mixture`, a diffusers folder or a hub id.
-    teacher_lora: str = ""  # A LoRA file of yours to merge into the teacher; for Wan2.2-A14B two, with a comma.
-    teacher_lora_strength: float = 1.0  # The strength of that file.
-    start_from: str = ""  # A student to start from, in place of the teacher: [how](train.md#go-on).
-    seed: Annotated[int, Range(0, 2**62)] = 0  # Seed of all random numbers in the run.
+    teacher_lora: str = ""  # A LoRA file to merge into the teacher; two for Wan2.2-A14B, separated by a comma.
+    teacher_lora_strength: float = 1.0  # Strength of that LoRA.
+    start_from: str = ""  # A student or a run to [initialise the student from](train.md#continue-training).
+    seed: Annotated[int, Range(0, 2**62)] = 0  # Seed of the run.
     # The method
     steps: Steps = 4  # Sampling steps of the student; `dmd` always has one.
-    phases: Steps | None = None  # Number of phases, each with its own expert (`phased` only; two by default).
-    points: Count | None = None  # How often each step asks the teacher (`trajectory`: 2, `path`: 3).
-    boundary: Count | None = None  # Steps in the first phase (`phased` only; split evenly by default).
+    phases: Steps | None = None  # Number of phases: two by default for `phased`, one for `trajectory` and `path`.
+    points: Count | None = None  # Teacher evaluations per step (`trajectory`: 2, `path`: 3).
+    boundary: Count | None = None  # Steps in the first phase (`phased` only; an even split by default).
     shift: Positive = 5.0  # Time shift of the sampling steps; above 1 they move towards noise.
-    sgts: bool | None = None  # Stop at a random step inside a phase (`phased` only; on by default).
-    interval: Interval | None = None  # Noise levels t of a phase down to s: `nested` (s, 1) or `disjoint` (s, start).
-    target: Target | None = None  # What F learns to predict: `exact`, `x0`, or `naive`, which is known to fail.
+    sgts: bool | None = None  # Stop rollouts at a random step of the phase (`phased` only; on by default).
+    interval: Interval | None = None  # Range of t in a phase that ends at s: `nested` (s, 1) or `disjoint` (s, start).
+    target: Target | None = None  # The critic's target: `exact`, `x0`, or `naive`, which is biased.
     weight: Weight | None = None  # Weight of the student's gradient: `paper`, or `normalised` as in DMD.
-    t_shift: Positive = 1.0  # Time shift of t over (0, 1), cut to the phase: 1 is even; recipes for Wan use 5 to 8.
-    fake_samples: FakeSamples | None = None  # What F learns from: `stopped` rollouts or `finished` ones.
-    fits: CountOr0 | None = None  # Updates of F before each update of the student.
-    reuse_sample: bool | None = None  # The last of these learns from the student's own samples, which saves a rollout.
-    ema: Share | None = None  # Decay of the student's averaged weights, which are then exported; 0 turns it off.
+    t_shift: Positive = 1.0  # Time shift of t in training; 1 is uniform, and recipes for Wan use 5 to 8.
+    fake_samples: FakeSamples | None = None  # The critic learns from `stopped` or from `finished` rollouts.
+    fits: CountOr0 | None = None  # Critic updates per student update.
+    reuse_sample: bool | None = None  # The last critic update reuses the student's samples, which saves a rollout.
+    ema: Share | None = None  # Decay of the student's EMA, which is what gets exported; 0 turns it off.
     # Networks
-    student: Training = "full"  # `full` trains a copy of the teacher's network, `lora` trains adapters on it.
-    student_rank: Count = 64  # Rank of the student's adapters.
-    student_alpha: Positive = 8.0  # Alpha of the student's adapters.
-    fake: Training = "full"  # The same for F.
-    fake_rank: Count = 64  # Rank of F's adapters.
-    fake_alpha: Positive = 8.0  # Alpha of F's adapters.
-    fake_experts: bool = True  # F has an expert for each of the teacher's, as Wan2.2-A14B has two; false: only one.
+    student: Training = "full"  # `full` fine-tuning of a copy of the teacher, or `lora` adapters.
+    student_rank: Count = 64  # LoRA rank of the student.
+    student_alpha: Positive = 8.0  # LoRA alpha of the student.
+    fake: Training = "full"  # `full` or `lora`, for the critic.
+    fake_rank: Count = 64  # LoRA rank of the critic.
+    fake_alpha: Positive = 8.0  # LoRA alpha of the critic.
+    fake_experts: bool = True  # Train a critic for each of the teacher's experts (Wan2.2-A14B has two).
     # Length and batch
-    generator_steps: Count = 400  # Updates of the student in total, those of the warm start included.
+    generator_steps: Count = 400  # Student updates in total, including the warm start.
     early_steps: CountOr0 = 0  # Updates in each phase but the last; 0 splits them evenly.
-    phase_steps: tuple[CountOr0, ...] = ()  # The same with a number for each of these phases, such as `[0]` for none.
+    phase_steps: tuple[CountOr0, ...] = ()  # The same as a list, with a number for each of these phases.
     batch: Count = 16  # Samples per update, over all processes.
-    accumulate: Count = 1  # Compute a batch in this many parts, to save memory.
-    context: Count = 1  # This many processes share the tokens of one sample.
+    accumulate: Count = 1  # Micro-batches per batch (gradient accumulation).
+    context: Count = 1  # Processes that share the tokens of a sample (context parallelism).
     # Warm start
-    warm_start: CountOr0 = 0  # Updates by regression before the phases of a method with F: [why](train.md#warm-start).
-    warm_start_method: Regression = "path"  # The method of these updates: `path` or `trajectory`.
-    warm_start_lr: Positive | None = None  # Their learning rate, which falls to zero; by default `lr`.
+    warm_start: CountOr0 = 0  # Regression updates before a method with a critic: [why](train.md#warm-start).
+    warm_start_method: Regression = "path"  # Their method: `path` or `trajectory`.
+    warm_start_lr: Positive | None = None  # Their learning rate, which decays to zero; by default `lr`.
     # Speed and memory
-    dtype: Precision = "float32"  # Precision of matrix products and frozen weights; `auto` takes the faster one.
-    checkpointing: bool = False  # Recompute activations in the backward pass: less memory, more time.
-    keep_attention: bool = (
-        False  # With `checkpointing`, keep attention's output: [faster](teachers.md#speed), more memory.
-    )
-    offload: bool = False  # Keep activations in the CPU's memory until the backward pass.
+    dtype: Precision = "float32"  # Precision of matrix products and frozen weights; `auto` picks the faster.
+    checkpointing: bool = False  # Gradient checkpointing: less memory, more time.
+    keep_attention: bool = False  # With `checkpointing`, keep attention's output: faster, but more memory.
+    offload: bool = False  # Offload activations to host memory.
     compile: bool = False  # Compile the transformer's blocks with torch.compile.
-    attention: Literal["torch", "cudnn", "flash3"] = (
-        "torch"  # What computes attention: [teachers.md](teachers.md#speed).
-    )
+    attention: Literal["torch", "cudnn", "flash3"] = "torch"  # Attention backend: `torch`, `cudnn` or `flash3`.
     tune: bool = True  # A long run chooses `attention`, `compile` and `keep_attention`, unless you set one.
-    device: str = "cpu"  # Where the networks run, in torch's names: `cpu`, `cuda`, `cuda:1`.
+    device: str = "cpu"  # The torch device: `cpu`, `cuda`, `cuda:1`.
     # Optimisers (AdamW)
-    lr: Positive = 1e-4  # Learning rate of the student. With `student=full` in place of adapters, a tenth of it.
-    fake_lr: Positive = 1e-4  # Learning rate of F. An adapter's default is 10 times that of a whole F.
-    lr_width: CountOr0 = 0  # Adapters' rates hold for transformers this wide; narrower ones learn faster. 0: for all.
-    fake_lr_width: CountOr0 | None = None  # The same for F alone; by default `lr_width`.
-    lr_decay: bool = False  # The student's rate warms up, then falls linearly to zero at the end of each phase.
-    beta1: Share = 0.0  # Decay of the mean of the gradients.
-    beta2: Share = 0.999  # Decay of the mean of their squares.
+    lr: Positive = 1e-4  # The student's learning rate. Switching from `lora` to `full` divides the default by 10.
+    fake_lr: Positive = 1e-4  # The critic's learning rate. The default for `lora` is 10 times that for `full`.
+    lr_width: CountOr0 = 0  # LoRA learning rates are scaled by sqrt(this / the transformer's width); 0: not scaled.
+    fake_lr_width: CountOr0 | None = None  # The same for the critic alone; by default `lr_width`.
+    lr_decay: bool = False  # The student's learning rate warms up, then decays linearly to zero in each phase.
+    beta1: Share = 0.0  # Decay of Adam's first moment.
+    beta2: Share = 0.999  # Decay of Adam's second moment.
     # The teacher's guidance
     guidance: NotNegative | None = None  # Weight of classifier-free guidance; 1 turns it off.
     guidance_2: NotNegative | None = None  # The same for the low-noise expert of Wan2.2; needs `guidance`.
     negative_prompt: str | None = None  # What guidance steers away from.
     # Data
     image_every: CountOr0 = 4  # Train every n-th step on single frames; 0: never.
-    image_fits: CountOr0 | None = None  # Updates of F in such a step, which are cheap; by default `fits`.
-    prompts: str = ""  # A file of prompts: text, JSON or a table ([which](train.md#prompts)).
-    prompt_count: Annotated[int, Range(1, 10**6)] = 2048  # How many prompts to use when there is no file.
+    image_fits: CountOr0 | None = None  # Critic updates in such a step; by default `fits`.
+    prompts: str = ""  # A file of prompts: [text, JSON or a table](train.md#prompts).
+    prompt_count: Annotated[int, Range(1, 10**6)] = 2048  # Number of built-in prompts to use without a file.
     embeddings: str = ""  # Cache for prompt embeddings; by default `~/.cache/pdmd/embeddings`.
-    pool: Samples = 512  # Start a later phase from the newest samples, this many; 0 computes new ones each time.
-    pool_refresh: CountOr0 | None = None  # Replace them all after this many updates; 0: never. By default a batch each.
-    # Checkpoints and health
-    checkpoint_every: Count = 50  # Updates between two checkpoints.
+    pool: Samples = 512  # Cached outputs of earlier phases that a later phase starts from; 0: no cache.
+    pool_refresh: CountOr0 | None = None  # Updates between refills of the pool; 0: never. Default: a batch per update.
+    # Checkpoints and validation
+    checkpoint_every: Count = 50  # Updates between checkpoints.
     keep: Count = 2  # Number of checkpoints to keep.
-    probe_every: CountOr0 = 30  # Updates between two health checks; 0: never.
-    stop_if_stuck: bool = True  # A long run stops early if its student [will hardly learn](train.md#watch-a-run).
+    probe_every: CountOr0 = 30  # Updates between validations; 0: never.
+    stop_if_stuck: bool = True  # A long run stops early if its student [hardly learns](train.md#watch-a-run).
 
     def __post_init__(self) -> None:
         check_choices(self)
 
-    @cache  # noqa: B019 - settings are few and small; the memory estimate asks for the plan again and again
+    @cache  # noqa: B019 - settings are few and small; the memory estimate needs the plan many times
     def plan(self) -> Plan:
-        """The method's plan with this run's options. Raises UserError for what the method does not take."""
+        """The method's plan with this run's settings. Raises UserError for a setting that the method does not take."""
         check_known(f"no method {self.method!r}", self.method, METHODS)
-        make = METHODS[self.method]
+        make_plan = METHODS[self.method]
         options: dict[str, Any] = {"phases": self.phases, "boundary": self.boundary, "interval": self.interval}
         options |= {"random_stop": self.sgts, "steps": self.steps, "shift": self.shift, "points": self.points}
         options = {name: value for name, value in options.items() if value is not None}
-        parameters = signature(make).parameters
+        parameters = signature(make_plan).parameters
         takes_all = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
-        for name in [name for name in options if not (takes_all or name in parameters)]:
+        unsupported = [] if takes_all else [name for name in options if name not in parameters]
+        for name in unsupported:
             del options[name]
-            if name not in ("steps", "shift"):  # every run has these, also one of `dmd`
+            if name not in ("steps", "shift"):  # these always have a value, so the user may not have set them
                 raise UserError(f"method {self.method} takes no {'sgts' if name == 'random_stop' else name}")
         try:
-            plan = make(**options)
+            plan = make_plan(**options)
         except ValueError as error:
             raise UserError(f"method {self.method}: {error}") from None
         if self.warm_start:
@@ -158,15 +148,15 @@ class Config:
         return with_options(plan, **{name: getattr(self, name) for name in names})
 
     def _check_lengths(self, stages: int) -> None:
-        """Raises UserError unless the updates can be shared between the warm start and the stages."""
-        left = self.generator_steps - self.warm_start
+        """Raises UserError unless the updates can be divided among the warm start and the stages."""
+        remaining = self.generator_steps - self.warm_start
         total = f"generator_steps {self.generator_steps}"
         total += f", less warm_start {self.warm_start}," if self.warm_start else ""
         if not self.phase_steps:
-            if left < stages:
+            if remaining < stages:
                 raise UserError(f"{total} are fewer than the phases, {stages}")
-            if self.early_steps * (stages - 1) >= left:
-                raise UserError(f"early_steps {self.early_steps} leave none of {left} for the last phase")
+            if self.early_steps * (stages - 1) >= remaining:
+                raise UserError(f"early_steps {self.early_steps} leave none of {remaining} for the last phase")
         elif self.early_steps:
             raise UserError("phase_steps and early_steps both set the updates of the early phases; leave one out")
         elif len(self.phase_steps) != stages - 1:
@@ -174,19 +164,19 @@ class Config:
                 f"phase_steps takes a number for each phase but the last, which gets the rest: {stages - 1} for method "
                 f"{self.method}, not {len(self.phase_steps)}"
             )
-        elif sum(self.phase_steps) > left:
+        elif sum(self.phase_steps) > remaining:
             raise UserError(f"{total} are fewer than phase_steps, {sum(self.phase_steps)}")
 
     @property
     def stage_lengths(self) -> tuple[int, ...]:
-        """The updates of each of the plan's stages. The last one has what the others and the warm start leave."""
-        stages, left = len(self.plan().stages), self.generator_steps - self.warm_start
-        early = self.phase_steps or (self.early_steps or left // stages,) * (stages - 1)
-        return (*early, left - sum(early))
+        """The number of updates in each of the plan's stages. The last stage gets all remaining updates."""
+        stages, remaining = len(self.plan().stages), self.generator_steps - self.warm_start
+        early = self.phase_steps or (self.early_steps or remaining // stages,) * (stages - 1)
+        return (*early, remaining - sum(early))
 
     @property
     def guidance_weights(self) -> Guidance | None:
-        """The weights w that replace the teacher's own. Raises UserError for the second without the first."""
+        """The guidance weights that replace the teacher's own. Raises UserError for `guidance_2` without `guidance`."""
         if self.guidance_2 is None:
             return self.guidance
         if self.guidance is None:
@@ -201,7 +191,7 @@ class Config:
         )
 
     def rows_at_once(self, processes: int) -> int:
-        """How many samples a process computes at once in a training step, at most. `processes` share the batch."""
+        """The size of the largest micro-batch on a rank, if this many `processes` share the batch."""
         return -(-self.batch * self.context // (processes * self.accumulate))
 
     @property
@@ -211,7 +201,7 @@ class Config:
 
     @property
     def embeddings_folder(self) -> Path:
-        """Where prompt embeddings are kept."""
+        """Where prompt embeddings are cached."""
         return Path(self.embeddings).expanduser() if self.embeddings else cache_folder("embeddings")
 
 
@@ -221,64 +211,81 @@ def make_config(
     recipe: Path | None = None,
     overrides: Sequence[str] = (),
 ) -> Config:
-    """A configuration: the teacher's recipe, over it what the file `recipe` states, then the `key=value` overrides.
-    `recipe` can also name a recipe in pdmd/recipes, which replaces the teacher's. Unless the user chooses a method,
-    a teacher of images gets FOR_IMAGES.
+    """A configuration in three layers: the teacher's recipe, then the file `recipe`, then the `key=value` overrides.
+    `recipe` can also name a recipe in pdmd/recipes, which replaces the teacher's recipe.
 
-    Raises UserError for an unknown key, with the nearest one, for a value of the wrong type or range, and for a file of
-    prompts that does not exist.
+    Raises UserError for an unknown key, for a value of the wrong type or range, and for a missing file of prompts.
     """
-    changed = check(Config, dict(map(_parse_override, overrides)), "--set")
-    teacher = changed.get("teacher") or teacher
-    layers = find_recipe(recipe, teacher)
-    options = {key: value for key, value in (("method", method), ("teacher", teacher)) if value is not None} | changed
-    method = options.get("method") or layers.stated.get("method") or layers.base.get("method") or Config.method
-    chosen = {*options, *layers.stated}
-    if layers.for_images and not chosen & {"method", "phased", *OF_PHASED}:
-        method = options["method"] = FOR_IMAGES
-    own = for_method(layers.stated, method, str(recipe)) | options
-    base = for_method(layers.base, method, layers.name)
-    untuned = {"tune": False} if own.keys() & {"attention", "compile", "keep_attention"} else {}
-    config = resolved(Config(**_with_lengths_for(_with_rates_for(base, own), own) | untuned | own))
+    layers, options = _recipe_and_options(method, teacher, recipe, overrides)
+    if "method" not in options:
+        options["method"], _ = layers.default_method(options)
+    user = for_method(layers.stated, options["method"], str(recipe)) | options
+    defaults = for_method(layers.base, options["method"], layers.name)
+    defaults = _with_learning_rates_for(defaults, user)
+    defaults = _with_warm_start_for(defaults, user)
+    if user.keys() & {"steps", "phases"}:  # a recipe's boundary holds only for its own numbers of steps and phases
+        defaults.pop("boundary", None)
+    if user.keys() & {"attention", "compile", "keep_attention"}:
+        defaults["tune"] = False
+    config = resolved(Config(**defaults | user))
     check_files(config)
     config.plan()
     return config
 
 
-def _with_rates_for(recipe: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
-    """The recipe, with learning rates that fit the user's `own` settings. A rate that the user states is used as it is,
-    and leaves the other rate alone."""
+def method_reason(method: str | None, teacher: str | None, recipe: Path | None, overrides: Sequence[str]) -> str:
+    """A sentence that says which method `make_config` chooses for these arguments, and why. It is empty if the user
+    named the method, or if the teacher has only one default."""
+    layers, options = _recipe_and_options(method, teacher, recipe, overrides)
+    return "" if "method" in options else layers.default_method(options)[1]
+
+
+def _recipe_and_options(
+    method: str | None, teacher: str | None, recipe: Path | None, overrides: Sequence[str]
+) -> tuple[Recipe, dict[str, Any]]:
+    """The recipe, and the settings from the command line."""
+    overridden = check(Config, dict(map(_parse_override, overrides)), "--set")
+    teacher = overridden.get("teacher") or teacher
+    named = {key: value for key, value in (("method", method), ("teacher", teacher)) if value is not None}
+    return find_recipe(recipe, teacher), named | overridden
+
+
+def _with_learning_rates_for(recipe: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
+    """The recipe with learning rates that suit the `user`'s settings. A learning rate that the user sets is used
+    unchanged, and does not affect the other network's learning rate."""
     recipe = dict(recipe)
-    fake = recipe.get("fake", Config.fake)
-    if "fake_lr" in recipe and own.get("fake", fake) != fake:
-        recipe["fake_lr"] *= 1 / ADAPTER_RATE if fake == "lora" else ADAPTER_RATE
-    if "lr" in recipe and (recipe.get("student"), own.get("student")) == ("lora", "full"):
+    critic_training = recipe.get("fake", Config.fake)
+    if "fake_lr" in recipe and user.get("fake", critic_training) != critic_training:
+        recipe["fake_lr"] *= 1 / ADAPTER_RATE if critic_training == "lora" else ADAPTER_RATE
+    if "lr" in recipe and (recipe.get("student"), user.get("student")) == ("lora", "full"):
         recipe["lr"] /= ADAPTER_RATE
-    if recipe.get("lr_width") and "lr_width" not in own:
-        if ("lr" in own) != ("fake_lr" in own):
-            recipe["fake_lr_width"] = 0 if "fake_lr" in own else recipe["lr_width"]
-        if "lr" in own:
+    if recipe.get("lr_width") and "lr_width" not in user:
+        if ("lr" in user) != ("fake_lr" in user):
+            recipe["fake_lr_width"] = 0 if "fake_lr" in user else recipe["lr_width"]
+        if "lr" in user:
             recipe["lr_width"] = 0
     return recipe
 
 
-def _with_lengths_for(recipe: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
-    """The recipe, with a warm start that fits the user's `own` settings. It keeps its share of a shorter or longer run,
-    as far as the phases leave room. A run that starts from a student needs none, and then every phase is trained.
-    The recipe's boundary between the phases holds only for its own numbers of steps and phases."""
+def _with_warm_start_for(recipe: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
+    """The recipe with a warm start that suits the `user`'s settings.
+
+    The warm start keeps its fraction of a shorter or longer run, as far as the phases leave room. A run that starts
+    from a student needs no warm start, and then trains every phase.
+    """
     recipe = dict(recipe)
     if "warm_start" not in recipe:
         return recipe
-    total = own.get("generator_steps", recipe.get("generator_steps", Config.generator_steps))
-    share = math.ceil(recipe["warm_start"] * total / recipe.get("generator_steps", Config.generator_steps))
-    if own.keys() & {"early_steps", "phases"}:
+    total = user.get("generator_steps", recipe.get("generator_steps", Config.generator_steps))
+    scaled_length = math.ceil(recipe["warm_start"] * total / recipe.get("generator_steps", Config.generator_steps))
+    if user.keys() & {"early_steps", "phases"}:
         recipe.pop("phase_steps", None)
-    if own.keys() & {"steps", "phases"}:
-        recipe.pop("boundary", None)
-    early_phases = (own.get("phases") or 2) - 1
-    early = own.get("phase_steps") or recipe.get("phase_steps") or [own.get("early_steps") or 1] * early_phases
-    recipe["warm_start"] = 0 if own.get("start_from") else max(0, min(share, total - sum(early) - 1))
-    if not own.get("warm_start", recipe["warm_start"]):
+    early_phases = (user.get("phases") or 2) - 1
+    early_lengths = (
+        user.get("phase_steps") or recipe.get("phase_steps") or [user.get("early_steps") or 1] * early_phases
+    )
+    recipe["warm_start"] = 0 if user.get("start_from") else max(0, min(scaled_length, total - sum(early_lengths) - 1))
+    if not user.get("warm_start", recipe["warm_start"]):
         recipe.pop("phase_steps", None)
     return recipe
 
@@ -291,7 +298,8 @@ def resolved(config: Config) -> Config:
 def resume_changes(overrides: Sequence[str]) -> dict[str, Any]:
     """The `key=value` overrides of a resumed run. Raises UserError for a setting that is not in ON_RESUME."""
     changes = check(Config, dict(map(_parse_override, overrides)), "--set")
-    if fixed := [key for key in changes if key not in ON_RESUME]:
+    fixed = [key for key in changes if key not in ON_RESUME]
+    if fixed:
         raise UserError(
             f"--resume takes the run's own settings, and {fixed[0]} cannot change; for other settings, start a new run "
             "with --set start_from=RUN (docs/train.md)"
@@ -311,15 +319,16 @@ def check_files(config: Config) -> None:
 
 
 def for_method(recipe: Mapping[str, Any], method: str, where: str) -> dict[str, Any]:
-    """A recipe's settings. Those in a table with the method's name replace the others. Raises UserError, beginning with
-    `where`, for a wrong one in any table."""
+    """A recipe's settings for a method: a table with the method's name overrides the general settings. Raises
+    UserError, beginning with `where`, for a wrong setting in any table."""
     tables = {key: value for key, value in recipe.items() if key in METHODS and isinstance(value, dict)}
     settings = check(Config, {key: value for key, value in recipe.items() if key not in tables}, where)
-    return settings | {key: check(Config, table, f"{where}, [{key}]") for key, table in tables.items()}.get(method, {})
+    by_method = {key: check(Config, table, f"{where}, [{key}]") for key, table in tables.items()}
+    return settings | by_method.get(method, {})
 
 
 def from_dict(values: Mapping[str, Any], where: str) -> Config:
-    """A configuration as a run folder keeps it; strict like a recipe."""
+    """The configuration stored in a run folder. Raises UserError, beginning with `where`, for a wrong key or value."""
     return read(Config, values, where)
 
 
@@ -334,7 +343,7 @@ def _parse_override(text: str) -> tuple[str, Any]:
     except ValueError:
         parsed = value if is_text else _python_value(value)
     if not is_text and isinstance(parsed, float) and parsed.is_integer() and "e" in value.lower():
-        return key, int(parsed)  # 1e3 may be a number of steps; a setting for any number takes a whole one too
+        return key, int(parsed)  # 1e3 may be a number of steps, and float settings accept integers too
     return key, parsed
 
 

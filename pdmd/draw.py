@@ -15,7 +15,7 @@ from pdmd.plan import Phase, Plan
 from pdmd.rollout import draw_stop
 from pdmd.teachers import Cond
 
-#: t stays this share of the interval away from both its ends, before the time shift.
+#: t stays away from both ends of its interval by this fraction of the interval, before the time shift.
 T_MARGIN = 0.02
 #: All noise levels.
 EVERYWHERE = (0.0, 1.0)
@@ -23,7 +23,7 @@ EVERYWHERE = (0.0, 1.0)
 
 @dataclass(frozen=True)
 class Batch:
-    """What one batch draws: `start` (n, ...), where its rollouts begin; `cond`, a condition per sample; `stop`, the
+    """The inputs of an update: `start` (n, ...), where the rollouts begin; `cond`, a condition per sample; `stop`, the
     number of steps before a rollout jumps to the phase's end; noise levels `t` (n,) and noise `eps` (n, ...)."""
 
     start: Tensor
@@ -39,7 +39,7 @@ class Batch:
         return replace(self, start=self.start[rows], cond=self.cond[rows], t=self.t[rows], eps=self.eps[rows])
 
     def parts(self, count: int) -> Iterator[tuple[Batch, float]]:
-        """The batch in at most `count` parts of nearly equal size, each with its share of the samples."""
+        """At most `count` micro-batches of nearly equal size, each with its fraction of the batch."""
         for rows in torch.arange(len(self)).chunk(count):
             yield self[int(rows[0]) : int(rows[-1]) + 1], len(rows) / len(self)
 
@@ -57,7 +57,8 @@ class Stream(IntEnum):
 
 
 def random_stream(*key: int) -> torch.Generator:
-    """The random stream of a key such as (seed, Stream.UPDATE, phase, step), which a resumed run draws again."""
+    """The random generator for a key such as (seed, Stream.UPDATE, phase, step). A resumed run gets the same
+    numbers."""
     return torch.Generator().manual_seed(int(np.random.SeedSequence(key).generate_state(1, np.uint64)[0] >> 1))
 
 
@@ -91,5 +92,5 @@ def draw(
     rng: torch.Generator,
     between: tuple[float, float] = EVERYWHERE,
 ) -> Batch:
-    """A batch from these starts, with t `between` two noise levels. Cutting it into parts draws nothing new."""
+    """Draw a batch that begins at `start`, with t `between` two noise levels. Its micro-batches draw nothing new."""
     return Batch(start, cond, draw_stop(phase, rng), draw_t(plan, phase, start, rng, between), draw_noise(start, rng))

@@ -19,12 +19,12 @@ from torch import Tensor
 
 Time = Tensor | float
 
-#: Smallest noise level that divides, where a velocity becomes a score or an x0 a velocity.
+#: Noise levels are clamped to at least this value before they are used as a divisor.
 SMALLEST_T = 1e-4
 
 
 def _time(t: Time, x: Tensor | None = None) -> Tensor:
-    """t in float32, in the shape (n, 1, ..., 1) if x (n, ...) is given."""
+    """t as a float32 tensor. With samples x (n, ...), it has the shape (n, 1, ..., 1) and broadcasts against them."""
     t = torch.as_tensor(t, dtype=torch.float32, device=None if x is None else x.device)
     return t if x is None or t.ndim == 0 else t.view(-1, *[1] * (x.ndim - 1))
 
@@ -36,7 +36,7 @@ def sigma_ts(s: Time, t: Time) -> Tensor:
 
 
 def alpha_ts(s: Time, t: Time) -> Tensor:
-    """Share of x_s that remains in x_t: alpha_ts = alpha_t / alpha_s, s < 1."""
+    """The factor by which x_s is scaled in x_t: alpha_ts = alpha_t / alpha_s, s < 1."""
     s, t = _time(s), _time(t)
     return (1 - t) / (1 - s)
 
@@ -48,32 +48,35 @@ def renoise(x_s: Tensor, eps: Tensor, s: Time, t: Time) -> Tensor:
 
 
 def subinterval_target(x_s: Tensor, eps: Tensor, s: Time, t: Time) -> Tensor:
-    """F's exact velocity target for t in (s, 1), which needs x_s but not x0 (Phased DMD, in flow-matching form):
+    """The critic's exact velocity target for t in (s, 1), which needs x_s but not x0 (Phased DMD, for flow matching):
 
         (alpha_s^2 sigma_t + alpha_t sigma_s^2) / (alpha_s^2 sigma_ts) eps - x_s / alpha_s
 
     where x_t = renoise(x_s, eps, s, t). Its mean given x_t is the velocity of the flow at t. At s = 0 it is eps - x0.
-    Near t = s it grows as 1 / sigma_ts: see `subinterval_weight`.
+    Near t = s it grows as 1 / sigma_ts, which `subinterval_weight` offsets in the loss.
     """
     s, t = _time(s, x_s), _time(t, x_s)
-    of_eps = ((1 - s) ** 2 * t + (1 - t) * s**2) / ((1 - s) ** 2 * sigma_ts(s, t))
-    return of_eps * eps.float() - x_s.float() / (1 - s)
+    eps_factor = ((1 - s) ** 2 * t + (1 - t) * s**2) / ((1 - s) ** 2 * sigma_ts(s, t))
+    return eps_factor * eps.float() - x_s.float() / (1 - s)
 
 
 def naive_target(x_s: Tensor, eps: Tensor) -> Tensor:
-    """eps - x_s: the obvious target, which is biased for every s > 0. Kept to show that it fails."""
+    """The obvious target eps - x_s, which is biased for every s > 0. It serves as an ablation."""
     return eps.float() - x_s.float()
 
 
 def subinterval_weight(s: Time, t: Time, clamp: float = 10.0) -> Tensor:
-    """Weight of F's loss, min(1 / sigma_ts^2, clamp) sigma_ts^2: 1 far from s, smaller near it, where the target grows
-    (Phased DMD)."""
+    """The weight of the critic's loss, min(1 / sigma_ts^2, clamp) sigma_ts^2 (Phased DMD). It is 1 far from s, and
+    smaller near s, where the target grows."""
     return (clamp * sigma_ts(s, t) ** 2).clamp(max=1.0)
 
 
 def student_weight(s: Time, t: Time) -> Tensor:
-    """w_ts = alpha_t alpha_ts / (alpha_t sigma_t + sigma_t^2). With it w_ts (T - F), in velocities, equals
-    alpha_ts (score_fake - score_teacher), the gradient of the reverse KL divergence at x_s (Phased DMD)."""
+    """The weight of the student's gradient, w_ts = alpha_t alpha_ts / (alpha_t sigma_t + sigma_t^2).
+
+    For the velocities of the teacher T and the critic F, w_ts (T - F) equals alpha_ts (score_critic - score_teacher).
+    That is the gradient of the reverse KL divergence at x_s (Phased DMD).
+    """
     s, t = _time(s), _time(t)
     return (1 - t) * alpha_ts(s, t) / ((1 - t) * t + t**2)
 
@@ -138,7 +141,7 @@ def time_grid(steps: int, shift: float = 1.0) -> tuple[float, ...]:
 
 
 def shift_of(grid: Sequence[float]) -> float:
-    """The time shift k of a grid of `time_grid`; 1 for a single step, which a shift does not change."""
+    """The time shift k with which `time_grid` made this grid. It is 1 for a single step, which no shift changes."""
     if len(grid) == 2:
         return 1.0
     u, t = 1 - 1 / (len(grid) - 1), grid[1]

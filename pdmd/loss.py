@@ -1,4 +1,9 @@
-"""The two losses of distribution matching: F's regression and the student's gradient."""
+"""The losses: the critic's regression, the student's gradient of distribution matching, and the student's regression in
+methods without a critic.
+
+In equations T is the guided teacher and F is the critic. The critic is also known as the fake score network, hence
+`fake` in names.
+"""
 
 from __future__ import annotations
 
@@ -10,88 +15,90 @@ from pdmd.rollout import Rollout
 
 #: Smallest denominator of the normalised gradient, in standard deviations of the latents.
 NORMALISER_FLOOR = 1e-2
-#: How strongly each step of `stepwise` is drawn to the finished sample, beside the gradient there.
+#: The weight with which `stepwise` pulls each step towards the finished sample, in addition to the gradient.
 STRAIGHTEN = 0.2
-#: The largest weights of the x0 target: importance, and signal-to-noise ratio.
+#: Upper limits of the two weights in TDM's loss: the importance weight and the signal-to-noise ratio.
 IMPORTANCE_CLAMP, SNR_CLAMP = 10.0, 5.0
 
 
-def _each(x: Tensor) -> Tensor:
+def _sample_means(x: Tensor) -> Tensor:
     """Mean over all but the first dimension: (n, ...) -> (n,)."""
     return x.flatten(1).mean(1)
 
 
 def _per_sample(values: Tensor, like: Tensor) -> Tensor:
-    """One value for each sample (n,), shaped to multiply samples `like` (n, ...)."""
+    """Reshape one value per sample (n,) so that it broadcasts against the samples `like` (n, ...)."""
     return values.view(-1, *[1] * (like.ndim - 1))
 
 
 def importance(x0: Tensor, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
     """TDM's importance weight (n,): how much more likely x_t is given the student's x0 than given x_s.
 
-    x_t is x_s with the noise eps, and x0 with the noise `from_x0`. Means of their squares stand for the sums, because
-    in many dimensions the plain ratio of densities is 0 or infinite.
+    The noise eps leads from x_s to x_t, and the noise `eps_from_x0` leads from x0 to x_t. Their mean squares replace
+    the sums of squares, because in many dimensions the plain ratio of densities is 0 or infinite.
     """
     t = _per_sample(t, x_t)
-    from_x0 = (x_t - (1 - t) * x0) / t
-    return ((_each(eps**2) - _each(from_x0**2)) / 2).exp().clamp(max=IMPORTANCE_CLAMP)
+    eps_from_x0 = (x_t - (1 - t) * x0) / t
+    return ((_sample_means(eps**2) - _sample_means(eps_from_x0**2)) / 2).exp().clamp(max=IMPORTANCE_CLAMP)
 
 
 def fake_loss(plan: Plan, phase: Phase, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
-    """F's loss (n,) for its velocity v (n, ...) at the student's noisy samples x_t, by the plan's target."""
+    """The critic's loss (n,) for its velocity v (n, ...) at the student's noisy samples x_t, with the plan's target."""
     return FAKE_LOSSES[plan.target](phase.end, v, sample, eps, x_t, t)
 
 
 def _exact_loss(s: float, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
     """Phased DMD's score matching in the subinterval from s to 1. At s = 0 it is DMD's."""
     target = flow.subinterval_target(sample.x_s, eps, s, t)
-    return flow.subinterval_weight(s, t) * _each((v.float() - target) ** 2)
+    return flow.subinterval_weight(s, t) * _sample_means((v.float() - target) ** 2)
 
 
 def _naive_loss(s: float, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
-    """Treats x_s as if it were clean, which is biased for s > 0. The paper shows it as a warning."""
+    """Treats x_s as if it were clean, which is biased for s > 0. It is an ablation in the paper."""
     target = flow.naive_target(sample.x_s, eps)
-    return flow.subinterval_weight(s, t) * _each((v.float() - target) ** 2)
+    return flow.subinterval_weight(s, t) * _sample_means((v.float() - target) ** 2)
 
 
 def _x0_loss(s: float, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
     """TDM's loss: the squared error of x0, weighted by the signal-to-noise ratio and by `importance`."""
-    error = _each((flow.x0_from_velocity(x_t, v, t) - sample.x0) ** 2)
+    error = _sample_means((flow.x0_from_velocity(x_t, v, t) - sample.x0) ** 2)
     return importance(sample.x0, eps, x_t, t) * flow.snr(t).clamp(max=SNR_CLAMP) * error
 
 
-#: F's loss for each name in `plan.Target`.
+#: The critic's loss for each name in `plan.Target`.
 FAKE_LOSSES = {"exact": _exact_loss, "naive": _naive_loss, "x0": _x0_loss}
 
 
 def fake_gap(phase: Phase, v: Tensor, sample: Rollout, x_t: Tensor, t: Tensor) -> Tensor:
-    """How far F is from the student's own estimate of the clean samples, (n,), as a squared error of its velocity v.
+    """How far the critic lags behind the student, (n,): the squared error of its velocity v against the velocity that
+    the student's own estimate of x0 implies.
 
-    At s = 0 it is F's loss. For s > 0 the loss says little: its target is mostly noise that nobody can predict.
+    At s = 0 this equals the critic's loss. For s > 0 it is more informative than the loss, whose target is mostly
+    unpredictable noise.
     """
     target = flow.velocity_from_x0(x_t, sample.x0, t)
-    return flow.subinterval_weight(phase.end, t) * _each((v.float() - target) ** 2)
+    return flow.subinterval_weight(phase.end, t) * _sample_means((v.float() - target) ** 2)
 
 
 def path_loss(v: Tensor, target: Tensor) -> Tensor:
-    """The loss of a step that learns its velocity v from the teacher's mean velocity along it, a scalar: half the mean
-    squared error."""
+    """The student's loss in methods without a critic, a scalar: half the mean squared error between the velocity v of a
+    step and the teacher's mean velocity over that step."""
     return 0.5 * (v.float() - target).pow(2).mean()
 
 
 def normaliser(sample: Rollout, teacher_x0: Tensor) -> Tensor:
-    """The scale of the normalised gradient, (n,): mean |x0 - teacher_x0| of each sample, at least NORMALISER_FLOOR."""
-    return _each((sample.x0 - teacher_x0).abs()).clamp(min=NORMALISER_FLOOR)
+    """The divisor of the normalised gradient, (n,): each sample's mean |x0 - teacher_x0|, at least NORMALISER_FLOOR."""
+    return _sample_means((sample.x0 - teacher_x0).abs()).clamp(min=NORMALISER_FLOOR)
 
 
 def student_gradient(
     plan: Plan, phase: Phase, sample: Rollout, x_t: Tensor, t: Tensor, teacher: Tensor, fake: Tensor
 ) -> Tensor:
-    """The gradient at x_s that the student descends, (n, ...), from the velocities of the guided teacher and of F at
-    x_t, by the plan's weight.
+    """The gradient at x_s that the student descends, (n, ...), with the plan's weight. `teacher` and `fake` are the
+    velocities of the guided teacher and of the critic at x_t.
 
-    With the target "x0" it is the gradient at the student's x0, as in TDM: a step from t_k to s moves x0 by
-    t_k / (t_k - s) times as much as x_s.
+    With the target "x0" it is the gradient at the student's x0, as in TDM: a step from t_k to s moves x0 by t_k / (t_k
+    - s) times as much as x_s.
     """
     t_k, s = phase.times[-2:]
     scale = t_k / (t_k - s) if plan.target == "x0" else 1.0
@@ -99,20 +106,20 @@ def student_gradient(
 
 
 def _paper_gradient(
-    scale: float, s: float, sample: Rollout, x_t: Tensor, t: Tensor, teacher: Tensor, fake: Tensor
+    scale: float, s: float, sample: Rollout, x_t: Tensor, t: Tensor, teacher_v: Tensor, critic_v: Tensor
 ) -> Tensor:
     """w_ts (T - F): the gradient of the reverse KL divergence, as in Phased DMD."""
     w = scale * flow.student_weight(s, t)
-    return _per_sample(w, x_t) * (teacher.float() - fake.float())
+    return _per_sample(w, x_t) * (teacher_v.float() - critic_v.float())
 
 
 def _normalised_gradient(
-    scale: float, s: float, sample: Rollout, x_t: Tensor, t: Tensor, teacher: Tensor, fake: Tensor
+    scale: float, s: float, sample: Rollout, x_t: Tensor, t: Tensor, teacher_v: Tensor, critic_v: Tensor
 ) -> Tensor:
-    """(fake_x0 - teacher_x0) / mean |x0 - teacher_x0|, as in DMD, DMD2 and Self-Forcing."""
-    teacher_x0 = flow.x0_from_velocity(x_t, teacher, t)
-    fake_x0 = flow.x0_from_velocity(x_t, fake, t)
-    return scale * (fake_x0 - teacher_x0) / _per_sample(normaliser(sample, teacher_x0), x_t)
+    """(critic_x0 - teacher_x0) / mean |x0 - teacher_x0|, as in DMD, DMD2 and Self-Forcing."""
+    teacher_x0 = flow.x0_from_velocity(x_t, teacher_v, t)
+    critic_x0 = flow.x0_from_velocity(x_t, critic_v, t)
+    return scale * (critic_x0 - teacher_x0) / _per_sample(normaliser(sample, teacher_x0), x_t)
 
 
 #: The student's gradient for each name in `plan.Weight`. A new weight needs a function here and its name there.
@@ -120,10 +127,10 @@ WEIGHTED_GRADIENTS = {"paper": _paper_gradient, "normalised": _normalised_gradie
 
 
 def student_loss(x_s: Tensor, sample: Rollout, gradient: Tensor) -> Tensor:
-    """The student's loss, a scalar. x_s carries the graph, and is usually the `sample` itself.
+    """The student's loss, a scalar. x_s carries the graph, and usually has the same values as `sample.x_s`.
 
-    In `stepwise`, x_s is where one of the steps would lead at once. It is then also pulled towards the finished sample.
-    Without that pull the early steps leave everything open, and the last ones cannot settle it well.
+    In `stepwise`, x_s is the result of jumping from one of the steps to the end. It is then also pulled towards the
+    finished sample. Without that pull the early steps decide too little, and the last steps cannot make up for it.
     """
     pull = STRAIGHTEN * (x_s - sample.x_s).detach()
     return surrogate(x_s, gradient + pull)

@@ -1,6 +1,7 @@
-"""How samples of the teacher `mixture` and of its students spread over the 16 modes: as a figure and in two pictures.
+"""How the samples of the teacher `mixture` and of its students spread over the 16 modes: a metric and two plots.
 
-What users read calls a mode a group.
+The metric is the total variation of the modes' weights. The command line prints it as the share of samples "in the
+wrong group".
 """
 
 from __future__ import annotations
@@ -22,9 +23,9 @@ from pdmd.teachers.families.mixture import WEIGHTS, Mixture, Modes, lattice
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.names import STUDENT
 
-SAMPLES = 8192  # that a model is measured by
-DOTS = 3000  # of them that are drawn
-#: A mode's circle is red from this factor between its share of the samples and its true weight.
+#: The number of samples that a model is measured on, and how many of them are plotted.
+SAMPLES, DOTS = 8192, 3000
+#: A mode's circle is red if its share of the samples and its true weight differ by more than this factor.
 WRONG = 1.5
 AREA = 26_000  # of a circle that stands for all samples, in square points
 GREY, BLUE, RED = "#cfcfcf", "#2b6cc4", "#d1495b"
@@ -43,18 +44,19 @@ def mixture_samples(model: Model) -> tuple[Mixture, Tensor]:
 
 
 def measure(model: Model) -> Modes:
-    """How the model's samples spread over the modes. Raises UserError as `mixture_samples` does."""
+    """How the model's samples spread over the modes. Raises UserError if the model has another teacher, or if a sample
+    is not finite."""
     mixture, x = mixture_samples(model)
     return mixture.measure(x)
 
 
 def total_variation(modes: Modes) -> str:
-    """The error in the modes' weights as a percentage."""
+    """The total variation of the modes' weights as a percentage."""
     return f"{100 * modes.weights_tv:.0f} %"
 
 
 def plot_samples(model: Model, path: Path) -> Modes:
-    """Draw the model's samples over true ones; returns how they spread over the modes."""
+    """Plot the model's samples over true samples. Returns how they spread over the modes."""
     mixture, x = mixture_samples(model)
     modes = mixture.measure(x)
     figure = Figure(figsize=(7, 9), dpi=100, layout="constrained")
@@ -67,16 +69,16 @@ def plot_samples(model: Model, path: Path) -> Modes:
 
 
 def plot_mode_weights(measured: Sequence[tuple[str, Modes]], path: Path) -> None:
-    """Draw a panel per model, given by name. Filled circle: how often it makes the mode. Ring: how often it should."""
+    """Plot a panel for each named model. A disc shows a mode's share of the samples, and a ring its true weight."""
     figure = Figure(figsize=(5 * len(measured), 6.8), dpi=100, layout="constrained")
     x, y = np.array(lattice()).T
-    due = np.array(WEIGHTS) / sum(WEIGHTS)
+    true_weights = np.array(WEIGHTS) / sum(WEIGHTS)
     for axis, (name, modes) in zip(figure.subplots(1, len(measured), squeeze=False)[0], measured, strict=True):
         share = np.array(modes.shares)
-        wrong = np.abs(np.log(np.maximum(share, 1e-9) / due)) > np.log(WRONG)
+        wrong = np.abs(np.log(np.maximum(share, 1e-9) / true_weights)) > np.log(WRONG)
         _panel(axis, name, modes)
         axis.scatter(x, y, AREA * share, np.where(wrong, RED, BLUE), linewidths=0)
-        axis.scatter(x, y, AREA * due, "none", edgecolors="black", linewidths=2)
+        axis.scatter(x, y, AREA * true_weights, "none", edgecolors="black", linewidths=2)
     dots = {"teacher": ("none", "black"), "student": (BLUE, BLUE), "student, far off": (RED, RED)}
     _save(figure, path, "How many samples each group has", dots)
 
@@ -98,7 +100,7 @@ def _save(figure: Figure, path: Path, title: str, colours: Mapping[str, tuple[st
 
 
 def plot_run(run: Path) -> str:
-    """Draw the samples of a finished run's student into the run's folder. Returns the picture's path and what it
+    """Plot the samples of a finished run's student into the run's folder. Returns the picture's path and what it
     shows."""
     picture = run / "samples.png"
     modes = plot_samples(load_model(str(run)), picture)
@@ -106,9 +108,10 @@ def plot_run(run: Path) -> str:
 
 
 def next_commands(run: Path, method: str, recipe: Path | None) -> list[str]:
-    """Commands that compare a finished run with one of the usual shortcut, or that one with Phased DMD. The other run
-    is trained first, by the same recipe, unless it is there."""
-    how = "phased" if method == "sgts" else "sgts"
-    other, by = run.parent / how, f" --recipe {recipe}" if recipe else ""
-    train = [] if has_student(other / STUDENT) else [f"pdmd train --teacher mixture --method {how}{by} --out {other}"]
-    return [*train, f"pdmd bench --model {run} --model {other}"]
+    """The commands that compare a finished run with SGTS, or a run of SGTS with Phased DMD. The other run is trained
+    first with the same recipe, unless it exists."""
+    other_method = "phased" if method == "sgts" else "sgts"
+    other_run, recipe_option = run.parent / other_method, f" --recipe {recipe}" if recipe else ""
+    train = f"pdmd train --teacher mixture --method {other_method}{recipe_option} --out {other_run}"
+    bench = f"pdmd bench --model {run} --model {other_run}"
+    return [bench] if has_student(other_run / STUDENT) else [train, bench]

@@ -23,8 +23,8 @@ from pdmd.teachers.sources.pipeline_folder import has_sha256
 
 @dataclass(frozen=True)
 class Origin:
-    """What `load_teacher` needs for a student's teacher. None is the teacher's own default. `from_run`: a run's
-    settings say so, which are complete."""
+    """Where a student's teacher is and how it was set up. None means the teacher's own default. `from_run` says that
+    these values come from a run's config.json, and are therefore complete."""
 
     teacher: str
     guidance: Guidance | None = None

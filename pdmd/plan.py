@@ -1,25 +1,26 @@
-"""The methods as data. A method is a function that returns a Plan; nothing else knows its name.
+"""The methods as data. A method is a function that returns a Plan, and the trainer never branches on its name.
 
-A student makes a sample in N steps. A phase is a stretch of these steps with a network of its own, the phase's expert.
-It goes from the noise level `start` down to s. Training has a stage for each phase, or one for all of them together. A
-training step computes its batch in parts, to save memory. A method with F can have a warm start: a first stage in which
-the student learns by regression, as in `path`. CausVid (arXiv 2412.07772) starts from regression, too.
+A student makes a sample in N steps. A phase is a run of consecutive steps, from the noise level `start` down to s, and
+has its own network, the phase's expert. Phases are trained one after the other, or all together; the phases that are
+trained together are called a stage in the code. Most methods also train a critic, the fake score network. These methods
+can begin with a warm start, in which the student learns by regression as in `path`. CausVid (arXiv 2412.07772) starts
+from regression, too.
 
-| method   | steps | phases | gradient through                 | t drawn from            | F's target |
-|----------|-------|--------|----------------------------------|-------------------------|------------|
-| dmd      | 1     | 1      | the step                         | (0, 1)                  | exact      |
-| few-step | N     | 1      | all N steps                      | (0, 1)                  | exact      |
-| stepwise | N     | 1      | each step by itself              | (0, 1)                  | exact      |
-| sgts     | N     | 1      | the last step, at a random stop  | (0, 1)                  | exact      |
-| tdm      | N     | N      | the phase's step                 | disjoint: (s, start)    | x0         |
-| phased   | N     | K      | the last step; SGTS in a phase   | nested: (s, 1)          | exact      |
-| trajectory | N   | K      | each step by itself              | on the student's path   | no F       |
-| path     | N     | K      | each step by itself              | on the teacher's path   | no F       |
+| method     | steps | phases | gradient through                | t drawn from          | critic's target |
+|------------|-------|--------|---------------------------------|-----------------------|-----------------|
+| dmd        | 1     | 1      | the step                        | (0, 1)                | exact           |
+| few-step   | N     | 1      | all N steps                     | (0, 1)                | exact           |
+| stepwise   | N     | 1      | each step by itself             | (0, 1)                | exact           |
+| sgts       | N     | 1      | the last step, at a random stop | (0, 1)                | exact           |
+| tdm        | N     | N      | the phase's step                | disjoint: (s, start)  | x0              |
+| phased     | N     | K      | the last step; SGTS in a phase  | nested: (s, 1)        | exact           |
+| trajectory | N     | K      | each step by itself             | on the student's path | no critic       |
+| path       | N     | K      | each step by itself             | on the teacher's path | no critic       |
 
 Sources: DMD, arXiv 2311.18828; SGTS, Self-Forcing, arXiv 2506.08009; TDM, arXiv 2503.06674; Phased DMD,
-arXiv 2510.27684. `stepwise` is pdmd's own. It cuts the gradient between steps as DRTune does, arXiv 2405.00760.
-`trajectory` learns on the student's own path, as pi-Flow does, arXiv 2510.14974. `path` learns where the
-teacher's own small steps lead, as SFD does, arXiv 2409.19681, but from the student's sample.
+arXiv 2510.27684. `stepwise` is pdmd's own method. It stops the gradient between steps as DRTune does, arXiv 2405.00760.
+`trajectory` learns on the student's own path, as pi-Flow does, arXiv 2510.14974. `path` learns where the teacher's
+small steps lead, as SFD does, arXiv 2409.19681, but starts these steps from the student's sample.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from itertools import groupby, pairwise
 from typing import Literal, get_args
 
 from pdmd.errors import check_choices, check_known
+from pdmd.teachers import expert_at
 
 Interval = Literal["nested", "disjoint"]
 Target = Literal["exact", "naive", "x0"]
@@ -41,13 +43,16 @@ Regression = Literal["path", "trajectory"]
 
 @dataclass(frozen=True)
 class Phase:
-    """One stretch of the sampling trajectory and how it is trained.
+    """Consecutive steps of the sampling trajectory, and how they are trained.
 
-    `times` are its noise levels, from the end of the phase before down to its own end s. `low` and `high` bound the
-    noise levels t at which the student's samples are compared with the teacher's. `expert` is the number of the network
-    that makes its steps. With `full_graph` every step carries gradient, otherwise only the last one. With `each_step`
-    every step carries gradient too, but none through the steps after it, so that one step at a time is in memory. With
-    `random_stop` a rollout jumps to the end after a random number of steps (SGTS, stochastic gradient truncation).
+    `times` are the phase's noise levels, from the end of the previous phase down to its own end s. The student's
+    samples are compared with the teacher's at noise levels t between `low` and `high`. `expert` is the index of the
+    network that takes the steps.
+
+    By default only the last step carries gradient. With `full_graph` the gradient flows through all steps. With
+    `each_step` every step gets a gradient, but it does not flow through later steps, so only one step's graph is in
+    memory at a time. With `random_stop` a rollout jumps to the phase's end after a random number of steps (SGTS,
+    stochastic gradient truncation).
     """
 
     times: tuple[float, ...]
@@ -64,7 +69,7 @@ class Phase:
 
     @property
     def end(self) -> float:
-        """The noise level s of the samples x_s that the phase hands on."""
+        """The noise level s of the samples x_s that the phase produces."""
         return self.times[-1]
 
     @property
@@ -74,8 +79,10 @@ class Phase:
 
 @dataclass(frozen=True)
 class WarmStart:
-    """So many `updates` by a `method` without F come before a plan's phases, and every expert starts from them.
-    The method's own phases do not count: see `warm_start_plan`."""
+    """A number of `updates` by regression before a plan's phases. Every expert starts from the resulting weights.
+
+    `method` is the plan of a method without a critic. `warm_start_plan` replaces its phases.
+    """
 
     updates: int
     method: Plan
@@ -83,17 +90,18 @@ class WarmStart:
 
 @dataclass(frozen=True)
 class Plan:
-    """A method: its phases, F's target and the weight of the student's gradient.
+    """A method: its phases, the critic's target and the weight of the student's gradient.
 
-    Phases are trained one after the other; with `interleaved` each step trains one of them, drawn at random. `fits` is
-    the number of updates of F before each update of the student. `ema` is the decay of the student's averaged weights,
-    which are then exported; 0 turns it off. `t_shift` is the time shift of the noise levels t; 1 draws them uniformly.
-    `fake_samples` are what F learns from: rollouts with the phase's random stop, or finished ones, as users get them.
-    With `reuse_sample` the last update of F follows the student's and learns from the same samples, as in DMD2.
+    Phases are trained one after the other. With `interleaved`, each training step picks a phase at random instead.
+    `fits` is the number of critic updates per student update. `ema` is the decay of the student's EMA, which is
+    exported in place of its latest weights; 0 turns the EMA off. `t_shift` is the time shift of the noise levels t;
+    with 1 they are uniform. `fake_samples` says which rollouts the critic learns from: those with the phase's random
+    stop, or finished rollouts, as at inference. With `reuse_sample` the last critic update follows the student's update
+    and reuses its samples, as in DMD2.
 
-    With `points` there is no F. Each of the student's steps learns the guided teacher's mean velocity, from this many
-    points `along` the student's straight line or the teacher's own path. With `unit_gradients` the gradient of each
-    step is scaled to length 1, so that all steps count equally.
+    A plan with `points` has no critic. Each of the student's steps is regressed on the guided teacher's mean velocity,
+    evaluated at this many points `along` the student's straight line or the teacher's own path. With `unit_gradients`
+    the gradient of each step is scaled to norm 1, so that all steps count equally.
     """
 
     phases: tuple[Phase, ...]
@@ -115,16 +123,18 @@ class Plan:
 
     @property
     def has_fake(self) -> bool:
+        """Whether the method trains a critic."""
         return self.points == 0
 
     @property
     def grid(self) -> tuple[float, ...]:
         """The noise levels of the sampling trajectory, from 1 down to 0."""
-        return (self.phases[0].start, *(t for phase in self.phases for t in phase.times[1:]))
+        step_ends = [t for phase in self.phases for t in phase.times[1:]]
+        return (self.phases[0].start, *step_ends)
 
     @property
     def experts(self) -> tuple[int, ...]:
-        """The number of the expert that makes each step."""
+        """The index of the expert that takes each step."""
         return tuple(phase.expert for phase in self.phases for _ in phase.times[1:])
 
     @property
@@ -133,39 +143,42 @@ class Plan:
         return (self.phases,) if self.interleaved else tuple((phase,) for phase in self.phases)
 
     def before(self, phase: Phase) -> tuple[Phase, ...]:
-        """The phases whose samples a phase starts from."""
+        """The phases that run before this phase."""
         return self.phases[: self.phases.index(phase)]
 
     def rollout_steps(self, phase: Phase, of_fake: bool = False) -> float:
-        """The mean number of steps in a rollout of the phase: the student's, or one that F learns from. With
-        `each_step` the student makes its steps twice, without gradient and with it."""
+        """The mean number of network calls in a rollout of the phase: for a student update, or with `of_fake` for a
+        critic update. With `each_step` a student update takes every step twice, without gradient and then with
+        gradient."""
         if phase.each_step and not of_fake:
             return 2 * phase.steps
         random_stop = phase.random_stop and not (of_fake and self.fake_samples == "finished")
         return (1 + phase.steps) / 2 if random_stop else phase.steps
 
     def reuses_sample(self, phase: Phase) -> bool:
-        """Whether F learns from the student's own samples in this phase. It cannot if F needs finished samples and the
-        student's may stop early."""
+        """Whether the critic reuses the samples of the student's update in this phase. That is impossible if the critic
+        needs finished rollouts and the student's rollouts may stop early."""
         same_samples = self.fake_samples == "stopped" or not phase.random_stop
         return self.reuse_sample and self.fits > 0 and same_samples
 
     def level(self, expert: int) -> float:
-        """The noise level whose teacher network an expert starts as, for teachers with several networks: 1 if the
-        expert starts from pure noise, otherwise the middle of its first phase."""
+        """The noise level that selects the teacher's network from which an expert is initialised, if the teacher has
+        several. It is 1 if the expert starts from pure noise, and otherwise the middle of the expert's first phase."""
         phase = next(phase for phase in self.phases if phase.expert == expert)
         return 1.0 if phase.start == 1 else (phase.start + phase.end) / 2
 
     def fake_level(self, stage: int) -> float:
-        """The same for F: the middle of the noise levels that it is trained on."""
+        """The noise level that selects the teacher's network from which the critic is initialised: the middle of the
+        range that the critic is trained on in this stage."""
         return self.fake_levels(stage)[0]
 
     def fake_levels(self, stage: int, bounds: Sequence[float] = ()) -> list[float]:
-        """`fake_level` for each of the teacher's experts that answers in the stage. Their noise levels end at `bounds`,
-        from the highest down."""
+        """The middle of each part of the critic's range of noise levels, when that range is cut at `bounds`. These are
+        the boundaries between the teacher's experts, from the highest down."""
         phases = self.stages[stage]
         low, high = min(phase.low for phase in phases), max(phase.high for phase in phases)
-        return [(s + t) / 2 for t, s in pairwise((high, *(b for b in bounds if low < b < high), low))]
+        inner_bounds = [bound for bound in bounds if low < bound < high]
+        return [(s + t) / 2 for t, s in pairwise((high, *inner_bounds, low))]
 
 
 def split(
@@ -180,12 +193,12 @@ def split(
     each_step: bool = False,
     boundary: int | None = None,
 ) -> tuple[Phase, ...]:
-    """N steps in K phases of nearly equal length, longer ones first. With `boundary` the first phase has that many
-    steps, and the others share the rest.
+    """Split N steps into K phases of nearly equal length, the longer phases first. With `boundary` the first phase has
+    that many steps, and the other phases share the rest. With `shared` all phases use the same expert.
 
     Raises ValueError unless 1 <= K <= N, or if the boundary leaves a phase without a step.
     """
-    from pdmd.flow import time_grid  # loads torch, which an unknown method or setting need not wait for
+    from pdmd.flow import time_grid  # imported late, so that bad settings are refused before torch loads
 
     if not 1 <= phases <= steps:
         raise ValueError(f"phases must lie between 1 and the number of steps ({steps}), got {phases}")
@@ -196,13 +209,14 @@ def split(
         if phases == 1 or not 1 <= boundary <= steps - phases + 1:
             raise ValueError(f"no boundary after step {boundary} of {steps} leaves each of {phases} phases a step")
         borders = [0, *(boundary - (boundary - steps) * k // (phases - 1) for k in range(phases))]
-    plan = []
+    split_phases = []
     for k, (first, last) in enumerate(pairwise(borders)):
         times = grid[first : last + 1]
         high = {"nested": 1.0, "disjoint": times[0]}[interval]
         expert = 0 if shared else k
-        plan.append(Phase(times, times[-1], high, expert, full_graph, random_stop and len(times) > 2, each_step))
-    return tuple(plan)
+        can_stop_early = random_stop and len(times) > 2
+        split_phases.append(Phase(times, times[-1], high, expert, full_graph, can_stop_early, each_step))
+    return tuple(split_phases)
 
 
 def dmd(*, shift: float = 5.0) -> Plan:
@@ -216,7 +230,7 @@ def few_step(*, steps: int = 4, shift: float = 5.0) -> Plan:
 
 
 def stepwise(*, steps: int = 4, shift: float = 5.0) -> Plan:
-    """N steps, one phase. Every step carries gradient, but none through the steps after it."""
+    """N steps, one phase. Every step gets a gradient, which does not flow through later steps."""
     return Plan(split(steps, 1, shift, each_step=True))
 
 
@@ -240,12 +254,12 @@ def phased(
 
 
 def trajectory(*, steps: int = 4, phases: int = 1, shift: float = 5.0, points: int = 2) -> Plan:
-    """N steps, each of which learns the teacher's mean velocity on the student's own path. There is no F."""
+    """N steps without a critic. Each step learns the teacher's mean velocity along the student's own path."""
     return Plan(split(steps, phases, shift, each_step=True), fits=0, points=points)
 
 
 def path(*, steps: int = 4, phases: int = 1, shift: float = 5.0, points: int = 3) -> Plan:
-    """N steps, each of which learns where the teacher's own small steps lead from the same sample. There is no F."""
+    """N steps without a critic. Each step learns where the teacher's small steps lead from the same sample."""
     return Plan(split(steps, phases, shift, each_step=True), fits=0, points=points, along="path", unit_gradients=True)
 
 
@@ -254,8 +268,8 @@ def tdm(*, steps: int = 4, shift: float = 5.0, interval: Interval = "disjoint") 
     return Plan(split(steps, steps, shift, interval=interval, shared=True), target="x0", interleaved=True)
 
 
-#: The methods by name. A run's settings replace the fields of their plans, and every recipe sets `weight` and `fits`.
-#: To train a method with its own ones, repeat them: `--set weight=paper --set fits=4`.
+#: The methods by name. A run's settings override the fields of the plan, and every recipe sets `weight` and `fits`. To
+#: train with the plan's own values, set them again: `--set weight=paper --set fits=4`.
 METHODS: dict[str, Callable[..., Plan]] = {
     "dmd": dmd,
     "few-step": few_step,
@@ -269,14 +283,15 @@ METHODS: dict[str, Callable[..., Plan]] = {
 
 
 def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:
-    """The plan of a warm start. One network learns all steps, and the plan's experts then start from it. If the teacher
-    has several networks, whose noise levels end at `bounds`, the same holds for the experts that start as each of them.
+    """The plan of a warm start, in which one network learns all steps. The plan's experts are then initialised from it.
 
-    A phase's `expert` is the first of the experts that it stands for."""
+    A teacher with several networks has their boundaries in `bounds`. The warm start then trains one network for each of
+    the teacher's networks that an expert starts from. A phase's `expert` is the first of the experts that it covers.
+    """
     assert plan.warm_start
 
     def teacher_network(phase: Phase) -> int:
-        return sum(plan.level(phase.expert) < bound for bound in bounds)
+        return int(expert_at(plan.level(phase.expert), bounds))
 
     phases = []
     for _, group in groupby(plan.phases, teacher_network):
@@ -289,6 +304,8 @@ def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:
 
 
 def with_options(plan: Plan, **options: object) -> Plan:
-    """The plan with some fields replaced. None keeps the method's own value, and a method without F never fits it."""
-    changed = {k: v for k, v in options.items() if v is not None and (plan.has_fake or k != "fits")}
+    """The plan with some fields replaced. None keeps the method's own value. A plan without a critic ignores `fits`."""
+    changed = {name: value for name, value in options.items() if value is not None}
+    if not plan.has_fake:
+        changed.pop("fits", None)
     return replace(plan, **changed)  # type: ignore[arg-type]

@@ -1,5 +1,5 @@
-"""Rollouts: the student's own steps from noise to the samples x_s at the end of a phase, and the teacher's mean
-velocity over one of these steps."""
+"""Rollouts: the student's steps from noise to the samples x_s at the end of a phase. Methods without a critic also need
+the teacher's mean velocity over one of these steps."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ class Rollout:
     inputs: tuple[Tensor, ...] = ()
 
     def detached(self) -> Rollout:
-        """The samples alone, without the graph and the inputs that made them."""
+        """The samples without their graph and without the inputs of the steps."""
         return Rollout(self.x_s.detach(), self.x0)
 
 
 def draw_stop(phase: Phase, rng: torch.Generator) -> int:
-    """The number of steps in a rollout: random, from 1 to the phase's number, if the phase has a random stop."""
+    """The number of steps in a rollout: uniform from 1 to `phase.steps` if the phase has a random stop, else all."""
     if not phase.random_stop:
         return phase.steps
     return int(torch.randint(1, phase.steps + 1, (), generator=rng, device=rng.device))
@@ -45,13 +45,13 @@ def draw_stop(phase: Phase, rng: torch.Generator) -> int:
 def rollout(velocity: Velocity, expert: nn.Module, phase: Phase, x: Tensor, cond: Cond, stop: int) -> Rollout:
     """Run `stop` steps of the phase from x (n, ...) at `phase.start`. The last step jumps to `phase.end`.
 
-    The last step carries gradient, or every step with `full_graph` (unless torch.no_grad is on). Gradient through the
-    last step alone is SGTS (Self-Forcing, arXiv 2506.08009). With `each_step` none does: see `jumps`.
+    Only the last step carries gradient, as in SGTS (Self-Forcing, arXiv 2506.08009). With `full_graph` all steps do.
+    With `each_step` or under torch.no_grad no step does, and `jumps` recomputes steps with gradient later.
     """
     times = (*phase.times[:stop], phase.end)
-    graph, inputs = torch.is_grad_enabled() and not phase.each_step, []
+    needs_graph, inputs = torch.is_grad_enabled() and not phase.each_step, []
     for i, (t, s) in enumerate(pairwise(times)):
-        with torch.set_grad_enabled(graph and (phase.full_graph or i == stop - 1)):
+        with torch.set_grad_enabled(needs_graph and (phase.full_graph or i == stop - 1)):
             inputs.append(x)
             v = velocity(expert, x, x.new_full((len(x),), t), cond)
             x0 = x0_from_velocity(x, v, t)
@@ -60,8 +60,12 @@ def rollout(velocity: Velocity, expert: nn.Module, phase: Phase, x: Tensor, cond
 
 
 def jumps(velocity: Velocity, expert: nn.Module, phase: Phase, sample: Rollout, cond: Cond) -> Iterator[Tensor]:
-    """Where the last step's velocity leads from its input to `phase.end`; with `each_step` that of each step alone.
-    Only that step carries gradient, since its input counts as given. Each jump is computed when it is asked for."""
+    """Recompute the rollout's last step with gradient, as a jump from its input to `phase.end`, and yield the result
+    (n, ...). With `each_step`, do so for every step.
+
+    The input of a step is a constant, so the gradient reaches only that step. The jumps are computed lazily, which
+    keeps one graph in memory at a time.
+    """
     steps = list(zip(sample.inputs, phase.times, strict=False))  # a rollout may have stopped early
     for x, t in steps if phase.each_step else steps[-1:]:
         yield euler(x, velocity(expert, x, x.new_full((len(x),), t), cond), t, phase.end)
@@ -71,7 +75,7 @@ def jumps(velocity: Velocity, expert: nn.Module, phase: Phase, sample: Rollout, 
 def simulate(
     velocity: Velocity, experts: Sequence[nn.Module], phases: Sequence[Phase], x: Tensor, cond: Cond
 ) -> Tensor:
-    """Run whole phases, each by its expert, from x (n, ...) at the start of the first one."""
+    """Run whole phases without gradient, each with its expert, from x (n, ...) at the start of the first phase."""
     for phase in phases:
         x = rollout(velocity, experts[phase.expert], phase, x, cond, phase.steps).x_s
     return x
@@ -79,8 +83,8 @@ def simulate(
 
 @torch.no_grad()
 def along_line(teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int) -> Tensor:
-    """The guided teacher's mean velocity (n, ...) on the straight line that the student's velocity v draws from x at
-    noise level t down to s. The teacher is asked in the middles of `points` equal parts."""
+    """The guided teacher's mean velocity (n, ...) on the straight line that the student's velocity v follows from x at
+    noise level t down to s. It uses the midpoint rule with `points` equal intervals."""
     total = torch.zeros_like(x)
     for k in range(points):
         u = t + (k + 0.5) / points * (s - t)
@@ -93,22 +97,22 @@ def along_path(
     teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int, shrink: float = SHRINK
 ) -> Tensor:
     """The guided teacher's mean velocity (n, ...) on its own path from x at noise level t down to s, in `points` small
-    steps. The student's velocity v plays no part. On the way to s = 0 the steps shrink with the power `shrink`.
+    steps. The student's velocity v is not used. On the way to s = 0 the steps shrink with the power `shrink`.
 
-    The steps are of second order at one call each: the Adams-Bashforth rule predicts a step, and the velocity at its
-    end first corrects that step by the trapezoidal rule and then predicts the next one.
+    The solver is of second order and calls the teacher once per step. The Adams-Bashforth rule predicts a step. The
+    velocity at the predicted point first corrects that step by the trapezoidal rule, and then predicts the next step.
     """
     power = shrink if s == 0 else 1.0
     levels = [s + (t - s) * (1 - k / points) ** power for k in range(points + 1)]
     x_u, v_u = x, teacher.guided(x, x.new_full((len(x),), t), cond)
     predicted = euler(x_u, v_u, t, levels[1])
-    for before, u, after in zip(levels, levels[1:], levels[2:], strict=False):
-        v_before, v_u = v_u, teacher.guided(predicted, x.new_full((len(x),), u), cond)
-        x_u = euler(x_u, (v_before + v_u) / 2, before, u)
-        slope = (v_u - v_before) / (u - before)
-        predicted = euler(x_u, v_u + slope * (after - u) / 2, u, after)
+    for u_previous, u, u_next in zip(levels, levels[1:], levels[2:], strict=False):
+        v_previous, v_u = v_u, teacher.guided(predicted, x.new_full((len(x),), u), cond)
+        x_u = euler(x_u, (v_previous + v_u) / 2, u_previous, u)
+        slope = (v_u - v_previous) / (u - u_previous)
+        predicted = euler(x_u, v_u + slope * (u_next - u) / 2, u, u_next)
     return (x - predicted) / (t - s)
 
 
-#: The target of a step without F, by the plan's `along`.
+#: The regression target of a method without a critic, for each value of `Plan.along`.
 MEAN_VELOCITY = {"line": along_line, "path": along_path}

@@ -2,11 +2,11 @@
 
 config.json      all settings, the folder that their paths start from, the versions of libraries, and the checksums of
                  teacher and prompts
-metrics.jsonl    one line per step, with health figures at some steps
+metrics.jsonl    one line per step, with validation metrics at some steps; its key `stage` is the phase's index
 tensorboard/     the same as curves
 checkpoints/     the newest few, each a folder step-N
-previews/        contact sheets of the probe
-best-STEP/       the best student so far by the probe; after the run only if it is better than the last one
+previews/        contact sheets of the validation samples
+best-STEP/       the best student so far by validation; kept at the end only if it is better than the last student
 student/         the finished student, with checksums; written last
 student-STEP/    the student that a run had finished before it was given more updates
 samples.png      points of a student of the teacher `mixture`
@@ -32,25 +32,24 @@ from pdmd.distributed import processes
 from pdmd.errors import UserError
 from pdmd.io.files import check_new, claim, parse_json, without_path, write_bytes
 from pdmd.media import contact_sheet, write_png
+from pdmd.recipes.compat import with_missing_settings
 from pdmd.teachers import EMBEDDED
+from pdmd.teachers.compat import earlier_settings
 from pdmd.teachers.sources.model_files import STUDENT_FILE, has_student
-from pdmd.teachers.sources.names import HUB_ID, RUNS, STUDENT, earlier_settings, relocated
+from pdmd.teachers.sources.names import HUB_ID, RUNS, STUDENT, relocated
 from pdmd.teachers.sources.pipeline_folder import has_sha256
 from pdmd.version import __version__, is_newer
 
 #: The version of run folders; it rises when their layout or meaning changes.
 VERSION = 1
-#: Libraries whose versions a run notes, because another version may round differently.
+#: Libraries whose versions a run records, because another version may round differently.
 LIBRARIES = ("torch", "diffusers", "peft", "numpy")
-#: Settings of runs that began before there was a choice.
-EARLIER = {"fake_experts": False}
-#: A file in a folder best-STEP, with the gap between the student's figures and the teacher's (`Figures.gap`).
+#: A file in a folder best-STEP, with the gap between the student's validation metrics and the teacher's.
 PROBE_FILE = "probe.json"
 
 
 class Run:
-    """A run's folder, opened by `create` or `reopen`. Until `close` no other run can use it. With many processes only
-    the first one writes."""
+    """A run's folder, opened by `create` or `reopen`. It is locked until `close`. Only rank 0 writes."""
 
     def __init__(self, folder: Path, config: Config, content: dict[str, Any] | None = None) -> None:
         self.folder, self.config = folder, config
@@ -64,8 +63,8 @@ class Run:
         self.checkpoints = folder / "checkpoints"
         self.student = folder / STUDENT
         self.metrics = folder / "metrics.jsonl"
-        self._board: SummaryWriter | None = None
-        self._claim = claim(folder) if processes.rank() == 0 else None
+        self._tensorboard: SummaryWriter | None = None
+        self._lock = claim(folder) if processes.rank() == 0 else None
 
     @classmethod
     def create(cls, folder: Path, config: Config) -> Run:
@@ -81,20 +80,20 @@ class Run:
     @classmethod
     def reopen(cls, folder: Path) -> Run:
         """An existing folder. Half-written files of a killed process are removed. Raises UserError if the folder holds
-        no run, or if it is damaged, in use, or of another version."""
+        no run, or if it is damaged, in use, or of a newer version."""
         return cls(folder, *read_config(folder))
 
     @property
     def begun_with(self) -> dict[str, Any]:
-        """What `note_or_compare` noted when the run began; empty if it has not begun."""
+        """The teacher's identity, the prompts' checksum, the library versions and the number of threads that the run
+        began with; empty if it has not begun."""
         return self.content.get("made_of") or {}
 
     def note_or_compare(self, teacher: dict[str, Any], prompts: str) -> list[str]:
-        """Note in config.json what a new run begins with: the teacher's identity, the prompts' checksum, the versions
-        of libraries and the number of threads. Of a resumed run, compare them with those noted there.
+        """Record in config.json what a new run begins with: the teacher's identity, the prompts' checksum, the library
+        versions and the number of threads. For a resumed run, compare them with the recorded values.
 
-        Returns warnings about other versions, threads or formulas. Raises UserError if the teacher or the prompts
-        changed.
+        Returns warnings about other versions or threads. Raises UserError if the teacher or the prompts changed.
         """
         versions, threads = {name: version(name) for name in LIBRARIES}, torch.get_num_threads()
         now = {"teacher": without_path(teacher), "prompts": prompts, "versions": versions, "threads": threads}
@@ -111,7 +110,7 @@ class Run:
         begun, teacher = self.begun_with, now["teacher"]
         stated = begun["teacher"].get("sha256") if isinstance(begun.get("teacher"), dict) else None
         if path and stated != teacher.get("sha256") and has_sha256(Path(path), stated):
-            teacher = teacher | {"sha256": stated}  # that of the same weights in earlier versions
+            teacher = teacher | {"sha256": stated}  # earlier versions hashed the same weights in another way
         for what, value in ("teacher", teacher), ("prompts", now["prompts"]):
             if begun.get(what) != value:
                 raise UserError(
@@ -120,30 +119,14 @@ class Run:
                 )
 
     def _differences(self, now: dict[str, Any]) -> list[str]:
-        """Warnings about what else is not as it was when the run began."""
+        """Warnings about library versions and the number of threads, if they changed since the run began."""
         begun = self.begun_with
         before = begun.get("versions", {}) | {"threads": begun.get("threads", now["threads"])}
-        warnings = [
-            f"begun with {name} {before.get(name)}, this is {value}: the run goes on, but not to the same last bit"
+        return [
+            f"begun with {name} {before.get(name)}, this is {value}: the run continues, but not bit for bit"
             for name, value in (now["versions"] | {"threads": now["threads"]}).items()
             if before.get(name) != value
         ]
-        # The first release, which noted no threads, had other formulas for these.
-        if "threads" not in begun and (self.config.plan().target == "x0" or self.config.t_shift != 1):
-            warnings.append(
-                "begun with an older pdmd, whose formulas for method tdm, target x0 and t_shift were corrected: the "
-                "run goes on with the new ones; to have them from its first step, start it again with another --out"
-            )
-        if self.config.lora_files and "started_in" not in self.content:  # noted since files are merged whole
-            from pdmd.teachers.fine_tune import is_plain  # loads diffusers
-
-            warnings += [
-                f"begun with an older pdmd, which left out what {file} changes besides linear layers, such as norms: "
-                "the run goes on with the whole file; to have it from its first step, start it again with another --out"
-                for file in self.config.lora_files
-                if not is_plain(Path(file))
-            ]
-        return warnings
 
     @property
     def finished_at(self) -> object:
@@ -151,16 +134,16 @@ class Run:
         return self.content.get("finished_at")
 
     def adopt(self, config: Config, last_checkpoint: int) -> None:
-        """Go on with other settings, and note them in config.json. A finished student is kept as student-STEP."""
+        """Continue with other settings, and record them in config.json. A finished student is kept as student-STEP."""
         if config == self.config:
             return
         if last_checkpoint == self.config.generator_steps < config.generator_steps:
             self.content["finished_at"] = last_checkpoint
-            if self._claim and self.student.exists():
+            if self._lock and self.student.exists():
                 self.student.rename(self.folder / f"{STUDENT}-{last_checkpoint:06d}")
         self.config = config
         self.content |= {"config": dataclasses.asdict(config), "started_in": str(Path.cwd())}
-        if self._claim:
+        if self._lock:
             self._write_content()
 
     def _write_content(self) -> None:
@@ -168,19 +151,19 @@ class Run:
 
     def rewind(self, step: int) -> None:
         """Remove what was logged after a step, so that a resumed run has the log of an uninterrupted one."""
-        if self._claim is None:
+        if self._lock is None:
             return
         for path in self.folder.glob("metrics*.jsonl"):  # earlier versions began a new one every 100,000 steps
             lines = path.read_bytes().splitlines(keepends=True)
             try:
-                kept = [line for line in lines if line.endswith(b"\n") and json.loads(line)["step"] <= step]
+                earlier_lines = [line for line in lines if line.endswith(b"\n") and json.loads(line)["step"] <= step]
             except (ValueError, KeyError, TypeError, RecursionError):
                 raise UserError(f"{path} is damaged; rename it to resume without the logged values") from None
-            write_bytes(path, b"".join(kept))
-        self._board = SummaryWriter(self.folder / "tensorboard", purge_step=step + 1)
+            write_bytes(path, b"".join(earlier_lines))
+        self._tensorboard = SummaryWriter(self.folder / "tensorboard", purge_step=step + 1)
 
     def first_row(self) -> dict[str, Any]:
-        """The first row of the log, which has the teacher's health figures; empty if it cannot be read."""
+        """The first row of the log, which has the teacher's validation metrics; empty if it cannot be read."""
         try:
             with self.metrics.open(encoding="utf-8") as file:
                 return dict(parse_json(file.readline()))
@@ -189,39 +172,39 @@ class Run:
 
     def log(self, step: int, **row: float | int | str) -> None:
         """Append a row to metrics.jsonl and TensorBoard."""
-        if self._claim is None:
+        if self._lock is None:
             return
         with self.metrics.open("a", encoding="utf-8") as file:
             file.write(json.dumps({"step": step, **row}) + "\n")
-        self._board = self._board or SummaryWriter(self.folder / "tensorboard")
+        self._tensorboard = self._tensorboard or SummaryWriter(self.folder / "tensorboard")
         for name, value in row.items():
             if not isinstance(value, str):
-                self._board.add_scalar(name, value, step)
+                self._tensorboard.add_scalar(name, value, step)
 
     def preview(self, name: str, pixels: np.ndarray) -> None:
         """Write a contact sheet of clips uint8 (n, frames, H, W, 3), with up to five frames of each clip in a row."""
-        if self._claim is not None:
+        if self._lock is not None:
             sheet = contact_sheet(list(pixels), columns=min(5, pixels.shape[1]), gap=0)
             write_png(self.folder / "previews" / f"{name}.png", sheet)
 
     def best(self) -> tuple[Path, float] | None:
         """The folder of the best student so far, and its gap; None if there is none."""
-        notes = self.folder.glob(f"best-*/{PROBE_FILE}")
-        gaps = {path.parent: float(parse_json(path.read_bytes())["gap"]) for path in notes}
+        gap_files = self.folder.glob(f"best-*/{PROBE_FILE}")
+        gaps = {path.parent: float(parse_json(path.read_bytes())["gap"]) for path in gap_files}
         return min(gaps.items(), key=lambda item: item[1], default=None)
 
     def forget_best(self, later_than: int = -1) -> None:
         """Remove the best students of later steps. A resumed run makes them again."""
-        for path in self.folder.glob("best-*") if self._claim else ():
+        for path in self.folder.glob("best-*") if self._lock else ():
             if int(path.name.removeprefix("best-")) > later_than:
                 shutil.rmtree(path)
 
     def close(self) -> None:
-        if self._board is not None:
-            self._board.close()
-            self._board = None
-        if self._claim is not None:
-            self._claim.close()
+        if self._tensorboard is not None:
+            self._tensorboard.close()
+            self._tensorboard = None
+        if self._lock is not None:
+            self._lock.close()
 
 
 def read_config(folder: Path) -> tuple[Config, dict[str, Any]]:
@@ -236,10 +219,11 @@ def read_config(folder: Path) -> tuple[Config, dict[str, Any]]:
     except (ValueError, KeyError, TypeError, AttributeError):
         raise UserError(f"{path} is damaged; start the run again with another --out") from None
     try:
-        config = from_dict(EARLIER | values if isinstance(values, dict) else values, str(path))
-        config = _found_from(Path(str(content.get("started_in", ""))), folder, config)
+        config = from_dict(with_missing_settings(values), str(path))
+        config = _with_resolved_paths(Path(str(content.get("started_in", ""))), folder, config)
         earlier = earlier_settings(config.teacher, made_by)
-        config = dataclasses.replace(config, **{k: v for k, v in earlier.items() if getattr(config, k) is None})
+        unset = {key: value for key, value in earlier.items() if getattr(config, key) is None}
+        config = dataclasses.replace(config, **unset)
         config.plan()
     except UserError:
         if not (newer or is_newer(made_by)):
@@ -250,20 +234,20 @@ def read_config(folder: Path) -> tuple[Config, dict[str, Any]]:
     return config, content
 
 
-def _found_from(started_in: Path, folder: Path, config: Config) -> Config:
-    """The configuration of the run in `folder`, with paths that work from here. A path that leads nowhere may be
-    relative to where the run was started, or may have moved with the run."""
+def _with_resolved_paths(started_in: Path, folder: Path, config: Config) -> Config:
+    """The configuration of the run in `folder`, with paths that work from the current directory. A path that does not
+    exist may be relative to where the run was started, or may have moved with the run."""
 
-    def path(typed: str) -> str:
+    def resolve(typed: str) -> str:
         if not typed or typed in EMBEDDED or os.path.exists(typed):
-            return typed  # what is here belongs to a copy of the folder, too
+            return typed  # a path that exists from here wins, also in a copy of the run's folder
         candidate = str(started_in / typed)
         if os.path.isabs(typed) or not HUB_ID.fullmatch(typed):
             candidate = relocated(candidate, folder)
         return candidate if os.path.exists(candidate) else typed
 
-    loras = ",".join(map(path, config.lora_files))
-    teacher, prompts, start_from = path(config.teacher), path(config.prompts), path(config.start_from)
+    loras = ",".join(map(resolve, config.lora_files))
+    teacher, prompts, start_from = resolve(config.teacher), resolve(config.prompts), resolve(config.start_from)
     return dataclasses.replace(config, teacher=teacher, prompts=prompts, start_from=start_from, teacher_lora=loras)
 
 
@@ -276,5 +260,5 @@ def new_folder(config: Config) -> Path:
 
 def newest_finished() -> Path | None:
     """The run that was finished last; None if there is none."""
-    found = [path.parent for path in RUNS.glob(f"*/{STUDENT}") if has_student(path)]
-    return max(found, key=lambda p: (p / STUDENT / STUDENT_FILE).stat().st_mtime, default=None)
+    finished = [path.parent for path in RUNS.glob(f"*/{STUDENT}") if has_student(path)]
+    return max(finished, key=lambda p: (p / STUDENT / STUDENT_FILE).stat().st_mtime, default=None)

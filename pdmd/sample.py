@@ -34,7 +34,7 @@ class Model(Protocol):
     domain: str
     first_frames: bool  # whether each prompt needs an image, the first frame of its clip
     fps: int
-    frames: int  # of a clip, where none are asked for; 1 for images
+    frames: int  # the default length of a clip; 1 for images
 
     @property
     def identity(self) -> dict[str, Any]: ...
@@ -52,17 +52,17 @@ class Model(Protocol):
 def noise(teacher: Teacher, seeds: Sequence[int], frames: int) -> Tensor:
     """Noise (n, *shape), one latent per seed. A seed gives the same noise in any batch."""
     shape = teacher.shape(frames)
-    made = [torch.randn(shape, generator=torch.Generator().manual_seed(seed)) for seed in seeds]
-    return torch.stack(made).to(teacher.device)
+    latents = [torch.randn(shape, generator=torch.Generator().manual_seed(seed)) for seed in seeds]
+    return torch.stack(latents).to(teacher.device)
 
 
 def counted(steps: Iterable[T], progress: Update | None) -> Iterator[T]:
-    """The steps. `progress` is called before each of them, and at the end."""
-    everything = list(steps)
-    for i in range(len(everything) + 1):
+    """Yield the steps, and call `progress` before each step and at the end."""
+    all_steps = list(steps)
+    for i in range(len(all_steps) + 1):
         if progress:
-            progress(i, len(everything))
-        yield from everything[i : i + 1]
+            progress(i, len(all_steps))
+        yield from all_steps[i : i + 1]
 
 
 @torch.no_grad()
@@ -75,7 +75,7 @@ def guided_flow(
     progress: Update | None = None,
 ) -> Tensor:
     """The guided teacher's Euler steps from x at grid[0] to x at grid[-1]. With `settle` a network stays on the device
-    until the next one has its turn."""
+    until the next network is needed."""
     for t, s in counted(pairwise(grid), progress):
         if settle:
             teacher.keep_on_device((), (), t)
@@ -102,17 +102,17 @@ def expert_flow(
 
 def check_finite(x: Tensor, name: str, seeds: Sequence[int]) -> None:
     """Raises UserError if a latent of x (n, ...) is not finite. It would decode to black."""
-    good = torch.isfinite(x).flatten(1).all(1).tolist()
-    if not all(good):
+    is_finite = torch.isfinite(x).flatten(1).all(1).tolist()
+    if not all(is_finite):
         raise UserError(
-            f"{name} made a sample that is not finite (NaN or infinite), with seed {seeds[good.index(False)]}: its "
-            "weights are damaged, or its precision is too low"
+            f"{name} made a sample that is not finite (NaN or infinite), with seed {seeds[is_finite.index(False)]}: "
+            "its weights are damaged, or its precision is too low"
         )
 
 
 class Sampler(ABC):
-    """What the guided teacher and its students have in common: from prompts and seeds to pixels. `progress` is told of
-    each sampling step. A `stopwatch` times the parts of `generate`."""
+    """What the guided teacher and its students have in common: from prompts and seeds to pixels. `progress` is called
+    at each sampling step. A `stopwatch` times the text encoder, the denoising and the decoder."""
 
     progress: Update | None = None
     stopwatch: Stopwatch | None = None
@@ -137,7 +137,7 @@ class Sampler(ABC):
         """How many network calls one sample takes."""
 
     def short_flow(self, x: Tensor, cond: Cond) -> Tensor:
-        """Like `flow`, but with no more steps than a warm-up needs."""
+        """Latents (n, ...) from noise x (n, ...), with no more steps than a warm-up needs."""
         return self.flow(x, cond)
 
     def warm_up(
@@ -181,8 +181,8 @@ class Sampler(ABC):
             return flow(x, cond.to(self.teacher.device))
 
     def encode_ahead(self, batches: Sequence[Sequence[str]]) -> None:
-        """Encode the prompts of several calls of `generate` together, in place of those before: a text encoder can fill
-        a GPU, so it should not come for each call."""
+        """Encode the prompts of several calls of `generate` together, and drop those that were encoded before. A text
+        encoder can fill a GPU, so it should not be loaded for each call."""
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, 0):  # `generate` counts the samples
             self.teacher.encode_ahead(batches)
 
@@ -228,7 +228,8 @@ class Guided(Sampler):
 
 
 class PredictorCorrector(Guided):
-    """The guided teacher by the second-order rule of `along_path`, which takes one velocity for each step."""
+    """The guided teacher with a second-order solver that evaluates one velocity per step: an Adams-Bashforth predictor
+    and a trapezoidal corrector."""
 
     def __init__(self, teacher: Teacher, steps: int, compute: Compute | None = None, shrink: float = SHRINK) -> None:
         super().__init__(teacher, steps, compute)
@@ -278,7 +279,7 @@ def load_model(
     compute: Compute | None = None,
     negative_prompt: str | None = None,
 ) -> Model:
-    """A model by name: a run's folder, a student's folder, or a teacher (embedded, folder or hub id).
+    """A model by name: a run's folder, a student's folder, or a teacher (built-in, folder or hub id).
 
     `steps`, `guidance` and `negative_prompt` replace the teacher's own. Raises UserError if there is no such model, if
     the run is not finished, or if the device is not available.
@@ -293,7 +294,8 @@ def load_source(
     compute: Compute | None = None,
     negative_prompt: str | None = None,
 ) -> Model:
-    """`load_model` for a name that was looked up before."""
+    """The model of a source that `find_model` has resolved. `steps`, `guidance` and `negative_prompt` replace a
+    teacher's own. Raises UserError if they are given for a student."""
     if steps is not None and steps < 1:
         raise UserError(f"{steps} steps: sampling takes at least one")
     student, compute = source.student, compute or Compute()

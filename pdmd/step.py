@@ -1,11 +1,12 @@
 """The updates of a training step. Read `update_student` first.
 
-T is the frozen teacher. F, the fake-score network, learns the velocity of the student's own distribution (`fit_fake`).
-Where F and T disagree, the student moves (`update_student`). A plan without F lets the student copy the teacher's steps
-(`follow_teacher`).
+The teacher is frozen. The critic, also called the fake score network, learns the velocity of the student's own
+distribution (`fit_fake`). The student moves where the critic and the teacher disagree (`update_student`). In a plan
+without a critic, the student is regressed on the teacher's steps (`follow_teacher`).
 
-Nothing here knows a method's name: plan.py says what differs. Each update takes `parts`, the number of pieces in which
-the batch is computed, and `before_part`, which is called before each piece. These only save memory (trainees.py).
+Nothing here depends on a method's name: the plan says what differs. Each update accumulates its gradient over `parts`
+micro-batches. `before_part` is called before each micro-batch, and may raise to stop the run. Micro-batches and their
+groups (trainees.py) only save memory, and do not change the result.
 """
 
 from __future__ import annotations
@@ -24,17 +25,19 @@ from pdmd.plan import Phase, Plan
 from pdmd.rollout import MEAN_VELOCITY, Rollout, jumps, rollout
 from pdmd.trainees import BeforePart, Group, Networks, finite, in_groups, nothing
 
-#: Parts of a batch, with the student's sample for each part.
+#: A group of micro-batches, and the student's rollout for each micro-batch.
 Sampled = tuple[Group, Sequence[Rollout]]
 
 
 @dataclass(frozen=True)
 class Update:
-    """What an update of the student reports, since its surrogate loss says nothing.
+    """The statistics of a student update. The value of its surrogate loss is not informative.
 
-    `gradient` is the mean square of the gradient at the samples, `norm` the gradient's norm at the weights, and
-    `normaliser` that of each sample (n,). F can learn from the `samples` afterwards. Without F, `gradient` is the mean
-    squared error of the student's velocities, and the last two are empty.
+    `gradient` is the mean square of the gradient at the samples, and `norm` is the gradient's norm at the weights.
+    `normaliser` (n,) is the divisor of each sample's normalised gradient. The critic can reuse the `samples`.
+
+    Without a critic, `gradient` is the mean squared error of the student's velocities, and there are no normalisers or
+    samples.
     """
 
     gradient: Tensor
@@ -57,19 +60,20 @@ def update_student(
     for group in in_groups(nets, batch, parts, before_part):
         # 1. Sample.
         with group.graph_if_it_fits():
-            samples = [sample_student(nets, phase, part, part.stop) for part in group]
-        # 2. Add noise, and 3. ask F and the teacher.
+            samples = [sample_student(nets, phase, micro_batch, micro_batch.stop) for micro_batch in group]
+        # 2. Add noise, and 3. evaluate the critic and the teacher.
         with torch.no_grad(), nets.teacher_on_device():
-            answers = [
-                score_difference(nets, plan, phase, part, sample)
-                for part, sample in zip(group.parts, samples, strict=True)
+            differences = [
+                score_difference(nets, plan, phase, micro_batch, sample)
+                for micro_batch, sample in zip(group.micro_batches, samples, strict=True)
             ]
-        # 4. The loss.
-        for part, share, sample, answer in zip(group.parts, group.shares, samples, answers, strict=True):
-            for x_s in with_graph(nets, phase, part, sample):
-                nets.student.backward(share * student_loss(x_s, sample, answer.gradient))
-            gradients.append(answer.gradient)
-            normalisers.append(answer.normaliser)
+        # 4. Backpropagate the loss.
+        scored = zip(group.micro_batches, group.shares, samples, differences, strict=True)
+        for micro_batch, share, sample, difference in scored:
+            for x_s in with_graph(nets, phase, micro_batch, sample):
+                nets.student.backward(share * student_loss(x_s, sample, difference.gradient))
+            gradients.append(difference.gradient)
+            normalisers.append(difference.normaliser)
         sampled.append((group, [sample.detached() for sample in samples]))
     # 5. Descend.
     norm = nets.student.step("student")
@@ -90,17 +94,17 @@ class ScoreDifference:
 
 
 def score_difference(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: Rollout) -> ScoreDifference:
-    """Add noise to the samples, and compare the velocities of the guided teacher and of F there."""
+    """Add noise to the samples, and compare the velocities of the guided teacher and of the critic at x_t."""
     x_t = renoise(finite("sample", sample.x_s), batch.eps, phase.end, batch.t)
     teacher_v = finite("teacher", nets.teacher.guided(x_t, batch.t, batch.cond))
-    fake_v = nets.fake_velocity(x_t, batch.t, batch.cond)
-    gradient = finite("gradient", student_gradient(plan, phase, sample, x_t, batch.t, teacher_v, fake_v))
+    critic_v = nets.fake_velocity(x_t, batch.t, batch.cond)
+    gradient = finite("gradient", student_gradient(plan, phase, sample, x_t, batch.t, teacher_v, critic_v))
     return ScoreDifference(gradient, normaliser(sample, x0_from_velocity(x_t, teacher_v, batch.t)))
 
 
 def with_graph(nets: Networks, phase: Phase, batch: Batch, sample: Rollout) -> Iterable[Tensor]:
-    """The samples x_s through which the gradient reaches the student. If the rollout kept no graph, its last step is
-    made again. With `each_step`, every step makes an x_s of its own by jumping to the phase's end."""
+    """The samples x_s through which the gradient reaches the student. If the rollout kept no graph, the steps that need
+    one are recomputed. With `each_step`, every step yields its own x_s by jumping to the phase's end."""
     if sample.x_s.requires_grad:
         return [sample.x_s]
     if phase.full_graph:
@@ -108,25 +112,25 @@ def with_graph(nets: Networks, phase: Phase, batch: Batch, sample: Rollout) -> I
     return jumps(nets.teacher.velocity, nets.student.net, phase, sample, batch.cond)
 
 
-# F
+# The critic
 
 
 def fit_fake(
     nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: BeforePart = nothing
 ) -> Tensor:
-    """One update of F on fresh samples of the student. Returns `fake_gap`."""
+    """One critic update on fresh samples of the student. Returns the critic's mean `fake_gap`, a scalar."""
     return fit_fake_on(nets, plan, phase, fresh_samples(nets, plan, phase, batch, parts, before_part))
 
 
 def fit_fake_on(nets: Networks, plan: Plan, phase: Phase, sampled: Iterable[Sampled]) -> Tensor:
-    """One update of F on these samples: add noise, ask F, loss, descend. Returns `fake_gap`."""
+    """One critic update on these samples. Returns the critic's mean `fake_gap`, a scalar."""
     assert nets.fake
     gaps = []
     nets.fake.clear_gradient()
     for group, samples in sampled:
-        with nets.teacher_on_device():  # F may be an adapter on the teacher's network
-            for part, share, sample in zip(group.parts, group.shares, samples, strict=True):
-                loss, gap = fake_errors(nets, plan, phase, part, sample)
+        with nets.teacher_on_device():  # the critic may be an adapter on the teacher's network
+            for micro_batch, share, sample in zip(group.micro_batches, group.shares, samples, strict=True):
+                loss, gap = fake_errors(nets, plan, phase, micro_batch, sample)
                 nets.fake.backward(share * loss)
                 gaps.append(share * gap)
     nets.fake.step("fake")
@@ -136,13 +140,13 @@ def fit_fake_on(nets: Networks, plan: Plan, phase: Phase, sampled: Iterable[Samp
 def fresh_samples(
     nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: BeforePart = nothing
 ) -> Iterator[Sampled]:
-    """Samples for F to learn from, one group at a time."""
+    """New rollouts of the student for the critic to learn from, one group of micro-batches at a time."""
     for group in in_groups(nets, batch, parts, before_part):
-        yield group, [fake_sample(nets, plan, phase, part) for part in group]
+        yield group, [fake_sample(nets, plan, phase, micro_batch) for micro_batch in group]
 
 
 def reused_samples(update: Update) -> Iterator[Sampled]:
-    """The samples of the student's last update, for F to learn from. The run may stop before each group."""
+    """The samples of a student update, for the critic to learn from. The run may be stopped before each group."""
     for group, samples in update.samples:
         group.before_part()
         yield group, samples
@@ -150,12 +154,13 @@ def reused_samples(update: Update) -> Iterator[Sampled]:
 
 @torch.no_grad()
 def fake_sample(nets: Networks, plan: Plan, phase: Phase, batch: Batch) -> Rollout:
+    """A rollout without gradient for the critic: with the batch's random stop or finished, as the plan says."""
     stops = {"stopped": batch.stop, "finished": phase.steps}
     return sample_student(nets, phase, batch, stops[plan.fake_samples])
 
 
 def fake_errors(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: Rollout) -> tuple[Tensor, Tensor]:
-    """F's loss on these samples, and its `fake_gap` without gradient. Both are scalars."""
+    """Add noise to the samples and evaluate the critic. Returns its loss and its detached `fake_gap`, both scalars."""
     x_t = renoise(finite("sample", sample.x_s), batch.eps, phase.end, batch.t)
     v = nets.fake_velocity(x_t, batch.t, batch.cond)
     loss = fake_loss(plan, phase, v, sample, batch.eps, x_t, batch.t).mean()
@@ -163,20 +168,20 @@ def fake_errors(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: 
 
 
 def fake_error(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: Rollout | None = None) -> Tensor:
-    """F's loss on `sample`, or on fresh samples of the student; a scalar."""
+    """The critic's loss, a scalar, on `sample` or else on fresh samples of the student."""
     return fake_errors(nets, plan, phase, batch, sample or fake_sample(nets, plan, phase, batch))[0]
 
 
-# The student without F
+# The student, in methods without a critic
 
 
 def follow_teacher(
     nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: BeforePart = nothing
 ) -> Update:
-    """One update for each of the student's steps: its velocity learns the teacher's mean velocity over that step. Then
-    the samples move on, without gradient, and the next step learns there."""
+    """Regress each of the student's steps on the teacher's mean velocity over that step, with one optimiser step for
+    each. The next step starts from the student's own output, without gradient."""
     groups = in_groups(nets, batch, parts, before_part, phase.times)
-    samples = [[part.start for part in group.parts] for group in groups]
+    samples = [group.starts for group in groups]
     errors, norms = [], []
     for t, s in pairwise(phase.times):
         nets.student.clear_gradient()
@@ -190,18 +195,18 @@ def follow_teacher(
 def follow_step(
     nets: Networks, plan: Plan, group: Group, xs: Sequence[Tensor], t: float, s: float
 ) -> tuple[list[Tensor], list[Tensor]]:
-    """Add the gradient of the step from noise level t to s, for the samples `xs` of a group's parts. Returns the
-    samples at s, and each part's loss."""
+    """Accumulate the gradient of the step from noise level t to s. `xs` has the samples at t for each micro-batch of
+    the group. Returns the samples at s and the loss of each micro-batch."""
     with group.graph_if_it_fits():
-        vs = [nets.student_velocity(x, t, part.cond) for part, x in zip(group, xs, strict=True)]
+        vs = [nets.student_velocity(x, t, micro_batch.cond) for micro_batch, x in zip(group, xs, strict=True)]
     targets = []
-    for part, x, v in zip(group.parts, xs, vs, strict=True):
-        target = MEAN_VELOCITY[plan.along](nets.teacher, x, v.detach(), part.cond, t, s, plan.points)
+    for micro_batch, x, v in zip(group.micro_batches, xs, vs, strict=True):
+        target = MEAN_VELOCITY[plan.along](nets.teacher, x, v.detach(), micro_batch.cond, t, s, plan.points)
         targets.append(finite("teacher", target))
     losses = []
-    for part, share, x, v, target in zip(group.parts, group.shares, xs, vs, targets, strict=True):
-        with_gradient = v if v.requires_grad else nets.student_velocity(x, t, part.cond)
-        loss = share * path_loss(with_gradient, target)
+    for micro_batch, share, x, v, target in zip(group.micro_batches, group.shares, xs, vs, targets, strict=True):
+        v_with_graph = v if v.requires_grad else nets.student_velocity(x, t, micro_batch.cond)
+        loss = share * path_loss(v_with_graph, target)
         nets.student.backward(loss)
         losses.append(loss.detach())
     return [euler(x, v.detach(), t, s) for x, v in zip(xs, vs, strict=True)], losses

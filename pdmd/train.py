@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
@@ -14,17 +14,18 @@ from pdmd.config import Config
 from pdmd.distributed import processes, sharding
 from pdmd.draw import Stream, random_stream
 from pdmd.errors import UserError, during
-from pdmd.io.progress import Bars, no_bars
+from pdmd.io.progress import Bars
 from pdmd.plan import warm_start_plan
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.run import Run
 from pdmd.step import fit_fake, fit_fake_on, reused_samples, update_student
 from pdmd.teachers import Teacher
 from pdmd.trainees import Networks, NotFinite
-from pdmd.training import checkpoints
+from pdmd.training import checkpoints, compat
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
 from pdmd.training.ema import update_ema
+from pdmd.training.reporter import Reporter
 from pdmd.training.schedule import WARM_START, stage_name, stage_of
 from pdmd.training.signals import Signals
 from pdmd.training.state import State
@@ -33,14 +34,11 @@ from pdmd.training.validation import StageValidator
 from pdmd.training.validation_metrics import ValidationMetrics
 from pdmd.training.validation_set import ValidationSet
 
-#: (step, total, stage, figures of the step); called after every generator step.
-Report = Callable[[int, int, int, dict[str, float]], None]
-
 #: A checkpoint is written at least this often, however long a step takes.
 CHECKPOINT_SECONDS = 30 * 60
-#: After a signal a run has this many seconds to end its step. Then it stops before the next part of a batch, a pool or
-#: a health check, and the last checkpoint counts: a step of a large model takes an hour, and clusters kill a process
-#: soon after the signal.
+#: After a signal, a run has this many seconds to finish its step. Then it stops before the next micro-batch, and will
+#: resume from the last checkpoint. A step of a large model takes an hour, and clusters kill a process soon after the
+#: signal.
 GRACE = 15.0
 
 
@@ -49,16 +47,21 @@ class Interrupted(Exception):  # noqa: N818 - a stop that was asked for
 
 
 class Diverged(UserError):  # noqa: N818 - says what happened
-    """A run ended at a number that is not finite."""
+    """A run produced a NaN or an infinity."""
 
 
 def prepare(
-    config: Config, say: Log | None = None, begun: str = "", checkpointed: bool = False, tune: Log | None = None
+    config: Config,
+    warn: Log | None = None,
+    resumed_sha256: str = "",
+    checkpointed: bool = False,
+    tuning_log: Log | None = None,
 ) -> Task:
-    """Load the teacher and the prompts. Writes nothing. Raises UserError for bad input.
+    """Load the teacher and encode the prompts. Writes no run folder. Raises UserError for bad input.
 
-    `say` and `begun` are those of `Batches`. A run that is `checkpointed` does not need its `start_from` any more. With
-    `tune`, the task gets the fastest `attention` and `compile`, and `tune` is told the timings.
+    `warn` gets warnings about the prompts. For a resumed run, `resumed_sha256` is the checksum of the prompts that it
+    began with. A run that is `checkpointed` no longer loads its `start_from`. With `tuning_log`, the fastest
+    `attention` and `compile` are measured and used, and the timings are logged there.
     """
     processes.check_shares(config.batch, config.context, processes.world_size())
     with processes.main_process_first():
@@ -67,30 +70,30 @@ def prepare(
         teacher.shape(teacher.frames)  # raises UserError if the family makes no clips of this length
         teacher.check_student(config.plan().grid, lora="lora" in (config.student, config.fake))
         start = states.start_weights(teacher, config) if config.start_from and not checkpointed else []
-        batches = Batches(teacher, config, say, begun)
+        batches = Batches(teacher, config, warn, resumed_sha256)
     if config.context > 1:
         check_tokens(teacher, config, batches.encoded_prompts)
-    if tune:
-        config = _tuned(config, teacher, batches, tune)
+    if tuning_log:
+        config = _tuned(config, teacher, batches, tuning_log)
     for net in teacher.experts:
         sharding.shard(net, teacher.device, config.context)
     return Task(config, teacher, batches, start)
 
 
-def _tuned(config: Config, teacher: Teacher, batches: Batches, tell: Log) -> Config:
-    """Set the teacher up for the fastest way to compute, and return the configuration that says so."""
+def _tuned(config: Config, teacher: Teacher, batches: Batches, log: Log) -> Config:
+    """Switch the teacher to the fastest attention backend and compile setting, and return the updated configuration."""
     from pdmd.teachers.families.pipeline import PipelineTeacher
     from pdmd.training import tuner
 
-    if not isinstance(teacher, PipelineTeacher) or config.context > 1:  # shared tokens limit both choices
+    if not isinstance(teacher, PipelineTeacher) or config.context > 1:  # context parallelism limits both choices
         return config
     trials = []
     if processes.rank() == 0:
-        tell("timing ways to compute a block; --set tune=false skips this")
+        log("timing attention backends and torch.compile on one block; --set tune=false skips this")
         trials = tuner.trials(teacher, batches.encoded_prompts[teacher.frames].read(torch.tensor([0])))
     trials = processes.broadcast(trials)
     for line in tuner.in_words(trials):
-        tell(line)
+        log(line)
     fastest = tuner.fastest(trials).compute
     teacher.run_as(fastest)
     return replace(config, attention=fastest.attention, compile=fastest.compile)
@@ -110,57 +113,56 @@ def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> No
             raise UserError(f"context = {config.context} does not divide the {tokens} tokens of a sample")
 
 
-def train(
-    run: Run, task: Task, resume: bool, report: Report, say: Log, bars: Bars = no_bars, tell: Log = lambda text: None
-) -> Path:
-    """Train to the end and return the student's folder. `resume` goes on from the newest checkpoint. `bars` shows how
-    far those samples are that take long before steps begin. `say` gets warnings, `tell` other news.
+def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
+    """Train to the end and return the student's folder. With `resume`, continue from the newest checkpoint.
 
-    Raises Interrupted once the state is saved, Diverged at a number that is not finite, and UserError for bad input.
+    Raises Interrupted once the state is saved, Diverged at a NaN or an infinity, and UserError for bad input.
     """
     with closing(run):
         if processes.rank() == 0:
-            for warning in run.note_or_compare(task.teacher.identity(), task.batches.sha256):
-                say(warning)
+            corrections = compat.correction_warnings(run)
+            differences = run.note_or_compare(task.teacher.identity(), task.batches.sha256)
+            for warning in differences + corrections:
+                report.warn(warning)
         run.adopt(task.config, processes.broadcast(checkpoints.last_step(run.checkpoints)))
-        task.batches.bars = bars
-        write_student(task, _all_steps(run, task, resume, report, say, bars, tell), run.student)
+        task.batches.bars = report.bars
+        write_student(task, _all_steps(run, task, resume, report), run.student)
         return run.student
 
 
-def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Log, bars: Bars, tell: Log) -> State:
+def _all_steps(run: Run, task: Task, resume: bool, report: Reporter) -> State:
     """Train from the newest checkpoint, or from the start, to the last step. Returns the state after it."""
     config, signals = task.config, Signals()
     _let_signals_stop(run, task, signals)
-    state, probe = _start(run, task, resume, bars)
-    tell(state.rates)
-    watch, saved_at = None, time.monotonic()
+    state, validation_set = _start(run, task, resume, report.bars)
+    report.log(state.learning_rates)
+    validator, saved_at = None, time.monotonic()
     with signals:
         while state.step < config.generator_steps:
             stage, end = stage_of(config, state.step)
-            watch = watch or StageValidator(run, task, state, stage, probe, say)
+            validator = validator or StageValidator(run, task, state, stage, validation_set, report.warn)
 
-            # Train, and look at the result.
+            # Train and validate.
             step = state.step + 1
             try:
                 with during("a training step"):
                     row = train_step(task, state, stage)
                 state.step = step
-                row |= watch.look(row)
+                row |= validator.after_step(row)
             except NotFinite as name:
                 raise _not_finite(run, step, stage, name) from None
             run.log(step, stage=stage, **row)
-            report(step, config.generator_steps, stage, row)
-            stuck = watch.stuck
+            report.on_step(step, config.generator_steps, stage, row)
+            stuck = validator.stuck
 
-            # At the end of a stage, the next one that has steps begins.
+            # At the end of a stage, begin the next stage that has any steps.
             if step == end:
-                watch = None
+                validator = None
                 states.end_stage(task.teacher, config, state, stage)
                 if step < config.generator_steps:
                     state = _next_stage(task, state)
                     if stage == WARM_START:
-                        tell(state.rates)
+                        report.log(state.learning_rates)
 
             # Save, and stop if there is a reason.
             stop = signals.waiting()
@@ -172,9 +174,9 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Report, say: Log, bar
             if stop and step < config.generator_steps:
                 raise Interrupted(step)
             if stuck:
-                resume_anyway = f"to go on all the same: pdmd train --resume --out {run.folder}"
+                resume_anyway = f"to continue anyway: pdmd train --resume --out {run.folder}"
                 raise UserError(f"stopped and saved at step {step}: {stuck}; {resume_anyway}")
-    checkpoints.prune(run.checkpoints, config.keep)  # a run killed while it saved its last checkpoint saves no more
+    checkpoints.prune(run.checkpoints, config.keep)  # the run may have been killed before it pruned for the last time
     return state
 
 
@@ -185,7 +187,7 @@ def _next_stage(task: Task, state: State) -> State:
 
 
 def _let_signals_stop(run: Run, task: Task, signals: Signals) -> None:
-    """Make the run give up before the next part of any batch, once a signal has waited for GRACE seconds."""
+    """Make the run stop before the next micro-batch once a signal has been pending for GRACE seconds."""
 
     def check_signals() -> None:
         if signals.waiting(GRACE):
@@ -195,68 +197,69 @@ def _let_signals_stop(run: Run, task: Task, signals: Signals) -> None:
 
 
 def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, ValidationSet | None]:
-    """The state to train from, and the probe if there are health checks. Logs after the last checkpoint are dropped."""
+    """The state to train from, and the validation set unless validation is off. Rows that were logged after the last
+    checkpoint are dropped."""
     config, teacher, batches = task.config, task.teacher, task.batches
     reference = processes.broadcast(ValidationMetrics.read(run.first_row(), "teacher")) if resume else None
     saved = checkpoints.list_checkpoints(run.checkpoints) if resume else []  # a run may end before its first one
     if saved:
-        last_kept = checkpoints.step_of(saved[-1])
+        last_saved_step = checkpoints.step_of(saved[-1])
     else:
-        last_kept = 0 if reference else -1  # the row of step 0 has the teacher's figures
-    run.rewind(last_kept)
-    run.forget_best(later_than=last_kept)
-    probe = None
+        last_saved_step = 0 if reference else -1  # the row of step 0 has the teacher's metrics
+    run.rewind(last_saved_step)
+    run.forget_best(later_than=last_saved_step)
+    validation_set = None
     if config.probe_every:
         with during("a health check"):
-            probe = ValidationSet(
-                teacher, batches.encoded_prompts[teacher.frames].prompts, batches.split, reference, bars
-            )
-        if not (saved or reference):  # log them at once: for a large teacher they took hours
-            run.log(0, **probe.reference.flat("teacher"))
+            prompts = batches.encoded_prompts[teacher.frames].prompts
+            validation_set = ValidationSet(teacher, prompts, batches.split, reference, bars)
+        if not (saved or reference):  # log the teacher's metrics now: for a large teacher they took hours
+            run.log(0, **validation_set.reference.flat("teacher"))
     first_stage, _ = stage_of(config, 0)
     state = _load_state(run, task) if saved else states.begin(teacher, config, first_stage, start=task.start)
     task.start.clear()
-    return state, probe
+    return state, validation_set
 
 
 def _load_state(run: Run, task: Task) -> State:
     """The state in the newest checkpoint."""
     checkpoint = checkpoints.newest(run.checkpoints)
     step = checkpoints.step_of(checkpoint)
-    extended = step == run.finished_at  # then the checkpoint has the stage of the last step, not that of the next one
+    extended = step == run.finished_at  # a finished run's checkpoint has the stage of its last step, not of the next
     stage, _ = stage_of(task.config, step - 1 if extended else step)
     state = states.begin(task.teacher, task.config, stage, step)
     checkpoints.load(state, checkpoint)
     if extended and stage != stage_of(task.config, step)[0]:
         return _next_stage(task, state)
-    if extended:  # a run ends with the averaged weights in place of the latest ones
+    if extended:  # a run ends with the EMA in place of the latest weights
         states.swap_in_ema(state)
     return state
 
 
 def train_step(task: Task, state: State, stage: int) -> dict[str, float]:
-    """One training step: a few updates of F, if there is one, then one of the student. Returns what is logged."""
+    """One training step: the critic updates, if the plan has a critic, and one student update. Returns the metrics."""
     if stage == WARM_START:
         return warm_start_step(task, state)
-    start, config, plan, batches = time.perf_counter(), task.config, task.config.plan(), task.batches
+    start = time.perf_counter()
+    config, plan, batches = task.config, task.config.plan(), task.batches
     rng = random_stream(config.seed, Stream.UPDATE, stage, state.step)
     phase = plan.stages[stage][int(torch.randint(len(plan.stages[stage]), (), generator=rng))]
     frames = batches.frames(state.step)
     level = batches.level(phase, stage, state.step) if state.fake else None
     nets, before_part = state.networks(task.teacher, level), batches.split.before_part
-    fits = plan.fits
+    critic_updates = plan.fits
     if plan.has_fake and config.image_fits is not None and frames != task.teacher.frames:
-        fits = config.image_fits
-    fresh_fits = fits - 1 if fits and plan.reuses_sample(phase) else fits
+        critic_updates = config.image_fits
+    fresh_updates = critic_updates - 1 if critic_updates and plan.reuses_sample(phase) else critic_updates
 
     gaps = []
-    for _ in range(fresh_fits):
+    for _ in range(fresh_updates):
         batch = batches.draw(state, phase, frames, rng, level)
         gaps.append(fit_fake(nets, plan, phase, batch, config.accumulate, before_part))
     batch = batches.draw(state, phase, frames, rng, level)
     states.set_learning_rate(state, config)
     update = update_student(nets, plan, phase, batch, config.accumulate, before_part)
-    if fresh_fits < fits:
+    if fresh_updates < critic_updates:
         gaps.append(fit_fake_on(nets, plan, phase, reused_samples(update)))
     if state.ema:
         update_ema(state.ema, state.expert.net, plan.ema)
@@ -271,8 +274,9 @@ def train_step(task: Task, state: State, stage: int) -> dict[str, float]:
 
 
 def warm_start_step(task: Task, state: State) -> dict[str, float]:
-    """One step of the warm start: each of the student's sampling steps learns by regression. Returns what is logged."""
-    start, config, batches = time.perf_counter(), task.config, task.batches
+    """One step of the warm start: each of the student's sampling steps learns by regression. Returns the metrics."""
+    start = time.perf_counter()
+    config, batches = task.config, task.batches
     plan = warm_start_plan(config.plan(), task.teacher.bounds)
     rng, frames = random_stream(config.seed, Stream.WARM_START, state.step), batches.frames(state.step)
     states.set_learning_rate(state, config)
@@ -288,8 +292,8 @@ def warm_start_step(task: Task, state: State) -> dict[str, float]:
 
 
 def _not_finite(run: Run, step: int, stage: int, name: NotFinite) -> Diverged:
-    """Says which tensor is not finite, in which step and phase, and what to go back to."""
+    """The error that names the tensor, the step and the phase, and the checkpoint to go back to."""
     saved = checkpoints.list_checkpoints(run.checkpoints)
-    back = f"the last good checkpoint is {saved[-1]}" if saved else "there is no checkpoint yet"
-    rates = "warm_start_lr" if stage == WARM_START else "lr or fake_lr"
-    return Diverged(f"{name} is not finite at step {step}, {stage_name(stage)}; {back}; lower {rates}")
+    fallback = f"the last good checkpoint is {saved[-1]}" if saved else "there is no checkpoint yet"
+    settings = "warm_start_lr" if stage == WARM_START else "lr or fake_lr"
+    return Diverged(f"{name} is not finite at step {step}, {stage_name(stage)}; {fallback}; lower {settings}")

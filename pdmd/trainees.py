@@ -1,7 +1,7 @@
-"""The networks of an update, and how a batch gets through them when memory is short. step.py has the method.
+"""The networks of an update, and how micro-batches pass through them when memory is short. step.py has the method.
 
-A batch is computed in parts. Usually each part goes through all networks and back before the next part starts. If the
-teacher has to be moved to the device first, all parts form one group and share that move.
+Usually each micro-batch goes forward and backward through all networks before the next one starts. If the teacher is
+offloaded, all micro-batches form one group, so that the teacher is moved to the device only once.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from torch import Tensor, nn
 from pdmd.draw import Batch
 from pdmd.teachers import Cond, Teacher
 
-#: Largest norm of a gradient that reaches an optimiser.
+#: Gradients are clipped to this norm.
 CLIP = 1.0
-#: Called before each part of a batch. It may raise to stop the run.
+#: Called before each micro-batch. It may raise to stop the run.
 BeforePart = Callable[[], None]
 
 
@@ -53,39 +53,40 @@ class Trainee:
         (self.loss_scale * loss).backward()
 
     def step(self, name: str, unit: bool = False) -> Tensor:
-        """One optimiser step down the clipped gradient; returns its norm before clipping. With `unit`, a gradient that
-        is too short to be clipped is scaled up to that length.
+        """Take one optimiser step with the clipped gradient, and return the gradient's norm before clipping. With
+        `unit`, a gradient with a norm below CLIP is scaled up to that norm.
 
         Raises NotFinite if the gradient is not finite before the step, or the weights after it. In the second case the
         state must not be saved.
         """
         weights = [p for group in self.optimizer.param_groups for p in group["params"]]
-        norm = finite(f"{name}_gradient", _whole(torch.nn.utils.clip_grad_norm_(weights, CLIP)))
+        norm = finite(f"{name}_gradient", _unsharded(torch.nn.utils.clip_grad_norm_(weights, CLIP)))
         if unit and not norm.is_meta and 0 < norm < CLIP:
             torch._foreach_mul_([p.grad for p in weights if p.grad is not None], CLIP / float(norm))
         self.optimizer.step()
-        finite(f"{name}_weights", _whole(torch.nn.utils.get_total_norm(weights)))
+        finite(f"{name}_weights", _unsharded(torch.nn.utils.get_total_norm(weights)))
         return norm
 
     def descend(self, losses: Iterable[Tensor], name: str, unit: bool = False) -> Tensor:
-        """One `step` down the sum of the losses. Each loss is back-propagated before the next is computed."""
+        """Take one optimiser step on the sum of the losses. Each loss is backpropagated before the next is computed."""
         self.clear_gradient()
         for loss in losses:
             self.backward(loss)
         return self.step(name, unit)
 
 
-def _whole(norm: Tensor) -> Tensor:
-    """A norm over weights that may be shared out among processes."""
+def _unsharded(norm: Tensor) -> Tensor:
+    """The norm over all ranks, if the weights are sharded."""
     return norm.full_tensor() if hasattr(norm, "full_tensor") else norm
 
 
 @dataclass(frozen=True)
 class Networks:
-    """The networks of an update: the teacher T, the student's `expert` for this phase, and F, if the plan has one.
+    """The networks of an update: the teacher, the student's `expert` for this phase, and the critic `fake`, if the plan
+    has a critic.
 
-    If the teacher has several experts and only one of them answers in this update, `level` is a noise level in that
-    expert's range.
+    If the teacher has several experts and this update uses only one of them, `level` is a noise level in that expert's
+    range.
     """
 
     teacher: Teacher
@@ -102,7 +103,7 @@ class Networks:
         return self.teacher.velocity(self.student.net, x, x.new_full((len(x),), t), cond)
 
     def fake_velocity(self, x_t: Tensor, t: Tensor, cond: Cond) -> Tensor:
-        """F's velocity (n, ...). Only for plans that have an F."""
+        """The critic's velocity (n, ...). The plan must have a critic."""
         assert self.fake
         return self.teacher.velocity(self.fake.net, x_t, t, cond)
 
@@ -113,33 +114,39 @@ class Networks:
 
 @dataclass(frozen=True)
 class Group:
-    """Parts of a batch that all go through one network before any goes through the next. `shares` has each part's share
-    of the batch's samples."""
+    """Micro-batches that all pass through one network before any of them passes through the next. `shares` has each
+    micro-batch's fraction of the batch."""
 
-    parts: Sequence[Batch]
+    micro_batches: Sequence[Batch]
     shares: Sequence[float]
     before_part: BeforePart = nothing
 
     def __iter__(self) -> Iterator[Batch]:
-        """The parts. The run may stop before each of them."""
-        for part in self.parts:
+        """The micro-batches. The run may be stopped before each of them."""
+        for micro_batch in self.micro_batches:
             self.before_part()
-            yield part
+            yield micro_batch
+
+    @property
+    def starts(self) -> list[Tensor]:
+        """The samples that each micro-batch starts from."""
+        return [micro_batch.start for micro_batch in self.micro_batches]
 
     @contextmanager
     def graph_if_it_fits(self) -> Iterator[None]:
-        """Record the graph inside this block only if the group has one part. Several graphs would fill the memory, so
-        their steps are made again when their gradient is needed."""
-        with torch.set_grad_enabled(len(self.parts) == 1):
+        """Record the graph inside this block only if the group has one micro-batch. Several graphs would fill the
+        memory, so their steps are recomputed when the gradient is needed."""
+        with torch.set_grad_enabled(len(self.micro_batches) == 1):
             yield
 
 
 def in_groups(
     nets: Networks, batch: Batch, parts: int, before_part: BeforePart, levels: Sequence[float] = ()
 ) -> list[Group]:
-    """The batch in so many parts. They form one group if the teacher's network for `nets.level`, or else for one of
-    `levels`, is offloaded; otherwise each part is a group."""
-    pieces, shares = zip(*batch.parts(parts), strict=True)
+    """Split the batch into `parts` micro-batches. They form a single group if the teacher's network for `nets.level`,
+    or else for any of `levels`, is offloaded. Otherwise each micro-batch is its own group."""
+    micro_batches, shares = zip(*batch.parts(parts), strict=True)
     if any(map(nets.teacher.is_offloaded, levels if nets.level is None else [nets.level])):
-        return [Group(pieces, shares, before_part)]
-    return [Group([piece], [share], before_part) for piece, share in zip(pieces, shares, strict=True)]
+        return [Group(micro_batches, shares, before_part)]
+    weighted = zip(micro_batches, shares, strict=True)
+    return [Group([micro_batch], [share], before_part) for micro_batch, share in weighted]

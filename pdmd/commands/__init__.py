@@ -1,1 +1,1 @@
-"""The commands of the trainer, one file each. benchmark/commands/ has those of the benchmark."""
+"""The commands `train`, `sample`, `export` and `doctor`, one file each. benchmark/commands/ has the other commands."""

@@ -27,7 +27,8 @@ PACKAGES = (
     "opencv-python-headless",
     "av",
 )
-NEED_TORCH = ("packages", "device", "torchvision", "teacher")  # checks
+#: The checks that need torch.
+NEED_TORCH = ("packages", "device", "torchvision", "teacher")
 
 
 def doctor() -> None:

@@ -14,14 +14,14 @@ def export(
     model: Annotated[str, typer.Argument(metavar="RUN", help="A finished run, or a student's folder.")],
     to: Annotated[Path, typer.Argument(metavar="DIR", help="The folder to write.")],
     format: Annotated[
-        str, typer.Option(help="diffusers: a pipeline with whole experts; lora: a file for each expert; onnx: graphs.")
+        str, typer.Option(help="diffusers: a pipeline with merged weights; lora: a file for each expert; onnx: graphs.")
     ] = "diffusers",
     result: Annotated[
         list[Path] | None,
         typer.Option(metavar="<path>", help="A result.json of its benchmark, for the model card; repeatable."),
     ] = None,
     device: Annotated[str, typer.Option(help="Where adapters are merged, in torch's names: cpu, cuda.")] = "cpu",
-    dtype: Annotated[str, typer.Option(help="Precision of whole experts: float32 or bfloat16.")] = "float32",
+    dtype: Annotated[str, typer.Option(help="Precision of merged weights: float32 or bfloat16.")] = "float32",
 ) -> None:
     """Write a student for other programs.
 

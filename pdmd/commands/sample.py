@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from pdmd.sample import Model
     from pdmd.teachers.sources.names import Outline
 
-#: The samples on an unconditional model's sheet, and in each of its rows.
-SHEET, ROW = 64, 8
+#: The number of samples on an unconditional model's sheet, and in each of its rows.
+SHEET_SAMPLES, SHEET_COLUMNS = 64, 8
 
 
 def sample(
@@ -48,7 +48,7 @@ def sample(
 
     source = find_model(model)
     unconditional = source.is_unconditional
-    seeds = seed or list(range(SHEET if unconditional else 1))
+    seeds = seed or list(range(SHEET_SAMPLES if unconditional else 1))
     if prompt and unconditional:
         raise UserError(f"{model} makes images without a prompt: leave out --prompt")
     if prompt is None and not (source.is_mixture or unconditional):
@@ -62,7 +62,7 @@ def sample(
     if image and not image.exists():
         raise UserError(f"--image {image} does not exist")
     if expected := outline(source):
-        _output(expected, prompt, image, frames, len(seeds), out)  # before minutes of loading
+        _output_path(expected, prompt, image, frames, len(seeds), out)  # before minutes of loading
     compute = compute_in(device, dtype)
 
     from pdmd.io.progress import add_bar, announce, progress_bars
@@ -71,7 +71,7 @@ def sample(
 
     announce(f"loading {model}")
     loaded = load_source(source, steps, guidance, compute, negative_prompt)
-    path = _output(loaded, prompt, image, frames, len(seeds), out)
+    path = _output_path(loaded, prompt, image, frames, len(seeds), out)
     images = None if image is None else [read_video(image).frames[0]] * len(seeds)
     if source.is_mixture and not seed:
         from pdmd.modes import plot_samples
@@ -105,15 +105,15 @@ def _write_sheet(model: Model, seeds: list[int], frames: int | None, path: Path)
     images = []
     with progress_bars() as bars:
         progress = add_bar(bars, f"sampling {model.name}, image")
-        for start in range(0, len(seeds), ROW):
+        for start in range(0, len(seeds), SHEET_COLUMNS):
             progress(start, len(seeds))
-            row = seeds[start : start + ROW]
+            row = seeds[start : start + SHEET_COLUMNS]
             images += list(model.generate([""] * len(row), row, frames)[:, 0])
         progress(len(seeds), len(seeds))
-    write_png(path, image_grid(images, min(ROW, len(seeds)), scale=max(1, 96 // len(images[0]))))
+    write_png(path, image_grid(images, min(SHEET_COLUMNS, len(seeds)), scale=max(1, 96 // len(images[0]))))
 
 
-def _output(
+def _output_path(
     model: Outline | Model, prompt: str, image: Path | None, frames: int | None, samples: int, out: Path | None
 ) -> Path:
     """The file for the samples of a prompt. Raises UserError if the model cannot make them, or not in such a file."""

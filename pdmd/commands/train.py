@@ -1,4 +1,4 @@
-"""The command pdmd train, which cli.py puts on the command line."""
+"""The command `pdmd train`."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from pdmd.teachers import Teacher
     from pdmd.train import Task
 
-#: The averaged weights start as the teacher's. A run gets a warning if they would end with a larger share of them.
-MOST_OF_START = 0.1
+#: The EMA starts as the teacher's weights. A run warns if their share would still be larger than this at the end.
+MAX_TEACHER_IN_EMA = 0.1
 
 
 def train(
@@ -41,10 +41,10 @@ def train(
         Path | None, typer.Option(help="A TOML file of settings, or paper for the paper's settings.  [the teacher's]")
     ] = None,
     student: Annotated[
-        str | None, typer.Option(help="full, or lora: adapters on the teacher's weights.  [the recipe's]")
+        str | None, typer.Option(help="full for full fine-tuning, or lora for adapters.  [the recipe's]")
     ] = None,
     fake: Annotated[
-        str | None, typer.Option(help="full or lora, for the fake-score network F.  [the recipe's]")
+        str | None, typer.Option(help="full or lora, for the critic (the fake score network).  [the recipe's]")
     ] = None,
     device: Annotated[str | None, typer.Option(help="The torch device: cpu, cuda, cuda:1.  [cpu]")] = None,
     set_: Annotated[
@@ -97,9 +97,9 @@ def train(
                 raise UserError("--resume takes the run's own settings; leave out --method and --recipe")
             if not (out / "config.json").is_file():
                 raise UserError(f"{out} is not a run folder: it has no config.json")
-            _go_on(out, teacher, overrides)
+            _resume(out, teacher, overrides)
             return
-        from pdmd.config import make_config
+        from pdmd.config import make_config, method_reason
         from pdmd.io.files import as_json, check_new, check_place, json_output
         from pdmd.teachers.sources.names import RUNS, check_name, check_planned
 
@@ -109,6 +109,8 @@ def train(
         if not dry_run:
             check_new(out) if out else check_place("--out", RUNS, folder=True)
         config = make_config(method, teacher, recipe, overrides)
+        if reason := method_reason(method, teacher, recipe, overrides):
+            print(reason, file=sys.stderr if dry_run else sys.stdout)
         if not dry_run:
             if gpus > 1:
                 from pdmd.memory.advice import many_gpus
@@ -136,7 +138,7 @@ def _dry_run(config: Config, gpus: int) -> dict[str, Any]:
         needs = unet.figures(config)
         print(unet.dry_run(config, needs))
         return needs
-    known = {hub_id: name for name, hub_id in HUB_IDS.items()}  # of these nothing is downloaded
+    known = {hub_id: name for name, hub_id in HUB_IDS.items()}  # these are estimated without a download
     size = sizes.find_size(known.get(config.teacher, config.teacher))
     print(advice.dry_run(size, config, gpus))
     if line := advice.free_student(config):
@@ -155,7 +157,7 @@ def _check_not_under_srun() -> None:
 
 
 def _processes() -> AbstractContextManager[None]:
-    """Under torchrun: its processes joined, so that one of them reports an error for all. It loads torch."""
+    """Under torchrun, join the process group, so that one rank reports an error for all. That loads torch."""
     if "WORLD_SIZE" not in os.environ:
         return contextlib.nullcontext()
     from pdmd.distributed import processes
@@ -176,8 +178,8 @@ def _begin(config: Config, out: Path | None, recipe: Path | None) -> None:
     _train(run, task, False, find_recipe(recipe, config.teacher).name, recipe)
 
 
-def _go_on(folder: Path, teacher: str | None, overrides: Sequence[str]) -> None:
-    """Train an interrupted run to its end, or a finished run further. `teacher` is where its teacher lies now."""
+def _resume(folder: Path, teacher: str | None, overrides: Sequence[str]) -> None:
+    """Train an interrupted run to its end, or a finished run further. `teacher` is where its teacher is now."""
     from pdmd.config import resume_changes
 
     changes = ({"teacher": teacher} if teacher else {}) | resume_changes(overrides)
@@ -197,9 +199,9 @@ def _go_on(folder: Path, teacher: str | None, overrides: Sequence[str]) -> None:
         _train(run, task, True, "its own settings")
 
 
-def _load(config: Config, begun: str = "", folder: Path | None = None, checkpointed: bool = False) -> Task:
-    """The teacher and the prompts, after a look at whether the run fits this machine. `begun` is that of `Batches`, and
-    a new run has a `folder`."""
+def _load(config: Config, resumed_sha256: str = "", folder: Path | None = None, checkpointed: bool = False) -> Task:
+    """Check whether the run fits this machine, then load the teacher and the prompts. A new run passes its `folder`,
+    and a resumed run the checksum of the prompts that it began with."""
     import torch
 
     from pdmd.distributed import processes
@@ -220,14 +222,16 @@ def _load(config: Config, begun: str = "", folder: Path | None = None, checkpoin
     check_device(config.device)
     for model in filter(needs_few_steps, (config.teacher, *config.lora_files)):
         warn(f"{model} is distilled already and needs few steps; distil its base model instead")
-    if not begun and (share := share_of_start(config)) > MOST_OF_START:
+    share = 0.0 if resumed_sha256 else share_of_start(config)
+    if share > MAX_TEACHER_IN_EMA:
         warn(
             f"the run is short for ema={config.plan().ema:g}: {share:.0%} of the exported weights would be the "
             "teacher's; add --set ema=0, or train more steps"
         )
     size = read_size(config.teacher)
-    if warning := size and advice.check(size, config):
-        warn(warning)
+    memory_warning = size and advice.check(size, config)
+    if memory_warning:
+        warn(memory_warning)
     if folder and config.device == "cpu" and config.teacher != "mixture" and torch.cuda.is_available():
         print("a GPU stands idle: add --device cuda to train on it")
     if folder and size:
@@ -237,14 +241,16 @@ def _load(config: Config, begun: str = "", folder: Path | None = None, checkpoin
             print(student)
         for warning in filter(None, (advice.check_disk(size, config, folder), advice.check_download(size, config))):
             warn(warning)
-        if config.prompts and size.domain == "open" and (warning := short_warning(read_prompts(config.prompts))):
-            warn(warning)
+        if config.prompts and size.domain == "open":
+            prompt_warning = short_warning(read_prompts(config.prompts))
+            if prompt_warning:
+                warn(prompt_warning)
     worth_tuning = bool(folder and size and config.tune and advice.long_run_seconds(size, config))
-    tune = (lambda text: print(visible(text))) if processes.broadcast(worth_tuning) else None
-    if tune and size and not processes.any_rank(not advice.should_keep_attention(size, config)):
+    tuning_log = (lambda text: print(visible(text))) if processes.broadcast(worth_tuning) else None
+    if tuning_log and size and not processes.any_rank(not advice.should_keep_attention(size, config)):
         config = replace(config, keep_attention=True)
         print("there is room to keep attention's output: training with keep_attention=true")
-    task = prepare(config, warn, begun, checkpointed, tune)
+    task = prepare(config, warn, resumed_sha256, checkpointed, tuning_log)
     if size:
         task.teacher.roomy = advice.holds_all(size, config)
     return task
@@ -257,42 +263,42 @@ def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | Non
     from pdmd import train as trainer
     from pdmd.distributed import processes
     from pdmd.io.progress import add_joint_bar, log_line, progress_bars
+    from pdmd.training.reporter import Reporter
     from pdmd.training.schedule import stage_name
 
     config = task.config
     print(visible(f"training {config.method} from {config.teacher} into {run.folder}, by {settings}"))
     if config.fake == "full" and config.plan().has_fake:
-        print(f"the critic F is trained in full, at a learning rate of {config.fake_lr:g}")
-    with progress_bars(processes.rank() > 0, TextColumn("{task.fields[figures]}")) as progress:
-        bar, moved = progress.add_task("starting", total=config.generator_steps, figures=""), ""
+        print(f"the critic is fully fine-tuned, at a learning rate of {config.fake_lr:g}")
+    with progress_bars(processes.rank() > 0, TextColumn("{task.fields[metrics]}")) as progress:
+        bar, moved = progress.add_task("starting", total=config.generator_steps, metrics=""), ""
 
-        def report(step: int, total: int, stage: int, row: dict[str, float]) -> None:
+        def on_step(step: int, total: int, stage: int, row: dict[str, float]) -> None:
             nonlocal moved
             moved = f"  moved {row['moved']:.0%}" if "moved" in row else moved
-            name, loss = ("F", row["fake_loss"]) if "fake_loss" in row else ("error", row["gradient"])
-            figures = f"{name} {loss:.3f}  |g| {row['gradient_norm']:.3f}{moved}"
+            name, loss = ("critic", row["fake_loss"]) if "fake_loss" in row else ("error", row["gradient"])
+            metrics = f"{name} {loss:.3f}  |g| {row['gradient_norm']:.3f}{moved}"
             if "probe/fidelity" in row:
-                figures += f"  fidelity {row['probe/fidelity']:.2f}  distance {row['probe/distance']:.2f}"
-            progress.update(bar, completed=step, total=total, description=f"{stage_name(stage)}, step", figures=figures)
+                metrics += f"  fidelity {row['probe/fidelity']:.2f}  distance {row['probe/distance']:.2f}"
+            progress.update(bar, completed=step, total=total, description=f"{stage_name(stage)}, step", metrics=metrics)
 
         def warn(text: str) -> None:
             log_line(progress, f"warning: {text}")
 
+        report = Reporter(on_step, warn, log=partial(log_line, progress), bars=partial(add_joint_bar, progress))
         try:
-            trainer.train(
-                run, task, resume, report, warn, partial(add_joint_bar, progress), partial(log_line, progress)
-            )
+            trainer.train(run, task, resume, report)
         except (trainer.Interrupted, Stopped) as stop:
             progress.stop()
             if processes.rank() == 0:
                 where = f"interrupted at step {stop}" if isinstance(stop, trainer.Interrupted) else "interrupted"
-                print(f"{where}; go on with: pdmd train --resume --out {visible(run.folder)}", file=sys.stderr)
+                print(f"{where}; resume with: pdmd train --resume --out {visible(run.folder)}", file=sys.stderr)
             raise typer.Exit(INTERRUPTED) from None
     if processes.rank() == 0:
-        _say_what_next(run, task.teacher, recipe)
+        _print_next_steps(run, task.teacher, recipe)
 
 
-def _say_what_next(run: Run, teacher: Teacher, recipe: Path | None) -> None:
+def _print_next_steps(run: Run, teacher: Teacher, recipe: Path | None) -> None:
     """Print where the finished student is, and commands to try with it."""
     from pdmd.domains import domain_of
 

@@ -1,37 +1,60 @@
-"""Recipes: a run's settings as TOML. This folder has one for each kind of teacher; a user's file goes over it."""
+"""Recipes: a run's settings as TOML. This folder has a recipe for each kind of teacher, and a user's file overrides it.
+
+compat.py has the defaults of earlier versions.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError, first_line
 from pdmd.io.files import parse_toml, read_content, with_home
+from pdmd.recipes import compat
 from pdmd.teachers import EMBEDDED
 from pdmd.teachers.sources.names import is_unconditional, makes_only_images
 
-#: The default method for teachers of images. There it matches `phased` with one network in place of two. On clips, each
-#: method with one network lost something (reports/lora), so teachers of clips keep `phased`.
+DEFAULT_METHOD = "phased"
+#: The default method for image teachers, where it matches DEFAULT_METHOD with one network in place of two. On clips,
+#: every method with one network lost something (reports/lora).
 FOR_IMAGES = "trajectory"
-#: Earlier versions needed whole recipes: a user's file stood alone. One that still does states all of these, as far as
-#: its teacher's recipe has them.
-COMPLETE_RECIPE_KEYS = ("student", "fake", "steps", "shift", "weight", "fits", "generator_steps", "batch", "lr", "pool")
+#: These settings concern the phases or the critic of DEFAULT_METHOD, and so does a table with its name. A user who sets
+#: one of them and names no method gets DEFAULT_METHOD, also for an image teacher.
+DEFAULT_METHOD_KEYS = (
+    DEFAULT_METHOD,
+    *("phases", "boundary", "sgts", "interval", "early_steps", "phase_steps", "pool", "pool_refresh"),
+    *("warm_start", "warm_start_method", "warm_start_lr"),
+    *("fits", "image_fits", "reuse_sample", "target", "weight", "t_shift", "fake_samples"),
+    *("fake", "fake_rank", "fake_alpha", "fake_lr", "fake_lr_width", "fake_experts"),
+)
 #: Settings that name files and folders.
 PATHS = ("teacher", "teacher_lora", "start_from", "prompts", "embeddings")
-#: What a whole recipe leaves to the defaults of its time. F has several experts since recipes state `t_shift`.
-EARLIER_DEFAULTS, BEFORE_T_SHIFT = {"pool_refresh": 0}, {"fake_experts": False}
 
 
 @dataclass(frozen=True)
 class Recipe:
-    """What a run builds on: the settings `stated` in the user's file, over those of a recipe in this folder, `base`.
-    `name` says in words which they are. `for_images`: the default method is FOR_IMAGES."""
+    """The settings `stated` in the user's file, and the recipe `base` from this folder that they override. `name`
+    describes both in words. With `for_images` the default method is FOR_IMAGES."""
 
     name: str
     base: dict[str, Any]
     stated: dict[str, Any]
     for_images: bool = False
+
+    def default_method(self, overridden: Collection[str]) -> tuple[str, str]:
+        """The method of a run whose command line names none and sets the keys `overridden`. Also returns a sentence
+        with the reason if the teacher is an image teacher, whose default depends on these keys; otherwise ""."""
+        if "method" in self.stated or not self.for_images:
+            return (self.base | self.stated).get("method", DEFAULT_METHOD), ""
+        implying = [key for key in DEFAULT_METHOD_KEYS if key in overridden or key in self.stated]
+        if implying:
+            keys = ", ".join(f"[{key}]" if key == DEFAULT_METHOD else key for key in implying)
+            reason = f"the method is {DEFAULT_METHOD} because you set {keys}"
+            return DEFAULT_METHOD, f"{reason}; for the default of image teachers, add --method {FOR_IMAGES}"
+        note = f"; {compat.EARLIER_METHOD_NOTE}" if self.stated else ""
+        return FOR_IMAGES, f"the method is {FOR_IMAGES}, the default for image teachers{note}"
 
 
 def recipe_of(teacher: str) -> str:
@@ -42,8 +65,10 @@ def recipe_of(teacher: str) -> str:
 
 
 def find_recipe(recipe: Path | None, teacher: str | None) -> Recipe:
-    """The recipe that `--recipe` names, a file or one of this folder; if it is None, the teacher's. Raises UserError if
-    the file cannot be read."""
+    """The recipe that `--recipe` names: a file, or a recipe in this folder. None means the teacher's own recipe.
+
+    Raises UserError if the file cannot be read.
+    """
     shipped = {file.stem: file for file in Path(__file__).parent.glob("*.toml")}
     stated = {} if recipe is None or str(recipe) in shipped else _read(recipe, str(recipe))
     teacher = teacher or stated.get("teacher") or "sprites"
@@ -52,16 +77,16 @@ def find_recipe(recipe: Path | None, teacher: str | None) -> Recipe:
     for_images = name == "default" and makes_only_images(teacher)
     if not stated:
         return Recipe(f"the recipe {name}", base, {}, for_images)
-    if all(key in stated for key in COMPLETE_RECIPE_KEYS if key in base):
-        base = EARLIER_DEFAULTS if "t_shift" in stated else EARLIER_DEFAULTS | BEFORE_T_SHIFT
-        return Recipe(f"{recipe}, a whole recipe", base, stated)
+    if compat.is_complete(stated, base):
+        return Recipe(f"{recipe}, a complete recipe", compat.complete_recipe_defaults(stated), stated)
     return Recipe(f"{recipe} over the recipe {name}", base, stated, for_images)
 
 
 def _read(path: Path, name: str) -> dict[str, Any]:
     try:
-        read = parse_toml(read_content(path))
-        return read | {key: with_home(value) for key, value in read.items() if key in PATHS and isinstance(value, str)}
+        settings = parse_toml(read_content(path))
+        paths = {key: with_home(value) for key, value in settings.items() if key in PATHS and isinstance(value, str)}
+        return settings | paths
     except OSError as error:
         raise UserError(f"cannot read recipe {path}: {error.strerror}") from None
     except ValueError as error:

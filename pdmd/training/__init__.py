@@ -1,12 +1,19 @@
-"""What the loop in train.py works with.
+"""The parts of the training loop in train.py.
 
-task.py              the teacher and the batches of a run; writing its student
-schedule.py          which stage a step belongs to
-state.py             the networks and optimisers of a run, stage by stage
-batches.py, pool.py  where the samples of a step start
-training_prompts.py  the prompts of a run, encoded once
-probe.py, health.py  fixed samples, and what their figures say about a run
-watch.py             when to look at them, the warnings, and the best student so far
-checkpoints.py       the state on disk
-signals.py           Ctrl-C, SIGTERM and a closed terminal
+task.py                the teacher and the batches of a run, and writing its student
+reporter.py            the callbacks for progress and warnings
+schedule.py            which phase a step belongs to
+state.py               the networks, optimisers and learning rates of each phase
+ema.py                 the EMA of the student's weights
+start_from.py          initialising the student from an existing student
+batches.py, pool.py    the samples that a training step starts from
+training_prompts.py    the training prompts, encoded once
+validation.py          when to validate, the warnings, and the best student so far
+validation_set.py      the fixed prompts and noise for validation
+validation_metrics.py  the metrics of validation
+checkpoints.py         saving and loading the state
+resume.py              the settings that a resumed run may change
+signals.py             Ctrl-C, SIGTERM and a closed terminal
+tuner.py               choosing the fastest attention backend and whether to compile
+compat.py              checkpoints and run folders of earlier versions
 """

@@ -1,7 +1,7 @@
-"""Samples of the frozen experts that a later phase starts from, stored in a pool.
+"""The pool: cached samples of the frozen experts, from which a later phase starts.
 
-A pool depends only on the seed, the phase and the step, so a resumed run has the same one. It consists of blocks, each
-from a random stream of its own. Usually a block is a batch, and each step draws a new one in place of the oldest.
+A pool depends only on the seed, the phase and the step, so a resumed run has the same pool. It consists of blocks, each
+with its own random stream. By default a block is a batch, and each step replaces the oldest block.
 """
 
 from __future__ import annotations
@@ -15,33 +15,33 @@ from torch import Tensor
 from pdmd.config import Config
 from pdmd.plan import Phase
 
-#: Samples in a block that is not a batch.
+#: The size of a block if `pool_refresh` is set.
 BLOCK = 64
 
 
 @dataclass
 class Pool:
-    """The samples `x`, on the teacher's device. On the CPU, the number of each one's prompt, and the random stream of
-    each block."""
+    """The samples `x`, on the teacher's device. `rows` has the index of each sample's prompt, on the CPU, and `streams`
+    has the key of each block's random stream."""
 
     x: Tensor
     rows: Tensor
     streams: list[tuple[int, ...]]
 
     def draw(self, count: int, rng: torch.Generator) -> tuple[Tensor, Tensor]:
-        """Some samples, and the numbers of their prompts."""
+        """`count` random samples, and the indices of their prompts."""
         index = torch.randint(len(self.x), (count,), generator=rng)
         return self.x[index], self.rows[index]
 
     def replace(self, blocks: Sequence[int], x: Tensor, rows: Tensor, size: int) -> None:
         """Put new samples into these blocks, which have `size` samples each."""
-        for i, part, some in zip(blocks, x.split(size), rows.split(size), strict=True):
-            at = slice(i * size, i * size + len(part))
-            self.x[at], self.rows[at] = part, some
+        for i, block, block_rows in zip(blocks, x.split(size), rows.split(size), strict=True):
+            span = slice(i * size, i * size + len(block))
+            self.x[span], self.rows[span] = block, block_rows
 
 
 def has_pool(config: Config, phase: Phase) -> bool:
-    """Whether the samples that a phase starts from are stored: the experts before it no longer change."""
+    """Whether the phase starts from a pool. That requires the experts before it to be frozen."""
     plan = config.plan()
     before = {p.expert for p in plan.before(phase)}
     in_training = {p.expert for phases in plan.stages if phase in phases for p in phases}
@@ -49,7 +49,7 @@ def has_pool(config: Config, phase: Phase) -> bool:
 
 
 def block_sizes(config: Config) -> list[int]:
-    """How many samples each block has. All have as many, but the last one may have fewer if it is not a batch."""
+    """The number of samples in each block. If `pool_refresh` is set, the last block may be smaller than the others."""
     if config.pool_refresh is None:
         return [config.batch] * -(-config.pool // config.batch)
     return [min(BLOCK, config.pool - start) for start in range(0, config.pool, BLOCK)]

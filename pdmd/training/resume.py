@@ -1,4 +1,4 @@
-"""What may change when a run is resumed: where its files lie, how it is computed, and how long it trains."""
+"""What may change when a run is resumed: where its files are, how it is computed, and how long it trains."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ from pdmd.training.checkpoints import last_step
 
 
 def amended(run: Run, changes: Mapping[str, Any]) -> Config:
-    """The run's settings with `changes` (see `config.resume_changes`). Added updates go to the last phase.
+    """The run's settings with the `changes` from the command line. Additional updates go to the last phase.
 
-    Raises UserError if a file is missing, or if the run cannot be given this length."""
+    Raises UserError if a file is missing, or if the run cannot be given this length.
+    """
     config = run.config
     total = changes.get("generator_steps", config.generator_steps)
     if total != config.generator_steps:

@@ -1,4 +1,7 @@
-"""Which stage of training each step belongs to: the warm start, if there is one, and then the plan's stages."""
+"""Which stage of training each step belongs to: the warm start, if there is one, and then the plan's stages.
+
+A stage is one phase, or all phases of an interleaved plan. Messages call it a phase.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ def first_step(config: Config, stage: int) -> int:
 
 
 def stage_name(stage: int) -> str:
-    """What people read about a stage, such as "phase 1"."""
+    """The name of a stage in messages, such as "phase 1"."""
     return "warm start" if stage == WARM_START else f"phase {stage + 1}"
 
 

@@ -13,24 +13,24 @@ HANGUP = getattr(signal, "SIGHUP", None)  # Windows has none
 
 
 class Signals:
-    """Notes these signals while a run trains, so that the run can end its step and save its state."""
+    """Catches these signals while a run trains, so that the run can finish its step and save its state."""
 
     since = math.inf  # when the first signal came
 
     def __enter__(self) -> Signals:
         numbers = [signal.SIGINT, signal.SIGTERM]
-        if HANGUP and signal.getsignal(HANGUP) != signal.SIG_IGN:  # under nohup the run is meant to go on
+        if HANGUP and signal.getsignal(HANGUP) != signal.SIG_IGN:  # under nohup the run is meant to continue
             numbers.append(HANGUP)
-        self.before = {number: signal.signal(number, self._catch) for number in numbers}
+        self.previous_handlers = {number: signal.signal(number, self._catch) for number in numbers}
         return self
 
     def _catch(self, number: int, frame: FrameType | None) -> None:
         self.since = min(self.since, time.monotonic())
 
     def waiting(self, seconds: float = 0.0) -> bool:
-        """Whether a signal came at least this many seconds ago, in any process."""
+        """Whether any rank got a signal at least this many seconds ago."""
         return processes.any_rank(time.monotonic() - self.since >= seconds)
 
     def __exit__(self, *_: object) -> None:
-        for number, handler in self.before.items():
+        for number, handler in self.previous_handlers.items():
             signal.signal(number, handler)

@@ -1,4 +1,4 @@
-"""The setting `start_from`: a new run's experts start as an existing student, not as the teacher.
+"""The setting `start_from`: a new run's experts are initialised from an existing student, not from the teacher.
 
 The student can be a run, a student's folder, a diffusers pipeline of the teacher's architecture, or LoRA files.
 """
@@ -62,7 +62,7 @@ def _from_model(source: ModelSource, teacher: Teacher, net: nn.Module, level: fl
     elif student and student.lora:
         _from_adapter(source, teacher, net, expert, expert_at(level, teacher.bounds))
     elif isinstance(net, Adapted):
-        raise ValueError("it has whole networks, which do not fit into adapters; add --student full")
+        raise ValueError("it has fully fine-tuned networks, which do not fit into adapters; add --student full")
     else:
         part = pipeline_students.expert_names(expert + 1)[expert]
         folder = source.whole() if source.whole().exists() else fetch(source.name, [f"{part}/*"])
@@ -71,7 +71,7 @@ def _from_model(source: ModelSource, teacher: Teacher, net: nn.Module, level: fl
 
 
 def _from_adapter(source: ModelSource, teacher: PipelineTeacher, net: nn.Module, expert: int, base: int) -> None:
-    """Start from one of a LoRA student's files. `base` is the number of the teacher's transformer under `net`."""
+    """Start from one of a LoRA student's files. `base` is the index of the teacher's transformer under `net`."""
     student, folder = source.student, source.whole()
     assert student
     assert student.lora
@@ -91,7 +91,8 @@ def _read(net: nn.Module, file: Path) -> FineTune:
 
 
 def _without(change: FineTune, fine_tune: FineTune) -> FineTune:
-    """A student's own factors. Its file starts with the teacher's fine-tune, which the teacher has merged already."""
+    """A student's own LoRA factors. Its file begins with the factors of the teacher's fine-tune, which the teacher has
+    merged already."""
     factors = {}
     for path, (a, b) in change.factors.items():
         first = len(fine_tune.factors[path][0]) if path in fine_tune.factors else 0
@@ -102,7 +103,7 @@ def _without(change: FineTune, fine_tune: FineTune) -> FineTune:
 
 
 def _add(net: nn.Module, change: FineTune) -> None:
-    """Add a change to a whole network, or put it into a new adapter."""
+    """Add a change to a network's weights, or copy it into a new adapter."""
     if isinstance(net, Adapted):
         _fill(net, change)
         return
@@ -113,7 +114,7 @@ def _add(net: nn.Module, change: FineTune) -> None:
 
 
 def _fill(net: Adapted, change: FineTune) -> None:
-    """Ranks that the change does not need stay as in a new adapter, so they can still learn."""
+    """Copy a change into a new adapter. Spare ranks keep their initialisation, so that they can still learn."""
     if outside := [*change.others, *(path for path in change.factors if path not in net.paths)]:
         raise ValueError(f"it changes {outside[0]}, which adapters leave alone; add --student full")
     parts = net.parts()

@@ -1,7 +1,7 @@
 """The state of a run in training, stage by stage. checkpoints.py saves it.
 
-Three things have experts: the student has one for each phase, the teacher may have one for each range of noise levels,
-and F can have one for each of the teacher's.
+Three models can have experts: the student has an expert for each phase, the teacher may have an expert for each range
+of noise levels, and the critic can have an expert for each of the teacher's.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from pdmd.training.ema import Ema, start_ema, swap_ema
 from pdmd.training.pool import Pool
 from pdmd.training.schedule import WARM_START, first_step, stage_of
 
-#: Devices on which torch runs AdamW as one operation.
+#: Devices for which torch has a fused AdamW.
 FUSED = ("cpu", "cuda", "mps", "xpu")
-#: With `lr_decay`, the student's rate rises over this many updates.
+#: With `lr_decay`, the student's learning rate warms up over this many updates.
 WARM_UP = 3
-#: Adam's momentum in a warm start. Regression has no F that could fall behind.
+#: Adam's momentum in a warm start. Regression has no critic that could fall behind.
 WARM_START_BETA1 = 0.9
 #: A network's parameters by name.
 StateDict = dict[str, Tensor]
@@ -37,10 +37,11 @@ StateDict = dict[str, Tensor]
 class State:
     """What changes while a run trains.
 
-    `step` counts the updates of the student. `experts` are the student's networks; those of later phases are still
-    copies of the teacher. `expert` and `fake` are in training; plans without F have no `fake`. `ema` holds the
-    expert's averaged weights by name, if the plan has any. `pools` has samples that the stage starts from, by their
-    number of frames. In a warm start, `expert` holds all networks that learn in it, by their numbers.
+    `step` counts the student updates. `experts` are the student's networks; the experts of later phases are still
+    copies of the teacher. `expert` and the critic `fake` are in training, and `fake` is None in a plan without a
+    critic. `ema` is the EMA of the expert's weights, if the plan has an EMA. `pools` has the samples that the stage
+    starts from, by their number of frames. In a warm start, `expert` holds all networks that are trained, by their
+    indices.
     """
 
     step: int
@@ -56,18 +57,19 @@ class State:
         return {"expert": self.expert} | ({"fake": self.fake} if self.fake else {})
 
     @property
-    def rates(self) -> str:
-        """The learning rates in force, in words."""
-        fake = f", F {self.fake.optimizer.defaults['lr']:.3g}" if self.fake else ""
-        return f"learning rates: student {self.expert.optimizer.defaults['lr']:.3g}{fake}"
+    def learning_rates(self) -> str:
+        """The optimisers' learning rates, as a line for the log."""
+        critic = f", critic {self.fake.optimizer.defaults['lr']:.3g}" if self.fake else ""
+        return f"learning rates: student {self.expert.optimizer.defaults['lr']:.3g}{critic}"
 
     def networks(self, teacher: Teacher, level: float | None = None) -> Networks:
-        """The networks of a training step. `level` is that of `Networks`; with it F has one of its own, too."""
-        fake = self.fake
-        if fake and isinstance(fake.net, nn.ModuleDict):
+        """The networks of a training step. If the critic has several experts, the noise `level` selects the critic's
+        expert as well as the teacher's."""
+        critic = self.fake
+        if critic and isinstance(critic.net, nn.ModuleDict):
             assert level is not None
-            fake = replace(fake, net=fake.net[str(expert_at(level, teacher.bounds))])
-        return Networks(teacher, self.expert, fake, level)
+            critic = replace(critic, net=critic.net[str(expert_at(level, teacher.bounds))])
+        return Networks(teacher, self.expert, critic, level)
 
 
 def begin(teacher: Teacher, config: Config, stage: int = 0, step: int = 0, start: Sequence[StateDict] = ()) -> State:
@@ -99,29 +101,29 @@ def first_experts(teacher: Teacher, config: Config) -> list[nn.Module]:
 
 
 def begin_stage(teacher: Teacher, config: Config, experts: list[nn.Module], stage: int, step: int) -> State:
-    """The state at the start of a stage: F starts anew from the teacher, and the other stages' experts are frozen."""
+    """The state at the start of a stage. The critic is reset to the teacher, and other stages' experts are frozen."""
     if stage == WARM_START:
         return _begin_warm_start(teacher, config, experts, step)
     plan = config.plan()
     index, level = plan.stages[stage][0].expert, plan.fake_level(stage)
     for i, net in enumerate(experts):
         net.requires_grad_(i == index).zero_grad(set_to_none=True)
-    fake = first_critic(teacher, config, stage) if plan.has_fake else None
-    trained = [net for net in (experts[index], fake) if net]
+    critic = first_critic(teacher, config, stage) if plan.has_fake else None
+    trained = [net for net in (experts[index], critic) if net]
     teacher.keep_on_device(trained, [net for i, net in enumerate(experts) if i != index], level)
     ema = start_ema(experts[index]) if plan.ema else None
-    fake_width = config.lr_width if config.fake_lr_width is None else config.fake_lr_width
+    critic_width = config.lr_width if config.fake_lr_width is None else config.fake_lr_width
     return State(
         step,
         experts,
         Trainee(experts[index], _adamw(experts[index], config.lr, config.lr_width, config), config.context),
-        Trainee(fake, _adamw(fake, config.fake_lr, fake_width, config), config.context) if fake else None,
+        Trainee(critic, _adamw(critic, config.fake_lr, critic_width, config), config.context) if critic else None,
         ema,
     )
 
 
 def _begin_warm_start(teacher: Teacher, config: Config, experts: list[nn.Module], step: int) -> State:
-    """The state at the start of a warm start, which has no F and no EMA."""
+    """The state at the start of a warm start, which has no critic and no EMA."""
     regression = warm_start_plan(config.plan(), teacher.bounds)
     trained = nn.ModuleDict({str(phase.expert): experts[phase.expert] for phase in regression.phases})
     for k, net in enumerate(experts):
@@ -133,21 +135,23 @@ def _begin_warm_start(teacher: Teacher, config: Config, experts: list[nn.Module]
 
 
 def end_stage(teacher: Teacher, config: Config, state: State, stage: int) -> None:
-    """After a stage its EMA counts. After a warm start, every expert gets the weights of the network that learned its
-    steps."""
+    """Replace the expert's weights by their EMA. After a warm start, give every expert the weights of the network that
+    learned its steps."""
     swap_in_ema(state)
     if stage != WARM_START:
         return
     plan = config.plan()
     learned_by = dict(zip(plan.experts, warm_start_plan(plan, teacher.bounds).experts, strict=True))
     for expert, source in learned_by.items():
-        for own, learned in zip(state.experts[expert].parameters(), state.experts[source].parameters(), strict=True):
-            own.data.copy_(learned.data)
+        for parameter, learned in zip(
+            state.experts[expert].parameters(), state.experts[source].parameters(), strict=True
+        ):
+            parameter.data.copy_(learned.data)
 
 
 def first_critic(teacher: Teacher, config: Config, stage: int) -> nn.Module:
-    """F at the start of a stage: the teacher's network for its noise levels. Where several of the teacher's experts
-    answer there it has one for each, by the expert's number."""
+    """The critic at the start of a stage: the teacher's network for the stage's noise levels. If these levels span
+    several of the teacher's experts, it is a ModuleDict with a network for each expert's index."""
     lora, bounds = critic_lora(config, stage), teacher.bounds if config.fake_experts else ()
     levels = config.plan().fake_levels(stage, bounds)
     if len(levels) == 1:
@@ -161,7 +165,7 @@ def first_critic(teacher: Teacher, config: Config, stage: int) -> nn.Module:
 
 
 def student_lora(config: Config, expert: int) -> Lora | None:
-    """The LoRA settings of one of the student's experts; None for a whole network."""
+    """The LoRA settings of one of the student's experts; None for full fine-tuning."""
     if config.student == "full":
         return None
     seed = random_stream(config.seed, Stream.STUDENT_LORA, expert).initial_seed()
@@ -169,28 +173,24 @@ def student_lora(config: Config, expert: int) -> Lora | None:
 
 
 def critic_lora(config: Config, stage: int) -> Lora | None:
-    """The LoRA settings of F in a stage; None for a whole network."""
+    """The LoRA settings of the critic in a stage; None for full fine-tuning."""
     if config.fake == "full":
         return None
-    return Lora(
-        "fake",
-        config.fake_rank,
-        config.fake_alpha,
-        random_stream(config.seed, Stream.CRITIC_LORA, stage).initial_seed(),
-    )
+    seed = random_stream(config.seed, Stream.CRITIC_LORA, stage).initial_seed()
+    return Lora("fake", config.fake_rank, config.fake_alpha, seed)
 
 
 def learning_rate_of(net: nn.Module, lr: float, width: int) -> float:
-    """The learning rate of a network. The output of a transformer moves with the square root of its width if each of
-    its layers learns at the same rate, so adapters on transformers narrower than `width` get a higher rate."""
+    """The learning rate of a network. At a fixed learning rate, a transformer's output changes with the square root of
+    its width, so adapters on transformers narrower than `width` get a higher learning rate."""
     if not width:
         return lr
     from pdmd.teachers.runtime.lora import Adapted  # loads PEFT
 
     widths = []
-    for part in net.values() if isinstance(net, nn.ModuleDict) else [net]:
-        if isinstance(part, Adapted):
-            widths += [down.weight.shape[1] for down, _ in part.parts().values()]
+    for expert in net.values() if isinstance(net, nn.ModuleDict) else [net]:
+        if isinstance(expert, Adapted):
+            widths += [down.weight.shape[1] for down, _ in expert.parts().values()]
     return lr * math.sqrt(width / min(widths)) if widths else lr
 
 
@@ -201,9 +201,9 @@ def set_learning_rate(state: State, config: Config) -> None:
         return
     start = first_step(config, stage)
     done = state.step - start
-    share = min(1.0, (done + 1) / WARM_UP) * (1 - done / (end - start))
+    factor = min(1.0, (done + 1) / WARM_UP) * (1 - done / (end - start))
     for group in state.expert.optimizer.param_groups:
-        group["lr"] = share * state.expert.optimizer.defaults["lr"]
+        group["lr"] = factor * state.expert.optimizer.defaults["lr"]
 
 
 def _adamw(net: nn.Module, lr: float, width: int, config: Config) -> torch.optim.Optimizer:
@@ -213,6 +213,6 @@ def _adamw(net: nn.Module, lr: float, width: int, config: Config) -> torch.optim
 
 
 def swap_in_ema(state: State) -> None:
-    """Exchange the expert's weights and their averages, if there are any."""
+    """Exchange the expert's weights and their EMA, if there is an EMA."""
     if state.ema:
         swap_ema(state.ema, state.expert.net)

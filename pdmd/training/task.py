@@ -33,20 +33,20 @@ class Task:
 
 def teacher_of(config: Config, compute: Compute) -> Teacher:
     """The configuration's teacher."""
-    own = config.lora_files, config.teacher_lora_strength
+    fine_tune = config.lora_files, config.teacher_lora_strength
     return load_teacher(
-        config.teacher, config.guidance_weights, config.embeddings_folder, compute, config.negative_prompt, *own
+        config.teacher, config.guidance_weights, config.embeddings_folder, compute, config.negative_prompt, *fine_tune
     )
 
 
 def write_student(task: Task, state: State, to: Path, gap: float | None = None) -> None:
-    """Write the student into the new folder `to` with its checksums, whole or not at all; also its `gap` if given."""
+    """Write the student and its checksums atomically into the new folder `to`, with its validation `gap` if given."""
     config, teacher, experts = task.config, task.teacher, state.experts
     plan = config.plan()
     if processes.world_size() > 1:
         weights = [sharding.weights_of(net) for net in experts]
         if processes.rank() > 0:
-            processes.barrier()  # it can take longer than GPUs wait for an exchange
+            processes.barrier()  # writing can take longer than the timeout of a collective on GPUs
             return
         teacher = teacher_of(config, replace(config.compute, device="cpu"))
         experts = states.first_experts(teacher, config)

@@ -1,4 +1,4 @@
-"""The prompts that a run trains on, with their first frames, and what the teacher makes of them."""
+"""The prompts that a run trains on, with their first frames and their encoded conditions."""
 
 from __future__ import annotations
 
@@ -20,57 +20,58 @@ from pdmd.io.progress import Update, add_bar, progress_bars
 from pdmd.prompt_files.prompt_file import READINGS, Log, Row, read_rows
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher
 
-#: How many captions that are too long are named.
-SHOWN = 5
+#: A warning lists at most this many captions that are too long.
+MAX_LISTED = 5
 
 
 class EncodedPrompts:
-    """Prompts and their conditions. Where the teacher keeps embeddings on the disk, those of a batch are read when it
-    is drawn: all of them can be larger than the CPU's memory."""
+    """Prompts and their conditions. If the teacher caches embeddings on disk, they are read batch by batch, because all
+    of them together may not fit into host memory."""
 
     def __init__(self, teacher: Teacher, prompts: Prompts, progress: Update | None = None) -> None:
         self.teacher, self.prompts = teacher, prompts
         with during("encoding the prompts"):
-            kept = teacher.store(prompts.texts, prompts.images, progress)
-            self.conditions: Cond | None = None if kept else teacher.encode(prompts.texts, prompts.images)
+            cached = teacher.store(prompts.texts, prompts.images, progress)
+            self.conditions: Cond | None = None if cached else teacher.encode(prompts.texts, prompts.images)
 
     def read(self, rows: Tensor) -> Cond:
         """The conditions of these prompts, on the teacher's device."""
         if self.conditions is not None:
             return self.conditions[rows].to(self.teacher.device)
-        some = self.prompts[rows.tolist()]
+        selected = self.prompts[rows.tolist()]
         with during("encoding the prompts"):
-            cond: Cond = self.teacher.encode(some.texts, some.images)
+            cond: Cond = self.teacher.encode(selected.texts, selected.images)
         return cond.to(self.teacher.device)
 
 
 @dataclass(frozen=True)
 class LazyConditions:
-    """The conditions of some prompts, which are read once a process has picked its own rows."""
+    """The conditions of some prompts, which are read only after a rank has selected its own rows."""
 
-    bank: EncodedPrompts
+    prompts: EncodedPrompts
     rows: Tensor
 
     def __getitem__(self, index: Any) -> Cond:
-        return self.bank.read(self.rows[index])
+        return self.prompts.read(self.rows[index])
 
 
 def prompts_of(
-    config: Config, teacher: Teacher, lengths: Sequence[int], say: Log | None = None, begun: str = ""
+    config: Config, teacher: Teacher, lengths: Sequence[int], warn: Log | None = None, resumed_sha256: str = ""
 ) -> dict[int, Prompts]:
-    """A run's prompts for samples of each number of frames in `lengths`. `say` is told what is not trained on.
+    """A run's prompts for each number of frames in `lengths`. `warn` reports text that is not trained on.
 
-    `begun` is the `checksum` of the prompts that a resumed run began with. It goes on with them, though an earlier
-    version read their file in another way. Raises UserError if the file cannot be used."""
+    For a resumed run, `resumed_sha256` is the checksum of the prompts that it began with. The run continues with these
+    prompts, even if an earlier version read their file differently. Raises UserError if the file cannot be used.
+    """
     if not config.prompts:
         count, seed = config.prompt_count, config.seed
-        own = {frames: teacher.training_prompts(count, seed, frames < teacher.frames) for frames in lengths}
-        if begun and teacher.domain == "open" and checksum(own.values()) != begun:
+        built_in = {frames: teacher.training_prompts(count, seed, frames < teacher.frames) for frames in lengths}
+        if resumed_sha256 and teacher.domain == "open" and checksum(built_in.values()) != resumed_sha256:
             return dict.fromkeys(lengths, Prompts(captions.earlier(count, seed)))
-        fewest = min(map(len, own.values()))
-        if say and teacher.domain == "open" and fewest < count:
-            say(f"pdmd has only {fewest:,} different captions, not prompt_count={count}; for more, --set prompts=FILE")
-        return own
+        fewest = min(map(len, built_in.values()))
+        if warn and teacher.domain == "open" and fewest < count:
+            warn(f"pdmd has only {fewest:,} different captions, not prompt_count={count}; for more, --set prompts=FILE")
+        return built_in
     if teacher.domain == UNCONDITIONAL:
         raise UserError(f"teacher {teacher.name} takes no prompts: leave out --set prompts")
     path = Path(config.prompts)
@@ -79,19 +80,22 @@ def prompts_of(
         prompts = with_first_frames(rows, path.parent) if teacher.first_frames else Prompts(texts(rows))
         return dict.fromkeys(lengths, prompts)
 
-    for read_as in READINGS if begun else ():
-        with contextlib.suppress(UserError):  # reading it below tells why
-            if checksum((prompts := read(read_as(path))).values()) == begun:
+    for read_as in READINGS if resumed_sha256 else ():
+        with contextlib.suppress(UserError):  # reading the file below reports the error
+            prompts = read(read_as(path))
+            if checksum(prompts.values()) == resumed_sha256:
                 return prompts
-    prompts = read(rows := read_rows(path, say))
+    rows = read_rows(path, warn)
+    prompts = read(rows)
     domain_of(teacher.domain).check_prompts(texts(rows), f"prompts {path}")
-    if say and (cut := too_long(teacher, rows)):
-        say(cut)
+    truncation_warning = too_long(teacher, rows) if warn else ""
+    if warn and truncation_warning:
+        warn(truncation_warning)
     return prompts
 
 
-def encoded(teacher: Teacher, prompts: Prompts, shown: bool) -> EncodedPrompts:
-    """Prompts with their conditions. A bar is `shown` if they take long."""
+def encoded(teacher: Teacher, prompts: Prompts, show_progress: bool) -> EncodedPrompts:
+    """Encode the prompts. With `show_progress`, a bar appears if any of them are not cached."""
     with contextlib.ExitStack() as stack:
         bar: list[Update] = []
 
@@ -100,13 +104,13 @@ def encoded(teacher: Teacher, prompts: Prompts, shown: bool) -> EncodedPrompts:
                 bar.append(add_bar(stack.enter_context(progress_bars()), "encoding prompts"))
             bar[0](done, total)
 
-        return EncodedPrompts(teacher, prompts, progress if shown else None)
+        return EncodedPrompts(teacher, prompts, progress if show_progress else None)
 
 
-def checksum(banks: Iterable[Prompts]) -> str:
+def checksum(prompt_sets: Iterable[Prompts]) -> str:
     """The sha256 of prompts and their first frames."""
     digest = hashlib.sha256()
-    for prompts in banks:
+    for prompts in prompt_sets:
         for i, text in enumerate(prompts.texts):
             digest.update(f"{len(text)} {text}".encode())
             if prompts.images:
@@ -115,13 +119,15 @@ def checksum(banks: Iterable[Prompts]) -> str:
 
 
 def too_long(teacher: Teacher, rows: Sequence[Row]) -> str:
-    """A line about captions whose ends the teacher's text encoder does not read; empty if there are none."""
+    """A warning about captions that the teacher's text encoder truncates; empty if there are none."""
     long = set(teacher.too_long(texts(rows)))
     places = [where for where, row in rows if row["text"] in long]
     if not places:
         return ""
-    more = f" and {len(places) - SHOWN:,} more" * (len(places) > SHOWN)
-    return f"{'; '.join(places[:SHOWN])}{more}: longer than the text encoder reads, so the end is not trained on"
+    remainder = f" and {len(places) - MAX_LISTED:,} more" * (len(places) > MAX_LISTED)
+    return (
+        f"{'; '.join(places[:MAX_LISTED])}{remainder}: longer than the text encoder reads, so the end is not trained on"
+    )
 
 
 def texts(rows: Sequence[Row]) -> list[str]:
@@ -129,9 +135,8 @@ def texts(rows: Sequence[Row]) -> list[str]:
 
 
 def with_first_frames(rows: Sequence[Row], folder: Path) -> Prompts:
-    """The prompts and first frames of a file's rows. The `image` of each, or else its `file_name`, is an image or a
-    clip, relative to this folder. Raises UserError, with the line, if one is missing; reading it does if it cannot be
-    read."""
+    """The prompts and first frames of a file's rows. Each row's `image`, or else its `file_name`, is an image or a
+    clip, relative to `folder`. Raises UserError with the line if a row names no file. The files are read only later."""
     files = [(where, row.get("image") or row.get("file_name")) for where, row in rows]
     for where, file in files:
         if not isinstance(file, str):
@@ -141,8 +146,8 @@ def with_first_frames(rows: Sequence[Row], folder: Path) -> Prompts:
 
 @dataclass(frozen=True)
 class ImageFiles(Sequence[np.ndarray]):
-    """Images, uint8 (H, W, 3), that are read whenever they are needed: 200 of full HD would take 1.2 GB of memory.
-    `files` has each one's path, and the line that names it."""
+    """Images, uint8 (H, W, 3), that are read on demand: 200 images in full HD would take 1.2 GB of memory. `files` has
+    the line that names each image, and the image's path."""
 
     files: Sequence[tuple[str, Path]]
 

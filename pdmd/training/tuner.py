@@ -1,7 +1,7 @@
-"""Before a long run: which way to compute a transformer's blocks is the fastest on this device?
+"""Before a long run, find the fastest attention backend on this device, and whether torch.compile helps.
 
-One block runs forward and backward on inputs of the real size, with each attention backend, compiled and not. A way
-only counts if its output and its gradient agree with those of plain torch.
+One transformer block runs forward and backward on inputs of the real size, with each backend, compiled and not. A
+variant counts only if its output and its gradient agree with plain torch.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from pdmd.teachers.runtime.runner import ATTENTION, Runner
 
 #: The largest relative error against plain torch that counts as rounding, by dtype.
 TOLERANCE = {"float32": 1e-3, "bfloat16": 3e-2}
-#: Plain torch is tested best, so another way has to be this much faster to be chosen.
-LEAST_GAIN = 1.05
+#: Plain torch is tested best, so another variant has to be this much faster to be chosen.
+MIN_SPEEDUP = 1.05
 REPEATS = 3
 
 
 @dataclass(frozen=True)
 class Trial:
-    """How a way to compute did: its `seconds` for one block, or the `problem` that rules it out."""
+    """The outcome for one variant: its `seconds` for one block, or the `problem` that rules it out."""
 
     compute: Compute
     seconds: float = float("inf")
@@ -42,12 +42,13 @@ class Trial:
 
 
 def trials(teacher: Runner, cond: Cond) -> list[Trial]:
-    """Try every way that the teacher's device has, plain torch first. `cond` is the condition of one sample."""
+    """Time every variant that the teacher's device supports, plain torch first. `cond` is the condition of one
+    sample."""
     plain = teacher.compute
     block, args, kwargs = _block_and_inputs(teacher, cond)
     backends = ["torch", *ATTENTION] if teacher.device.type == "cuda" else ["torch"]
     reference, seconds = _timed(_prepared(block, plain), args, kwargs, plain)
-    done = [Trial(plain, seconds)]
+    outcomes = [Trial(plain, seconds)]
     for attention in backends:
         for compiled in False, True:
             compute = replace(plain, attention=attention, compile=compiled)  # type: ignore[arg-type]
@@ -56,26 +57,26 @@ def trials(teacher: Runner, cond: Cond) -> list[Trial]:
             try:
                 results, seconds = _timed(_prepared(block, compute), args, kwargs, compute)
             except Exception as error:  # a missing kernel or compiler may raise anything
-                done.append(Trial(compute, problem=first_line(error)))
+                outcomes.append(Trial(compute, problem=first_line(error)))
                 continue
             agrees = all(_agrees(x, exact, plain) for x, exact in zip(results, reference, strict=True))
-            done.append(Trial(compute, seconds) if agrees else Trial(compute, problem="its results differ"))
-    return done
+            outcomes.append(Trial(compute, seconds) if agrees else Trial(compute, problem="its results differ"))
+    return outcomes
 
 
-def fastest(done: list[Trial]) -> Trial:
-    """The way to use. The first trial is that of plain torch."""
-    best = min(done, key=lambda trial: trial.seconds)
-    return best if done[0].seconds >= LEAST_GAIN * best.seconds else done[0]
+def fastest(outcomes: list[Trial]) -> Trial:
+    """The variant to use. The first trial must be plain torch."""
+    best = min(outcomes, key=lambda trial: trial.seconds)
+    return best if outcomes[0].seconds >= MIN_SPEEDUP * best.seconds else outcomes[0]
 
 
-def in_words(done: list[Trial]) -> list[str]:
-    """One line for each way, and one for the choice."""
+def in_words(outcomes: list[Trial]) -> list[str]:
+    """One line for each variant, and one for the choice."""
     lines = []
-    for trial in done[1:]:
-        outcome = f"not used: {trial.problem}" if trial.problem else f"{done[0].seconds / trial.seconds:.2f} times"
+    for trial in outcomes[1:]:
+        outcome = f"not used: {trial.problem}" if trial.problem else f"{outcomes[0].seconds / trial.seconds:.2f} times"
         lines.append(f"speed of a block with {trial.name}: {outcome}")
-    return [*lines, f"training with {fastest(done).name}"]
+    return [*lines, f"training with {fastest(outcomes).name}"]
 
 
 class _ReachedError(Exception):
@@ -101,7 +102,7 @@ def _block_and_inputs(teacher: Runner, cond: Cond) -> tuple[nn.Module, Any, Any]
 
 
 def _prepared(block: nn.Module, compute: Compute) -> nn.Module:
-    """A copy of the block that computes in this way. Raises an error of diffusers if the backend is not installed."""
+    """A copy of the block with these settings. diffusers raises an error if the backend is not installed."""
     block = copy.deepcopy(block).to(compute.device)
     if backend := ATTENTION.get(compute.attention):
         from diffusers.models import attention_dispatch

@@ -1,6 +1,7 @@
-"""Health checks during training, because the losses of distribution matching say little about the student.
+"""The metrics of validation, which is needed because the losses of distribution matching say little about the student.
 
-probe.py makes the samples that these figures describe.
+validation_set.py generates the samples. metrics.jsonl has the student's metrics under `probe/`, and the teacher's under
+`teacher/`.
 """
 
 from __future__ import annotations
@@ -20,26 +21,32 @@ from pdmd.step import fake_errors, fresh_samples
 from pdmd.trainees import Networks, nothing
 
 #: Below this share of the teacher's diversity the run prints a warning.
-LEAST_DIVERSITY = 0.5
-#: It warns of over-saturation above this many times the teacher's colour or contrast. Sound students of `sprites` reach
-#: 1.44 times, because they choose other scenes (the pictures in reports/paper).
-MOST_SATURATED = 1.5
-#: One of the 255 steps between black and white. It keeps ratios finite for grey and even frames.
-LEVEL = 1 / 255
-#: The run also warns if F's loss, averaged over RECENT steps, grows to GROWN times its lowest such average.
-RECENT, GROWN = 8, 20.0
-#: The run warns if `following` falls below this share of the teacher's own, provided that the teacher's own is clear.
-LEAST_FOLLOWING, CLEAR_FOLLOWING = 0.5, 0.3
-#: The figures that every health check has.
-ALWAYS = ("distance", "motion", "colour", "contrast")
+MIN_DIVERSITY = 0.5
+#: The run warns of over-saturation above this many times the teacher's colour or contrast. Good students of `sprites`
+#: reach 1.44 times, because they choose other scenes (the pictures in reports/paper).
+MAX_SATURATION = 1.5
+#: One of the 255 steps between black and white. It keeps ratios finite for grey and uniform frames.
+GREY_LEVEL = 1 / 255
+#: The run warns if the critic's mean loss over LOSS_WINDOW steps grows to MAX_LOSS_GROWTH times its lowest value.
+LOSS_WINDOW, MAX_LOSS_GROWTH = 8, 20.0
+#: The run warns if `following` falls below MIN_FOLLOWING times the teacher's, provided that the teacher's reaches
+#: CLEAR_FOLLOWING.
+MIN_FOLLOWING, CLEAR_FOLLOWING = 0.5, 0.3
+#: The metrics that every validation has.
+REQUIRED_METRICS = ("distance", "motion", "colour", "contrast")
 
 
 @dataclass(frozen=True)
 class ValidationMetrics:
-    """`distance`: the mean RMS distance between the latents of one prompt, in standard deviations. `motion`: the RMS
-    difference of consecutive latent frames; 0 for images. `colour` and `contrast`: see `colour_and_contrast`.
-    `fidelity`: the share of attributes in the prompts that the samples show; None outside the embedded world.
-    `following`: see `Probe.following`."""
+    """The metrics of a model's samples on the validation set.
+
+    distance   diversity: the mean RMS distance between the latents of one prompt, in standard deviations
+    motion     the RMS difference of consecutive latent frames; 0 for images
+    colour     the mean difference between a pixel's largest and smallest channel, from 0 to 1
+    contrast   the mean standard deviation of a frame's grey values, from 0 to 1
+    fidelity   the share of the prompts' attributes that the samples show; None outside the built-in world
+    following  how well the samples follow their prompts by the teacher's judgement; 0 if they ignore them
+    """
 
     distance: float
     motion: float
@@ -49,81 +56,89 @@ class ValidationMetrics:
     following: float | None = None
 
     def flat(self, prefix: str) -> dict[str, float]:
-        """The figures as a run logs them, by names such as "teacher/motion"."""
+        """The metrics as a run logs them, with names such as "teacher/motion"."""
         return {f"{prefix}/{k}": v for k, v in asdict(self).items() if v is not None}
 
     @staticmethod
     def read(row: Mapping[str, float], prefix: str) -> ValidationMetrics | None:
-        """Figures from a row of the log; None if it lacks some."""
+        """The metrics in a row of the log; None if a required metric is missing."""
         try:
-            distance, motion, colour, contrast = (row[f"{prefix}/{name}"] for name in ALWAYS)
+            distance, motion, colour, contrast = (row[f"{prefix}/{name}"] for name in REQUIRED_METRICS)
         except KeyError:
             return None
         optional = row.get(f"{prefix}/fidelity"), row.get(f"{prefix}/following")
         return ValidationMetrics(distance, motion, colour, contrast, *optional)
 
     def times(self, reference: ValidationMetrics) -> dict[str, float]:
-        """How many times the reference's figures these are, by name. `following` can be negative and is left out."""
-        mine, other = asdict(replace(self, following=None)), asdict(reference)
-        return {name: (x + LEVEL) / (other[name] + LEVEL) for name, x in mine.items() if x is not None}
+        """The ratio of each metric to the reference's, by name. `following` can be negative and is left out."""
+        values, reference_values = asdict(replace(self, following=None)), asdict(reference)
+        return {
+            name: (x + GREY_LEVEL) / (reference_values[name] + GREY_LEVEL)
+            for name, x in values.items()
+            if x is not None
+        }
 
     def following_share(self, reference: ValidationMetrics) -> float:
-        """`following` as a share of the reference's; 1 if it is not known, or if the reference's is not clear."""
+        """`following` as a share of the reference's; 1 if either is unknown, or if the reference's is too low to judge
+        by."""
         if self.following is None or reference.following is None or reference.following < CLEAR_FOLLOWING:
             return 1.0
         return self.following / reference.following
 
     def ignores_prompts(self, reference: ValidationMetrics) -> bool:
         """Whether these samples follow their prompts far less than the reference's do."""
-        return self.following_share(reference) < LEAST_FOLLOWING
+        return self.following_share(reference) < MIN_FOLLOWING
 
     def saturation(self, reference: ValidationMetrics) -> float:
-        """How many times the reference's colour or contrast these have, whichever is more."""
+        """The ratio to the reference's colour or to its contrast, whichever is larger."""
         times = self.times(reference)
         return max(times["colour"], times["contrast"])
 
     def gap(self, reference: ValidationMetrics) -> float:
-        """How far these figures are from the reference's: |log| of the ratio that is farthest from 1. `following`
-        counts only if it falls short."""
+        """How far these metrics are from the reference's: |log| of the ratio that is farthest from 1. `following`
+        counts only if it is lower than the reference's."""
         gaps = [abs(math.log(ratio)) for ratio in self.times(reference).values()]
-        return max(*gaps, -math.log(max(self.following_share(reference), LEVEL)))
+        return max(*gaps, -math.log(max(self.following_share(reference), GREY_LEVEL)))
 
 
 def colour_and_contrast(pixels: np.ndarray) -> tuple[float, float]:
-    """Of uint8 pixels (n, frames, H, W, 3), both from 0 to 1: the mean difference between the largest and the smallest
-    channel of a pixel, and the mean standard deviation of the grey values in a frame. One frame at a time: all clips
-    as floating-point numbers would fill the memory."""
+    """The colour and the contrast of uint8 pixels (n, frames, H, W, 3), both from 0 to 1.
+
+    Colour is the mean difference between a pixel's largest and smallest channel. Contrast is the mean standard
+    deviation of a frame's grey values. Frames are converted one at a time, because all clips in floating point would
+    fill the memory.
+    """
     frames = pixels.reshape(-1, *pixels.shape[-3:])
     colour = np.mean([np.ptp(frame, axis=-1).mean() for frame in frames])
     return float(colour / 255), float(np.mean([frame.mean(-1).std() for frame in frames]) / 255)
 
 
 class CriticMonitor:
-    """Notices that F diverges before its loss becomes infinite, and reports it once. Each stage needs a new one."""
+    """Detects that the critic diverges before its loss becomes infinite, and reports it once per stage."""
 
     def __init__(self) -> None:
-        self.losses, self.lowest = deque[float](maxlen=RECENT), math.inf
-        self.growth = 1.0  # of the loss over its least
+        self.losses, self.lowest = deque[float](maxlen=LOSS_WINDOW), math.inf
+        self.growth = 1.0  # the ratio of the recent loss to the lowest
 
     def diverges(self, loss: float) -> bool:
         """Whether to warn after a step with this loss."""
         self.losses.append(loss)
-        if len(self.losses) < RECENT or self.growth > GROWN:
+        if len(self.losses) < LOSS_WINDOW or self.growth > MAX_LOSS_GROWTH:
             return False
-        mean = sum(self.losses) / RECENT
+        mean = sum(self.losses) / LOSS_WINDOW
         self.lowest = min(self.lowest, mean)
         self.growth = mean / self.lowest if self.lowest > 0 else 1.0
-        return self.growth > GROWN
+        return self.growth > MAX_LOSS_GROWTH
 
 
 @torch.no_grad()
 def critic_lag(
     nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: Callable[[], None] = nothing
 ) -> float:
-    """`fake_gap` on fresh samples of the student: how far F lags behind it."""
+    """How far the critic lags behind the student: its mean `fake_gap` on fresh samples, over all ranks."""
     gaps = []
     for group, samples in fresh_samples(nets, plan, phase, batch, parts, before_part):
         with nets.teacher_on_device():
-            for part, share, sample in zip(group.parts, group.shares, samples, strict=True):
-                gaps.append(share * fake_errors(nets, plan, phase, part, sample)[1])
+            for micro_batch, share, sample in zip(group.micro_batches, group.shares, samples, strict=True):
+                gaps.append(share * fake_errors(nets, plan, phase, micro_batch, sample)[1])
     return float(processes.mean(torch.stack(gaps).sum()))

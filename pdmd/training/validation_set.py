@@ -1,8 +1,8 @@
-"""The probe: fixed prompts and noise, on which a run looks at its student again and again.
+"""The validation set: fixed prompts and noise, on which a run evaluates its student at intervals.
 
-The probe is 4 prompts x 4 seeds. The student runs the phases that are trained so far, and the guided teacher finishes
-the samples. The teacher's own figures on the same prompts and seeds are the reference. In the last phase the student's
-samples are cheap, so it is also asked for 32 other prompts, to see whether it follows them.
+It has 4 prompts x 4 seeds. The student runs the phases that are trained so far, and the guided teacher finishes the
+samples. The teacher's metrics on the same prompts and seeds are the reference. In the last phase the student's samples
+are cheap, so it also samples 32 other prompts, to see whether it follows them.
 """
 
 from __future__ import annotations
@@ -29,25 +29,25 @@ from pdmd.training.state import State
 from pdmd.training.validation_metrics import ValidationMetrics, colour_and_contrast
 
 PROMPTS, SEEDS = 4, 4
-#: Further prompts with one sample each, of which the teacher makes none.
-MORE_PROMPTS = 32
+#: Further prompts with one sample each, which only the student generates.
+EXTRA_PROMPTS = 32
 #: Frames of each clip in a preview.
-SHOWN = 5
-#: So many numbers of latents are decoded at a time: one clip of 81 frames of 480 x 832.
-DECODED = 2**21
+PREVIEW_FRAMES = 5
+#: This many elements of latents are decoded at a time: one clip of 81 frames of 480 x 832.
+DECODE_ELEMENTS = 2**21
 #: About how many steps the guided teacher takes to finish a sample.
 FINISH_STEPS = 10
-#: After this many updates of a stage the run warns if the student would make less than LEAST_WAY at this speed. Its
-#: samples would then hardly differ from what the teacher makes in as few steps without guidance.
-FIRST_LOOK, LEAST_WAY = 10, 0.1
-#: The noise level at which the teacher is asked whether a sample shows its prompt.
-FOLLOWING_AT = 0.6
-#: Guidance that changes less than this (a norm) asks for nothing: its weight is 1.
-LEAST_CHANGE = 1e-3
+#: After FIRST_CHECK updates of a stage, the run warns if the student would end below MIN_PROGRESS at its current speed.
+#: Its samples would then hardly differ from the unguided teacher's with as few steps.
+FIRST_CHECK, MIN_PROGRESS = 10, 0.1
+#: The noise level at which the teacher judges whether a sample shows its prompt.
+FOLLOWING_T = 0.6
+#: If guidance changes the velocity by less than this norm, guidance counts as turned off.
+MIN_GUIDANCE_NORM = 1e-3
 
 
 class ValidationSet:
-    """Fixed prompts and noise; `reference` has the teacher's figures, which are measured unless they are known."""
+    """Fixed prompts and noise. `reference` has the teacher's metrics, which are measured unless they are passed in."""
 
     def __init__(
         self,
@@ -57,32 +57,33 @@ class ValidationSet:
         reference: ValidationMetrics | None = None,
         bars: Bars = no_bars,
     ) -> None:
-        """`bars` shows how far the teacher's own samples are: for a large model they take hours."""
+        """`bars` shows the progress of the teacher's samples, which take hours for a large model."""
         self.teacher, self.split = teacher, split
-        #: The samples of each prompt. Without prompts, all samples form one group.
+        #: The number of samples per prompt. Without prompts, all samples form one group.
         self.seeds = PROMPTS * SEEDS if teacher.domain == UNCONDITIONAL else SEEDS
         # Prompts of medium length state some factors and leave others open.
         texts = prompts.texts
         middle = sorted(len(text.split()) for text in texts)[len(texts) // 2]
         by_length = sorted(dict.fromkeys(texts), key=lambda text: (abs(len(text.split()) - middle), text))
-        self.prompts = prompts[[texts.index(text) for text in by_length[:PROMPTS] for _ in range(self.seeds)]]
+        rows = [texts.index(text) for text in by_length[:PROMPTS] for _ in range(self.seeds)]
+        self.prompts = prompts[rows]
         self.z = noise(teacher, [i % self.seeds for i in range(len(self.prompts))], teacher.frames)
         self.cond = teacher.encode(self.prompts.texts, self.prompts.images).to(teacher.device)
         others = by_length[PROMPTS:]
-        #: Prompts of all lengths that the probe's samples do not show.
-        self.more_texts = others[:: max(1, len(others) // MORE_PROMPTS)][:MORE_PROMPTS]
+        #: Prompts of all lengths that are not among the validation prompts.
+        self.extra_texts = others[:: max(1, len(others) // EXTRA_PROMPTS)][:EXTRA_PROMPTS]
         self.reference = reference or self._teacher_figures(bars)
 
     def _teacher_figures(self, bars: Bars) -> ValidationMetrics:
         return self.measure(self._guided(self.z, self.teacher.grid(self.teacher.steps), bars))
 
     def _guided(self, x: Tensor, grid: tuple[float, ...], bars: Bars = no_bars) -> Tensor:
-        """The samples (n, ...) that the guided teacher makes of x. All go through one of its networks before the next,
-        which may have to come from the CPU."""
-        own = groupby(pairwise(grid), key=lambda step: expert_at(step[0], self.teacher.bounds))
-        parts = [list(steps) for _, steps in own]
-        updates = bars("the teacher's own samples", [len(steps) for steps in parts])
-        for steps, update in zip(parts, updates, strict=True):
+        """The samples (n, ...) that the guided teacher generates from x. All samples pass through one of its experts
+        before the next, which may be offloaded."""
+        by_expert = groupby(pairwise(grid), key=lambda step: expert_at(step[0], self.teacher.bounds))
+        expert_steps = [list(steps) for _, steps in by_expert]
+        updates = bars("the teacher's own samples", [len(steps) for steps in expert_steps])
+        for steps, update in zip(expert_steps, updates, strict=True):
             levels = steps[0][0], *(s for _, s in steps)
             flow = partial(guided_flow, self.teacher, grid=levels, progress=lambda *_: self.split.before_part())
             with self.teacher.hold_at(steps[0][0]):
@@ -91,18 +92,18 @@ class ValidationSet:
 
     @torch.no_grad()
     def sample(self, plan: Plan, state: State, stage: int) -> Tensor:
-        """The student's latents for the probe (n, ...)."""
-        done = plan.phases if plan.interleaved else plan.phases[: stage + 1]
-        x = self.run(done, state)
-        if done[-1].end > 0:
-            left = [t for t in self.teacher.grid(4 * FINISH_STEPS) if t < done[-1].end]
-            grid = (done[-1].end, *left[:: max(1, len(left) // FINISH_STEPS)], 0.0)
+        """The student's latents (n, ...), finished by the teacher if later phases are not trained yet."""
+        trained = plan.phases if plan.interleaved else plan.phases[: stage + 1]
+        x = self.run(trained, state)
+        if trained[-1].end > 0:
+            remaining = [t for t in self.teacher.grid(4 * FINISH_STEPS) if t < trained[-1].end]
+            grid = (trained[-1].end, *remaining[:: max(1, len(remaining) // FINISH_STEPS)], 0.0)
             x = self._guided(x, tuple(dict.fromkeys(grid)))
         return x
 
     @torch.no_grad()
     def run(self, phases: Sequence[Phase], state: State) -> Tensor:
-        """The probe's noise after these phases of the student (n, ...)."""
+        """The validation noise after these phases of the student (n, ...)."""
         return self._run(phases, state, self.z, self.cond)
 
     def _run(self, phases: Sequence[Phase], state: State, x: Tensor, cond: Cond) -> Tensor:
@@ -112,15 +113,15 @@ class ValidationSet:
         return x
 
     def measure(self, x: Tensor, show: Callable[[np.ndarray], object] | None = None) -> ValidationMetrics:
-        """Figures from the probe's latents (n, ...). `show` gets up to SHOWN frames of each clip.
+        """The metrics of the validation latents x (n, ...). `show` gets up to PREVIEW_FRAMES frames of each clip.
 
-        Only the first process decodes. All go on with its figures: the last digits of two GPUs may differ.
+        Only rank 0 decodes. It broadcasts its metrics, because the last digits may differ between GPUs.
         """
         following = self.following(x)
         if processes.rank() == 0:
             return processes.broadcast(replace(self._measure(x, show), following=following))
-        for _ in self._parts(x):
-            pass  # only asks, with the first process, whether to stop
+        for _ in self._decode_batches(x):
+            pass  # only joins rank 0 in checking for signals
         return processes.broadcast(None)
 
     @property
@@ -129,88 +130,91 @@ class ValidationSet:
         return bool(self.teacher.experts) and not self.teacher.first_frames and len(self.z) > self.seeds
 
     def following(self, x: Tensor) -> float | None:
-        """How well the probe's latents x (n, ...) follow their prompts, judged by the teacher itself.
+        """How well the validation latents x (n, ...) follow their prompts, judged by the teacher itself.
 
-        The teacher denoises each sample twice, told its own prompt and told another one. This is how much smaller its
-        squared error is with the right prompt, relative to the squared difference of both answers: 1 for samples of
-        the teacher without guidance, more with guidance, and 0 for samples that ignore their prompts.
+        The teacher denoises each sample twice, with the right prompt and with a wrong prompt. The result is how much
+        smaller its squared error is with the right prompt, relative to the squared difference of the two predictions.
+        It is 1 for the teacher's samples without guidance, more with guidance, and 0 for samples that ignore their
+        prompts.
         """
         if not self.can_judge_prompts:
             return None
         gain, difference = self._prompt_gain(x, self.cond, self.seeds)
-        return gain / max(difference, LEAST_CHANGE**2)
+        return gain / max(difference, MIN_GUIDANCE_NORM**2)
 
     @torch.no_grad()
     def wide_following(self, x: Tensor, plan: Plan, state: State) -> float | None:
-        """`following` of a finished student, over its latents x for the probe and its samples of `more_texts`."""
-        if not self.can_judge_prompts or len(self.more_texts) < 2:
+        """How well a finished student follows its prompts, over its validation latents x and its samples of
+        `extra_texts`."""
+        if not self.can_judge_prompts or len(self.extra_texts) < 2:
             return self.following(x)
         gain, difference = self._prompt_gain(x, self.cond, self.seeds)
-        for seeds in torch.arange(len(self.more_texts)).tensor_split(-(-len(self.more_texts) // len(x))):
-            cond = self.teacher.encode([self.more_texts[i] for i in seeds]).to(self.teacher.device)
+        for seeds in torch.arange(len(self.extra_texts)).tensor_split(-(-len(self.extra_texts) // len(x))):
+            cond = self.teacher.encode([self.extra_texts[i] for i in seeds]).to(self.teacher.device)
             z = noise(self.teacher, (SEEDS + 1 + seeds).tolist(), self.teacher.frames)
-            more_gain, more_difference = self._prompt_gain(self._run(plan.phases, state, z, cond), cond, 1)
-            gain, difference = gain + more_gain, difference + more_difference
-        return gain / max(difference, LEAST_CHANGE**2)
+            extra_gain, extra_difference = self._prompt_gain(self._run(plan.phases, state, z, cond), cond, 1)
+            gain, difference = gain + extra_gain, difference + extra_difference
+        return gain / max(difference, MIN_GUIDANCE_NORM**2)
 
     @torch.no_grad()
     def _prompt_gain(self, x: Tensor, cond: Cond, per_prompt: int) -> tuple[float, float]:
         """The numerator and the denominator of `following`, for latents with `per_prompt` samples of each prompt."""
         teacher = self.teacher
-        net = teacher.experts[expert_at(FOLLOWING_AT, teacher.bounds)]
-        eps = torch.randn(x.shape, generator=torch.Generator().manual_seed(SEEDS)).to(x.device)  # not a probe's seed
-        x_t = renoise(x, eps, 0.0, FOLLOWING_AT)
+        net = teacher.experts[expert_at(FOLLOWING_T, teacher.bounds)]
+        eps = torch.randn(x.shape, generator=torch.Generator().manual_seed(SEEDS)).to(x.device)  # no validation seed
+        x_t = renoise(x, eps, 0.0, FOLLOWING_T)
 
         def velocity(rows: Tensor, cond: Cond) -> Tensor:
-            return teacher.velocity(net, rows, rows.new_full((len(rows),), FOLLOWING_AT), cond)
+            return teacher.velocity(net, rows, rows.new_full((len(rows),), FOLLOWING_T), cond)
 
         with teacher.hold(net):
-            told_own = self.split.sample(velocity, x_t, cond)
-            told_other = self.split.sample(velocity, x_t, cond[torch.arange(len(x)).roll(per_prompt)])
-        gain = (told_other - (eps - x)).pow(2).sum() - (told_own - (eps - x)).pow(2).sum()
-        return float(gain), float((told_own - told_other).pow(2).sum())
+            v_right = self.split.sample(velocity, x_t, cond)
+            v_wrong = self.split.sample(velocity, x_t, cond[torch.arange(len(x)).roll(per_prompt)])
+        gain = (v_wrong - (eps - x)).pow(2).sum() - (v_right - (eps - x)).pow(2).sum()
+        return float(gain), float((v_right - v_wrong).pow(2).sum())
 
     def _measure(self, x: Tensor, show: Callable[[np.ndarray], object] | None) -> ValidationMetrics:
-        looks, shares, shown = [], [], []
+        colours_and_contrasts, fidelities, previews = [], [], []
         reader = domain_of(self.teacher.domain).reader
         for text, clip in zip(self.prompts.texts, self._decoded(x), strict=True):
-            looks.append(colour_and_contrast(clip[None]))
+            colours_and_contrasts.append(colour_and_contrast(clip[None]))
             if reader:
-                shares.append(reader.fidelity(reader.stated(text), reader.read(clip)))
-            shown.append(clip[np.linspace(0, len(clip) - 1, min(SHOWN, len(clip))).round().astype(int)])
+                fidelities.append(reader.fidelity(reader.stated(text), reader.read(clip)))
+            previews.append(clip[np.linspace(0, len(clip) - 1, min(PREVIEW_FRAMES, len(clip))).round().astype(int)])
         if show:
-            rows = PROMPTS if self.teacher.domain == UNCONDITIONAL else len(shown)
-            show(np.stack(shown).reshape(rows, -1, *shown[0].shape[1:]))
+            rows = PROMPTS if self.teacher.domain == UNCONDITIONAL else len(previews)
+            show(np.stack(previews).reshape(rows, -1, *previews[0].shape[1:]))
         groups = x.flatten(1).view(-1, self.seeds, x[0].numel())
         pairs = torch.stack([torch.pdist(g) for g in groups]) / x[0].numel() ** 0.5
         motion = float(x.diff(dim=2).pow(2).mean().sqrt()) if x.ndim == 5 and x.shape[2] > 1 else 0.0
-        colour, contrast = map(float, np.mean(looks, axis=0))
-        fidelity = float(np.nanmean(shares)) if shares else None
+        colour, contrast = map(float, np.mean(colours_and_contrasts, axis=0))
+        fidelity = float(np.nanmean(fidelities)) if fidelities else None
         return ValidationMetrics(float(pairs.mean()), motion, colour, contrast, fidelity)
 
     def _decoded(self, x: Tensor) -> Iterator[np.ndarray]:
         """The clips of latents, one at a time where they are large."""
-        for part in self._parts(x):
-            yield from self.teacher.decode(part)
+        for chunk in self._decode_batches(x):
+            yield from self.teacher.decode(chunk)
 
-    def _parts(self, x: Tensor) -> Iterator[Tensor]:
-        for part in x.split(max(1, DECODED // x[0].numel())):
+    def _decode_batches(self, x: Tensor) -> Iterator[Tensor]:
+        for chunk in x.split(max(1, DECODE_ELEMENTS // x[0].numel())):
             self.split.before_part()
-            yield part
+            yield chunk
 
 
 class GuidanceProgress:
-    """How far the student of a stage has come. At the stage's first noise level its velocity starts as that of the
-    teacher without guidance. What guidance changes there is the least that the student has to learn."""
+    """How far the student of a stage has moved. At the stage's first noise level, the student begins with the velocity
+    of the unguided teacher. The change that guidance makes to this velocity is the least that the student has to
+    learn."""
 
     @torch.no_grad()
-    def __init__(self, probe: ValidationSet, plan: Plan, state: State, stage: int) -> None:
-        self.teacher, self.split, self.cond = probe.teacher, probe.split, probe.cond
+    def __init__(self, validation_set: ValidationSet, plan: Plan, state: State, stage: int) -> None:
+        self.teacher, self.split, self.cond = validation_set.teacher, validation_set.split, validation_set.cond
         phase, self.net = plan.stages[stage][0], state.expert.net
-        self.t, self.x = phase.start, probe.run(plan.before(phase), state)
-        first = self.teacher.experts[expert_at(plan.level(phase.expert), self.teacher.bounds)]
-        self.own = self._velocity(partial(self.teacher.velocity, first))
-        self.change = float((self._velocity(self.teacher.guided) - self.own).norm())
+        self.t, self.x = phase.start, validation_set.run(plan.before(phase), state)
+        initial_net = self.teacher.experts[expert_at(plan.level(phase.expert), self.teacher.bounds)]
+        self.unguided = self._velocity(partial(self.teacher.velocity, initial_net))
+        self.guidance_norm = float((self._velocity(self.teacher.guided) - self.unguided).norm())
 
     def _velocity(self, velocity: Callable[[Tensor, Tensor, Cond], Tensor]) -> Tensor:
         def flow(x: Tensor, cond: Cond) -> Tensor:
@@ -220,16 +224,16 @@ class GuidanceProgress:
 
     @torch.no_grad()
     def measure(self) -> float:
-        """The length of the way that the student's velocity has made, in parts of what guidance changes."""
+        """The distance that the student's velocity has moved, as a fraction of the change that guidance makes."""
         now = self._velocity(partial(self.teacher.velocity, self.net))
-        return processes.broadcast(float((now - self.own).norm()) / max(self.change, LEAST_CHANGE))
+        return processes.broadcast(float((now - self.unguided).norm()) / max(self.guidance_norm, MIN_GUIDANCE_NORM))
 
-    def warning(self, moved: float, left: int) -> str:
-        """What to say after FIRST_LOOK updates if the student will not arrive in those that are left; else empty."""
-        at_end = moved * (FIRST_LOOK + left) / FIRST_LOOK
-        if at_end >= LEAST_WAY or self.change < LEAST_CHANGE:
+    def warning(self, moved: float, remaining: int) -> str:
+        """The warning after FIRST_CHECK updates, if the student is too slow for the `remaining` updates; else empty."""
+        at_end = moved * (FIRST_CHECK + remaining) / FIRST_CHECK
+        if at_end >= MIN_PROGRESS or self.guidance_norm < MIN_GUIDANCE_NORM:
             return ""
         return (
-            f"the student has made {moved:.2%} of the way that guidance alone asks for; at this speed it will make "
-            f"{at_end:.0%} and hardly learn; raise lr, or train longer"
+            f"the student has moved {moved:.2%} of the distance that guidance alone requires; at this speed it will "
+            f"reach {at_end:.0%} and hardly learn; raise lr, or train longer"
         )

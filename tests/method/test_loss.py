@@ -1,4 +1,4 @@
-"""F's regression and the generator's gradient, against closed forms on a Gaussian mixture."""
+"""The critic's regression and the student's gradient, against closed forms on a Gaussian mixture."""
 
 from typing import get_args
 
@@ -37,7 +37,7 @@ SAMPLE = Rollout(X_S, normal(6, 2, 3, seed=9))
 
 
 @pytest.mark.parametrize("weight", ["paper", "normalised"])
-def test_gradient_vanishes_when_f_equals_t(weight):
+def test_gradient_vanishes_when_the_critic_equals_t(weight):
     plan = with_options(phased(), weight=weight)
     assert student_gradient(plan, TO_S, SAMPLE, X_T, TIMES, T, T.clone()).abs().max() == 0
     assert student_gradient(plan, TO_S, SAMPLE, X_T, TIMES, T, F).abs().min() > 0
@@ -177,7 +177,7 @@ def test_tdm_is_the_published_method():
     torch.testing.assert_close(got, expected, rtol=1e-3, atol=1e-6)
 
 
-def test_the_gap_of_f_is_its_loss_for_clean_samples_and_says_something_for_noisy_ones():
+def test_the_gap_of_the_critic_is_its_loss_for_clean_samples_and_says_something_for_noisy_ones():
     plan, clean = dmd(), Rollout(X_S, X_S)
     eps = normal(6, 2, 3, seed=11)
     x_t = flow.renoise(X_S, eps, 0.0, TIMES)

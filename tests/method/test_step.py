@@ -29,7 +29,7 @@ def trainee(net: nn.Module, lr: float) -> Trainee:
 
 
 def distil(plan: Plan, steps: int, seed: int = 0) -> list[nn.Module]:
-    """Experts after `steps` generator steps shared evenly by the stages: the loop at its barest."""
+    """Experts after `steps` student updates shared evenly by the stages: the loop at its barest."""
     g = rng(seed)
     experts = [TEACHER.network() for _ in range(max(plan.experts) + 1)]
     for stage in plan.stages:
@@ -118,7 +118,7 @@ def test_each_update_reaches_its_own_network_alone(method):
 
 
 @pytest.mark.parametrize("weight", ["paper", "normalised"])
-def test_a_generator_whose_f_is_the_teacher_stands_still(weight):
+def test_a_student_whose_critic_is_the_teacher_stands_still(weight):
     plan = with_options(phased(), weight=weight)
     expert = trainee(MLP(2, rng(), width=16), 1e-3)
     x = draw_noise(torch.empty(BATCH, 2), rng(2))
@@ -143,7 +143,7 @@ def test_steps_of_stepwise_lead_more_directly_to_the_sample_than_without_their_p
     assert with_pull < 0.8 * detour()
 
 
-def test_f_learns_from_stopped_or_finished_rollouts():
+def test_the_critic_learns_from_stopped_or_finished_rollouts():
     phase = sgts().phases[0]
     nets = Networks(TEACHER, Trainee(MLP(2, rng(), width=16), None), Trainee(TEACHER.network(), None))
     drawn = draw(sgts(), phase, draw_noise(torch.empty(BATCH, 2), rng(2)), COND, rng(7))
@@ -241,7 +241,7 @@ def test_mixture_refuses_what_makes_no_mixture():
         Mixture(means=((0.0,),), weights=(0.0,))
 
 
-def test_without_f_each_step_learns_the_mean_velocity_along_it(monkeypatch):
+def test_without_a_critic_each_step_learns_the_mean_velocity_along_it(monkeypatch):
     """A teacher whose velocity is t everywhere: from t down to s its mean is (t + s) / 2."""
     monkeypatch.setattr(Mixture, "guided", lambda _, x, t, cond: t[:, None].expand_as(x))
     plan = trajectory(steps=2, shift=1.0, points=3)
@@ -289,8 +289,8 @@ def test_unit_gradients_make_small_and_large_errors_count_equally():
     ("method", "fake_samples", "saved"),
     [("stepwise", "finished", 4), ("dmd", "stopped", 1), ("sgts", "finished", 0)],
 )
-def test_f_can_learn_from_the_students_own_samples(method, fake_samples, saved):
-    """That saves a rollout, and F is updated as often. Samples that stopped early do not count as finished ones."""
+def test_the_critic_can_learn_from_the_students_own_samples(method, fake_samples, saved):
+    """That saves a rollout, and the critic is updated as often. Samples that stopped early are not finished."""
 
     def student_calls(reuse: bool) -> int:
         settings = "batch=8", "fits=2", f"fake_samples={fake_samples}", f"reuse_sample={reuse}"

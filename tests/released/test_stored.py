@@ -58,7 +58,7 @@ def assert_same_numbers(now: Path, then: Path) -> None:
     assert {name: values[0][name] for name in values[1]} == pytest.approx(values[1], abs=1e-3)
 
 
-def test_a_run_goes_on_to_the_same_student(stored, cli):
+def test_a_run_continues_to_the_same_student(stored, cli):
     assert cli("train", "--resume", "--out", "run") == 0
     experts = sorted(stored.glob("lora/expert_?.safetensors"))
     assert experts
@@ -171,7 +171,7 @@ def test_the_archive_of_released_files_and_programs(tmp_path):
         assert [line for line in opened if line.startswith(("REFUSED", "DIFFERS"))] == []
         assert any(line.startswith("opened") for line in opened)
     broken = [line.split()[1] for line in output(tmp_path / "programs" / "run_all.sh") if line.startswith("BROKEN")]
-    assert broken == ["06_step.py"]  # on purpose: docs/upgrade.md
+    assert broken == []
 
 
 def output(script: Path) -> list[str]:

@@ -10,7 +10,7 @@ import re
 import textwrap
 
 from pdmd.config import Config, make_config
-from pdmd.recipes import COMPLETE_RECIPE_KEYS
+from pdmd.recipes.compat import COMPLETE_RECIPE_KEYS
 
 HEAD = """# Settings of `pdmd train`
 
@@ -20,14 +20,15 @@ show the defaults for the built-in teacher `sprites` and for a teacher of your o
 
 {exception}
 
-The **teacher** is the model that you distil, the **student** the fast model that you get. **F** is a helper network
-that learns what the student's samples look like now. A **phase** is a stretch of the student's sampling steps, and an
-**expert** is the network that makes them. **t** is a noise level, from 0 (a clean sample) to 1 (pure noise).
-[How it works](method.md) explains them in full.
+The **critic** is the fake score network, hence `fake` in names. A **phase** is a run of the student's sampling steps
+with its own network, its **expert**. `phased`, `trajectory` and `path` can have several phases. **t** is a noise level,
+from 0 (clean) to 1 (pure noise). See [How it works](method.md).
+
+Image teachers default to `trajectory`. If you name no method and set anything about the phases, the pool, the warm
+start or the critic, such as `fake_rank`, they get `phased` instead. The run prints its method and the reason.
 """
-EXCEPTION = """What your file does not set keeps the default in these tables. Only a file that sets all of {}
-is used alone, as in earlier versions. A run says at its start which it does. Settings in a table
-with a method's name, such as `[trajectory]`, are for that method alone."""
+EXCEPTION = """Your file overrides these defaults. A file that sets all of {} is used alone.
+Settings in a TOML table with a method's name, such as `[trajectory]`, apply only to that method."""
 FIELD = re.compile(r"    (\w+): .*  # (.+)")
 HEADING = re.compile(r"    # (.+)")
 
@@ -45,13 +46,13 @@ def sections() -> dict[str, dict[str, str]]:
 
 def page() -> str:
     """The whole page as Markdown."""
-    embedded, others = make_config(), make_config(teacher="DIR")
+    built_in, others = make_config(), make_config(teacher="DIR")
     exception = EXCEPTION.format(", ".join(f"`{key}`" for key in COMPLETE_RECIPE_KEYS))
     text = HEAD.format(exception=textwrap.fill(exception, 120))
     for heading, settings in sections().items():
         text += f"\n## {heading}\n\n| setting | `sprites` | your teacher | what it does |\n| --- | --- | --- | --- |\n"
         for key, sentence in settings.items():
-            text += f"| `{key}` | {_cell(getattr(embedded, key))} | {_cell(getattr(others, key))} | {sentence} |\n"
+            text += f"| `{key}` | {_cell(getattr(built_in, key))} | {_cell(getattr(others, key))} | {sentence} |\n"
     return text
 
 

@@ -11,7 +11,7 @@ from typing import Annotated, Any, Literal
 
 import pytest
 
-from pdmd.config import Config, make_config
+from pdmd.config import Config, make_config, method_reason
 from pdmd.errors import UserError
 from pdmd.io.strict import Count, Positive, Range, Share, check, read
 from pdmd.plan import METHODS, few_step
@@ -19,6 +19,7 @@ from pdmd.recipes import find_recipe
 from pdmd.teachers import EMBEDDED
 
 OWN = "owner/name"
+IMAGES = "black-forest-labs/FLUX.2-klein-base-4B"
 
 
 @pytest.mark.parametrize("teacher", [OWN, *EMBEDDED])
@@ -48,6 +49,33 @@ def test_a_recipe_has_settings_for_one_method(tmp_path) -> None:
         make_config("dmd", recipe=file)
 
 
+@pytest.mark.parametrize(
+    ("teacher", "settings", "method", "reason"),
+    [
+        (IMAGES, (), "trajectory", "the method is trajectory, the default for image teachers"),
+        (IMAGES, ("fake_rank=16",), "phased", "the method is phased because you set fake_rank"),
+        (IMAGES, ("fake_rank=16", "method=trajectory"), "trajectory", ""),
+        (OWN, ("fake_rank=16",), "phased", ""),
+    ],
+)
+def test_a_default_method_that_depends_on_the_settings_is_explained(teacher, settings, method, reason) -> None:
+    """An option that only saves memory can change an image teacher's method, which must not happen silently."""
+    assert make_config(None, teacher, None, settings).method == method
+    assert method_reason(None, teacher, None, settings).partition(";")[0] == reason
+
+
+def test_a_dry_run_prints_the_reason_for_its_method(cli, capsys) -> None:
+    assert cli("train", "--teacher", IMAGES, "--set", "fake_rank=16", "--dry-run") == 0
+    assert "the method is phased because you set fake_rank" in capsys.readouterr().err
+
+
+def test_only_a_users_recipe_is_compared_with_earlier_versions(tmp_path) -> None:
+    file = tmp_path / "mine.toml"
+    file.write_text("seed = 1")
+    assert "earlier versions trained this recipe with --method phased" in method_reason(None, IMAGES, file, ())
+    assert "earlier" not in method_reason(None, IMAGES, None, ())
+
+
 #: The recipe for `sprites` of version 0.1.0, which users copied and changed.
 EARLIER = """
 steps = 4
@@ -64,13 +92,13 @@ prompts = ""
 """
 
 
-def test_a_whole_recipe_stands_alone(tmp_path) -> None:
+def test_a_complete_recipe_stands_alone(tmp_path) -> None:
     """tests/released has one for a teacher of one's own."""
     file = tmp_path / "whole.toml"
     file.write_text(EARLIER)
     stated = tomllib.loads(EARLIER)
     assert make_config(recipe=file) == Config(pool_refresh=0, fake_experts=False, **stated)
-    file.write_text(f"t_shift = 5.0{EARLIER}")  # as recipes had it when F got several experts
+    file.write_text(f"t_shift = 5.0{EARLIER}")  # as recipes had it when the critic got several experts
     assert make_config(recipe=file) == Config(pool_refresh=0, fake_experts=True, t_shift=5.0, **stated)
 
 
@@ -88,7 +116,7 @@ def test_a_whole_recipe_stands_alone(tmp_path) -> None:
         ("sprites", None, ("fake=lora",), 4e-3),
     ],
 )
-def test_an_adapter_learns_at_ten_times_the_rate_of_a_whole_f_unless_the_user_sets_it(
+def test_an_adapter_gets_ten_times_the_learning_rate_of_a_full_critic_by_default(
     tmp_path, monkeypatch, teacher: str, recipe: str | None, settings: tuple[str, ...], rate: float
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -98,7 +126,7 @@ def test_an_adapter_learns_at_ten_times_the_rate_of_a_whole_f_unless_the_user_se
     assert config.fake_lr == pytest.approx(rate)
 
 
-def test_a_whole_student_learns_at_a_tenth_of_an_adapters_rate() -> None:
+def test_full_fine_tuning_gets_a_tenth_of_an_adapters_learning_rate() -> None:
     assert make_config(None, OWN, None, ["student=full"]).lr == pytest.approx(1e-5)
     assert make_config(None, OWN, None, ["student=full", "lr=3e-5"]).lr == 3e-5
 
@@ -125,14 +153,14 @@ def test_lora_files_may_have_spaces_between_them_and_commas_in_their_names() -> 
     assert files == ["high, epoch 3.safetensors", "low.safetensors"]
 
 
-def test_a_run_says_what_it_builds_on_and_how_fast_a_whole_f_learns(tmp_path, cli, capsys) -> None:
+def test_a_run_says_what_it_builds_on_and_how_fast_a_fully_fine_tuned_critic_learns(tmp_path, cli, capsys) -> None:
     file, out = tmp_path / "mine.toml", tmp_path / "run"
     file.write_text("generator_steps = 2\nprobe_every = 0\nbatch = 2\npool = 2\n")
     assert cli("train", "--teacher", "mixture", "--recipe", file, "--out", out) == 0
     said, progress = capsys.readouterr()
-    assert "learning rates: student 0.0005, F 0.001\n" in progress
+    assert "learning rates: student 0.0005, critic 0.001\n" in progress
     assert f"into {out}, by {file} over the recipe mixture\n" in said
-    assert "F is trained in full, at a learning rate of 0.001\n" in said
+    assert "the critic is fully fine-tuned, at a learning rate of 0.001\n" in said
     assert find_recipe(None, "mixture").name == "the recipe mixture"
 
 

@@ -18,6 +18,7 @@ from pdmd.run import Run
 from pdmd.sprites import frame_encoder
 from pdmd.train import prepare, train
 from pdmd.training import checkpoints
+from pdmd.training.reporter import Reporter
 from tests.support.hostile_inputs import flipped
 
 pytestmark = pytest.mark.fault("a byte changed")
@@ -43,7 +44,7 @@ def test_a_run_killed_before_its_first_checkpoint_starts_again(tmp_path):
     config = make_config("phased", "mixture", None, (*SHORT, "probe_every=2"))
     task = prepare(config)
     whole = Run.create(tmp_path / "whole", config)
-    train(whole, task, False, lambda *_: None, lambda text: None)
+    train(whole, task, False, Reporter())
     cut = Run.create(tmp_path / "cut", config)
     cut.log(0, stage=0)
     cut.metrics.open("a").write('{"step": 1, "sta')
@@ -51,7 +52,7 @@ def test_a_run_killed_before_its_first_checkpoint_starts_again(tmp_path):
     cut.close()
     cut = Run.reopen(cut.folder)
     assert not list(cut.folder.glob(".config*"))
-    train(cut, task, True, lambda *_: None, lambda text: None)
+    train(cut, task, True, Reporter())
     for name in ("expert_0.safetensors", "expert_1.safetensors"):
         assert (cut.student / name).read_bytes() == (whole.student / name).read_bytes()
     steps = [[json.loads(line)["step"] for line in run.metrics.read_text().splitlines()] for run in (cut, whole)]
@@ -60,7 +61,7 @@ def test_a_run_killed_before_its_first_checkpoint_starts_again(tmp_path):
 
 def test_every_changed_byte_of_a_checkpoint_is_found_and_the_newest_whole_one_offered(tmp_path):
     run = Run.create(tmp_path / "run", make_config("phased", "mixture", None, SHORT))
-    train(run, prepare(run.config), False, lambda *_: None, lambda text: None)
+    train(run, prepare(run.config), False, Reporter())
     *_, good, before, newest = checkpoints.list_checkpoints(run.checkpoints)
     rng = np.random.default_rng(0)
     for file in sorted(newest.iterdir()):

@@ -25,13 +25,16 @@ from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.sprites import grammar, world
 from pdmd.train import prepare, train
+from pdmd.training.reporter import Reporter
 from tests.support.forks import DONE, Process
 
 pytestmark = pytest.mark.fault("a long run: memory, open files, logs")
 STEPS = int(os.environ.get("PDMD_STEPS", "100"))
 CLIPS = int(os.environ.get("PDMD_CLIPS", "40"))
 GROWTH = 0.02  # of the memory, at most
-SPARE = 2  # files that something opens for good when first used; a leak would open one a checkpoint, a probe or a clip
+SPARE = (
+    2  # files that something opens for good when first used; a leak would open one a checkpoint, a validation or a clip
+)
 
 
 def footprint() -> tuple[int, int]:
@@ -68,7 +71,7 @@ def test_a_long_training_is_flat(tmp_path):
     task = prepare(config)
     task.teacher.network()
     run = Run.create(tmp_path / "run", config)
-    check_flat(lambda call: train(run, task, False, lambda *_: call(), lambda text: None), tmp_path)
+    check_flat(lambda call: train(run, task, False, Reporter(lambda *_: call())), tmp_path)
     assert len(run.metrics.read_text().splitlines()) == STEPS + 1
 
 

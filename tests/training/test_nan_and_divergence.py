@@ -1,4 +1,4 @@
-"""NaN and infinity stop a run in the same step, with a message that names them. A diverging F gives a warning."""
+"""NaN and infinity stop a run in the same step, with a message that names them. A diverging critic only warns."""
 
 import json
 import math
@@ -17,7 +17,8 @@ from pdmd.teachers.load import load_teacher
 from pdmd.train import prepare, train
 from pdmd.trainees import NotFinite, Trainee
 from pdmd.training import checkpoints
-from pdmd.training.validation_metrics import GROWN, RECENT, CriticMonitor
+from pdmd.training.reporter import Reporter
+from pdmd.training.validation_metrics import LOSS_WINDOW, MAX_LOSS_GROWTH, CriticMonitor
 
 pytestmark = pytest.mark.fault("a number that is not finite")
 SHORT = ("generator_steps=6", "batch=4", "pool=8", "checkpoint_every=2", "probe_every=0", "fits=1", "prompt_count=8")
@@ -67,7 +68,7 @@ def test_what_is_not_finite_is_named_in_its_step_and_nothing_is_lost(tmp_path, w
     object.__setattr__(task, "teacher", Broken(what, call, value))
     seen = []
     with pytest.raises(UserError) as stop:
-        train(run, task, False, lambda step, *_: seen.append(step), lambda text: None)
+        train(run, task, False, Reporter(lambda step, *_: seen.append(step)))
     last = checkpoints.list_checkpoints(run.checkpoints)[-1]
     assert re.match(rf"{says} is not finite at step {seen[-1] + 1}, phase 1; .*{last.name}; lower", str(stop.value))
     (file,) = checkpoints.newest(run.checkpoints).glob("*.safetensors")
@@ -97,7 +98,7 @@ def test_pixels_that_are_not_finite_are_an_error(wan_folder, monkeypatch):
         teacher.decode(torch.zeros(1, *teacher.shape(5)))
 
 
-def test_a_diverging_fake_is_told_of_once_and_a_steady_one_never():
+def test_a_diverging_critic_is_reported_once_and_a_steady_one_never():
     g = torch.Generator().manual_seed(0)
     steady = CriticMonitor()
     noisy = torch.rand(500, generator=g) + torch.tensor([0.5, 0.5, 0.5, 1.5]).repeat(125)  # every fourth on images
@@ -105,4 +106,4 @@ def test_a_diverging_fake_is_told_of_once_and_a_steady_one_never():
     watch = CriticMonitor()
     told = [step for step in range(60) if watch.diverges(1.1 ** max(0, step - 10))]
     assert len(told) == 1
-    assert 10 + math.log(GROWN, 1.1) < told[0] < 10 + math.log(GROWN, 1.1) + RECENT
+    assert 10 + math.log(MAX_LOSS_GROWTH, 1.1) < told[0] < 10 + math.log(MAX_LOSS_GROWTH, 1.1) + LOSS_WINDOW

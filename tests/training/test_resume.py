@@ -35,7 +35,7 @@ def latents(folder) -> torch.Tensor:
 
 @pytest.mark.parametrize("method", ["phased", "stepwise", "trajectory"])
 def test_a_finished_run_with_more_updates_is_the_longer_run_bit_for_bit(cli, tmp_path, method):
-    """The first phase keeps its length, and the averaged weights go on from where they were."""
+    """The first phase keeps its length, and the EMA continues from where it was."""
     options = *MIXTURE, "--method", method
     assert cli(*options, "--set=generator_steps=14", "--set=early_steps=4", "--out", "long") == 0
     assert cli(*options, "--set=generator_steps=8", "--out", "run") == 0
@@ -57,7 +57,7 @@ def test_changes_that_a_run_cannot_take_leave_it_as_it_is(cli, refused, tmp_path
     assert (tmp_path / "run/config.json").read_text() == settings
 
 
-def test_a_moved_project_is_sampled_and_goes_on(cli, tmp_path, wan_folder):
+def test_a_moved_project_is_sampled_and_continues(cli, tmp_path, wan_folder):
     shutil.copytree(wan_folder, tmp_path / "old/models/wan")
     assert cli("train", "--teacher", tmp_path / "old/models/wan", "--out", "old/runs/a", *TINY_OPTIONS) == 0
     before = latents(tmp_path / "old/runs/a")
@@ -99,14 +99,14 @@ def test_a_new_run_starts_from_lora_files_of_other_programs(cli, refused, tmp_pa
     assert "other layers" in refused(*options, "--student=full", "--set=start_from=sprites")
 
 
-def test_a_long_run_that_will_not_arrive_stops_and_can_go_on(cli, tmp_path, wan_folder, monkeypatch, capfd):
-    monkeypatch.setattr("pdmd.training.validation.FIRST_LOOK", 1)
+def test_a_long_run_that_hardly_learns_stops_and_can_continue(cli, tmp_path, wan_folder, monkeypatch, capfd):
+    monkeypatch.setattr("pdmd.training.validation.FIRST_CHECK", 1)
     monkeypatch.setattr("pdmd.training.validation.STUCK_SECONDS", 0)
     monkeypatch.setattr(ValidationSet, "measure", lambda *_: ValidationMetrics(1.0, 0.5, 0.3, 0.2, None))
     monkeypatch.setattr(GuidanceProgress, "warning", lambda *_: "it will hardly learn")
     options = "train", "--teacher", wan_folder, "--method=dmd", *TINY_OPTIONS, "--set=probe_every=9"
     assert cli(*options, "--out", "run") == 2
-    assert "step 1: it will hardly learn; to go on all the same: pdmd train --resume" in capfd.readouterr().err
+    assert "step 1: it will hardly learn; to continue anyway: pdmd train --resume" in capfd.readouterr().err
     assert last_step(tmp_path / "run/checkpoints") == 1
     assert cli("train", "--resume", "--out", "run") == 0
     assert cli(*options, "--set=stop_if_stuck=false", "--out", "other") == 0

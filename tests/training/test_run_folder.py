@@ -1,4 +1,4 @@
-"""Run folders of other versions: older ones go on, newer ones say so."""
+"""Run folders of other versions: older ones resume, newer ones say so."""
 
 from __future__ import annotations
 
@@ -14,6 +14,8 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.run import Run
 from pdmd.train import prepare, train
+from pdmd.training.compat import correction_warnings
+from pdmd.training.reporter import Reporter
 from tests.support import tiny_pipelines
 
 
@@ -41,7 +43,7 @@ def test_what_a_newer_pdmd_wrote_asks_for_an_upgrade(tmp_path, values: dict[str,
         Run.reopen(edited(tmp_path / "run", **values))
 
 
-def test_a_newer_run_that_this_version_understands_goes_on(tmp_path) -> None:
+def test_a_newer_run_that_this_version_understands_continues(tmp_path) -> None:
     Run.reopen(edited(tmp_path / "run", pdmd="99.0")).close()
 
 
@@ -78,17 +80,26 @@ def test_a_run_keeps_the_guidance_that_it_was_begun_with(
     ("method", "settings", "warned"),
     [("tdm", (), True), ("phased", ("t_shift=5",), True), ("phased", ("target=x0",), True), ("phased", (), False)],
 )
-def test_a_run_of_the_first_release_is_told_of_corrected_formulas(tmp_path, method, settings, warned) -> None:
+def test_a_run_of_the_first_release_is_warned_of_corrected_formulas(tmp_path, method, settings, warned) -> None:
     run = Run.reopen(edited(tmp_path / "run", *settings, method=method))
     run.note_or_compare({}, "")
-    assert run.note_or_compare({}, "") == []
+    assert run.note_or_compare({}, "") == correction_warnings(run) == []
     del run.content["made_of"]["threads"]  # the first release did not note them
-    warnings = run.note_or_compare({}, "")
+    warnings = correction_warnings(run)
     assert [("method tdm" in text and "corrected" in text) for text in warnings] == [True] * warned
     run.close()
 
 
-def test_a_run_is_told_if_its_lora_was_merged_in_part(tmp_path) -> None:
+def test_resuming_reports_the_corrections(tmp_path) -> None:
+    config = make_config("tdm", "mixture", None, ["generator_steps=1", "batch=2", "probe_every=0"])
+    run, task, warnings = Run.create(tmp_path / "run", config), prepare(config), []
+    run.note_or_compare(task.teacher.identity(), task.batches.sha256)
+    del run.content["made_of"]["threads"]
+    train(run, task, True, Reporter(warn=warnings.append))
+    assert ["were corrected" in text for text in warnings] == [True]
+
+
+def test_a_run_is_warned_if_its_lora_was_merged_in_part(tmp_path) -> None:
     """Runs did not note where they were started while only the factors of linear layers were merged."""
     x, key = np.ones((2, 2), np.float32), "transformer.blocks.0.attn1.to_q.lora_{}.weight"
     save_file(factors := {key.format("A"): x, key.format("B"): x}, tmp_path / "plain.safetensors")
@@ -97,13 +108,13 @@ def test_a_run_is_told_if_its_lora_was_merged_in_part(tmp_path) -> None:
         folder = edited(tmp_path / name, config={"teacher_lora": str(tmp_path / f"{name}.safetensors")})
         run = Run.reopen(folder)
         run.note_or_compare({}, "")
-        assert run.note_or_compare({}, "") == []
+        assert run.note_or_compare({}, "") == correction_warnings(run) == []
         del run.content["started_in"]
-        assert ["norms.safetensors changes besides" in text for text in run.note_or_compare({}, "")] == [True] * warned
+        assert ["norms.safetensors changes besides" in text for text in correction_warnings(run)] == [True] * warned
         run.close()
 
 
-def test_a_run_goes_on_from_any_folder(tmp_path, monkeypatch) -> None:
+def test_a_run_continues_from_any_folder(tmp_path, monkeypatch) -> None:
     """Its teacher and prompts were given by relative paths."""
     tiny_pipelines.wan(tmp_path / "models" / "wan")  # which could also be a hub id
     (tmp_path / "prompts.txt").write_text("a red circle\n")
@@ -117,10 +128,10 @@ def test_a_run_goes_on_from_any_folder(tmp_path, monkeypatch) -> None:
     assert Run.reopen(Path("run")).config == config
     monkeypatch.chdir(tmp_path / "elsewhere")
     run = Run.reopen(tmp_path / "run")
-    assert train(run, prepare(run.config), True, lambda *_: None, lambda text: None).is_dir()
+    assert train(run, prepare(run.config), True, Reporter()).is_dir()
 
 
-def test_a_run_whose_f_began_as_one_network_goes_on_with_it(tmp_path) -> None:
+def test_a_run_whose_critic_began_as_one_network_continues_with_it(tmp_path) -> None:
     """Its checkpoints hold one, also where the teacher has two experts."""
     path = edited(tmp_path / "run") / "config.json"
     content = json.loads(path.read_text())

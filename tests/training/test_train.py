@@ -28,6 +28,7 @@ from pdmd.trainees import Trainee
 from pdmd.training import checkpoints
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
+from pdmd.training.reporter import Reporter
 from pdmd.training.validation_metrics import ValidationMetrics
 from pdmd.training.validation_set import ValidationSet
 from tests.support.hostile_inputs import flipped
@@ -43,10 +44,10 @@ def run_once(folder: Path, *overrides: str, method: str = "phased", stop_at: int
             os.kill(os.getpid(), signal.SIGTERM)
 
     if stop_at is None:
-        train(run, prepare(run.config), False, report, lambda text: None)
+        train(run, prepare(run.config), False, Reporter(report))
     else:
         with pytest.raises(Interrupted):
-            train(run, prepare(run.config), False, report, lambda text: None)
+            train(run, prepare(run.config), False, Reporter(report))
     return run
 
 
@@ -63,7 +64,7 @@ def whole(tmp_path_factory) -> Run:
 def test_resumed_run_is_the_run_bit_for_bit(whole, tmp_path, stop_at):
     run = run_once(tmp_path / "run", "ema=0.9", stop_at=stop_at)
     assert not run.student.exists()
-    train(Run.reopen(run.folder), prepare(run.config), True, lambda *_: None, lambda text: None)
+    train(Run.reopen(run.folder), prepare(run.config), True, Reporter())
     assert weights(run) == weights(whole)
 
     def losses(r):
@@ -73,9 +74,9 @@ def test_resumed_run_is_the_run_bit_for_bit(whole, tmp_path, stop_at):
     assert losses(run) == losses(whole)
 
 
-def test_a_resumed_run_without_f_is_the_run_bit_for_bit(tmp_path):
+def test_a_resumed_run_without_a_critic_is_the_run_bit_for_bit(tmp_path):
     whole, run = (run_once(tmp_path / str(stop), "ema=0.9", method="trajectory", stop_at=stop) for stop in (None, 6))
-    train(Run.reopen(run.folder), prepare(run.config), True, lambda *_: None, lambda text: None)
+    train(Run.reopen(run.folder), prepare(run.config), True, Reporter())
     assert weights(run) == weights(whole)
     (file,) = checkpoints.newest(run.checkpoints).glob("*.safetensors")
     assert not [name for name in load_file(file) if "fake" in name]
@@ -86,7 +87,7 @@ def test_resume_from_any_kept_checkpoint(whole, tmp_path):
     for path in checkpoints.list_checkpoints(run.checkpoints)[1:]:
         shutil.rmtree(path)
     shutil.rmtree(run.student)
-    train(run, prepare(run.config), True, lambda *_: None, lambda text: None)
+    train(run, prepare(run.config), True, Reporter())
     assert weights(run) == weights(whole)
 
 
@@ -97,14 +98,14 @@ def test_a_longer_second_phase_leaves_the_first_expert_as_it_is(whole, tmp_path)
         make_config("phased", "mixture", None, ("early_steps=6", "generator_steps=6"))
 
 
-def test_a_run_goes_on_with_what_it_was_begun_with_alone(tmp_path):
+def test_a_run_continues_with_what_it_was_begun_with_alone(tmp_path):
     prompts = tmp_path / "prompts.txt"
     prompts.write_text("one\ntwo\n")
     run = run_once(tmp_path / "run", f"prompts={prompts}", stop_at=3)
     path, said = run.folder / "config.json", []
 
     def resume() -> Path:
-        return train(Run.reopen(run.folder), prepare(run.config), True, lambda *_: None, said.append)
+        return train(Run.reopen(run.folder), prepare(run.config), True, Reporter(warn=said.append))
 
     prompts.write_text("one\nthree\n")
     with pytest.raises(UserError, match="was not started with the same prompts"):
@@ -135,7 +136,7 @@ def test_every_method_trains_and_samples(tmp_path, method):
 
 
 def test_a_checkpoint_is_written_in_parts(tmp_path, monkeypatch):
-    """One of Wan2.1-1.3B trained whole has 45 GB."""
+    """One of Wan2.1-1.3B in full fine-tuning has 45 GB."""
     monkeypatch.setattr(checkpoints, "FILE_BYTES", 2**21)
     net = torch.nn.ParameterList(torch.zeros(2**18) for _ in range(20))
     trainee = Trainee(net, torch.optim.SGD(net.parameters()))
@@ -163,7 +164,7 @@ def test_each_step_of_a_later_phase_adds_new_samples_and_a_resumed_run_has_the_s
     assert [len(new - old) for old, new in pairwise(seen)] == [4] * 5
     assert len(set().union(*seen)) == 8 + 5 * 4
     assert pool(others[0], 11) == seen[-1]
-    fixed = Batches(task.teacher, dataclasses.replace(config, pool_refresh=0))  # as runs of earlier versions go on
+    fixed = Batches(task.teacher, dataclasses.replace(config, pool_refresh=0))  # as runs of earlier versions continue
     assert pool(others[1], 6, fixed) == pool(others[2], 11, fixed)
     checkpoints.load(others[0], checkpoints.save(state, tmp_path, 1))
     monkeypatch.delattr(Batches, "_simulate")  # a checkpoint has them: a large model takes half an hour
@@ -172,7 +173,7 @@ def test_each_step_of_a_later_phase_adds_new_samples_and_a_resumed_run_has_the_s
 
 BAD = {
     "prompts": (["train", "--teacher", "mixture", "--set", "prompts=empty.txt"], "empty.txt is empty"),
-    "prompt words": (["train", "--set", "prompts=cats.txt"], "prompt 2: the embedded world has no word 'cat'"),
+    "prompt words": (["train", "--set", "prompts=cats.txt"], "prompt 2: the built-in world has no word 'cat'"),
     "prompt lines": (
         ["train", "--teacher", "mixture", "--set", "prompts=plain.jsonl"],
         "plain.jsonl, line 1: not JSON",
@@ -251,12 +252,12 @@ def test_interrupt_saves_and_exits_130(tmp_path, number, monkeypatch, cli, capsy
     ("name", "saved"),
     [
         ("training.batches.simulate", 6),
-        ("training.probe.simulate", 4),
-        ("training.probe.guided_flow", 4),
-        ("training.watch.fake_lag", 4),
+        ("training.validation_set.simulate", 4),
+        ("training.validation_set.guided_flow", 4),
+        ("training.validation.critic_lag", 4),
     ],
 )
-def test_samples_for_the_next_phase_and_health_checks_are_given_up(tmp_path, monkeypatch, name, saved):
+def test_samples_for_the_next_phase_and_validation_are_given_up(tmp_path, monkeypatch, name, saved):
     """For a large model they take half an hour, and clusters kill a process soon after the signal."""
     module, _, function = name.rpartition(".")
     compute, calls = getattr(sys.modules[f"pdmd.{module}"], function), []
@@ -271,7 +272,7 @@ def test_samples_for_the_next_phase_and_health_checks_are_given_up(tmp_path, mon
     monkeypatch.setattr(f"pdmd.{name}", interrupted)
     run = Run.create(tmp_path / "run", make_config("phased", "mixture", None, (*SHORT, "accumulate=16")))
     with pytest.raises(Interrupted, match=str(saved)):
-        train(run, prepare(run.config), False, lambda *_: None, lambda text: None)
+        train(run, prepare(run.config), False, Reporter())
     assert len(calls) == 1
     assert checkpoints.step_of(checkpoints.newest(run.checkpoints)) == saved
 
@@ -286,7 +287,7 @@ def test_steps_that_no_student_can_be_saved_with_are_refused_before_the_start(tm
     ("settings", "share"),
     [(("generator_steps=40",), "67%"), (("generator_steps=240", "early_steps=20"), "67%"), (("ema=0",), ""), ((), "")],
 )
-def test_a_run_that_is_short_for_its_average_gets_a_warning(tmp_path, monkeypatch, cli, capsys, settings, share):
+def test_a_run_that_is_short_for_its_ema_gets_a_warning(tmp_path, monkeypatch, cli, capsys, settings, share):
     monkeypatch.setattr("pdmd.train.prepare", lambda *_: sys.exit(0))
     settings = [f"--set={text}" for text in ("ema=0.98", "generator_steps=360", *settings)]
     cli("train", "--teacher", "mixture", *settings, "--out", tmp_path / "run")
@@ -306,7 +307,7 @@ def test_a_signal_while_a_run_starts_or_its_student_is_written_is_one_line(tmp_p
         assert cli(*command) == 130
         assert capsys.readouterr().err.strip() == "pdmd: interrupted"
         assert not run.exists()
-    line = f"interrupted; go on with: pdmd train --resume --out {run}"
+    line = f"interrupted; resume with: pdmd train --resume --out {run}"
     for name, part in (("states.begin", command), ("write_student", ["train", "--resume", "--out", str(run)])):
         with monkeypatch.context() as patch:
             patch.setattr(f"pdmd.train.{name}", killed)

@@ -1,4 +1,4 @@
-"""The figures of a health check, and what a run does with them: it warns, and keeps the best student."""
+"""The validation metrics, and what a run does with them: it warns, and keeps the best student."""
 
 import json
 from dataclasses import replace
@@ -16,8 +16,9 @@ from pdmd.sample import guided_flow, load_model
 from pdmd.teachers import load_teacher
 from pdmd.train import prepare, train
 from pdmd.training import state
-from pdmd.training.validation_metrics import MOST_SATURATED, ValidationMetrics, colour_and_contrast
-from pdmd.training.validation_set import FIRST_LOOK, MORE_PROMPTS, GuidanceProgress, ValidationSet
+from pdmd.training.reporter import Reporter
+from pdmd.training.validation_metrics import MAX_SATURATION, ValidationMetrics, colour_and_contrast
+from pdmd.training.validation_set import EXTRA_PROMPTS, FIRST_CHECK, GuidanceProgress, ValidationSet
 from tests.training.test_train import weights
 
 TEACHER = ValidationMetrics(1.0, 0.5, 0.3, 0.2, None)
@@ -30,7 +31,7 @@ def run_with(folder: Path, monkeypatch, diversity: dict[int, float], total: int 
     shares, said = iter(diversity.values()), []
     monkeypatch.setattr(ValidationSet, "_teacher_figures", lambda *_: TEACHER)
     monkeypatch.setattr(ValidationSet, "measure", lambda *_: ValidationMetrics(next(shares), 0.5, 0.3, 0.2, None))
-    train(run, prepare(run.config), False, lambda *_: None, said.append)
+    train(run, prepare(run.config), False, Reporter(warn=said.append))
     return run, said
 
 
@@ -43,7 +44,7 @@ def test_the_student_before_a_collapse_is_kept(tmp_path, monkeypatch):
     assert str(folder) in said[-1]
     shorter, _ = run_with(tmp_path / "shorter", monkeypatch, {2: 0.7, 4: 0.9}, total=4)
     kept = {path.name: path.read_bytes() for path in folder.glob("*.safetensors")}
-    assert kept == weights(shorter)  # with the averaged weights, which the longer run went on without
+    assert kept == weights(shorter)  # with the EMA, which the longer run continued without
     assert load_model(str(folder)).generate([""], [0]).dtype == np.uint8
     with pytest.raises(UserError, match="is a student: its steps are fixed"):
         load_model(str(folder), steps=8)
@@ -55,7 +56,7 @@ def test_only_the_last_student_is_kept_where_it_is_as_good(tmp_path, monkeypatch
     assert said == []
 
 
-def test_the_gap_is_that_of_the_figure_which_differs_most():
+def test_the_gap_is_that_of_the_metric_which_differs_most():
     assert TEACHER.gap(TEACHER) == 0
     fewer, more = ValidationMetrics(0.5, 0.5, 0.3, 0.2, None), ValidationMetrics(1.0, 0.5, 0.3, 0.4, None)
     assert fewer.gap(TEACHER) == pytest.approx(0.69, abs=0.01)  # log 2
@@ -80,12 +81,12 @@ def test_stretched_colours_are_seen_and_other_samples_are_not() -> None:
     teacher, student = (rng.integers(90, 166, (4, 2, 16, 16, 3)).astype(np.uint8) for _ in range(2))
     assert figures(student).saturation(figures(teacher)) < 1.05
     stretched = (128 + 1.7 * (student - 128.0)).astype(np.uint8)
-    assert figures(stretched).saturation(figures(teacher)) > MOST_SATURATED
+    assert figures(stretched).saturation(figures(teacher)) > MAX_SATURATION
     grey = student.mean(-1, keepdims=True).astype(np.uint8).repeat(3, axis=-1)
     assert figures(grey).saturation(figures(grey)) == 1
 
 
-def test_figures_come_back_from_the_log_and_those_of_an_older_run_are_measured_again() -> None:
+def test_metrics_come_back_from_the_log_and_those_of_an_older_run_are_measured_again() -> None:
     row = figures(np.zeros((1, 1, 2, 2, 3), np.uint8)).flat("teacher")
     assert ValidationMetrics.read(row, "teacher") == ValidationMetrics(1.0, 0.0, 0.0, 0.0, None)
     del row["teacher/colour"]
@@ -95,12 +96,12 @@ def test_figures_come_back_from_the_log_and_those_of_an_older_run_are_measured_a
 IMAGES = (
     "image_every=1 batch=1 fits=1 accumulate=1 dtype=float32 checkpointing=false prompt_count=8 ema=0 pool=4".split()
 )
-#: The default rates of version 0.2.0, at which a student hardly learns.
+#: The default learning rates of version 0.2.0, at which a student hardly learns.
 SLOW = "student_alpha=8 fake_alpha=8 lr=5e-5 fake_lr=1e-4".split()
 
 
 def test_samples_that_ignore_their_prompts_are_seen_without_a_judge():
-    """The teacher's own images, made for the probe's prompts and for unrelated ones."""
+    """The teacher's own images, made for the validation prompts and for unrelated ones."""
     teacher = load_teacher("sprites")
     teacher.settings, teacher.frames = replace(teacher.settings, frames=1), 1
     probe = ValidationSet(teacher, teacher.training_prompts(64, 0, True), RowSplit(), TEACHER)
@@ -114,8 +115,8 @@ def test_samples_that_ignore_their_prompts_are_seen_without_a_judge():
     assert not sound.ignores_prompts(sound)
 
 
-def test_the_best_student_is_chosen_by_more_prompts_than_the_probes(monkeypatch):
-    """A student that knows only the probe's four prompts looks sound on them."""
+def test_the_best_student_is_chosen_by_more_prompts_than_the_validation_set_has(monkeypatch):
+    """A student that knows only the four validation prompts looks good on them."""
     task = prepare(make_config("stepwise", "sprites", None, ("prompt_count=64",)))
     teacher, plan = task.teacher, task.config.plan()
     teacher.settings, teacher.frames = replace(teacher.settings, frames=1), 1
@@ -126,11 +127,11 @@ def test_the_best_student_is_chosen_by_more_prompts_than_the_probes(monkeypatch)
     monkeypatch.setattr(probe, "_run", lambda phases, state, z, cond: x[: len(z)])
     narrow = replace(TEACHER, following=probe.wide_following(x, plan, None))
     reference = replace(TEACHER, following=probe.following(x))
-    assert len(probe.more_texts) == MORE_PROMPTS
+    assert len(probe.extra_texts) == EXTRA_PROMPTS
     assert narrow.gap(reference) > sound.gap(reference) + 0.5
 
 
-def test_a_run_that_will_not_arrive_says_so_after_its_first_steps(tmp_path, monkeypatch):
+def test_a_run_that_hardly_learns_says_so_after_its_first_steps(tmp_path, monkeypatch):
     monkeypatch.setattr(ValidationSet, "_teacher_figures", lambda *_: TEACHER)
     monkeypatch.setattr("pdmd.training.validation_set.SEEDS", 1)
 
@@ -139,22 +140,24 @@ def test_a_run_that_will_not_arrive_says_so_after_its_first_steps(tmp_path, monk
 
         def report(step: int, total: int, stage: int, row: dict) -> None:
             rows.append(row)
-            if step == FIRST_LOOK:
+            if step == FIRST_CHECK:
                 raise KeyboardInterrupt
 
         with pytest.raises(KeyboardInterrupt):
-            train(Run.create(tmp_path / str(len(settings)), config), prepare(config), False, report, said.append)
+            train(
+                Run.create(tmp_path / str(len(settings)), config), prepare(config), False, Reporter(report, said.append)
+            )
         return rows[-1]["moved"], said
 
     slow, said = begun(*SLOW)
     assert slow < 0.01
-    assert ["will make" in line and "raise lr" in line for line in said] == [True]
+    assert ["will reach" in line and "raise lr" in line for line in said] == [True]
     fast, said = begun()
     assert fast > 10 * slow
     assert said == []
 
 
-def test_the_way_is_measured_in_parts_of_what_guidance_changes(monkeypatch):
+def test_progress_is_measured_as_a_fraction_of_what_guidance_changes(monkeypatch):
     config = make_config("phased", "sprites", None, ("prompt_count=8", "steps=2"))
     task = prepare(config)
     monkeypatch.setattr(ValidationSet, "_teacher_figures", lambda *_: TEACHER)

@@ -17,6 +17,7 @@ from pdmd.plan import METHODS, WarmStart, path, phased, warm_start_plan
 from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.teachers.families.mixture import Mixture
+from pdmd.training.reporter import Reporter
 from pdmd.training.schedule import WARM_START, stage_of
 from tests.support import tiny_pipelines
 from tests.training.test_resume import weights
@@ -97,7 +98,7 @@ def test_a_recipes_warm_start_gives_way_to_the_users_settings(tmp_path):
 
 
 @pytest.mark.parametrize("method", WITH_F)
-def test_every_method_with_f_can_have_one(cli, tmp_path, method, capfd):
+def test_every_method_with_a_critic_can_have_one(cli, tmp_path, method, capfd):
     assert cli(*WARM, "--method", method, "--set=generator_steps=8", "--out", "run") == 0
     rows = logged(tmp_path / "run")
     assert ["fake_loss" in row for row in rows] == [False] * 4 + [True] * 4
@@ -122,7 +123,7 @@ def test_experts_share_it_if_they_start_as_the_same_network_of_the_teacher(tiny,
     settings = f"student={student} batch=1 prompt_count=2 probe_every=0 dtype=float32 student_rank=2 warm_start_lr=1e-2"
     settings += " generator_steps=2 warm_start=2 phase_steps=[0]"
     task = trainer.prepare(make_config("phased", str(tiny(family)), None, settings.split()))
-    model = load_model(str(trainer.train(Run.create(tmp_path / "run", task.config), task, False, print, print)))
+    model = load_model(str(trainer.train(Run.create(tmp_path / "run", task.config), task, False, Reporter())))
     base, x, t = load_model(str(tiny(family))).teacher, torch.ones(1, *model.teacher.shape(1)), torch.tensor([0.5])
     learned = [model.teacher.velocity(net, x, t, base.encode(["a cat"])) for net in model.experts]
     assert torch.equal(*learned) == (family == "wan2.1")
@@ -166,5 +167,5 @@ def test_the_dry_run_counts_the_calls_that_a_run_makes(tmp_path, monkeypatch):
 
     monkeypatch.setattr(Mixture, "velocity", counted_velocity)
     monkeypatch.setattr(Mixture, "guided", counted_guided)
-    trainer.train(Run.create(tmp_path / "run", task.config), task, False, print, print)
+    trainer.train(Run.create(tmp_path / "run", task.config), task, False, Reporter())
     assert sum(calls) == pytest.approx(network_calls(task.config), abs=4 * 2)  # the first pool has the first new batch

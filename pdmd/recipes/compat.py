@@ -1,0 +1,33 @@
+"""The defaults of earlier versions, for the recipes and the runs that were written with them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+#: In earlier versions a user's recipe had to be complete, and was used alone. A file is still used alone if it sets all
+#: of these keys, except for those that its teacher's recipe does not set either.
+COMPLETE_RECIPE_KEYS = ("student", "fake", "steps", "shift", "weight", "fits", "generator_steps", "batch", "lr", "pool")
+#: The critic used to be one network, also for a teacher with several experts.
+SINGLE_CRITIC = {"fake_experts": False}
+#: A pool used to be sampled once.
+FIXED_POOL = {"pool_refresh": 0}
+#: For a user's recipe that sets no method, if its teacher makes images.
+EARLIER_METHOD_NOTE = "earlier versions trained this recipe with --method phased"
+
+
+def is_complete(stated: Mapping[str, Any], base: Mapping[str, Any]) -> bool:
+    """Whether the settings `stated` in a user's file replace the teacher's recipe `base` entirely."""
+    return all(key in stated for key in COMPLETE_RECIPE_KEYS if key in base)
+
+
+def complete_recipe_defaults(stated: Mapping[str, Any]) -> dict[str, Any]:
+    """The defaults from the time when a complete recipe was written. Recipes have set `t_shift` since the version in
+    which the critic got several experts."""
+    return FIXED_POOL if "t_shift" in stated else FIXED_POOL | SINGLE_CRITIC
+
+
+def with_missing_settings(stored: Any) -> Any:
+    """The settings in a run's config.json, completed with those that did not exist yet when the run began. Anything but
+    a dictionary is returned unchanged, for the caller to refuse."""
+    return SINGLE_CRITIC | stored if isinstance(stored, dict) else stored

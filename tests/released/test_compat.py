@@ -1,0 +1,82 @@
+"""The import paths, names and calls of earlier versions keep working: pdmd/compat.py and benchmark/compat.py."""
+
+from importlib import import_module
+from pkgutil import resolve_name
+
+import pytest
+import torch
+
+from pdmd import compat, step
+from pdmd.benchmark import compat as benchmark_compat
+from pdmd.config import make_config
+from pdmd.plan import METHODS
+from pdmd.rollout import simulate
+from pdmd.run import Run
+from pdmd.teachers.families.mixture import Mixture
+from pdmd.train import prepare, train
+from pdmd.training.reporter import Reporter
+
+MOVED_MODULES = compat.MOVED_MODULES | benchmark_compat.MOVED_MODULES
+MOVED_NAMES = compat.MOVED_NAMES | benchmark_compat.MOVED_NAMES
+ADAPTERS = compat.ADAPTERS | benchmark_compat.ADAPTERS
+
+
+@pytest.mark.parametrize(("earlier", "today"), MOVED_MODULES.items())
+def test_a_moved_module_is_todays_module(earlier: str, today: str) -> None:
+    """A copy would not see what a program registers or patches in the other module."""
+    assert import_module(earlier) is import_module(today)
+
+
+@pytest.mark.parametrize("module", MOVED_NAMES)
+def test_a_moved_name_is_todays_object(module: str) -> None:
+    """The tables hold strings, which neither a linter nor a rename follows."""
+    for name, today in MOVED_NAMES[module].items():
+        assert getattr(import_module(module), name) is resolve_name(today), f"{module}.{name}"
+
+
+@pytest.mark.parametrize("module", sorted(MOVED_NAMES | ADAPTERS))
+def test_an_unknown_name_is_still_an_attribute_error(module: str) -> None:
+    """`hasattr` and `from ... import` depend on this type of error."""
+    with pytest.raises(AttributeError, match=f"'{module}' has no attribute 'no_such_name'"):
+        _ = import_module(module).no_such_name
+
+
+def test_the_training_loop_of_the_first_release_learns() -> None:
+    """Its `fit_fake` and `update_generator` took bare networks and drew their own batches."""
+    teacher, plan, n = Mixture(), METHODS["dmd"](shift=1.0), 256
+    (phase,) = plan.phases
+    rng, cond = torch.Generator().manual_seed(0), teacher.encode([""] * n)
+
+    def trainee(lr: float) -> step.Trainee:
+        net = teacher.network()
+        return step.Trainee(net, torch.optim.AdamW(net.parameters(), lr, betas=(0.0, 0.999)))
+
+    def noise() -> torch.Tensor:
+        return step.draw_noise(torch.empty(n, 2), rng)
+
+    def spread() -> float:
+        return float(simulate(teacher.velocity, [student.net], plan.phases, noise(), cond).std(0).mean())
+
+    student, critic = trainee(5e-4), trainee(1e-3)
+    assert spread() < 0.2  # one step of the teacher leads to the mean of the data, whose standard deviation is 1
+    for _ in range(80):
+        for _ in range(plan.fits):
+            step.fit_fake(teacher, plan, phase, student.net, critic, noise(), cond, rng)
+        step.update_generator(teacher, plan, phase, student, critic.net, noise(), cond, rng)
+    assert 0.7 < spread() < 1.3
+
+
+def test_train_takes_its_callbacks_one_by_one(tmp_path) -> None:
+    """Each of them gets what the same field of a Reporter gets."""
+    config = make_config("phased", "mixture", None, ["generator_steps=2", "batch=2", "pool=2", "probe_every=0"])
+    calls: dict[str, list[object]] = {"earlier": [], "today": []}
+
+    earlier = calls["earlier"].append
+    task = prepare(config, say=print, begun="", checkpointed=False, tune=None)
+    train(Run.create(tmp_path / "earlier", config), task, False, lambda *row: earlier(row[:3]), say=print, tell=earlier)
+
+    today = calls["today"].append
+    report = Reporter(on_step=lambda *row: today(row[:3]), log=today)
+    train(Run.create(tmp_path / "today", config), prepare(config), False, report=report)
+
+    assert calls["earlier"] == calls["today"] == ["learning rates: student 0.0005, critic 0.001", (1, 2, 0), (2, 2, 1)]
