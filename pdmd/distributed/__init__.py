@@ -1,1 +1,6 @@
-"""One run in many processes: how they meet and share a batch, and networks shared out among them."""
+"""Distributed training.
+
+launcher.py   starts the processes of a run on one machine
+processes.py  the process group, collective operations, and the split of a batch across ranks
+sharding.py   FSDP2 and context parallelism
+"""

@@ -18,18 +18,18 @@ from types import FrameType
 from pdmd.errors import INTERRUPTED
 
 #: After one process has failed, the others get this many seconds to end by themselves.
-PATIENCE = 30.0
-POLL = 0.1
+GRACE_SECONDS = 30.0
+POLL_SECONDS = 0.1
 
 
 def launch(arguments: Sequence[str], count: int) -> int:
-    """Run `pdmd ARGUMENTS` in `count` processes that meet as under torchrun, and return the exit code of the run."""
+    """Run `pdmd ARGUMENTS` in `count` processes with torchrun's environment variables, and return the exit code."""
     shared = {"WORLD_SIZE": count, "LOCAL_WORLD_SIZE": count, "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": _free_port()}
     threads = {"OMP_NUM_THREADS": str(max(1, (os.cpu_count() or 1) // count))}
     workers: list[subprocess.Popen[bytes]] = []
     interrupted = False
 
-    def pass_on(number: int, frame: FrameType | None) -> None:
+    def pass_on(signal_number: int, frame: FrameType | None) -> None:
         nonlocal interrupted
         interrupted = True
         for worker in workers:
@@ -37,11 +37,11 @@ def launch(arguments: Sequence[str], count: int) -> int:
 
     for name in "SIGINT", "SIGTERM", "SIGHUP":
         number = getattr(signal, name, None)  # Windows has no SIGHUP
-        if number and signal.getsignal(number) != signal.SIG_IGN:  # under nohup the run is meant to go on
+        if number and signal.getsignal(number) != signal.SIG_IGN:  # under nohup the run should continue
             signal.signal(number, pass_on)
     for rank in range(count):
-        place = {name: str(value) for name, value in (shared | {"RANK": rank, "LOCAL_RANK": rank}).items()}
-        workers.append(subprocess.Popen([sys.executable, "-m", "pdmd", *arguments], env=threads | os.environ | place))
+        ranks = {name: str(value) for name, value in (shared | {"RANK": rank, "LOCAL_RANK": rank}).items()}
+        workers.append(subprocess.Popen([sys.executable, "-m", "pdmd", *arguments], env=threads | os.environ | ranks))
     codes = _wait(workers)
     if interrupted and any(codes):
         return INTERRUPTED
@@ -50,15 +50,15 @@ def launch(arguments: Sequence[str], count: int) -> int:
 
 
 def _wait(workers: Sequence[subprocess.Popen[bytes]]) -> list[int]:
-    """The exit codes of all workers. Those that still wait for one that has failed are killed."""
+    """Wait for all workers and return their exit codes. Workers that still hang after another has failed are killed."""
     deadline = float("inf")
     while None in [worker.poll() for worker in workers]:
         if any(worker.returncode not in (None, 0, INTERRUPTED) for worker in workers):
-            deadline = min(deadline, time.monotonic() + PATIENCE)
+            deadline = min(deadline, time.monotonic() + GRACE_SECONDS)
         if time.monotonic() > deadline:
             for worker in workers:
                 worker.kill()
-        time.sleep(POLL)
+        time.sleep(POLL_SECONDS)
     return [worker.returncode for worker in workers]
 
 

@@ -1,7 +1,7 @@
-"""One run in many processes, started by torchrun: how they meet, agree, and share a batch.
+"""The process group of a run under torchrun: its setup, collective operations, and the split of a batch.
 
-Every process draws the same whole batch and computes its own rows of it, so the result does not depend on the number of
-processes. With one process nothing here does anything. docs/teachers.md.
+Every rank draws the same global batch and computes its own rows, so the result does not depend on the world size. In a
+single process, everything here is a no-op. docs/teachers.md explains how to start a distributed run.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from torch import Tensor
 
 from pdmd.errors import UserError, first_line
 
-#: How long a process waits for the others. The first one may have to encode all prompts before it comes. Only what
-#: travels between CPUs waits for so long, such as flags. GPUs whose exchange is stuck stop after torch's half an hour.
-PATIENCE = timedelta(hours=12)
-#: How long processes wait for each other to start, and after how many seconds they say so.
-MEETING, SILENCE = timedelta(minutes=30), 10
+#: How long a rank waits for the others; rank 0 may have to encode all prompts first. This applies only to collectives
+#: on the CPU, such as flags. A stuck collective on GPUs times out after torch's default of half an hour.
+TIMEOUT = timedelta(hours=12)
+#: The timeout of the rendezvous, and the seconds after which a waiting rank warns.
+RENDEZVOUS_TIMEOUT, WARN_AFTER = timedelta(minutes=30), 10
 
 
 def world_size() -> int:
@@ -35,58 +35,58 @@ def world_size() -> int:
 
 
 def rank() -> int:
-    """This process's number, from 0."""
+    """This process's rank, from 0."""
     return dist.get_rank() if dist.is_initialized() else 0
 
 
-def meet(patience: timedelta = PATIENCE) -> dist.Store:
-    """Connect the processes that torchrun started, each with a GPU of its own; returns the store that they share. Later
-    a process waits for the others up to `patience`. Raises UserError if they do not meet."""
+def meet(timeout: timedelta = TIMEOUT) -> dist.Store:
+    """Initialise the process group with one GPU per rank, and return the shared store. `timeout` applies to
+    later collectives on the CPU. Raises UserError if the rendezvous fails."""
     if torch.cuda.is_available():
         torch.cuda.set_device(own_gpu(torch.cuda.device_count()))
-    late = Timer(SILENCE, _say_who_is_waited_for)
-    late.daemon = True
-    late.start()
+    warning = Timer(WARN_AFTER, _warn_still_waiting)
+    warning.daemon = True
+    warning.start()
     try:
-        store, number, count = next(dist.rendezvous("env://", timeout=MEETING))
+        store, own_rank, count = next(dist.rendezvous("env://", timeout=RENDEZVOUS_TIMEOUT))
         backend = "cpu:gloo,cuda:nccl" if torch.cuda.is_available() else "gloo"  # flags are on the CPU, also with GPUs
-        dist.init_process_group(backend, store=store, rank=number, world_size=count)
-        store.set_timeout(patience)
+        dist.init_process_group(backend, store=store, rank=own_rank, world_size=count)
+        store.set_timeout(timeout)
         group: Any = dist.group.WORLD
-        group._get_backend(torch.device("cpu"))._set_default_timeout(patience)
+        group._get_backend(torch.device("cpu"))._set_default_timeout(timeout)
     except (ValueError, RuntimeError) as error:
         raise UserError(
             f"the processes of WORLD_SIZE cannot connect ({first_line(error)}); start them with torchrun, or unset "
             "WORLD_SIZE to use one"
         ) from None
     finally:
-        late.cancel()
+        warning.cancel()
     return store
 
 
 def own_gpu(count: int) -> int:
-    """The number of this process's GPU, of the `count` that it sees. If a cluster shows each process a GPU of its own,
-    that is number 0 for all. Raises UserError if this machine has more processes than GPUs."""
-    number = int(os.environ.get("LOCAL_RANK") or os.environ.get("RANK") or 0)
-    if "LOCAL_RANK" not in os.environ:  # numbered over all machines
-        number %= count
-    if number >= count > 1:
+    """The index of this rank's GPU among the `count` visible GPUs. If a cluster shows each rank only its own GPU, the
+    index is 0. Raises UserError if this machine has more processes than GPUs."""
+    index = int(os.environ.get("LOCAL_RANK") or os.environ.get("RANK") or 0)
+    if "LOCAL_RANK" not in os.environ:  # RANK counts across all machines
+        index %= count
+    if index >= count > 1:
         raise UserError(f"this machine has {count} GPUs; start as many processes: --nproc-per-node {count}")
-    return number if count > 1 else 0
+    return index if count > 1 else 0
 
 
-def _say_who_is_waited_for() -> None:
-    about = ", ".join(f"{name}={os.environ.get(name)}" for name in ("WORLD_SIZE", "RANK", "MASTER_ADDR"))
-    line = f"waiting for the other processes of this run ({about}); to run without them, unset WORLD_SIZE"
+def _warn_still_waiting() -> None:
+    variables = ", ".join(f"{name}={os.environ.get(name)}" for name in ("WORLD_SIZE", "RANK", "MASTER_ADDR"))
+    line = f"waiting for the other processes of this run ({variables}); to run without them, unset WORLD_SIZE"
     print(line, file=sys.stderr, flush=True)
 
 
 @contextlib.contextmanager
 def joined() -> Iterator[None]:
-    """Inside, the processes that torchrun started are connected, and only the first writes to standard output.
+    """Join torchrun's process group for this block. Only rank 0 writes to standard output.
 
-    When the run fails, one process raises UserError, and the others leave with exit code 2. Raises UserError if the
-    processes do not meet, or if one of them is lost.
+    When the run fails, one rank raises UserError and the others exit with code 2. Raises UserError if the rendezvous
+    fails or a rank is lost.
     """
     if os.environ.get("WORLD_SIZE", "1") == "1":
         yield
@@ -96,13 +96,13 @@ def joined() -> Iterator[None]:
         with contextlib.redirect_stdout(io.StringIO()) if rank() else contextlib.nullcontext():
             yield
     except UserError:
-        if _speaks(store):
+        if _reports_error(store):
             raise
         raise SystemExit(2) from None
     except RuntimeError as error:
         if not lost_peer(error):
             raise
-        if _speaks(store):
+        if _reports_error(store):
             lost = f"another process of this run has ended ({first_line(error)})"
             raise UserError(f"{lost}; resume from the last checkpoint with --resume") from None
         raise SystemExit(2) from None
@@ -114,8 +114,8 @@ def lost_peer(error: BaseException) -> bool:
     return isinstance(error, dist.DistError) or (isinstance(error, RuntimeError) and "gloo" in str(error))
 
 
-def _speaks(store: dist.Store) -> bool:
-    """Whether this process reports the error: the first one that asks, or any if the store is gone with its process."""
+def _reports_error(store: dist.Store) -> bool:
+    """Whether this rank reports the error. The first rank to ask does; if the store has died, every rank does."""
     try:
         return store.add("pdmd/ended", 1) == 1
     except RuntimeError:
@@ -123,7 +123,7 @@ def _speaks(store: dist.Store) -> bool:
 
 
 def any_rank(flag: bool) -> bool:
-    """Whether the flag is set in any process. All processes must call this."""
+    """Whether the flag is set on any rank. All ranks must call this."""
     if world_size() == 1:
         return flag
     flags = torch.tensor(float(flag))
@@ -139,7 +139,7 @@ def barrier() -> None:
 
 @contextlib.contextmanager
 def main_process_first() -> Iterator[None]:
-    """The first process goes through alone, then all others: they find on the disk what it has written."""
+    """Rank 0 runs the block first. The other ranks follow, and find on the disk what rank 0 has written."""
     if rank() > 0:
         barrier()
     yield
@@ -148,7 +148,7 @@ def main_process_first() -> Iterator[None]:
 
 
 def broadcast(value: Any) -> Any:
-    """The first process's value, in all processes."""
+    """Rank 0's value, on all ranks."""
     if world_size() == 1:
         return value
     values = [value]
@@ -157,7 +157,7 @@ def broadcast(value: Any) -> Any:
 
 
 def all_gather(value: Any) -> list[Any]:
-    """The value of each process, in all of them."""
+    """The values of all ranks, on every rank."""
     values = [value] * world_size()
     if world_size() > 1:
         dist.all_gather_object(values, value)
@@ -165,7 +165,7 @@ def all_gather(value: Any) -> list[Any]:
 
 
 def mean(x: Tensor) -> Tensor:
-    """The mean of the processes' tensors, all of one shape."""
+    """The mean of a tensor over all ranks. It must have the same shape on every rank."""
     if world_size() == 1:
         return x
     total = x.clone()
@@ -187,12 +187,11 @@ def check_shares(batch: int, context: int, processes: int) -> None:
 
 @dataclass(frozen=True)
 class RowSplit:
-    """How the processes of a run share the rows of a batch.
+    """How the rows of a batch are split across ranks.
 
-    They form groups of `context` neighbours. Each group computes its own rows, and the processes of a group share the
-    tokens of these rows. `at_once` is the largest number of rows that a process samples at once; None: all of them.
-    `before_part` is called before each part of a long computation, equally often in all processes, and may raise to
-    stop it.
+    Ranks form context-parallel groups of `context` neighbours. Each group computes its own rows, and splits their
+    tokens among its ranks. `at_once` is the micro-batch size for sampling; None means all rows. `before_part` is called
+    before each micro-batch, equally often on all ranks, and may raise to stop a long computation.
     """
 
     context: int = 1
@@ -205,13 +204,13 @@ class RowSplit:
 
     @property
     def group(self) -> int:
-        """The number of this process's group."""
+        """The index of this rank's context-parallel group."""
         return rank() // self.context
 
     def own(self, rows: int) -> slice:
-        """This process's rows of a batch."""
-        each = rows // self.groups
-        return slice(self.group * each, (self.group + 1) * each)
+        """This rank's rows of a batch."""
+        per_group = rows // self.groups
+        return slice(self.group * per_group, (self.group + 1) * per_group)
 
     def gather(self, x: Tensor) -> Tensor:
         """The rows (n, ...) of all groups together, (groups n, ...)."""
@@ -228,17 +227,19 @@ class RowSplit:
         cond: Any,
         progress: Callable[[float, int], object] = lambda done, total: None,
     ) -> Tensor:
-        """run(x, cond) for all rows x (n, ...): each process computes its own, and all of them get the whole result.
-        If the groups do not divide n, the last row is computed several times. `progress` is told how many rows of this
-        process are done, before each run and at the end."""
-        n, each = len(x), -(-len(x) // self.groups)
+        """Compute run(x, cond) for all rows x (n, ...). Each rank computes its own rows and receives the whole result.
+
+        If n is not a multiple of the number of groups, the last row is repeated as padding. `progress` is called with
+        this rank's finished and total rows, before each micro-batch and at the end.
+        """
+        n, per_group = len(x), -(-len(x) // self.groups)
         if world_size() > 1:
-            rows = (self.group * each + torch.arange(each)).clamp(max=n - 1)
+            rows = (self.group * per_group + torch.arange(per_group)).clamp(max=n - 1)
             x, cond = x[rows], cond[rows]
-        step, parts = self.at_once or each, []
-        for i in range(0, each, step):
-            progress(i, each)
+        micro_batch, outputs = self.at_once or per_group, []
+        for i in range(0, per_group, micro_batch):
+            progress(i, per_group)
             self.before_part()
-            parts.append(run(x[i : i + step], cond[i : i + step]))
-        progress(each, each)
-        return self.gather(torch.cat(parts) if len(parts) > 1 else parts[0])[:n]
+            outputs.append(run(x[i : i + micro_batch], cond[i : i + micro_batch]))
+        progress(per_group, per_group)
+        return self.gather(torch.cat(outputs) if len(outputs) > 1 else outputs[0])[:n]

@@ -1,5 +1,7 @@
-"""Networks shared out among the processes of a run: FSDP2 shares out weights, gradients and optimisers, diffusers'
-context parallelism a sample's tokens. With one process nothing here does anything.
+"""Shards networks across ranks.
+
+FSDP2 shards weights, gradients and optimiser states, and diffusers' context parallelism shards a sample's tokens. In a
+single process nothing is sharded.
 """
 
 from __future__ import annotations
@@ -27,15 +29,14 @@ def _mesh(device: str) -> Any:
 
 @cache
 def _context_mesh(device: str, neighbours: int) -> Any:
-    """The neighbours that share out a sample's tokens, as diffusers names the two ways of it."""
+    """The device mesh of this rank's context-parallel group, with the dimension names that diffusers expects."""
     names = ("group", "ring", "ulysses")
-    return dist.init_device_mesh(device, (world_size() // neighbours, 1, neighbours), mesh_dim_names=names)[
-        "ring", "ulysses"
-    ]
+    mesh = dist.init_device_mesh(device, (world_size() // neighbours, 1, neighbours), mesh_dim_names=names)
+    return mesh["ring", "ulysses"]
 
 
-class _WholeGradient(torch.autograd.Function):
-    """Passes x on. Each process has the gradient of its own tokens: the backward pass adds them up."""
+class _SumGradients(torch.autograd.Function):
+    """The identity, whose backward pass sums over the group: each rank has only the gradient of its own tokens."""
 
     @staticmethod
     def forward(ctx: Any, x: Tensor, group: Any) -> Tensor:
@@ -50,16 +51,20 @@ class _WholeGradient(torch.autograd.Function):
 
 
 def keep_dtype(net: nn.Module) -> None:
-    """Have the norms of queries and keys return the dtype that they are given. Under autocast CUDA's RMSNorm returns
-    float32. Attention over shared tokens, and any but torch's own, needs queries, keys and values of one dtype."""
+    """Make the query and key norms return their input's dtype.
+
+    Under autocast, CUDA's RMSNorm returns float32. Context parallelism and all attention backends except torch's
+    default need queries, keys and values of the same dtype.
+    """
     for name, module in net.named_modules():
         if name.rpartition(".")[2] in QUERY_KEY_NORMS:
             module.register_forward_hook(lambda module, args, output: output.to(args[0].dtype))
 
 
-def _share_tokens(net: Any, device: torch.device, context: int) -> None:
-    """Have `context` neighbouring processes each compute a part of a sample's tokens; attention sees all of them
-    (Ulysses, by diffusers). Raises UserError if the number of attention heads is not a multiple of `context`."""
+def _enable_context_parallelism(net: Any, device: torch.device, context: int) -> None:
+    """Enable diffusers' Ulysses context parallelism: `context` neighbouring ranks each compute part of a sample's
+    tokens, and attention sees all tokens. Raises UserError if `context` does not divide the number of attention
+    heads."""
     from diffusers import ContextParallelConfig, ParallelConfig
 
     if net.config.num_attention_heads % context:
@@ -71,7 +76,7 @@ def _share_tokens(net: Any, device: torch.device, context: int) -> None:
     for name in ("models.modeling_utils", "hooks.context_parallel"):  # they warn that this is experimental
         logging.getLogger(f"diffusers.{name}").setLevel(logging.ERROR)
 
-    def resolved(config: Any) -> Any:  # diffusers' own finds no device on a machine without a GPU
+    def resolved(config: Any) -> Any:  # diffusers' own method finds no device without a GPU
         net._parallel_config = config
         return config
 
@@ -79,10 +84,10 @@ def _share_tokens(net: Any, device: torch.device, context: int) -> None:
     net._resolve_parallel_config = resolved
     net.enable_parallelism(config=config)
     group = mesh["ulysses"].get_group()
-    net.register_forward_pre_hook(lambda module, args: (_WholeGradient.apply(args[0], group), *args[1:]))
+    net.register_forward_pre_hook(lambda module, args: (_SumGradients.apply(args[0], group), *args[1:]))
 
 
-def shared_out(net: nn.Module) -> bool:
+def is_sharded(net: nn.Module) -> bool:
     if world_size() == 1:
         return False
     from torch.distributed.fsdp import FSDPModule
@@ -99,52 +104,52 @@ def blocks_of(net: nn.Module) -> list[nn.Module]:
 
 
 def shard(net: nn.Module, device: torch.device, context: int = 1) -> nn.Module:
-    """Share out a network's parameters, block by block where it has blocks; they come together while it runs. FSDP
-    averages the gradients of all processes in the backward pass."""
+    """Shard a network's parameters with FSDP2, block by block if it has blocks, and return it. The parameters are
+    gathered while a block runs, and the backward pass averages the gradients over all ranks."""
     from torch.distributed.fsdp import fully_shard
 
-    # Where a network's output is a view, nothing may write into it; nothing here does.
+    # FSDP warns that an output which is a view must not be modified in place. pdmd never does that.
     warnings.filterwarnings("ignore", message="FSDP2-wrapped module .* returned a view")
-    if world_size() == 1 or shared_out(net):
+    if world_size() == 1 or is_sharded(net):
         return net
-    # Where a clip's tokens are shared out, diffusers gathers them by torch's older name of it.
+    # With context parallelism, diffusers gathers tokens through a deprecated function of torch.
     warnings.filterwarnings("ignore", message=".*all_gather_tensor. is deprecated")
-    if context > 1 and hasattr(net, "enable_parallelism"):  # an adapter's tokens are its base's
-        _share_tokens(net, device, context)
+    if context > 1 and hasattr(net, "enable_parallelism"):  # an adapter uses its base's context parallelism
+        _enable_context_parallelism(net, device, context)
     for block in blocks_of(net):
         fully_shard(block, mesh=_mesh(device.type))
     fully_shard(net, mesh=_mesh(device.type), reshard_after_forward=True)
     return net
 
 
-def copied(net: Any, device: torch.device) -> nn.Module:
-    """A float32 copy, without adapters, of a network of diffusers' that is shared out; it is shared out alike."""
+def sharded_copy(net: Any, device: torch.device) -> nn.Module:
+    """A float32 copy of a sharded diffusers network, without adapters and sharded in the same way."""
     from accelerate import init_empty_weights
 
     with init_empty_weights(include_buffers=False):
-        made = type(net).from_config(net.config)  # FSDP's class makes one of the class that it stands for
-    buffers = dict(made.named_buffers())
+        copy = type(net).from_config(net.config)  # FSDP's subclass constructs the original class
+    buffers = dict(copy.named_buffers())
     parallel = getattr(net, "_parallel_config", None)
     context = parallel.context_parallel_config.ulysses_degree if parallel else 1
-    shard(made, device, context).to_empty(device=device)
+    shard(copy, device, context).to_empty(device=device)
     weights = {k.replace(".base_layer.", "."): p for k, p in net.named_parameters() if ".lora_" not in k}
     with torch.no_grad():
-        for name, p in made.named_parameters():
+        for name, p in copy.named_parameters():
             p.copy_(weights[name])
-        for name, kept in buffers.items():
-            made.get_buffer(name).copy_(kept)
-    return made.eval()
+        for name, buffer in buffers.items():
+            copy.get_buffer(name).copy_(buffer)
+    return copy.eval()
 
 
 def weights_of(net: nn.Module) -> dict[str, Any]:
-    """A network's whole state on the CPU, in the first process; empty in the others."""
+    """A network's full state dict on the CPU on rank 0; empty on the other ranks."""
     from torch.distributed.checkpoint.state_dict import StateDictOptions, get_model_state_dict
 
     return get_model_state_dict(net, options=StateDictOptions(full_state_dict=True, cpu_offload=True))
 
 
 def copy_into(tensor: Tensor, whole: Tensor) -> None:
-    """Copy values into a tensor. If the tensor is sharded, each process takes its own part of them."""
+    """Copy values into a tensor. If the tensor is sharded, each rank takes its own shard of them."""
     from torch.distributed.tensor import DTensor, distribute_tensor
 
     whole = whole.to(tensor.device)

@@ -1,1 +1,8 @@
-"""Students for other programs: formats.py writes the folders and files, graphs.py the traced networks."""
+"""Exports a student for other programs.
+
+formats.py      checks the request and chooses the format
+pipeline.py     a diffusers pipeline
+lora.py         LoRA files
+onnx_graphs.py  ONNX graphs
+stored.py       reads a student without loading its weights
+"""

@@ -1,4 +1,4 @@
-"""Writes a student for other programs: a diffusers pipeline, LoRA files, or ONNX graphs. docs/export.md."""
+"""Exports a student as a diffusers pipeline, LoRA files or ONNX graphs. docs/export.md describes the formats."""
 
 from __future__ import annotations
 
@@ -35,7 +35,8 @@ def check(spec: str, to: Path, form: str) -> None:
 
 
 def check_result(spec: str, path: Path, measured: Mapping[str, Any]) -> None:
-    """Raises UserError if a benchmark's result, whose model is `measured`, is not that of the student."""
+    """Raises UserError if the benchmark result at `path` measured another model than the student `spec`. `measured` is
+    the model's identity in that result."""
     from pdmd.teachers.sources.pipeline_folder import has_sha256
 
     stated = measured.get("sha256")
@@ -48,12 +49,15 @@ def check_result(spec: str, path: Path, measured: Mapping[str, Any]) -> None:
 def export(
     spec: str, to: Path, form: str = "diffusers", tables: Sequence[str] = (), compute: Compute | None = None
 ) -> Path:
-    """Write a run's student into the new folder `to`, and return that folder. `tables` are Markdown for the model card.
-    Adapters are merged in float32 on the device of `compute`, and the result is rounded once to its dtype. ONNX graphs
-    are float32, and a teacher can become some too. Says what a large student takes of memory and disk.
+    """Write a run's student into the new folder `to`, and return that folder.
 
-    Raises UserError unless `spec` is a student of a pipeline, if LoRA files are asked of whole networks, and if they do
-    not fit on the disk."""
+    `tables` are Markdown for the model card. Adapters are merged in float32 on the device of `compute`, and the result
+    is rounded once to its dtype. ONNX graphs are always float32, and can be made of a teacher too. For a large student,
+    the memory and disk space that the export needs are logged.
+
+    Raises UserError if `spec` is not a student that can be exported, if LoRA files are requested for a fully fine-tuned
+    student, or if the disk is too small.
+    """
     check(spec, to, form)
     compute = compute or Compute()
     source = find_model(spec)
@@ -74,7 +78,9 @@ def export(
     if source.is_unconditional and (form == "lora" or compute.dtype != "float32"):
         raise UserError(f"{spec} is a U-Net, which is exported whole and in float32: leave out --format and --dtype")
     if form == "lora" and not source.student.lora:
-        raise UserError(f"{spec} has whole networks, no LoRA: use --format diffusers, or train with --student lora")
+        raise UserError(
+            f"{spec} is fully fine-tuned and has no LoRA: use --format diffusers, or train with --student lora"
+        )
     check_student(source.whole())
     from pdmd.export.lora import as_lora
     from pdmd.export.pipeline import as_copy, as_pipeline
@@ -97,9 +103,9 @@ def export(
 
 
 def _check_needs(job: Export, to: Path) -> None:
-    """Say what a large model takes. Raises UserError if the disk is too small."""
+    """Log the memory and disk space that a large export needs. Raises UserError if the disk is too small."""
     memory, disk, free = (x / GB for x in (job.memory, job.disk, disk_room(to)))
     if disk > free:
         raise UserError(f"{to} needs {disk:.3g} GB on the disk, where {free:.3g} GB are free; make room")
-    if disk > 1:  # smaller ones take seconds
+    if disk > 1:  # smaller exports take seconds
         print(f"needs: about {memory + 1:.3g} GB of memory and {disk:.3g} GB on the disk", file=sys.stderr)

@@ -8,16 +8,15 @@ from pdmd.export.stored import Export, base_of, read_change
 from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.sources.model_files import read_student
 from pdmd.teachers.sources.names import ModelSource
-from pdmd.teachers.students.pipeline_students import (
-    save_lora,
-)
+from pdmd.teachers.students.pipeline_students import save_lora
 
-#: A LoRA file is written with the names of so many programs, at most.
+#: Each LoRA file is written up to this many times, with the layer names of different programs.
 COPIES = 4
 
 
 def as_lora(source: ModelSource) -> Export:
-    """Write a LoRA student's files. It needs only small files of their base. Raises UserError if that is gone."""
+    """Prepare the export of a student's LoRA files. Only the base's small files are needed. Raises UserError if the
+    base is gone."""
     student = source.student
     assert student
     assert student.lora
@@ -28,13 +27,13 @@ def as_lora(source: ModelSource) -> Export:
     for base, change in zip(on, changes, strict=True):
         teacher.merged[base].others.update(change.others)
     size = sum(file.stat().st_size for file in files)
-    merged = any(change.others for change in changes)  # into whole differences, for ComfyUI
+    has_dense = any(change.others for change in changes)  # ComfyUI needs the factors folded into these
 
     def write(to: Path) -> None:
         save_lora(teacher, changes, on, student, to)
         _write_for_peft(to)
 
-    return Export(write, (2 + merged) * size, COPIES * size)
+    return Export(write, (2 + has_dense) * size, COPIES * size)
 
 
 def _write_for_peft(folder: Path) -> None:
@@ -46,7 +45,7 @@ def _write_for_peft(folder: Path) -> None:
     for name in student.lora.files if student.lora else ():
         tensors = {key.removeprefix("transformer."): x for key, x in load_file(folder / name).items()}
         if not all(".lora_" in key for key in tensors):
-            continue  # PEFT has no differences of whole parameters
+            continue  # PEFT cannot store dense differences
         to = folder / f"{Path(name).stem}_peft"
         to.mkdir()
         save_file({f"base_model.model.{key}": x for key, x in tensors.items()}, to / "adapter_model.safetensors")

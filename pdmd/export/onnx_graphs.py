@@ -17,12 +17,12 @@ from pdmd.sample import Guided, Sampler, Student
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.runtime.lora import plain
 
-#: Says how to sample: the noise levels, the graph of each step, guidance, and the shape of a latent.
+#: The file that describes how to sample: the noise levels, the graph of each step, guidance, and the latent's shape.
 MODEL = "model.json"
 
 
 class VelocityGraph(nn.Module):
-    """v of a noisy latent x (1, z, t, h, w) at noise level t (1,), without guidance."""
+    """The unguided velocity at a noisy latent x (1, z, t, h, w) and noise level t (1,)."""
 
     def __init__(self, teacher: Wan, net: nn.Module) -> None:
         super().__init__()
@@ -33,7 +33,7 @@ class VelocityGraph(nn.Module):
 
 
 class TextEncoderGraph(nn.Module):
-    """The condition (1, length, width) of token numbers (1, length), with zeros after the end mark."""
+    """The condition (1, length, width) for token ids (1, length), with zeros at the padding."""
 
     def __init__(self, encoder: nn.Module, padding: int) -> None:
         super().__init__()
@@ -45,7 +45,7 @@ class TextEncoderGraph(nn.Module):
 
 
 class DecoderGraph(nn.Module):
-    """Frames (1, 3, frames, height, width) in [-1, 1] of a clean latent x."""
+    """Decodes a clean latent x to frames (1, 3, frames, height, width) in [-1, 1]."""
 
     def __init__(self, teacher: Wan) -> None:
         super().__init__()
@@ -56,14 +56,14 @@ class DecoderGraph(nn.Module):
 
 
 def write(model: Sampler, folder: Path) -> None:
-    """Write a model's graphs, its tokenizer and MODEL into a folder. Raises UserError for any other family than Wan's
-    text to video."""
+    """Write a model's graphs, its tokenizer and model.json into a folder. Raises UserError unless the model is a
+    text-to-video Wan."""
     write_experts(model, folder)
     write_shared(model, folder)
 
 
 def write_experts(model: Sampler, folder: Path) -> None:
-    """Write what a student does not share with its teacher: the graphs expert_1, expert_2 ..., and MODEL."""
+    """Write what a student does not share with its teacher: expert_1.onnx and so on, and model.json."""
     teacher = model.teacher
     if type(teacher) is not Wan:
         raise UserError(f"{model.name}: only a text-to-video Wan can become ONNX graphs")
@@ -82,7 +82,7 @@ def write_experts(model: Sampler, folder: Path) -> None:
             {"x": x, "t": torch.ones(1), "prompt": prompt},
             folder / f"expert_{k}.onnx",
         )
-    about = {
+    description = {
         "format": 1,
         "name": model.name,
         "grid": list(grid),
@@ -93,7 +93,7 @@ def write_experts(model: Sampler, folder: Path) -> None:
         "fps": teacher.fps,
         "model": without_path(model.identity),
     }
-    (folder / MODEL).write_text(json.dumps(about, indent=1) + "\n")
+    (folder / MODEL).write_text(json.dumps(description, indent=1) + "\n")
 
 
 def write_shared(model: Sampler, folder: Path) -> None:
@@ -113,9 +113,9 @@ def write_shared(model: Sampler, folder: Path) -> None:
 
 def save(module: nn.Module, inputs: Mapping[str, Tensor], path: Path) -> None:
     """Write a module as a graph for inputs of these shapes."""
-    logging.getLogger("onnxscript").setLevel(logging.ERROR)  # it warns of each operation that it leaves as it is
+    logging.getLogger("onnxscript").setLevel(logging.ERROR)  # it warns about every operation that it cannot optimise
     with torch.no_grad(), warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # torch's own, about its own code
+        warnings.simplefilter("ignore")  # torch warns about its own code
         program = torch.onnx.export(
             module.eval(), tuple(inputs.values()), dynamo=True, verbose=False, input_names=list(inputs),
             output_names=["out"],

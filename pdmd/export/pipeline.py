@@ -20,39 +20,40 @@ from pdmd.errors import UserError, first_line
 from pdmd.export.stored import ERRORS, Export, base_of, empty_network, read_change, without_weights
 from pdmd.io.files import parse_json
 from pdmd.teachers.interface import Compute
-from pdmd.teachers.load_pipeline import check_whole
+from pdmd.teachers.load_pipeline import check_weights_loaded
 from pdmd.teachers.runtime.lora import FineTune, in_dtype
 from pdmd.teachers.sources.model_files import CARD, STUDENT_FILE
 from pdmd.teachers.sources.names import ModelSource, find_model
-from pdmd.teachers.students.pipeline_students import (
-    expert_names,
-    save_pipeline,
-)
+from pdmd.teachers.students.pipeline_students import expert_names, save_pipeline
 
-#: What diffusers calls the files of a network, and their bytes at most.
-PATTERN = SAFETENSORS_WEIGHTS_NAME.replace(".", "{suffix}.")
-LARGEST = 5 * 10**9
+#: diffusers' file name pattern for the shards of a network, and the largest size of a shard in bytes.
+SHARD_PATTERN = SAFETENSORS_WEIGHTS_NAME.replace(".", "{suffix}.")
+MAX_SHARD_BYTES = 5 * 10**9
 
 
 def as_pipeline(source: ModelSource, compute: Compute) -> Export:
-    """Write a student as a pipeline folder, in the dtype of `compute`, on whose device adapters are merged. Raises
-    UserError if its base is gone or has changed."""
+    """Prepare the export of a student as a pipeline folder. `compute` gives the dtype of the weights and the device on
+    which adapters are merged. Raises UserError if the student's base is gone or has changed."""
     student = source.student
     assert student
     teacher = base_of(source) if student.lora else without_weights(source)
     folder, parts = Path(teacher.pipeline.name_or_path), [teacher.experts[0]] * student.expert_count
     experts = [_find_expert(source, k, folder) for k in range(student.expert_count)]
     memory, written = zip(*(expert.sizes(compute.dtype) for expert in experts), strict=True)
-    others = sum(file.stat().st_size for part in ("vae", *teacher.encoders) for file in (folder / part).glob("*"))
+    other_bytes = sum(_folder_bytes(folder / part) for part in ("vae", *teacher.encoders))
 
     def write(to: Path) -> None:
-        save_pipeline(teacher, parts, student, to, lambda k, place: experts[k].save(compute, place))
+        save_pipeline(teacher, parts, student, to, lambda k, expert_folder: experts[k].save(compute, expert_folder))
 
-    return Export(write, max(memory), sum(written) + others)
+    return Export(write, max(memory), sum(written) + other_bytes)
+
+
+def _folder_bytes(folder: Path) -> int:
+    return sum(file.stat().st_size for file in folder.glob("*"))
 
 
 def as_copy(source: ModelSource) -> Export:
-    """Write the student of an unconditional U-Net, whose folder is a stock pipeline already."""
+    """Prepare the export of an unconditional U-Net's student. Its folder is a stock pipeline already, and is copied."""
     folder = source.whole()
     files = [folder / "model_index.json", folder / STUDENT_FILE, *folder.glob(CARD), *folder.glob("[!.]*/[!.]*")]
 
@@ -73,28 +74,32 @@ class Expert:
     loras: Sequence[Path] = ()
 
     def sizes(self, dtype: str) -> tuple[float, float]:
-        """The bytes of memory that `save` takes, and of the files that it writes. One file is in memory as it will be,
-        with what is merged into it, and a weight three times in float32."""
-        own = in_dtype(empty_network(self.folder), getattr(torch, dtype)).state_dict()
-        files = [sum(own[name].nbytes for name in names) for names in _split(own).filename_to_tensors.values()]
-        merged = sum(file.stat().st_size for file in self.loras)
-        return max(files) + 12 * max(x.numel() for x in own.values()) + merged, sum(files)
+        """The bytes of memory that `save` needs, and the bytes that it writes.
+
+        The memory holds one shard, the LoRA files, and three float32 copies of the largest weight.
+        """
+        weights = in_dtype(empty_network(self.folder), getattr(torch, dtype)).state_dict()
+        shard_bytes = []
+        for names in _split(weights).filename_to_tensors.values():
+            shard_bytes.append(sum(weights[name].nbytes for name in names))
+        lora_bytes = sum(file.stat().st_size for file in self.loras)
+        return max(shard_bytes) + 12 * max(x.numel() for x in weights.values()) + lora_bytes, sum(shard_bytes)
 
     def save(self, compute: Compute, to: Path) -> None:
-        """Write it as diffusers does, in files of a few gigabytes, each put together alone. Weights are merged in
-        float32 and rounded once. Raises UserError if the files do not fit each other."""
+        """Write the transformer in diffusers' format, one shard at a time. Weights are merged in float32 and rounded
+        once. Raises UserError if the files do not fit together."""
         try:
             net: Any = in_dtype(empty_network(self.folder), getattr(torch, compute.dtype))
-            own, read = net.state_dict(), _reader(net, self.folder)
-            changes = [read_change(file, own) for file in self.loras]
+            weights, read = net.state_dict(), _reader(net, self.folder)
+            changes = [read_change(file, weights) for file in self.loras]
 
-            def made(name: str) -> Tensor:
-                return _merged(name, read(name).to(compute.device), changes).to("cpu", own[name].dtype)
+            def merged_weight(name: str) -> Tensor:
+                return _merged(name, read(name).to(compute.device), changes).to("cpu", weights[name].dtype)
 
             net.save_config(to)
-            split = _split(own)
+            split = _split(weights)
             for file, names in split.filename_to_tensors.items():
-                save_file({name: made(name) for name in names}, to / file, {"format": "pt"})
+                save_file({name: merged_weight(name) for name in names}, to / file, {"format": "pt"})
             if split.is_sharded:
                 index = {"metadata": split.metadata, "weight_map": split.tensor_to_filename}
                 (to / SAFE_WEIGHTS_INDEX_NAME).write_text(json.dumps(index, indent=2, sort_keys=True) + "\n")
@@ -103,7 +108,7 @@ class Expert:
 
 
 def _find_expert(source: ModelSource, number: int, folder: Path) -> Expert:
-    """A model's expert. `folder` has the whole networks that all adapters sit on in the end."""
+    """Where a model's expert is stored. `folder` has the full networks at the bottom of the chain of LoRA students."""
     student = source.student
     if not (student and student.lora):
         return Expert(folder / expert_names(number + 1)[number])
@@ -112,26 +117,26 @@ def _find_expert(source: ModelSource, number: int, folder: Path) -> Expert:
 
 
 def _split(weights: dict[str, Tensor]) -> Any:
-    """Which weights go into which file."""
-    return split_torch_state_dict_into_shards(weights, filename_pattern=PATTERN, max_shard_size=LARGEST)
+    """Assign the weights to shards."""
+    return split_torch_state_dict_into_shards(weights, filename_pattern=SHARD_PATTERN, max_shard_size=MAX_SHARD_BYTES)
 
 
 def _reader(net: Any, folder: Path) -> Callable[[str], Tensor]:
-    """A function that reads a network's weights by name. Raises ValueError if there are not all of them."""
+    """A function that reads a network's weights by name. Raises ValueError if weights are missing."""
     single, index = folder / SAFETENSORS_WEIGHTS_NAME, folder / SAFE_WEIGHTS_INDEX_NAME
-    places: dict[str, str] = {}
+    file_of_weight: dict[str, str] = {}
     if index.is_file():
-        places = parse_json(index.read_bytes())["weight_map"]
+        file_of_weight = parse_json(index.read_bytes())["weight_map"]
     elif single.is_file():
         with safe_open(single, "pt") as file:
-            places = dict.fromkeys(file.keys(), single.name)
-    if not net.state_dict().keys() <= places.keys():  # of an older form, which diffusers knows
-        whole = type(net).from_pretrained(folder)
-        check_whole(whole)
-        return whole.state_dict().__getitem__
+            file_of_weight = dict.fromkeys(file.keys(), single.name)
+    if not net.state_dict().keys() <= file_of_weight.keys():  # an older format, which diffusers can convert
+        loaded = type(net).from_pretrained(folder)
+        check_weights_loaded(loaded)
+        return loaded.state_dict().__getitem__
 
     def read(name: str) -> Tensor:
-        with safe_open(folder / Path(places[name]).name, "pt") as file:
+        with safe_open(folder / Path(file_of_weight[name]).name, "pt") as file:
             return file.get_tensor(name)
 
     return read

@@ -1,4 +1,4 @@
-"""Reads a stored student without loading its weights, which is all that an export needs to know."""
+"""Reads a stored student without loading its weights, so that an export needs little memory."""
 
 from __future__ import annotations
 
@@ -21,21 +21,17 @@ from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.sources.model_files import STUDENT_FILE, read_settings
 from pdmd.teachers.sources.names import ModelSource, find_model
 from pdmd.teachers.sources.pipeline_folder import class_name, fetch, find_index
-from pdmd.teachers.students.pipeline_students import (
-    check_base,
-    read_lora,
-    student_settings,
-)
+from pdmd.teachers.students.pipeline_students import check_base, read_lora, student_settings
 
 #: What reading a damaged file raises.
 ERRORS = (SafetensorError, KeyError, ValueError, TypeError, RuntimeError)
 #: The files of a pipeline that are not weights.
-SMALL = ["*.json", "*/*.json", "*/*.txt", "*/*.model", "*/*.jinja"]
+SMALL_FILES = ["*.json", "*/*.json", "*/*.txt", "*/*.model", "*/*.jinja"]
 
 
 @dataclass(frozen=True)
 class Export:
-    """`write` writes a student into a folder. It takes so many bytes of `memory`, and of `disk`."""
+    """A prepared export. `write` writes the student into a folder; `memory` and `disk` are the bytes that it needs."""
 
     write: Callable[[Path], None]
     memory: float
@@ -43,7 +39,8 @@ class Export:
 
 
 def base_of(source: ModelSource, whole: bool = True) -> PipelineTeacher:
-    """The model that a LoRA student's files fit. Raises UserError if it is gone or, if `whole`, if it has changed."""
+    """A LoRA student's base model, without weights. Raises UserError if the base is gone. With `whole`, all of its
+    files are downloaded, and a base that has changed is refused too."""
     student = source.student
     assert student
     assert student.lora
@@ -61,8 +58,11 @@ def base_of(source: ModelSource, whole: bool = True) -> PipelineTeacher:
 
 
 def without_weights(source: ModelSource, whole: bool = True) -> PipelineTeacher:
-    """A model as a teacher whose networks have no weights: it knows all that the files of its students say. Unless
-    `whole`, only small files of a model on the hub are fetched. Raises UserError if they cannot be read."""
+    """A model as a teacher whose networks have no weights, which is enough to write a student's files.
+
+    Unless `whole` is set, only the small files of a model on the hub are downloaded. Raises UserError if the files
+    cannot be read.
+    """
     student = source.student
     if student and student.lora:
         base = base_of(source, whole)
@@ -75,14 +75,14 @@ def without_weights(source: ModelSource, whole: bool = True) -> PipelineTeacher:
         hide_bars()
         try:
             if not folder.exists():
-                folder = Path(family.pipeline_class.download(source.name)) if whole else fetch(source.name, SMALL)
-            parts = {part: named for part, named in parse_json(index.read_bytes()).items() if isinstance(named, list)}
-            networks = {part: empty_network(folder / part) for part, named in parts.items() if _is_network(*named)}
+                folder = Path(family.pipeline_class.download(source.name)) if whole else fetch(source.name, SMALL_FILES)
+            parts = {part: entry for part, entry in parse_json(index.read_bytes()).items() if isinstance(entry, list)}
+            networks = {part: empty_network(folder / part) for part, entry in parts.items() if _is_network(*entry)}
             pipeline = family.pipeline_class.from_pretrained(folder, **networks, **dict.fromkeys(family.encoders))
             teacher = family(pipeline, Path(source.name).name, folder, read_settings(folder, family.defaults(pipeline)))
         except UserError:
             raise
-        except Exception as error:  # whatever a damaged folder makes its libraries raise
+        except Exception as error:  # the libraries raise many kinds of errors for a damaged folder
             raise UserError(f"cannot read {source.name}: {first_line(error)}") from None
     teacher.spec = source.spec
     if student:
@@ -96,7 +96,7 @@ def _is_network(library: str | None, name: str | None) -> bool:
 
 
 def empty_network(folder: Path) -> Any:
-    """A network of diffusers' without its weights."""
+    """A diffusers network on the meta device, built from the configuration in a folder."""
     config = parse_json((folder / "config.json").read_bytes())
     if not _is_network("diffusers", config["_class_name"]):
         raise ValueError(f"{folder} holds no network of diffusers")
@@ -104,16 +104,16 @@ def empty_network(folder: Path) -> Any:
         return getattr(diffusers, config["_class_name"]).from_config(config)
 
 
-def read_change(file: Path, own: Mapping[str, Tensor]) -> FineTune:
-    """What a student's LoRA file changes in a transformer whose parameters are `own`. Raises UserError if it does not
-    fit."""
+def read_change(file: Path, parameters: Mapping[str, Tensor]) -> FineTune:
+    """What a student's LoRA file changes in a transformer with these `parameters`. Raises UserError if the file does
+    not fit."""
     try:
-        change = read_lora(file, own)
+        change = read_lora(file, parameters)
         for layer, (a, b) in change.factors.items():
-            if own[f"{layer}.weight"].shape != (len(b), a.shape[1]):
+            if parameters[f"{layer}.weight"].shape != (len(b), a.shape[1]):
                 raise ValueError(f"its layer {layer} has a different size")
         for name, x in change.others.items():
-            if own[name].shape != x.shape:
+            if parameters[name].shape != x.shape:
                 raise ValueError(f"its {name} has a different size")
     except KeyError as error:
         raise UserError(f"cannot load {file}: it does not fit its base, which has no {error}") from None

@@ -1,22 +1,17 @@
-"""Teachers, and their students on the disk.
+"""Loads teachers, and saves and loads their students.
 
-interface        what the trainer needs of a teacher
-load             loads a teacher or a student by its name, and saves a student
-mixture          the teacher `mixture`
-ddpm             unconditional U-Nets, with ddpm_schedule.py and ddpm_students.py; all other teachers take prompts:
-pipeline         what these have in common; running.py has its networks, images.py what teachers of images share
-wan, z_image ... a family each; families.py lists them and loads their pipelines
-embeddings       encoded prompts, on the disk
-lora             adapters in training
-fine_tune        LoRA files of one's own, merged into a teacher
-
-names            what a model's name means: an embedded teacher, a folder or a hub id
-pipeline_folder  diffusers' files in a model's folder, here or on the hub
-model_files      pdmd's own files there: student.json and pdmd.json
-published        the published models, known without a download
-students         writes and reads a student's folder; card.py has its model card, programs.py files for other programs
+interface.py      what the trainer and the sampler need from a teacher
+load.py           loads a teacher or a student by name, and saves a student
+load_pipeline.py  loads diffusers pipelines, and has the table of families
+fine_tune.py      merges the user's own LoRA files into a teacher
+compat.py         what programs and runs of earlier versions need
+families/         one file for each model family
+runtime/          precision, offloading, gradient checkpointing, LoRA adapters, the cache of prompt embeddings
+sources/          model names, folders and the hub, before any weights are loaded
+students/         a student's folder, its model card, and its files for other programs
 """
 
+from pdmd.teachers.compat import Pictured
 from pdmd.teachers.interface import (
     EMBEDDED,
     UNCONDITIONAL,
@@ -24,7 +19,6 @@ from pdmd.teachers.interface import (
     Cond,
     Guidance,
     Lora,
-    Pictured,
     Prompts,
     Teacher,
     check_device,

@@ -1,7 +1,7 @@
-"""LoRA files of one's own, merged into a teacher: its student learns from the fine-tuned model.
+"""Merges the user's own LoRA files into a teacher, so that the student learns from the fine-tuned model.
 
-Known are LoRA, DoRA, LoHa, LoKr, whole parameters and their differences, as LyCORIS, PEFT and ComfyUI define them.
-Every key of a file is read, or the file is refused.
+It supports LoRA, DoRA, LoHa, LoKr, full parameters and parameter differences, as LyCORIS, PEFT and ComfyUI define them.
+A file with a key that is not understood is refused.
 """
 
 from __future__ import annotations
@@ -29,36 +29,41 @@ from pdmd.io.files import parse_json
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.runtime.lora import Factors, FineTune
 
-#: What programs write before the names of a transformer's layers. Behind a "_" these have "_" in place of all dots.
+#: The prefixes that programs put before a transformer's layer names. After a prefix that ends in "_", all dots in the
+#: name are underscores.
 PREFIX = re.compile(
     r"(base_model\.model\.)?(model\.)?(transformer(_2)?\.|diffusion_model\.|lora_(unet|transformer)_|lycoris_)?"
 )
 #: What compiled, distributed and checkpointed networks add to the names of their layers.
 WRAPPER = re.compile(r"(_orig_mod|_fsdp_wrapped_module|_checkpoint_wrapped_module)[._]|(?<![^.])module\.")
-#: A layer, and a part of its change by the names of PEFT and LyCORIS.
+#: Splits a key into the layer and the tensor's role, in the naming of PEFT and LyCORIS.
 KEY = re.compile(
     r"(.+?)\.(lora[._][a-zA-Z_]+|(?:hada|lokr)_\w+|alpha|dora_scale|diff(?:_[bm])?|[wb]_norm|weight|bias)"
     r"(?:\.default)?(?:\.weight|(\.bias))?"
 )
-#: Other programs' names of the same parts.
-SAME = {
+#: Other programs' names for the same tensors.
+ALIASES = {
     "lora_down": "lora_A", "lora.down": "lora_A", "lora_up": "lora_B", "lora.up": "lora_B", "w_norm": "diff",
     "b_norm": "diff_b", "lora_magnitude_vector": "dora_scale",
 }  # fmt: skip
-#: Parts of kinds that are not read.
-OTHER_KINDS = {
+#: Key fragments that identify unsupported kinds of adapters.
+UNSUPPORTED = {
     "oft_": "OFT", "boft_": "BOFT", ".on_input": "IA3", ".a1.": "GLoRA", "lora_mid": "LoCon with a Tucker core",
     "hada_t": "LoHa with a Tucker core", "lokr_t": "LoKr with a Tucker core",
 }  # fmt: skip
-PEFT_CONFIG = "adapter_config.json"  # beside a file of PEFT's
-DIFFUSERS_CONFIG = "lora_adapter_metadata"  # in the header of a file of diffusers'
-LONGEST = 12  # underscores in a layer's name, each of which may be a dot
+PEFT_CONFIG = "adapter_config.json"  # next to a file that PEFT wrote
+DIFFUSERS_CONFIG = "lora_adapter_metadata"  # in the header of a file that diffusers wrote
+MAX_WORDS = 12  # the most words in a layer name for which each underscore is also tried as a dot
 
 
 def merge(teacher: PipelineTeacher, files: list[str], strength: float) -> None:
-    """Add LoRA files to the weights of the teacher's transformers, one file for each. They have the names of diffusers,
-    ComfyUI, PEFT, DiffSynth-Studio or OneTrainer. Raises UserError unless a file fits as a whole."""
-    if len(files) != (count := len(teacher.experts)):
+    """Merge LoRA files into the teacher's transformers, one file for each transformer.
+
+    The files may use the layer names of diffusers, ComfyUI, PEFT, DiffSynth-Studio or OneTrainer. Raises UserError if
+    any part of a file does not fit.
+    """
+    count = len(teacher.experts)
+    if len(files) != count:
         raise UserError(
             f"teacher {teacher.name} has {count} transformer(s), teacher_lora names {len(files)} file(s); "
             "it takes one for each, with a comma between them"
@@ -75,75 +80,85 @@ def merge(teacher: PipelineTeacher, files: list[str], strength: float) -> None:
 
 
 def merge_file(net: nn.Module, file: Path, strength: float, with_factors: bool = True, dry: bool = False) -> FineTune:
-    """Add a LoRA file to a transformer's weights, or only what is in it besides LoRA's factors. Returns what changed;
-    with `dry` the weights stay as they are. Raises ValueError if the file does not fit as a whole."""
-    made = FineTune({}, {})
-    own = {name.replace(".base_layer.", "."): p for name, p in net.named_parameters()}  # PEFT wraps adapted layers
-    names = {name.replace(".", "_"): name for name in own}
+    """Merge a LoRA file into a transformer's weights, and return what changed.
+
+    Without `with_factors`, the low-rank factors are skipped and only the rest of the file is merged. With `dry`, the
+    weights stay unchanged. Raises ValueError if any part of the file does not fit.
+    """
+    merged = FineTune({}, {})
+    # PEFT wraps adapted layers
+    parameters = {name.replace(".base_layer.", "."): p for name, p in net.named_parameters()}
+    names = {name.replace(".", "_"): name for name in parameters}
     for layer, part, change in read_lora(file, with_factors):
-        places = _places(type(net).__name__, names, layer, part, len(change.x))
-        before = torch.cat([own[name].detach().float().cpu() for name in places])
+        targets = _target_parameters(type(net).__name__, names, layer, part, len(change.x))
+        before = torch.cat([parameters[name].detach().float().cpu() for name in targets])
         if before.numel() != change.x.numel() or len(before) != len(change.x):
-            name, shape = next(iter(places)), tuple(change.x.shape)
+            name, shape = next(iter(targets)), tuple(change.x.shape)
             raise ValueError(f"the transformer's {name} has the shape {tuple(before.shape)}, the file's {shape}")
-        before = before[torch.cat(list(places.values())).argsort()].reshape(change.x.shape)  # as the file has it
+        before = before[torch.cat(list(targets.values())).argsort()].reshape(change.x.shape)  # the file's row order
         difference = strength * change.difference(before)
-        for name, rows in places.items():
-            p, added = own[name], difference[rows].reshape(own[name].shape)
+        for name, rows in targets.items():
+            p, added = parameters[name], difference[rows].reshape(parameters[name].shape)
             if not dry:
                 p.data = (p.float() + added.to(p.device)).to(p.dtype)
             if change.factors and p.ndim == 2:
                 a, b = change.factors
-                made.factors[name.removesuffix(".weight")] = a, strength * b[rows]
+                merged.factors[name.removesuffix(".weight")] = a, strength * b[rows]
             elif added.any():
-                made.others[name] = added.to(p.dtype)
-    return made
+                merged.others[name] = added.to(p.dtype)
+    return merged
 
 
-def _places(kind: str, names: dict[str, str], layer: str, part: str, count: int) -> dict[str, Tensor]:
-    """The parameters that a layer of `count` rows is, each with its rows in that layer. The layer may have diffusers'
-    name or that of the model's makers, who join queries, keys and values. `names` are
-    the parameters' names by their spelling without dots. Raises ValueError if there is none."""
-    rows, convert = torch.arange(count), SINGLE_FILE_LOADABLE_CLASSES[kind]["checkpoint_mapping_fn"]
-    for name in (f"{layer}.{part}", layer):  # some parameters are in no layer
-        if same := names.get(name.replace(".", "_")):
-            return {same: rows}
+def _target_parameters(class_name: str, names: dict[str, str], layer: str, part: str, count: int) -> dict[str, Tensor]:
+    """The parameters that a file's layer of `count` rows maps to, each with the indices of its rows in that layer.
+
+    The layer may have its diffusers name or its name in the original model, where queries, keys and values are fused.
+    `names` maps each parameter name with underscores for dots to the real name. Raises ValueError if the transformer
+    has no such layer.
+    """
+    rows, convert = torch.arange(count), SINGLE_FILE_LOADABLE_CLASSES[class_name]["checkpoint_mapping_fn"]
+    for name in (f"{layer}.{part}", layer):  # some parameters belong to no layer
+        if parameter := names.get(name.replace(".", "_")):
+            return {parameter: rows}
     for spelling in _spellings(layer):
         for name in (f"{spelling}.{part}", spelling):
             try:
-                made = convert({name: rows})
-            except KeyError:  # of a name that it does not know
+                converted = convert({name: rows})
+            except KeyError:  # diffusers does not know this name
                 continue
-            known = all(names.get(name.replace(".", "_")) == name for name in made)
-            if known and sum(map(len, made.values())) == count:
-                return made
+            known = all(names.get(name.replace(".", "_")) == name for name in converted)
+            if known and sum(map(len, converted.values())) == count:
+                return converted
     raise ValueError(f"the transformer has no layer {layer}")
 
 
 def _spellings(layer: str) -> Iterator[str]:
-    """The layer's name; where all dots were written as underscores, also each name that it can have been."""
+    """The layer's name. If its dots were written as underscores, every name that it could stand for."""
     words = layer.split("_")
-    if "." in layer or len(words) > LONGEST:
+    if "." in layer or len(words) > MAX_WORDS:
         yield layer
         return
     for marks in product("_.", repeat=len(words) - 1):
         yield "".join(word + mark for word, mark in zip(words, (*marks, ""), strict=True))
 
 
-def joined(one: Factors, other: Factors) -> Factors:
-    """The factors of both changes together. All have the same rank, which loaders expect."""
-    made = {}
-    for path in {**one, **other}:
-        pairs = [factors[path] for factors in (one, other) if path in factors]
-        made[path] = torch.cat([a.cpu() for a, _ in pairs]), torch.cat([b.cpu() for _, b in pairs], dim=1)
-    rank = max((len(a) for a, _ in made.values()), default=0)
-    return {path: (pad(a, (0, 0, 0, rank - len(a))), pad(b, (0, rank - len(a)))) for path, (a, b) in made.items()}
+def joined(first: Factors, second: Factors) -> Factors:
+    """The factors of the sum of two low-rank changes. All layers are padded to the same rank, as loaders expect."""
+    stacked = {}
+    for path in {**first, **second}:
+        pairs = [factors[path] for factors in (first, second) if path in factors]
+        stacked[path] = torch.cat([a.cpu() for a, _ in pairs]), torch.cat([b.cpu() for _, b in pairs], dim=1)
+    rank = max((len(a) for a, _ in stacked.values()), default=0)
+    return {path: (pad(a, (0, 0, 0, rank - len(a))), pad(b, (0, rank - len(a)))) for path, (a, b) in stacked.items()}
 
 
 @dataclass(frozen=True)
 class ParameterChange:
-    """The change of one parameter: the difference `x`, or the new values. `factors` are A and B, where x is B A.
-    `norms` are DoRA's magnitudes: those of the new values, by row or by column."""
+    """The change of one parameter.
+
+    `x` is the difference or, if `is_new`, the new value. `factors` are A and B if x = B A. `norms` are DoRA's
+    magnitudes: the norms of the new value's rows or columns.
+    """
 
     x: Tensor
     is_new: bool = False
@@ -157,14 +172,17 @@ class ParameterChange:
         if self.norms is not None:
             by_row = self.norms.ndim == 1 or len(self.norms) == len(after)
             dims = [d for d in range(after.ndim) if d != (0 if by_row else 1)]
-            found = after.norm(dim=dims, keepdim=True) + torch.finfo(after.dtype).eps
-            after = after * (self.norms.reshape(found.shape) / found)
+            current_norms = after.norm(dim=dims, keepdim=True) + torch.finfo(after.dtype).eps
+            after = after * (self.norms.reshape(current_norms.shape) / current_norms)
         return after - before
 
 
 def read_lora(file: Path, with_factors: bool = True) -> Iterator[tuple[str, str, ParameterChange]]:
-    """The changes in a file, each with its layer and "weight" or "bias". The layers have the names that the file gives
-    them, without what its program writes before all of them. Raises ValueError if there is more in the file."""
+    """Yields each change in a file as (layer, "weight" or "bias", change).
+
+    Layers keep the file's names, without the prefix of the program that wrote it. Raises ValueError if the file
+    contains anything unsupported.
+    """
     layers: dict[str, dict[str, Tensor]] = defaultdict(dict)
     with safe_open(file, "pt") as opened:
         config = json.loads((opened.metadata() or {}).get(DIFFUSERS_CONFIG, "{}"))
@@ -172,59 +190,64 @@ def read_lora(file: Path, with_factors: bool = True) -> Iterator[tuple[str, str,
             key = WRAPPER.sub("", stored)
             if ".lora_" in key and not with_factors:
                 continue
-            if kind := next((kind for part, kind in OTHER_KINDS.items() if part in key), None):
+            if kind := next((kind for part, kind in UNSUPPORTED.items() if part in key), None):
                 raise ValueError(f"it is {kind} ({key}), which cannot be merged")
             if not (match := KEY.fullmatch(key, PREFIX.match(key).end())):  # type: ignore[union-attr]
                 raise ValueError(f"it has {key}, which pdmd does not know")
             layer, part, bias = match.groups("")
-            if part == "diff_m":  # LightX2V's, of a table of scales and shifts
+            if part == "diff_m":  # LightX2V's name for the difference of a scale-shift table
                 layer, part = f"{layer}.modulation", "diff"
-            if (part := SAME.get(part, part) + bias) in layers[layer]:
+            part = ALIASES.get(part, part) + bias
+            if part in layers[layer]:
                 raise ValueError(f"it changes {layer} twice")
             layers[layer][part] = x = opened.get_tensor(stored)
-            if not x.numel():  # DeepSpeed's, if they were not gathered
+            if not x.numel():  # DeepSpeed saves empty tensors unless the shards were gathered
                 raise ValueError(f"{stored} is empty: a sharded model must be gathered before its LoRA is saved")
-            if key.startswith("base_model.") and not config and (beside := file.with_name(PEFT_CONFIG)).is_file():
-                config = parse_json(beside.read_bytes())
+            peft_config = file.with_name(PEFT_CONFIG)
+            if key.startswith("base_model.") and not config and peft_config.is_file():
+                config = parse_json(peft_config.read_bytes())
     config = {name.removeprefix("transformer."): value for name, value in config.items()}
-    for layer, tensors in layers.items():  # one after another: whole changes take the memory of the model
+    for layer, tensors in layers.items():  # one layer at a time: all dense changes are as large as the model
         for part, change in _changes(layer, {name: x.float() for name, x in tensors.items()}, config).items():
             yield layer, part, change
 
 
 def is_plain(file: Path) -> bool:
-    """Whether a file has nothing but the factors of linear layers."""
+    """Whether a file contains only low-rank factors and their alphas."""
     with safe_open(file, "pt") as opened:
         return all(".lora_" in key or key.endswith(".alpha") for key in opened.keys())  # noqa: SIM118
 
 
 def _changes(layer: str, parts: dict[str, Tensor], config: Mapping[str, Any]) -> dict[str, ParameterChange]:
-    made, scale = {}, _scale(config, layer)
+    changes, scale = {}, _scale(config, layer)
     try:
-        if (product := _product(parts, scale)) is not None:
-            made["weight"] = product
+        if (weight_change := _product(parts, scale)) is not None:
+            changes["weight"] = weight_change
     except KeyError as error:
         raise ValueError(f"it has no {layer}.{error.args[0]}") from None
     if "lora_B.bias" in parts:
-        made["bias"] = ParameterChange(scale * parts.pop("lora_B.bias"))
+        changes["bias"] = ParameterChange(scale * parts.pop("lora_B.bias"))
     for key, part in {"diff": "weight", "diff_b": "bias", "weight": "weight", "bias": "bias"}.items():
-        if key in parts and part not in made:
-            made[part] = ParameterChange(parts.pop(key), is_new=key == part)
+        if key in parts and part not in changes:
+            changes[part] = ParameterChange(parts.pop(key), is_new=key == part)
     if parts:
         raise ValueError(f"it has {layer}.{next(iter(parts))}, which does not go with the rest of that layer")
-    return made
+    return changes
 
 
 def _product(parts: dict[str, Tensor], scale: float) -> ParameterChange | None:
-    """The change of a weight as LoRA, LoHa or LoKr have it. None if it is none of these. Raises KeyError if a factor
-    is missing. Without an alpha in the file the scale is that of PEFT's settings."""
+    """The weight change that a layer's LoRA, LoHa or LoKr factors define, or None if it has no such factors.
+
+    The tensors that are used are removed from `parts`. `scale` applies if the file has no alpha. Raises KeyError if a
+    factor is missing.
+    """
     alpha = parts.pop("alpha", None)
 
     def scaled(x: Tensor, rank: int | None) -> Tensor:
         return x * (scale if alpha is None or rank is None else float(alpha) / rank)
 
     def factored(name: str) -> tuple[Tensor, int | None]:
-        if name in parts:  # LoKr may store a small matrix whole
+        if name in parts:  # LoKr may store a small matrix without factoring it
             return parts.pop(name), None
         a, b = parts.pop(f"{name}_a"), parts.pop(f"{name}_b")
         return a @ b, len(b)
@@ -247,13 +270,13 @@ def _product(parts: dict[str, Tensor], scale: float) -> ParameterChange | None:
 
 
 def _scale(config: Mapping[str, Any], layer: str) -> float:
-    """What PEFT multiplies a layer's change with, by the settings of the adapter."""
+    """The factor by which PEFT scales a layer's change, according to the adapter's configuration."""
     if not config:
         return 1.0
 
-    def stated(name: str, usual: Any) -> float:
-        own = {WRAPPER.sub("", key): value for key, value in (config.get(f"{name}_pattern") or {}).items()}
-        return float(own.get(get_pattern_key(list(own), layer), usual))
+    def stated(name: str, default: Any) -> float:
+        per_layer = {WRAPPER.sub("", key): value for key, value in (config.get(f"{name}_pattern") or {}).items()}
+        return float(per_layer.get(get_pattern_key(list(per_layer), layer), default))
 
     rank = stated("rank", config["r"])
     alpha = stated("alpha", config["lora_alpha"] if "lora_alpha" in config else config["alpha"])

@@ -1,4 +1,4 @@
-"""The interface that every model family has. Details of libraries stay inside this folder."""
+"""The interface that every model family implements. Library details stay inside this package."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ if TYPE_CHECKING:  # commands refuse bad input before they load torch
 
     from pdmd.io.progress import Update
 
-#: The teachers that need no download.
+#: The built-in teachers, which need no download.
 EMBEDDED = ("sprites", "sprites-i2v", "mixture")
 #: The `domain` of teachers that make images without a prompt.
 UNCONDITIONAL = "unconditional"
-#: The weight w of guidance: one number, or one for each of the teacher's networks.
+#: The guidance scale w: one number, or one for each of the teacher's experts.
 Guidance = float | Sequence[float]
 Dtype = Literal["float32", "bfloat16"]
 DTYPES = get_args(Dtype)
-#: The kinds of devices that networks may run on, in torch's names.
+#: The supported device types, as torch names them.
 DEVICES = ("cpu", "cuda", "mps", "xpu", "hpu", "npu")
-#: How to get a torch for GPUs in place of one for CPUs.
+#: Advice for replacing a CPU-only torch with a CUDA build.
 WITH_CUDA = "if there is a GPU, pip uninstall torch torchvision, unset PIP_EXTRA_INDEX_URL, and install pdmd again"
-#: How to get a torch for a driver that is older than the CUDA of the default one.
+#: Advice for a driver that is too old for the installed torch's CUDA version.
 OLD_DRIVER = (
     "if nvidia-smi shows an older CUDA than torch.version.cuda, update the driver, or install torch and torchvision "
     "from PyTorch's wheel index for an older CUDA, such as cu126"
@@ -39,7 +39,7 @@ C = TypeVar("C", bound="Cond")
 
 @dataclass(frozen=True)
 class Prompts:
-    """Texts; for an image-to-video teacher also `images`, the first frame of each clip: uint8 (H, W, 3), any size."""
+    """Prompt texts. For an image-to-video teacher, `images` has each clip's first frame: uint8 (H, W, 3), any size."""
 
     texts: list[str]
     images: Sequence[np.ndarray] | None = None
@@ -52,21 +52,10 @@ class Prompts:
         return Prompts([self.texts[i] for i in rows], images)
 
 
-class Pictured(str):
-    """A prompt with `image`, the first frame of its clip. Programs for version 0.1.0 pass it in place of `images`."""
-
-    image: np.ndarray
-
-    def __new__(cls, text: str, image: np.ndarray) -> Pictured:
-        prompt = super().__new__(cls, text)
-        prompt.image = image
-        return prompt
-
-
 @dataclass(frozen=True)
 class Lora:
-    """A LoRA adapter: its `name` on the base, `rank`, `alpha`, and the `seed` of its first weights. It changes a
-    layer's weight by alpha / rank B A."""
+    """A LoRA adapter, which adds (alpha / rank) B A to a layer's weight. `name` identifies the adapter on its base
+    model, and `seed` determines its initial weights."""
 
     name: str
     rank: int
@@ -78,10 +67,13 @@ class Lora:
 class Compute:
     """How networks run.
 
-    `dtype` is the precision of matrix products and frozen weights; trained weights, gradients and losses are float32.
-    With `checkpointing` the backward pass recomputes activations. With `offload` they wait in the CPU's memory. With
-    `compile` the blocks run by torch.compile. `device` is torch's name of a device. `attention` names what computes
-    attention. With `keep_attention`, checkpointing keeps the output of self-attention and does not compute it again.
+    dtype           the precision of matrix products and frozen weights; trained weights, gradients, losses are float32
+    checkpointing   gradient checkpointing: the backward pass recomputes activations
+    offload         activations are offloaded to host memory until the backward pass
+    compile         the blocks are compiled with torch.compile
+    device          the device, as torch names it
+    attention       the attention backend
+    keep_attention  gradient checkpointing saves the output of self-attention and does not recompute it
     """
 
     dtype: Dtype = "float32"
@@ -122,8 +114,11 @@ def check_device(device: str) -> None:
 
 
 def compute_in(device: str, dtype: str | None = None) -> Compute:
-    """How to run a model without training it. Without a `dtype` it is bfloat16 on a GPU, which is many times as fast
-    there, and float32 on a CPU. Raises UserError if the dtype is unknown or the device not available."""
+    """The settings for inference on a device.
+
+    The default dtype is bfloat16 on a GPU, where it is many times faster, and float32 on a CPU. Raises UserError if the
+    dtype is unknown or the device is not available.
+    """
     dtype = dtype or ("float32" if device == "cpu" else "bfloat16")
     check_known(f"dtype {dtype!r}", dtype, DTYPES)
     check_device(device)
@@ -141,15 +136,15 @@ def faster_dtype(device: str) -> Dtype:
 
 
 def expert_at(t: Any, bounds: Sequence[float]) -> Any:
-    """The number of the expert that answers at noise level t, or at each of a tensor's. `bounds` has the noise levels
-    between experts, from the highest down."""
+    """The index of the expert for noise level t, which may be a number or a tensor. `bounds` has the boundaries between
+    experts, in descending order."""
     return sum(t < bound for bound in bounds)
 
 
 class Cond(Protocol):
-    """The conditions of n samples: a tensor (n, ...), or several together.
+    """The conditions of n samples: a tensor (n, ...), or an object that holds several tensors.
 
-    The trainer counts rows, picks them by a slice or a tensor of indices, and moves them to a device.
+    The trainer counts the rows, selects rows by a slice or a tensor of indices, and moves them to a device.
     """
 
     def __len__(self) -> int: ...
@@ -158,13 +153,13 @@ class Cond(Protocol):
 
 
 class Teacher(Protocol):
-    """What the trainer and the sampler need of a model family.
+    """What the trainer and the sampler need from a model family.
 
-    `frames` is the length of its clips (1 for images), `fps` their frame rate, `domain` names the prompts that it
-    understands. `guidance` is the weight w, `steps` and `shift` describe its own sampling. `device` is where networks
-    run, and so where a batch's latents and conditions are.
+    `frames` is the length of its clips (1 for images) and `fps` their frame rate. `domain` names the kind of prompts
+    that it understands. `guidance` is the guidance scale w; `steps` and `shift` are the teacher's own sampling
+    settings. Networks run on `device`, and a batch's latents and conditions are there too.
 
-    Latents x are (n, *shape(frames)), float32. `cond` is the result of `encode`, or rows of it.
+    Latents x are float32 (n, *shape(frames)). `cond` is the result of `encode`, or some of its rows.
     """
 
     name: str
@@ -176,11 +171,11 @@ class Teacher(Protocol):
     device: torch.device
     #: Whether each prompt needs an image, the first frame of its clip. Then all clips have `frames` frames.
     first_frames: bool = False
-    #: Its networks, if it has any: each answers at noise levels of its own.
+    #: The teacher's networks, if it has any. Each expert covers its own range of noise levels.
     experts: Sequence[nn.Module] = ()
-    #: The noise levels between them, from the highest down.
+    #: The boundaries between the experts, in descending order.
     bounds: Sequence[float] = ()
-    #: Whether the device has room for all of them at once.
+    #: Whether all experts fit on the device at once.
     roomy: bool = False
 
     @property
@@ -192,7 +187,7 @@ class Teacher(Protocol):
         """The shape of one latent with this many frames."""
 
     def tokens(self, frames: int) -> int | None:
-        """The number of tokens of such a latent; None if processes cannot share them."""
+        """The number of tokens in a latent with this many frames; None if context parallelism is not supported."""
         return None
 
     @abstractmethod
@@ -200,19 +195,19 @@ class Teacher(Protocol):
         """The family's own noise levels for this many steps: 1 = t_0 > ... > t_N = 0."""
 
     def from_noise(self, z: Tensor, t: float) -> Tensor:
-        """The latents at noise level t, where a student's first step starts, from standard normal noise z."""
+        """The latents at a student's first noise level t, computed from standard normal noise z."""
         return z
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
-        """Raises UserError if no student with these noise levels can be saved, or with `lora` none with adapters."""
+        """Raises UserError if a student with these noise levels cannot be saved, or if `lora` is not supported."""
 
     @abstractmethod
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:
-        """A new trainable network that starts as the teacher's network for noise level t: a copy, or with `lora` an
-        adapter on the teacher's own weights."""
+        """A new trainable network, initialised from the teacher's expert for noise level t. It is a full copy or, with
+        `lora`, an adapter on the teacher's weights."""
 
     def networks(self, levels: Sequence[float], lora: Lora | None = None) -> list[nn.Module]:
-        """`network` for noise levels of different experts."""
+        """One new trainable network for each noise level. The levels must belong to different experts."""
         return [self.network(t, lora) for t in levels]
 
     @abstractmethod
@@ -233,19 +228,19 @@ class Teacher(Protocol):
 
     @abstractmethod
     def encode(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None = None) -> Any:
-        """The conditions of prompts (a `Cond`), one row per prompt, in the CPU's memory: all prompts would fill a GPU.
-        `images` are the first frames, if the family needs them."""
+        """The conditions of the prompts (a `Cond`), one row per prompt. They are in host memory, because all prompts
+        together would fill a GPU. `images` are the first frames, if the family needs them."""
 
     def encode_ahead(self, batches: Sequence[Sequence[str]]) -> None:
-        """Encode batches of prompts that `encode` will be asked for, in place of those before."""
+        """Encode batches of prompts in advance, for later calls of `encode`. They replace earlier batches."""
         return
 
     def store(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None, progress: Update | None) -> bool:
-        """Encode those prompts that are not on the disk yet. Returns whether `encode` reads them from there."""
+        """Add the missing prompts to the disk cache. Returns whether `encode` reads from that cache."""
         return False
 
     def too_long(self, prompts: Sequence[str]) -> list[str]:
-        """Those of the prompts that are longer than what the text encoder reads."""
+        """The prompts that the text encoder would truncate."""
         return []
 
     @abstractmethod
@@ -264,15 +259,15 @@ class Teacher(Protocol):
     def identity(self) -> dict[str, Any]:
         """What identifies the weights: their kind, path and sha256."""
 
-    # Networks that do not fit on the device together wait on the CPU. Others need none of these.
+    # Offloading to the CPU. Only teachers whose networks may not fit on the device together override these methods.
 
     def keep_on_device(self, nets: Sequence[nn.Module], others: Sequence[nn.Module], t: float | None = None) -> None:
-        """Keep `nets` on the device, and the teacher's network for noise level t. `others`, and the teacher's other
-        networks, wait on the CPU and move to the device only while they run."""
+        """Keep `nets` and the teacher's expert for noise level t on the device. `others` and the teacher's other
+        experts are offloaded to the CPU, and move to the device only while they run."""
         return
 
     def is_offloaded(self, t: float) -> bool:
-        """Whether the teacher's network for noise level t is not on the device."""
+        """Whether the teacher's expert for noise level t is offloaded."""
         return False
 
     def hold(self, net: nn.Module) -> AbstractContextManager[None]:
@@ -280,5 +275,13 @@ class Teacher(Protocol):
         return nullcontext()
 
     def hold_at(self, t: float) -> AbstractContextManager[None]:
-        """`hold` for the teacher's network for noise level t."""
+        """Keep the teacher's expert for noise level t on the device inside this block."""
         return nullcontext()
+
+
+def __getattr__(name: str) -> Any:
+    if name == "Pictured":
+        from pdmd.teachers.compat import Pictured
+
+        return Pictured
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

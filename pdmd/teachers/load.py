@@ -1,4 +1,4 @@
-"""Loads teachers and students, by embedded name, from a folder or by hub id, and saves students."""
+"""Loads teachers and students by built-in name, folder or hub id, and saves students."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:  # commands refuse bad input before they load torch
     from torch import nn
 
 
-def _check_plain(compute: Compute) -> None:
+def _check_default_compute(compute: Compute) -> None:
     if compute != Compute():
         raise UserError(
             "teacher mixture runs as it is: leave out dtype, checkpointing, offload, compile, device, attention"
@@ -39,17 +39,18 @@ def load_teacher(
     lora: Sequence[str] = (),
     strength: float = 1.0,
 ) -> Teacher:
-    """A teacher by embedded name, from a folder in the diffusers format, or by hub id.
+    """Load a teacher by built-in name, from a folder in the diffusers format, or by hub id.
 
-    `guidance` replaces the teacher's own weight w, and `negative_prompt` its own negative prompt. `embeddings` names a
-    folder that keeps prompt embeddings, so that the text encoder is in memory only while it is needed. `lora` names
-    LoRA files to merge into its transformers, with this strength.
-    Raises UserError if `spec` is none of these, or cannot be loaded.
+    `guidance` and `negative_prompt` override the teacher's defaults. `embeddings` is a folder that caches prompt
+    embeddings, so that the text encoder is in memory only while it is needed. `lora` names LoRA files to merge into the
+    teacher's transformers at the given `strength`.
+
+    Raises UserError if `spec` names no model, or if the model cannot be loaded.
     """
     compute = compute or Compute()
     if spec == "mixture":
         _check_no_conditions(spec, guidance, lora)
-        _check_plain(compute)
+        _check_default_compute(compute)
         from pdmd.teachers.families.mixture import Mixture
 
         teacher: Teacher = Mixture()
@@ -78,7 +79,7 @@ def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[n
     """
     check_student(source.whole())
     if source.is_mixture:
-        _check_plain(compute)
+        _check_default_compute(compute)
         from pdmd.teachers.families import mixture
 
         return mixture.load_experts(source)
@@ -105,8 +106,11 @@ def save_student(
     to: Path,
     distilled_from: dict[str, Any] | None = None,
 ) -> None:
-    """Write a student's folder. `grid` has its noise levels, `steps` the number of the expert that makes each step.
-    `distilled_from` is the identity of the student's teacher, if that is not `teacher`."""
+    """Write a student's folder.
+
+    `grid` has the student's noise levels, and `steps` the index of the expert for each step. `distilled_from` is the
+    identity of the student's teacher, if that is not `teacher`.
+    """
     from pdmd.teachers.families import mixture
 
     if isinstance(teacher, mixture.Mixture):

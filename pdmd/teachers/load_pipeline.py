@@ -19,7 +19,13 @@ from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.families.wan_i2v import WanI2V
 from pdmd.teachers.families.z_image import ZImage
 from pdmd.teachers.interface import Compute, Guidance, check_device
-from pdmd.teachers.runtime.embeddings import Embeddings, follow_file, lack, load_encoder, precision
+from pdmd.teachers.runtime.embeddings import (
+    Embeddings,
+    follow_tokenizer_file,
+    load_encoder,
+    missing_weights_message,
+    precision,
+)
 from pdmd.teachers.runtime.lora import in_dtype, plain
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, STUDENT_FILE, read_settings, refuse_newer
 from pdmd.teachers.sources.names import SHIPPED, UNET_PIPELINES, ModelSource, find_model
@@ -47,9 +53,9 @@ def family_of(kind: str, spec: str) -> type[PipelineTeacher]:
 
 
 def load(spec: str, guidance: Guidance | None, embeddings: Path | None, compute: Compute) -> PipelineTeacher:
-    """A teacher from a shipped name, a folder or a hub id. A student is a teacher with all its experts.
+    """Load a teacher by built-in name, folder or hub id. A student is loaded as a teacher with all of its experts.
 
-    `embeddings` names a folder that keeps prompt embeddings. Raises UserError if there is no pipeline, if its family is
+    `embeddings` is a folder that caches prompt embeddings. Raises UserError if there is no pipeline, if its family is
     unknown, or if it is damaged.
     """
     source = find_model(spec)
@@ -65,7 +71,7 @@ def load(spec: str, guidance: Guidance | None, embeddings: Path | None, compute:
 
 
 def hide_bars() -> None:
-    """Hide the bars with which diffusers and transformers load. Ours are for work that takes time."""
+    """Hide the loading bars of diffusers and transformers. pdmd shows its own bars for slow work."""
     for library in (diffusers.utils.logging, transformers.utils.logging):
         library.disable_progress_bar()
 
@@ -76,63 +82,64 @@ def _load_pipeline(
     """The pipeline in a folder or on the hub, with all experts of a student."""
     spec, folder, student = source.name, source.whole(), source.student
     index = find_index(folder)
-    kind = class_name(index)
-    if kind not in FAMILIES:
+    pipeline_name = class_name(index)
+    if pipeline_name not in FAMILIES:
         refuse_newer(index.parent)
-    family, parts = family_of(kind, spec), part_names(index)
+    family, parts = family_of(pipeline_name, spec), part_names(index)
     hide_bars()
-    weights = getattr(torch, compute.dtype)
-    dtypes = {"transformer": weights, "transformer_2": weights, "default": torch.float32}
+    dtype = getattr(torch, compute.dtype)
+    dtypes = {"transformer": dtype, "transformer_2": dtype, "default": torch.float32}
     try:
         if not folder.exists():
             folder = Path(family.pipeline_class.download(spec))
             fetch(spec, [SETTINGS_FILE])  # diffusers fetches its own files only
         if missing := [part for part in parts if not (folder / part).is_dir()]:
             raise UserError(f"{folder} lacks {', '.join(missing)}, which model_index.json names: download it again")
-        half = precision(compute.device)
-        encoders = {part: None if embeddings else load_encoder(folder, part, half) for part in family.encoders}
-        named = variant(*(folder / part for part in parts))
-        pipeline = family.pipeline_class.from_pretrained(folder, dtype=dtypes, variant=named, **encoders)
+        encoder_dtype = precision(compute.device)
+        encoders = {part: None if embeddings else load_encoder(folder, part, encoder_dtype) for part in family.encoders}
+        weights_variant = variant(*(folder / part for part in parts))
+        pipeline = family.pipeline_class.from_pretrained(folder, dtype=dtypes, variant=weights_variant, **encoders)
         for part in pipeline.components.values():
             if isinstance(part, nn.Module):
-                check_whole(part)
+                check_weights_loaded(part)
         for tokenizer in (part.replace("text_encoder", "tokenizer") for part in family.encoders):
-            follow_file(getattr(pipeline, tokenizer), folder / tokenizer)
+            follow_tokenizer_file(getattr(pipeline, tokenizer), folder / tokenizer)
         settings = read_settings(folder, family.defaults(pipeline))
         if guidance is not None:
             settings = replace(settings, guidance=guidance)
         teacher = family(pipeline, Path(spec).name, folder, settings)
     except UserError:
         raise
-    except Exception as error:  # whatever a damaged folder makes its libraries raise
-        raise UserError(f"cannot load {spec} as a {kind}, try to download it again: {first_line(error)}") from None
+    except Exception as error:  # the libraries raise many kinds of errors for a damaged folder
+        reason = first_line(error)
+        raise UserError(f"cannot load {spec} as a {pipeline_name}, try to download it again: {reason}") from None
     teacher.spec = source.spec
     if embeddings is not None:
         teacher.embeddings = Embeddings(embeddings, folder, family.encoders)
     if student:
-        teacher.set_experts(_whole(teacher, student.expert_count, weights), student.bounds)
+        teacher.set_experts(_full_experts(teacher, student.expert_count, dtype), student.bounds)
     teacher.run_as(compute)
     return teacher
 
 
-def check_whole(net: nn.Module) -> None:
+def check_weights_loaded(net: nn.Module) -> None:
     """Raises ValueError if weights are missing in a network's files. diffusers leaves such weights on the meta
     device."""
     if lacking := [name for name, p in net.named_parameters() if p.is_meta]:
-        raise ValueError(f"{type(net).__name__}: {lack(lacking)}")
+        raise ValueError(f"{type(net).__name__}: {missing_weights_message(lacking)}")
 
 
-def _whole(own: PipelineTeacher, count: int, weights: torch.dtype) -> list[nn.Module]:
+def _full_experts(teacher: PipelineTeacher, count: int, dtype: torch.dtype) -> list[nn.Module]:
     """The experts in a student's pipeline folder."""
     experts: list[nn.Module] = []
     for name in expert_names(count):
-        net = getattr(own.pipeline, name, None)
-        if net is None:  # the stock pipeline has no place for it
+        net = getattr(teacher.pipeline, name, None)
+        if net is None:  # the stock pipeline has no slot for this expert
             try:
-                net = type(own.pipeline.transformer).from_pretrained(own.folder / name, dtype=weights)
-                check_whole(net)
-            except Exception as error:  # as above
-                raise UserError(f"cannot load expert {own.folder / name}: {first_line(error)}") from None
+                net = type(teacher.pipeline.transformer).from_pretrained(teacher.folder / name, dtype=dtype)
+                check_weights_loaded(net)
+            except Exception as error:  # diffusers raises many kinds of errors for a damaged folder
+                raise UserError(f"cannot load expert {teacher.folder / name}: {first_line(error)}") from None
         experts.append(net.requires_grad_(False).eval())
     return experts
 
@@ -140,11 +147,11 @@ def _whole(own: PipelineTeacher, count: int, weights: torch.dtype) -> list[nn.Mo
 def _merged(
     source: ModelSource, guidance: Guidance | None, embeddings: Path | None, compute: Compute
 ) -> PipelineTeacher:
-    """A LoRA student as a teacher, with its adapters merged into whole networks in float32."""
+    """Load a LoRA student as a teacher. Its adapters are merged into copies of the base in float32."""
     base, adapted = load_experts(source, Compute(), embeddings)
     assert source.student
     experts = [in_dtype(plain(net), getattr(torch, compute.dtype)) for net in adapted]
-    base.pipeline.transformer = experts[0]  # the base's own are no longer needed
+    base.pipeline.transformer = experts[0]  # frees the base's transformers
     if getattr(base.pipeline, "transformer_2", None) is not None:
         base.pipeline.transformer_2 = experts[-1]
     settings = student_settings(base.settings, source.student.grid)
@@ -160,8 +167,8 @@ def _merged(
 def load_experts(
     source: ModelSource, compute: Compute, embeddings: Path | None = None
 ) -> tuple[PipelineTeacher, list[nn.Module]]:
-    """The pipeline and the experts of a student whose checksums are right. LoRA files become adapters on the teacher
-    that they were trained on."""
+    """The pipeline and the experts of a student. The caller must have verified its checksums. LoRA files become
+    adapters on the teacher that they were trained on."""
     student, folder = source.student, source.whole()
     assert student
     if student.lora:

@@ -117,7 +117,7 @@ def two_train(folder: Path, *works: str | Callable[[Path], object]) -> tuple[str
 
 
 def same_losses(a: Path, b: Path, within: float = 1e-5) -> None:
-    """Two runs logged the same figures, but for the time and this relative difference."""
+    """Two runs logged the same metrics, but for the time and this relative difference."""
     rows, expected = ([json.loads(x) for x in (run / "metrics.jsonl").read_text().splitlines()] for run in (a, b))
     for row, other in zip(rows, expected, strict=True):
         assert row.keys() == other.keys()
@@ -184,7 +184,7 @@ def test_processes_that_disagree_about_the_best_student_do_not_wait_for_each_oth
     assert (folder / "judged" / "student" / "student.json").is_file()
 
 
-def test_a_signal_to_one_process_saves_all_and_one_process_goes_on(folder, two_processes):
+def test_a_signal_to_one_process_saves_all_and_one_process_resumes(folder, two_processes):
     """Two processes logged the steps before the signal."""
     run = folder / "stopped"
     assert f"stopped at {CUT}" in two_processes[1]
@@ -194,7 +194,7 @@ def test_a_signal_to_one_process_saves_all_and_one_process_goes_on(folder, two_p
     same_losses(run, folder / "one-lora")
 
 
-def test_two_processes_go_on_where_one_of_an_earlier_version_stopped(folder, two_processes):
+def test_two_processes_resume_where_one_of_an_earlier_version_stopped(folder, two_processes):
     run = folder / "begun"
     assert {path.suffix for path in checkpoints.list_checkpoints(run / "checkpoints")} == {".pt", ""}
     same_losses(run, folder / "one-lora")
@@ -238,7 +238,7 @@ def test_a_damaged_checkpoint_or_one_of_another_teacher_is_one_line(folder, two_
     assert len(str(caught.value).splitlines()) == 1
 
 
-def test_a_batch_that_does_not_share_out_is_one_line(monkeypatch):
+def test_a_batch_that_does_not_split_evenly_is_one_line(monkeypatch):
     monkeypatch.setattr(processes, "world_size", lambda: 2)
     with pytest.raises(UserError, match="batch = 3 cannot be split evenly over 2 processes"):
         processes.check_shares(3, 1, processes.world_size())
@@ -273,7 +273,7 @@ def test_a_process_reads_only_its_own_prompts(wan_folder, monkeypatch):
         assert torch.equal(getattr(own, name), getattr(whole, name)[2:])
 
 
-def test_tokens_that_do_not_share_out_are_one_line(tmp_path):
+def test_tokens_that_do_not_split_evenly_are_one_line(tmp_path):
     def refused(teacher, *settings):
         with pytest.raises(UserError) as caught:
             check_tokens(load_teacher(teacher), make_config("phased", teacher, None, settings), [5, 1])
@@ -313,7 +313,7 @@ def test_the_command_under_torchrun(tmp_path):
 
 @pytest.mark.slow
 def test_networks_of_two_experts_in_two_processes(tmp_path):
-    """Student and F are whole networks, LoRA, or one of each. The processes share out rows or tokens."""
+    """Student and critic are fully fine-tuned, LoRA, or one of each. The ranks split rows or tokens."""
     tiny_pipelines.wan_two(tmp_path / "wan")
     names = [name for name, (_, teacher, _) in RUNS.items() if teacher == "wan" and name != "half"]
     for name in names:
@@ -347,7 +347,7 @@ def test_more_processes_than_gpus_are_refused(monkeypatch) -> None:
         processes.own_gpu(4)
 
 
-def test_a_process_says_whom_it_waits_for(monkeypatch, capfd) -> None:
+def test_a_process_warns_while_it_waits(monkeypatch, capfd) -> None:
     """As in a shell on a cluster, which has the variables of a job."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
@@ -355,8 +355,8 @@ def test_a_process_says_whom_it_waits_for(monkeypatch, capfd) -> None:
     about = {"WORLD_SIZE": "2", "RANK": "0", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(port)}
     for name, value in about.items():
         monkeypatch.setenv(name, value)
-    monkeypatch.setattr(processes, "SILENCE", 0.1)
-    monkeypatch.setattr(processes, "MEETING", timedelta(seconds=0.3))
+    monkeypatch.setattr(processes, "WARN_AFTER", 0.1)
+    monkeypatch.setattr(processes, "RENDEZVOUS_TIMEOUT", timedelta(seconds=0.3))
     with pytest.raises(UserError, match="unset WORLD_SIZE"):
         processes.meet()
     assert "waiting for the other processes of this run (WORLD_SIZE=2, RANK=0" in capfd.readouterr().err

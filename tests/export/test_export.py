@@ -29,7 +29,7 @@ from pdmd.flow import shift_time, time_grid
 from pdmd.sample import load_model, noise
 from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher, save_student
-from pdmd.teachers.sources.model_files import ABOVE, StudentFile, read_student
+from pdmd.teachers.sources.model_files import BOUNDARY_MARGIN, StudentFile, read_student
 from pdmd.teachers.sources.names import find_model
 from pdmd.teachers.students import pipeline_students
 from pdmd.teachers.students.other_programs import workflow
@@ -42,7 +42,7 @@ PROMPTS = ["a red circle", "two small blue squares moving left"]
 
 
 def write_student(folder: Path, phases: int, to: Path, kind: str = "lora", change: float = 0.1) -> Path:
-    """A student's folder as a finished run writes it: adapters of another random B each, or whole networks."""
+    """A student's folder as a finished run writes it: adapters of another random B each, or full networks."""
     settings = (f"phases={phases}", f"student={kind}", "student_rank=2", "fake=lora")
     teacher, config = load_teacher(str(folder)), make_config("phased", str(folder), None, settings)
     plan = config.plan()
@@ -89,7 +89,7 @@ def by_its_card(folder: Path, base: Path, teacher) -> Tensor:
     [("wan2.1", 2), ("wan2.2", 2), ("wan2.2-5b", 1), ("qwen-image", 1), ("z-image", 1), ("flux2-klein", 1)],
 )
 def test_stock_diffusers_makes_pdmds_own_latents(tiny, student, tmp_path, name, phases):
-    """From LoRA files and from whole networks, by the lines in the model card. Two experts may share a transformer."""
+    """From LoRA files and from full networks, by the lines in the model card. Two experts may share a transformer."""
     run = student(name, phases)
     expected, teacher = ours(run)
     out = export(str(run), tmp_path / "out")
@@ -153,7 +153,7 @@ def test_a_comfyui_file_says_what_it_is_for(student):
     assert (about["licence"], about["guidance_scale"]) == ("apache-2.0", 1.0)
     assert about["shift"] == pytest.approx(5.0)
     assert about["grid"] == pytest.approx(time_grid(4, 5.0))
-    assert about["boundaries"] == [pytest.approx(about["grid"][2] + ABOVE)]
+    assert about["boundaries"] == [pytest.approx(about["grid"][2] + BOUNDARY_MARGIN)]
 
 
 JOINT = "attn.to_q attn.to_k attn.to_v attn.to_out.0 attn.add_q_proj attn.add_k_proj attn.add_v_proj attn.to_add_out "
@@ -213,7 +213,7 @@ def test_a_student_teaches_each_noise_level_by_the_expert_of_its_phase(student, 
     """Above a phase's end by its own expert, where the midpoint between two steps would be the next one's."""
     export(str(student("wan2.1", 2)), tmp_path / "out")
     teacher, grid = load_teacher(str(tmp_path / "out")), time_grid(4, 5.0)
-    assert teacher.pipeline.config.boundary_ratio == pytest.approx(grid[2] + ABOVE)
+    assert teacher.pipeline.config.boundary_ratio == pytest.approx(grid[2] + BOUNDARY_MARGIN)
     own = {grid[2] + 0.01: 0, (grid[1] + grid[2]) / 2: 0, grid[1]: 0, grid[2]: 1, grid[3]: 1}
     for level, expert in own.items():
         assert teacher.owner(level) is teacher.experts[expert]
@@ -225,7 +225,7 @@ def test_bounds_lie_just_above_the_end_of_a_phase():
         experts = [0, *[1] * (steps - 1)]  # where the grid is at its densest
         (bound,) = StudentFile([*grid], experts, {}).bounds
         assert grid[1] < bound < grid[0]
-        assert bound - grid[1] <= ABOVE
+        assert bound - grid[1] <= BOUNDARY_MARGIN
     assert StudentFile([*time_grid(4, 5.0)], [0] * 4, {}).bounds == []
 
 
@@ -288,7 +288,7 @@ class Watched(TorchDispatchMode):
 @pytest.mark.parametrize(("form", "kind"), [("diffusers", "lora"), ("diffusers", "full"), ("lora", "lora")])
 def test_a_large_student_is_exported_in_little_memory(wan_folder, tmp_path, monkeypatch, capfd, form, kind):
     """Tensors that are alive at the same time take what is stated before, and less than one expert."""
-    monkeypatch.setattr("pdmd.export.pipeline.LARGEST", 12_000)
+    monkeypatch.setattr("pdmd.export.pipeline.MAX_SHARD_BYTES", 12_000)
     run = write_student(wan_folder, 2, tmp_path / "student", kind)
     source = find_model(str(run))
     task = as_lora(source) if form == "lora" else as_pipeline(source, Compute())

@@ -1,8 +1,8 @@
-"""A student's speed-up as `pdmd bench` times it, beside a plain timing of diffusers' own pipeline.
+"""A student's speed-up as `pdmd bench` times it, compared with a plain timing of diffusers' own pipeline.
 
     python -m tests.scripts.stock_speed STUDENT TEACHER
 
-For a Wan student with whole networks, such as the demo's, and for the student of an unconditional U-Net with one.
+It takes a fully fine-tuned Wan student, such as the demo's, or an unconditional U-Net's student with one expert.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What makes google/ddpm-cifar10-32 faster on this CPU: python -m tests.scripts.unet_speed
 
-Prints how many times as fast as plain float32 each way is, for a call of the teacher and for a training pass of the
-student, with a batch of 8. The ways take turns, so that other work on the machine slows them equally.
+Prints each variant's speed-up over plain float32, for a call of the teacher and for a training pass of the student,
+with a batch of 8. The variants alternate, so that other work on the machine slows them equally.
 """
 
 import time
@@ -43,7 +43,7 @@ def seconds(run: Callable[[], object]) -> float:
 
 def main() -> None:
     first, last = torch.contiguous_format, torch.channels_last
-    ways = {
+    variants = {
         "float32": passes(Compute(), first),
         "float32, channels last": passes(Compute(), last),
         "bfloat16": passes(Compute("bfloat16"), first),
@@ -51,10 +51,10 @@ def main() -> None:
         "the same with one thread": passes(Compute("bfloat16"), last, threads=1),
         "the same, compiled": passes(Compute("bfloat16", compile=True), last),
     }
-    setup = {name: sum(map(seconds, runs)) for name, runs in ways.items()}
-    best = {name: [float("inf")] * 2 for name in ways}
+    setup = {name: sum(map(seconds, runs)) for name, runs in variants.items()}
+    best = {name: [float("inf")] * 2 for name in variants}
     for _ in range(ROUNDS):
-        for name, runs in ways.items():
+        for name, runs in variants.items():
             best[name] = [min(before, seconds(run)) for before, run in zip(best[name], runs, strict=True)]
     call, train = best["float32"]
     print(f"float32 with {THREADS} threads: {1000 * call / BATCH:.0f} and {1000 * train / BATCH:.0f} ms an image")

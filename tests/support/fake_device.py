@@ -1,7 +1,7 @@
 """A stand-in for a GPU on a machine without one.
 
-Networks that wait on "the CPU" lose their tensors meanwhile. So a test fails if one of them is called, and the tensors
-in memory are those on "the device".
+Networks that are offloaded to "the CPU" lose their tensors until they return. So a test fails if it calls an offloaded
+network, and the tensors in memory are exactly those on "the device".
 """
 
 import numpy as np
@@ -10,11 +10,11 @@ from torch import nn
 
 from pdmd.teachers.runtime import runner
 
-WAITING = torch.device("meta")  # where networks wait
+WAITING = torch.device("meta")  # where offloaded networks are
 
 
 class FakeDevice:
-    """Replaces `running.place` and `running.move`. `moves` lists each moved network with "runs" or "waits"."""
+    """Replaces `runner.place` and `runner.move`. `moves` lists each moved network with "runs" or "waits"."""
 
     def __init__(self, monkeypatch) -> None:
         self.contents: dict[int, list[tuple[nn.Parameter, np.ndarray, torch.Size, torch.dtype]]] = {}

@@ -26,7 +26,7 @@ from tests.support.fake_device import WAITING, FakeDevice
 SHORT = "generator_steps=4 batch=3 fits=1 pool=4 prompt_count=4 probe_every=0 lr=1e-3 fake_lr=1e-3".split()
 SHORT += tiny_pipelines.EXACT
 FIGURES = ("fake_loss", "gradient", "gradient_norm", "normaliser/50%")
-#: setting -> the largest relative difference of a figure in four steps.
+#: setting -> the largest relative difference of a logged metric in four steps.
 TOLERANCE = {
     "checkpointing=true": 1e-6,
     "checkpointing=true keep_attention=true offload=true": 1e-6,
@@ -108,7 +108,7 @@ def test_another_attention_gets_queries_keys_and_values_of_one_dtype(wan_folder,
         load_teacher(str(wan_folder), compute=Compute(attention="cudnn"))
 
 
-def test_parts_of_a_batch_share_it():
+def test_micro_batches_partition_the_batch():
     for n, count in ((3, 2), (4, 4), (5, 9), (1, 1), (16, 5)):
         rows = torch.arange(n)
         made = list(step.Batch(rows, rows, 1, rows, rows).parts(count))
@@ -124,7 +124,7 @@ def test_the_mixture_runs_as_it_is():
 
 
 def kept_by(monkeypatch, folder: str, stage: int, *settings: str) -> tuple:
-    """A teacher of two experts in a stage of adapters, and where its networks are; settled once."""
+    """A teacher of two experts in a phase of adapters, and where its networks are; settled once."""
     config = make_config(
         "phased", folder, None, (*tiny_pipelines.EXACT, "student_rank=2", "fake_rank=2", "weight=paper", *settings)
     )
@@ -138,7 +138,7 @@ def kept_by(monkeypatch, folder: str, stage: int, *settings: str) -> tuple:
     ("setting", "student", "level"),
     [("checkpointing=true", "lora", 0.85), ("offload=true", "full", 0.85), ("checkpointing=true", "lora", None)],
 )
-def test_experts_of_the_teacher_take_turns_and_gradients_stay(tmp_path, monkeypatch, setting, student, level):
+def test_offloading_the_teachers_experts_keeps_the_gradients(tmp_path, monkeypatch, setting, student, level):
     """A step in which the teacher answers by the expert that the student does not run on: never both experts at once,
     each comes once, and the gradients are those of a step that moves nothing. Without a level, as in runs of earlier
     versions, the noise levels of a batch lie on both sides of the boundary."""
@@ -180,7 +180,7 @@ def test_experts_of_the_teacher_take_turns_and_gradients_stay(tmp_path, monkeypa
         assert torch.equal(a, b)
 
 
-def test_before_they_take_turns_a_graph_lets_go_of_weights(tiny, monkeypatch):
+def test_a_graph_releases_weights_before_they_are_offloaded(tiny, monkeypatch):
     """Moved away after a pass with gradient, an expert's weights are freed where its blocks are recomputed."""
     kinds = ("student=lora", "fake=lora", "checkpointing=true")
     teacher, _, state, fake = kept_by(monkeypatch, str(tiny("wan2.2")), 0, *kinds)
@@ -196,7 +196,7 @@ def test_before_they_take_turns_a_graph_lets_go_of_weights(tiny, monkeypatch):
 
 
 @pytest.mark.parametrize("compiled", [False, pytest.param(True, marks=pytest.mark.slow)])
-def test_kept_attention_is_not_computed_again(wan_folder, compiled):
+def test_saved_attention_is_not_recomputed(wan_folder, compiled):
     """It saves one forward pass of each block's self-attention, and the gradient stays the same."""
 
     def backward(keep: bool) -> tuple[int, torch.Tensor]:

@@ -146,7 +146,7 @@ def test_the_card_samples_a_student_of_two_experts_in_plain_diffusers(cli, tmp_p
 
 
 def test_a_resumed_run_ends_with_the_same_weights(cli, tmp_path, teacher_folder, monkeypatch):
-    """In bfloat16 the weights have their channels last, and the rate depends on the step."""
+    """In bfloat16 the weights have their channels last, and the learning rate depends on the step."""
     options = "--teacher", teacher_folder, *SHORT, "--set=dtype=bfloat16", "--set=generator_steps=4"
     assert cli("train", *options, "--out", "whole") == 0
     step = trainer.train_step
@@ -165,7 +165,7 @@ def test_a_resumed_run_ends_with_the_same_weights(cli, tmp_path, teacher_folder,
 
 
 def test_a_run_can_start_from_a_student(cli, tmp_path, teacher_folder):
-    """With a rate of almost zero, the second student is the first one."""
+    """With a learning rate of almost zero, the second student is the first one."""
     assert cli("train", "--teacher", teacher_folder, "--out", "first", *SHORT, "--set=lr=1e-2") == 0
     options = "--method=stepwise", "--set=start_from=first", "--set=lr=1e-12"
     assert cli("train", "--teacher", teacher_folder, "--out", "second", *SHORT, *options) == 0

@@ -82,7 +82,7 @@ def test_a_driver_that_is_too_old_is_named(monkeypatch):
         check_device("cuda")
 
 
-def test_transformers_make_room_for_the_text_encoder(wan_folder, tmp_path, monkeypatch):
+def test_transformers_are_offloaded_for_the_text_encoder(wan_folder, tmp_path, monkeypatch):
     """An encoder can be as large as the transformer: 11 GB beside 3 for Wan2.1-1.3B."""
     teacher, seen, embed = load_teacher(str(wan_folder), embeddings=tmp_path), [], Wan.embed
     fake, (net,) = FakeDevice(monkeypatch), teacher.experts
@@ -93,7 +93,7 @@ def test_transformers_make_room_for_the_text_encoder(wan_folder, tmp_path, monke
 
 
 @pytest.mark.parametrize("call", ["embed", "_decode"])
-def test_what_does_not_fit_beside_the_transformers_runs_alone(wan_folder, monkeypatch, call):
+def test_transformers_are_offloaded_when_memory_runs_out(wan_folder, monkeypatch, call):
     """`pdmd sample` and `bench` keep the text encoder in the CPU's memory, and move the transformers only if they have
     to."""
     teacher, own = load_teacher(str(wan_folder)), getattr(Wan, call)

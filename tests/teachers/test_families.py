@@ -100,7 +100,8 @@ def test_guided_latents_equal_the_stock_pipelines(name, tiny):
 
 def test_the_example_in_the_manual_is_a_whole_family(tmp_path, monkeypatch):
     page, made = Path(__file__).parents[2] / "docs" / "extend.md", {}
-    exec(page.read_text(encoding="utf-8").split("```")[1].removeprefix("python"), made)
+    (example,) = [block for block in page.read_text(encoding="utf-8").split("```") if "class LTX(" in block]
+    exec(example.removeprefix("python"), made)
     monkeypatch.setitem(FAMILIES, "LTXPipeline", made["LTX"])
     folder = tiny_pipelines.ltx(tmp_path / "ltx")
     model = load_model(str(folder), steps=3)
@@ -171,17 +172,19 @@ def same(a: torch.nn.Module, b: torch.nn.Module) -> bool:
 
 
 BOTH = ["high", "low"]
-#: method, overrides -> the teacher's expert that each stage's expert starts as; those that F starts as; and that of
-#: an F of one network. The boundary is 0.8.
+#: method, overrides -> the teacher's expert that each phase's expert starts as; those that the critic starts as; and
+#: that of a critic with one network. The boundary is 0.8.
 BEGINNINGS = [
     ("phased", ("shift=5",), ["high", "low"], [["high"], BOTH], ["high", "low"]),  # phases (0.83, 1] and (0, 0.83]
     ("phased", ("shift=1",), ["high", "low"], [BOTH, BOTH], ["low", "low"]),  # phases (0.5, 1] and (0, 0.5]
-    ("dmd", (), ["high"], [BOTH], ["low"]),  # the whole trajectory: its one step is at t = 1, F is fitted on (0, 1)
+    ("dmd", (), ["high"], [BOTH], ["low"]),  # its one step is at t = 1; the critic trains on (0, 1)
 ]
 
 
 @pytest.mark.parametrize(("method", "overrides", "experts", "fakes", "alone"), BEGINNINGS)
-def test_experts_and_f_start_from_the_experts_that_own_their_levels(tiny, method, overrides, experts, fakes, alone):
+def test_experts_and_critic_start_from_the_experts_that_own_their_levels(
+    tiny, method, overrides, experts, fakes, alone
+):
     folder = str(tiny("wan2.2"))
     teacher = load_teacher(folder)
     nets = {"high": teacher.pipeline.transformer, "low": teacher.pipeline.transformer_2}
@@ -199,7 +202,7 @@ def test_experts_and_f_start_from_the_experts_that_own_their_levels(tiny, method
             assert names(net.values() if isinstance(net, torch.nn.ModuleDict) else [net]) == fake
 
 
-def test_the_adapters_of_narrow_networks_learn_faster_in_one_f_or_two(tiny):
+def test_the_adapters_of_narrow_networks_learn_faster_in_one_critic_or_two(tiny):
     folder = str(tiny("wan2.2"))
     teacher, rates = load_teacher(folder), []
     for two in "false", "true":
@@ -222,7 +225,7 @@ def test_the_weights_of_guidance_can_be_set_for_each_expert(tiny):
 
 
 @pytest.mark.parametrize("name", ["wan2.1", "qwen-image"])
-def test_guidance_goes_away_from_the_negative_prompt(tiny, tmp_path, name):
+def test_guidance_steers_away_from_the_negative_prompt(tiny, tmp_path, name):
     """From that of the folder's pdmd.json, or of the run; the family's own is no other model."""
     plain = load_model(str(tiny(name)), steps=2)
     own = plain.teacher.settings.negative_prompt
@@ -242,7 +245,7 @@ def test_guidance_goes_away_from_the_negative_prompt(tiny, tmp_path, name):
 
 
 @pytest.mark.parametrize("name", ["wan2.2-i2v", "qwen-image"])
-def test_embeddings_are_kept_and_the_text_encoder_leaves_memory(tiny, tmp_path, monkeypatch, name):
+def test_embeddings_are_cached_and_the_text_encoder_leaves_memory(tiny, tmp_path, monkeypatch, name):
     """Same conditions; a second teacher needs no encoder; a damaged file is made anew; the student has it all."""
     folder = str(tiny(name))
     whole, teacher = load_teacher(folder), load_teacher(folder, None, tmp_path / "kept")
@@ -251,7 +254,7 @@ def test_embeddings_are_kept_and_the_text_encoder_leaves_memory(tiny, tmp_path, 
     torch.testing.assert_close(teacher.guided(x, t, teacher.encode(PROMPTS, IMAGES)), expected, rtol=0, atol=1e-5)
     assert teacher.pipeline.text_encoder is None
     frames = len(PROMPTS) if teacher.first_frames else 0
-    assert len([*(tmp_path / "kept").iterdir()]) == len(PROMPTS) + 1 + frames  # 1: what guidance goes away from
+    assert len([*(tmp_path / "kept").iterdir()]) == len(PROMPTS) + 1 + frames  # 1: the negative prompt
     teacher.embeddings.path(PROMPTS[0]).write_bytes(b"damaged")
     calls = []
     embed = type(whole).embed
@@ -289,7 +292,7 @@ def edited(folder: Path, to: Path, name: str = "model_index.json", **values: obj
 
 INDEX, OWN = "model_index.json", "pdmd.json"
 BAD = {
-    "family": ("wan2.1", INDEX, {"_class_name": "FluxPipeline"}, r"FluxPipeline.*WanPipeline.*new-family\.md"),
+    "family": ("wan2.1", INDEX, {"_class_name": "FluxPipeline"}, r"FluxPipeline.*WanPipeline.*extend\.md"),
     "no class": ("wan2.1", INDEX, {"_class_name": None}, "names no pipeline class"),
     "no boundary": ("wan2.2", INDEX, {"boundary_ratio": None}, "together with boundary_ratio"),
     "setting": ("wan2.1", OWN, {"hight": 32}, "unknown key 'hight'; did you mean 'height'"),

@@ -78,7 +78,7 @@ def changed(file: Path, net: torch.nn.Module) -> dict[str, torch.Tensor]:
     ids=["DoRA", "LoRA", "LoHa", "LoKr", "LoKr-whole"],
 )
 def test_every_kind_is_merged_as_peft_merges_it(wan_folder, tmp_path, config):
-    """PEFT's own merging is the reference; `patch_embedding` is trained as a whole."""
+    """PEFT's own merging is the reference; `patch_embedding` is fully fine-tuned."""
     base, g = load_teacher(str(wan_folder)).experts[0], torch.Generator().manual_seed(0)
     config = replace(config, target_modules=["to_q", "to_v", "net.2"])
     if isinstance(config, LoraConfig) and config.lora_bias:
@@ -112,7 +112,7 @@ def test_every_kind_is_merged_as_peft_merges_it(wan_folder, tmp_path, config):
         ),
     ],
 )
-def test_makers_names_reach_the_right_parameters(tiny, tmp_path, family, key, parts):
+def test_original_layer_names_reach_the_right_parameters(tiny, tmp_path, family, key, parts):
     net = load_teacher(str(tiny(family))).experts[0]
     own = net.state_dict()
     x = torch.randn(sum(len(own[name]) for name in parts), *own[parts[0]].shape[1:])

@@ -108,7 +108,7 @@ def test_a_pickle_that_would_run_code_is_refused(pipeline, tmp_path, part: str) 
 @pytest.mark.fault("code in a model's folder or a checkpoint")
 def test_code_beside_a_pipeline_is_not_run(pipeline, tmp_path, part: str, kept: bool, monkeypatch) -> None:
     """diffusers loads a class from a file of the folder where it trusts it, and from any module that can be imported;
-    to train, prompts' embeddings are kept, and the text encoder is loaded by itself."""
+    to train, prompts' embeddings are cached, and the text encoder is loaded by itself."""
     folder, marker = copied(pipeline, tmp_path / "wan"), tmp_path / "ran"
     (folder / part / "own.py").write_text(f"open({str(marker)!r}, 'w')\n")
     (folder / "own.py").write_text(f"open({str(marker)!r}, 'w')\n")

@@ -111,7 +111,7 @@ def loaded(tmp_path) -> Iterator[Callable[..., list[str]]]:
 
 
 def test_a_student_is_known_by_its_id(tmp_path, loaded):
-    """Whole networks, and LoRA files whose base is on the hub, too, with its weights in several files."""
+    """A fully fine-tuned student, and LoRA files whose base is on the hub, too, with its weights in several files."""
     whole, base = tiny_pipelines.wan_two(tmp_path / "whole"), tmp_path / "maker" / "base"
     WanPipeline.from_pretrained(whole).save_pretrained(base, max_shard_size="8KB")
     shutil.copy(whole / "pdmd.json", base)

@@ -36,8 +36,8 @@ def perturbed(teacher, lora: Lora) -> nn.Module:
 
 
 def gradients(teacher, expert: nn.Module, fake: nn.Module) -> dict[str, dict[str, Tensor]]:
-    """Gradients by name of one fit of F and one step of the generator, unclipped, nothing moved. The whole trajectory
-    carries gradient, so that a backward pass recomputes several forwards after T's and F's."""
+    """Unclipped gradients, by name, of a critic update and a student update that move nothing. The whole trajectory
+    carries gradient, so that a backward pass recomputes several forwards after the teacher's and the critic's."""
     plan = make_config("few-step", "sprites", None, ("steps=2",)).plan()
     g = torch.Generator().manual_seed(0)
     x, cond = torch.randn(2, *teacher.shape(teacher.frames), generator=g), teacher.encode(["a red circle", "a cross"])
@@ -54,7 +54,7 @@ def gradients(teacher, expert: nn.Module, fake: nn.Module) -> dict[str, dict[str
     ("name", "checkpointing"), [("wan2.1", False), *((name, True) for name in tiny_pipelines.FAMILIES)]
 )
 def test_gradients_are_those_of_three_separate_networks(tiny, name, checkpointing, monkeypatch):
-    """T, G and F as whole copies, W + s B A in each: by the chain rule dB = s dW A^T and dA = s B^T dW."""
+    """Teacher, student and critic as full copies with W + s B A: by the chain rule dB = s dW A^T and dA = s B^T dW."""
     monkeypatch.setattr("pdmd.trainees.CLIP", torch.inf)
     apart, shared = load_teacher(str(tiny(name))), load_teacher(str(tiny(name)))
     loras = {"expert": Lora("expert_0", 2, 6.0, 1), "fake": Lora("fake", 3, 1.5, 2)}
@@ -111,7 +111,7 @@ def test_adding_or_running_an_adapter_leaves_gradient_flags_and_the_base_as_they
 
 
 def test_weights_held_are_at_most_a_tenth_more_than_one_transformer():
-    """T, both experts of two phases, and F, over unique storages."""
+    """The teacher, both experts of two phases, and the critic, over unique storages."""
     with torch.random.fork_rng():
         torch.manual_seed(0)
         base = tiny_pipelines.wan_transformer(heads=8)
@@ -136,7 +136,7 @@ def test_a_run_trains_adapters_alone(wan_folder, tmp_path):
     assert len(load_model(str(whole.folder)).experts) == 2
 
 
-def test_f_begins_anew_in_every_stage_and_the_old_one_leaves_the_base(wan_folder):
+def test_the_critic_restarts_in_every_phase_and_the_old_one_leaves_the_base(wan_folder):
     teacher, config = load_teacher(str(wan_folder)), make_config("phased", str(wan_folder), None, LORA)
     state = states.begin(teacher, config)
     first = state.fake.net
@@ -171,22 +171,22 @@ def test_the_mixture_refuses_adapters():
         states.begin(load_teacher("mixture"), config)
 
 
-def test_narrow_transformers_learn_at_a_higher_rate_than_wide_ones():
+def test_narrow_transformers_get_a_higher_learning_rate_than_wide_ones():
     def rates(*settings: str) -> tuple[float, float]:
         config = make_config(None, "sprites", Path("default"), ("dtype=float32", *settings))
         began = states.begin(load_teacher("sprites", compute=config.compute), config)
         return tuple(trainee.optimizer.param_groups[0]["lr"] for trainee in began.trainees.values())
 
     assert rates() == pytest.approx([1e-4 * (5120 / 192) ** 0.5] * 2)
-    assert rates("lr=3e-4") == (3e-4, rates()[1])  # a stated rate stands as it is, and leaves the other one alone
+    assert rates("lr=3e-4") == (3e-4, rates()[1])  # an explicit learning rate is kept, and leaves the other alone
     assert rates("fake_lr=3e-4") == (rates()[0], 3e-4)
     assert rates("student=full", "fake=full") == pytest.approx((1e-5, 1e-5))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("method", ["phased", "trajectory"])
-def test_the_default_recipe_trains_adapters_as_far_as_whole_networks(tmp_path, method):
-    """On single images, which take 5 minutes. Whole networks get 91 % of the attributes right, untrained ones 80 %."""
+def test_the_default_recipe_trains_adapters_as_far_as_full_fine_tuning(tmp_path, method):
+    """On single images, which take 5 minutes. Full fine-tuning gets 91 % of the attributes right, no training 80 %."""
     settings = "dtype=float32", "accumulate=1", "checkpointing=false", "image_every=1", "probe_every=0"
     run = Run.create(tmp_path / "run", make_config(method, "sprites", Path("default"), settings))
     train(run, prepare(run.config), False, lambda *_: None, lambda _: None)

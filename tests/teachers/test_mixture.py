@@ -1,4 +1,4 @@
-"""The teacher `mixture` on the command line: what a run, `pdmd sample` and `pdmd bench` show of its groups."""
+"""The teacher `mixture` on the command line: what a run, `pdmd sample` and `pdmd bench` show of its modes."""
 
 import shlex
 
@@ -28,7 +28,7 @@ def next_lines(out: str) -> list[str]:
     return [line.removeprefix("next:").strip() for line in out[out.index("next:") :].splitlines()]
 
 
-def test_a_run_ends_with_its_figure_its_picture_and_commands_that_lead_to_a_comparison(tmp_path, cli, capsys):
+def test_a_run_ends_with_its_metric_its_plot_and_commands_that_lead_to_a_comparison(tmp_path, cli, capsys):
     assert cli("train", "--teacher", "mixture", "--recipe", "mixture-paper", "--out", "runs/phased", *SHORT) == 0
     out = capsys.readouterr().out
     assert "samples: runs/phased/samples.png (" in out
@@ -46,7 +46,7 @@ def test_a_run_ends_with_its_figure_its_picture_and_commands_that_lead_to_a_comp
     assert (tmp_path / "bench/mixture/groups.png").is_file()
 
 
-def test_sample_draws_a_mixture_without_a_prompt(tmp_path, cli):
+def test_sample_plots_a_mixture_without_a_prompt(tmp_path, cli):
     assert cli("sample", "mixture") == 0
     assert share_of(tmp_path / "sample.png", modes.BLUE) > 0
     assert cli("sample", "mixture", "--seed", 3, "--out", "dot.png") == 0
@@ -62,10 +62,10 @@ def test_an_option_without_a_use_for_a_mixture_is_named(cli, capsys):
     assert cli("bench", "--model", "mixture", "--limit", 5, "--dtype", "bfloat16") == 0
     out, err = capsys.readouterr()
     assert err == "note: models of the teacher mixture have no use for --limit, --dtype\n"
-    assert "all lie 1.0 times as far from their group's centre as the teacher's" in out
+    assert "all lie 1.0 times as far from their mode's centre as the teacher's" in out
 
 
-def test_a_group_is_red_only_if_its_share_is_far_off(tmp_path):
+def test_a_mode_is_red_only_if_its_share_is_far_off(tmp_path):
     half = (DUE[0] / 2, DUE[1] + DUE[0] / 2, *DUE[2:])
     for shares, red in ((DUE, False), (half, True)):
         modes.plot_mode_weights([("student", Modes(shares, 1.0, 0.0, 1.0))], tmp_path / "groups.png")

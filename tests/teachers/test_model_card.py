@@ -91,7 +91,7 @@ def test_a_student_of_an_earlier_version_is_exported_with_its_teachers_name(priv
     assert front_matter((tmp_path / "out" / "README.md").read_text())["base_model"] == HUB_ID
 
 
-def test_figures_of_another_model_are_refused(private, tmp_path, refused, cli) -> None:
+def test_metrics_of_another_model_are_refused(private, tmp_path, refused, cli) -> None:
     folder = student(private, HUB_ID, tmp_path / "student", "full")
     metric = outcome("optical_flow", [PromptScore((), {"optical_flow": x}) for x in (1.0, 2.0, 3.0)], 3, "DIS", {})
     for name, sha256 in (("mine", folder_sha256(folder)), ("other", "0" * 64)):

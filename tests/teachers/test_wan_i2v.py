@@ -47,7 +47,7 @@ def pairs(tmp_path) -> Path:
     return tmp_path / "pairs.jsonl"
 
 
-def test_clips_go_on_from_their_own_first_frame(folder):
+def test_clips_continue_from_their_own_first_frame(folder):
     """Another image gives another sample; a row of a bank of conditions is the condition of its own prompt."""
     teacher = load_teacher(str(folder))
     same, images = [PROMPTS[0]] * 2, [IMAGES[0], 255 - IMAGES[0]]
@@ -95,7 +95,7 @@ def test_default_prompts_are_true_of_their_first_frames(folder):
 
 
 def test_training_on_pairs_of_a_file(pairs, tmp_path):
-    """Two phases of adapters with the health probe on."""
+    """Two phases of adapters with validation on."""
     settings = (*SHORT, f"prompts={pairs}", "student=lora", "student_rank=2", "fake=lora", "probe_every=1")
     open_domain = tiny_pipelines.wan_i2v(tmp_path / "open", None, domain="open", steps=2)
     run = Run.create(tmp_path / "run", make_config("phased", str(open_domain), None, settings))

@@ -1,1 +1,13 @@
-"""One file for each model family. pipeline.py and images.py have what several families share."""
+"""One file for each model family.
+
+wan.py            Wan text-to-video, and the built-in teacher `sprites`
+wan_i2v.py        Wan image-to-video
+qwen_image.py     Qwen-Image
+z_image.py        Z-Image
+flux2_klein.py    FLUX.2-klein
+ddpm.py           unconditional U-Nets; ddpm_schedule.py converts their predictions to velocities
+mixture.py        a Gaussian mixture with an exact velocity
+
+pipeline.py       the base class of all families that take prompts
+images.py         the base class of the text-to-image families
+"""

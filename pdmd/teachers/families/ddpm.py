@@ -1,6 +1,7 @@
-"""Unconditional U-Nets in diffusers' format, such as google/ddpm-cifar10-32: no prompts, and pixels for latents.
+"""Unconditional U-Nets in the diffusers format, such as google/ddpm-cifar10-32. They work on pixels, without prompts.
 
-ddpm_schedule.py turns their predictions into velocities. ddpm_students.py writes and reads their students.
+ddpm_schedule.py converts their predictions to velocities, and ../students/ddpm_students.py saves and loads their
+students.
 """
 
 from __future__ import annotations
@@ -26,15 +27,16 @@ from pdmd.teachers.interface import UNCONDITIONAL, Compute, Lora, Prompts, Teach
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.pipeline_folder import fetch, variant
 
-#: The most steps of a student. Its time embedding is rewritten for its scheduler, which needs independent embeddings.
-MOST_STEPS = 16
+#: The most steps that a student can have. Its time embedding is rewritten for its scheduler, which requires the
+#: embeddings of its timesteps to be linearly independent.
+MAX_STEPS = 16
 WEIGHTS = "diffusion_pytorch_model*"
 SCHEDULER = "scheduler_config.json"
 
 
 class Ddpm(Teacher):
-    """A U-Net with its noise schedule. Latents are the pixels, (n, channels, H, W) from -1 to 1. `folder` is where its
-    weights are, and `spec` what `load_teacher` finds it by."""
+    """A U-Net with its noise schedule. Latents are the pixels, (n, channels, H, W) in [-1, 1]. `folder` holds the
+    weights, and `spec` is the name that `load_teacher` takes."""
 
     domain = UNCONDITIONAL
     frames = 1
@@ -49,7 +51,7 @@ class Ddpm(Teacher):
         self.device = torch.device(compute.device)
 
     def on_device(self, unet: Any) -> Any:
-        """The U-Net, ready to run. In bfloat16 its convolutions are faster with the channels last."""
+        """Prepare a U-Net and move it to the device. In bfloat16, convolutions are faster in channels-last layout."""
         if self.compute.checkpointing:
             unet.enable_gradient_checkpointing()
         if self.compute.dtype == "bfloat16" and processes.world_size() == 1:  # FSDP shards only contiguous weights
@@ -80,9 +82,9 @@ class Ddpm(Teacher):
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
         if lora:
             raise UserError(f"teacher {self.name} is a U-Net and takes no LoRA: leave student and fake at full")
-        most = min(MOST_STEPS, self.unet.config.block_out_channels[0] // 4)
-        if len(grid) - 1 > most:
-            raise UserError(f"a student of {self.name} can have at most {most} steps, not {len(grid) - 1}")
+        max_steps = min(MAX_STEPS, self.unet.config.block_out_channels[0] // 4)
+        if len(grid) - 1 > max_steps:
+            raise UserError(f"a student of {self.name} can have at most {max_steps} steps, not {len(grid) - 1}")
         if grid[1] >= self.schedule.top:
             raise UserError(
                 f"the student's second step starts at noise level {grid[1]:.3f}, but {self.name} cannot tell levels "
@@ -168,19 +170,20 @@ def read_unet(folder: Path) -> Any:
         raise UserError(f"{folder} has no weights of a U-Net (diffusion_pytorch_model.safetensors): download it again")
     refuse_pointers(files)
     try:
-        unet, loaded = UNet2DModel.from_pretrained(
+        unet, loading_info = UNet2DModel.from_pretrained(
             folder, variant=variant(folder), use_safetensors=files[0].suffix != ".bin", output_loading_info=True
         )
-        if loaded["missing_keys"]:
-            raise ValueError(f"it has no {min(loaded['missing_keys'])}")
-    except Exception as error:  # whatever a damaged folder makes diffusers raise
+        if loading_info["missing_keys"]:
+            raise ValueError(f"it has no {min(loading_info['missing_keys'])}")
+    except Exception as error:  # diffusers raises many kinds of errors for a damaged folder
         raise UserError(f"cannot load the U-Net in {folder}, try to download it again: {first_line(error)}") from None
     check_unet(unet.config, folder)
     return unet.eval().requires_grad_(False)
 
 
 def read_schedule(folder: Path, side: int | None) -> Schedule:
-    """The schedule of the pipeline in a folder; see `Schedule.read`. Raises UserError if it cannot be read."""
+    """The noise schedule of the pipeline in a folder. `side` is the longer side of a teacher's images, and None for a
+    student. Raises UserError if the schedule cannot be read."""
     path = part_folder(folder, "scheduler") / SCHEDULER
     try:
         return Schedule.read(parse_json(path.read_bytes()), side)

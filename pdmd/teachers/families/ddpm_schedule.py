@@ -20,14 +20,16 @@ from pdmd.errors import check_known
 
 #: What a network can predict, in diffusers' names.
 NOISE, SAMPLE, VELOCITY = PREDICTIONS = ("epsilon", "sample", "v_prediction")
-#: Turning predicted noise into x0 multiplies its error by sigma / alpha: by 157 at the last of DDPM's 1000 timesteps.
-#: So such a network is only asked up to this ratio, which is timestep 800, where DDIM's authors start on CIFAR-10.
+#: Converting predicted noise to x0 multiplies its error by sigma / alpha, which is 157 at the last of DDPM's 1000
+#: timesteps. So a noise-predicting network is evaluated only up to this ratio. It corresponds to timestep 800, where
+#: DDIM's authors start on CIFAR-10.
 HIGHEST_RATIO = 24.0
-#: That ratio holds for images of this side. Larger ones show through more noise, in proportion to their side.
+#: The image side for which that ratio holds. The ratio grows in proportion to the side, because larger images stay
+#: visible through more noise.
 SIDE = 32
-#: A timestep this close to a whole number is that number: noise levels are float32.
+#: A timestep this close to an integer is rounded to it, because noise levels are only float32.
 ROUNDING = 0.01
-#: The timesteps of a student's scheduler are spread over about this many.
+#: The approximate number of training timesteps in a student's scheduler.
 TIMESTEPS = 1000
 
 
@@ -38,8 +40,11 @@ def radius(t: Any) -> Any:
 
 @dataclass(frozen=True)
 class Schedule:
-    """`levels` has the flow's noise level t for each of DDPM's timesteps, rising. `prediction` is what the network
-    predicts. Above the noise level `top` a sample counts as pure noise, and the network is asked about `top`."""
+    """A DDPM noise schedule in the flow's units.
+
+    `levels` has the noise level t of each DDPM timestep, in ascending order. `prediction` is the network's prediction
+    type. Above the noise level `top`, a sample counts as pure noise and the network is evaluated at `top`.
+    """
 
     levels: np.ndarray
     prediction: str
@@ -66,11 +71,11 @@ class Schedule:
         return Schedule(levels, prediction, min(float(levels[-1]), ratio / (1 + ratio)))
 
     def timesteps(self, t: Tensor) -> Tensor:
-        """The timesteps (n,) to give the network at the noise levels t (n,). They need not be whole numbers."""
+        """The network's timesteps (n,) for the noise levels t (n,). They need not be integers."""
         levels = t.detach().double().clamp(max=self.top).cpu().numpy()
         exact = np.interp(levels, self.levels, np.arange(len(self.levels)))
-        whole = exact.round()
-        timesteps = np.where(abs(exact - whole) < ROUNDING, whole, exact)
+        rounded = exact.round()
+        timesteps = np.where(abs(exact - rounded) < ROUNDING, rounded, exact)
         return torch.from_numpy(timesteps).float().to(t.device)
 
     def velocity(self, output: Tensor, x: Tensor, t: Tensor) -> Tensor:

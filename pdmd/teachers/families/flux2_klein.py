@@ -71,17 +71,17 @@ class Flux2Klein(ImageTeacher):
         return time_grid(steps, self._shift(steps))
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Tensor) -> Tensor:
-        one = x[:1, :, 0, ::PATCH, ::PATCH]  # positions are the same for all samples
-        ids = self.pipeline._prepare_latent_ids(one), self.pipeline._prepare_text_ids(cond[:1])
-        image, text = (x.to(self.device) for x in ids)
-        made = self.run(net, pack(x), encoder_hidden_states=cond, timestep=t, img_ids=image, txt_ids=text)
-        return unpack(made, x.shape)
+        patch_grid = x[:1, :, 0, ::PATCH, ::PATCH]  # positions are the same for all samples
+        ids = self.pipeline._prepare_latent_ids(patch_grid), self.pipeline._prepare_text_ids(cond[:1])
+        image_ids, text_ids = (x.to(self.device) for x in ids)
+        tokens = self.run(net, pack(x), encoder_hidden_states=cond, timestep=t, img_ids=image_ids, txt_ids=text_ids)
+        return unpack(tokens, x.shape)
 
     def embed(self, prompts: list[str]) -> list[Rows]:
-        made, _ = self.pipeline.encode_prompt(
+        batch, _ = self.pipeline.encode_prompt(
             prompts, self.pipeline.text_encoder.device, max_sequence_length=self.length
         )
-        return [{"embeds": embeds.float()} for embeds in made]
+        return [{"embeds": embeds.float()} for embeds in batch]
 
     def collate(self, rows: Sequence[Rows]) -> Tensor:
         return torch.stack([row["embeds"] for row in rows])

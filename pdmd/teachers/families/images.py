@@ -1,4 +1,4 @@
-"""What the teachers of single images have in common: size and time shift."""
+"""The base class of the text-to-image families: image size, time shift, and packing of latents into tokens."""
 
 from __future__ import annotations
 
@@ -36,21 +36,21 @@ def unpack(tokens: Tensor, shape: Sequence[int]) -> Tensor:
 class ImageTeacher(PipelineTeacher):
     """A teacher of single images. Latents are (z, 1, height / 8, width / 8)."""
 
-    #: How many latent pixels the transformer takes as the channels of one: those of a patch, if latents are packed.
+    #: The number of latent pixels that are packed into the channels of one input to the transformer.
     packed: ClassVar[int] = PATCH**2
 
     def __init__(self, pipeline: Any, name: str, folder: Path, settings: Settings) -> None:
-        """Raises UserError if the size does not fit, or the transformer's channels."""
+        """Raises UserError if the image size or the number of latent channels does not fit the transformer."""
         super().__init__(pipeline, name, folder, settings)
         self.multiple = pipeline.vae_scale_factor * PATCH
         check_size(self)
-        z, taken = self.shape(1)[0], pipeline.transformer.config.in_channels / self.packed
-        if z != taken:
-            raise UserError(f"{folder}: the autoencoder has {z} latent channels, the transformer takes {taken:g}")
+        z, expected = self.shape(1)[0], pipeline.transformer.config.in_channels / self.packed
+        if z != expected:
+            raise UserError(f"{folder}: the autoencoder has {z} latent channels, the transformer takes {expected:g}")
 
     @property
     def shift(self) -> float:
-        """The scheduler's own; exp(mu) where its shift grows with the number of tokens."""
+        """The scheduler's time shift. With dynamic shifting it is exp(mu), which grows with the number of tokens."""
         config = self.pipeline.scheduler.config
         if self.settings.shift or not config.use_dynamic_shifting:
             return super().shift

@@ -1,7 +1,7 @@
-"""A teacher whose truth is known: a Gaussian mixture with its exact velocity. Its networks are small MLPs.
+"""A teacher with a known ground truth: a Gaussian mixture with its exact velocity. Its students are small MLPs.
 
-It trains in seconds, has no conditions, and says of any set of samples what a distillation lost: modes,
-their weights, the spread within a mode. So it carries the tests of the method.
+It trains in seconds and has no conditions. What a distillation lost can be measured exactly: modes, their weights, and
+the spread within a mode. The tests of the method therefore use it.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ from pdmd.teachers.interface import Lora, Prompts, Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE
 from pdmd.teachers.sources.names import ModelSource
 
-#: Least variance of x_t about a mode, where a mixture of points is asked for its velocity near t = 0.
+#: The lower bound on the variance of x_t around a mode. It keeps the velocity of point masses finite near t = 0.
 SMALLEST_VARIANCE = 1e-8
-#: A mode counts as covered from this share of its due mass.
+#: A mode counts as covered if it gets at least this fraction of its true weight.
 COVERED = 0.1
-#: Half the side of the square, in units of x, that `decode` draws, and its pixels.
+#: The plot that `decode` makes: half its side in units of x, its side in pixels, and a dot's radius in pixels.
 EXTENT, PIXELS, DOT = 2.5, 64, 1.5
-#: The regression that makes `network` start as the teacher: Adam steps, batch, peak learning rate, seed.
+#: The regression that initialises a student from the teacher: Adam steps, batch size, peak learning rate, seed.
 FIT_STEPS, FIT_BATCH, FIT_LR, FIT_SEED = 1500, 512, 4e-3, 0
-#: The fitted network of the default mixture; its checksum is beside it.
+#: The initial network for the default mixture. Its checksum is in mixture.sha256.
 FITTED = Path(__file__).with_name("mixture.safetensors")
 
 
@@ -55,9 +55,13 @@ WEIGHTS = tuple((5 + (7 * k) % 16) / 200 for k in range(16))
 
 @dataclass(frozen=True)
 class Modes:
-    """What samples kept of the mixture. `shares`: of each mode, every sample at its nearest one; `coverage`: share of
-    modes with at least a tenth of their due mass; `weights_tv`: total variation between the modes' shares and their
-    weights, in [0, 1]; `spread`: standard deviation about the nearest mode over the true one."""
+    """How well samples match the mixture. Each sample is assigned to its nearest mode.
+
+    shares      the fraction of samples in each mode
+    coverage    the fraction of modes that get at least a tenth of their true weight
+    weights_tv  the total variation between `shares` and the true weights, in [0, 1]
+    spread      the standard deviation around the nearest mode, divided by the true standard deviation
+    """
 
     shares: tuple[float, ...]
     coverage: float
@@ -117,7 +121,7 @@ class Mixture(Teacher):
             raise ValueError("weights must be positive and std must not be negative")
 
     def _modes(self, x: Tensor) -> tuple[Tensor, Tensor]:
-        """Means (K, d) and normalised weights (K,) in float32 beside x."""
+        """The means (K, d) and normalised weights (K,), in float32 on the device of x."""
         w = torch.tensor(self.weights, dtype=torch.float32, device=x.device)
         return torch.tensor(self.means, dtype=torch.float32, device=x.device), w / w.sum()
 
@@ -131,9 +135,9 @@ class Mixture(Teacher):
         means, w = self._modes(x)
         t = t.float().view(-1, 1, 1)
         c = ((1 - t) ** 2 * self.std**2 + t**2).clamp(min=SMALLEST_VARIANCE)
-        off = x.float()[:, None] - (1 - t) * means
-        posterior = (w.log() - off.pow(2).sum(-1) / (2 * c[..., 0])).softmax(-1)
-        v = (t - (1 - t) * self.std**2) / c * off - means
+        offsets = x.float()[:, None] - (1 - t) * means
+        posterior = (w.log() - offsets.pow(2).sum(-1) / (2 * c[..., 0])).softmax(-1)
+        v = (t - (1 - t) * self.std**2) / c * offsets - means
         return (posterior[..., None] * v).sum(1)
 
     def sample(self, n: int, rng: torch.Generator) -> Tensor:
@@ -143,17 +147,17 @@ class Mixture(Teacher):
         return means[torch.multinomial(w, n, replacement=True, generator=rng)] + self.std * eps
 
     def measure(self, samples: Tensor) -> Modes:
-        """What samples (n, d) kept of the mixture; std > 0."""
+        """How well samples (n, d) match the mixture. Requires std > 0."""
         means, w = self._modes(samples)
-        off = samples.float()[:, None] - means
-        mode = off.pow(2).sum(-1).argmin(-1)
+        offsets = samples.float()[:, None] - means
+        mode = offsets.pow(2).sum(-1).argmin(-1)
         share = torch.bincount(mode, minlength=len(w)) / len(samples)
-        own = off[torch.arange(len(samples), device=samples.device), mode]
+        nearest_offsets = offsets[torch.arange(len(samples), device=samples.device), mode]
         return Modes(
             shares=tuple(share.tolist()),
             coverage=float((share >= COVERED * w).float().mean()),
             weights_tv=float(0.5 * (share - w).abs().sum()),
-            spread=float(own.pow(2).mean().sqrt()) / self.std,
+            spread=float(nearest_offsets.pow(2).mean().sqrt()) / self.std,
         )
 
     def shape(self, frames: int) -> tuple[int, ...]:
@@ -168,7 +172,7 @@ class Mixture(Teacher):
 
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:
         self.check_student((), lora is not None)
-        return copy.deepcopy(_first_network(self))
+        return copy.deepcopy(_initial_network(self))
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Tensor) -> Tensor:
         return net(x, t)
@@ -230,7 +234,7 @@ def load_experts(source: ModelSource) -> tuple[Mixture, list[nn.Module], dict[st
 
 
 @functools.cache
-def _first_network(mixture: Mixture) -> nn.Module:
+def _initial_network(mixture: Mixture) -> nn.Module:
     """The network that students start from. The default mixture's comes with the package, because fitting takes
     seconds. Raises UserError if that file is damaged."""
     if mixture != Mixture():

@@ -1,4 +1,4 @@
-"""What teachers in the diffusers format have in common, besides their networks: prompts, pixels, identity."""
+"""The base class of teachers in the diffusers format: prompt encoding, decoding to pixels, and identity."""
 
 from __future__ import annotations
 
@@ -24,12 +24,13 @@ from pdmd.io.progress import Update
 from pdmd.teachers.interface import Compute, Prompts
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows, Text, on_cpu
 from pdmd.teachers.runtime.lora import FineTune
-from pdmd.teachers.runtime.runner import Runner, moved_away
+from pdmd.teachers.runtime.runner import Runner, offloaded
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.pipeline_folder import folder_sha256
 
-#: How many pixels are decoded at a time: of whole clips, one of 81 frames of 480 x 832; of one frame of each clip, an
-#: image of 1024 x 1024. An autoencoder works on a few frames of each clip at a time.
+#: Limits on the pixels that are decoded in one batch. Over all frames, the limit is one clip of 81 frames of 480 x 832.
+#: Over one frame of each clip, it is one image of 1024 x 1024, since an autoencoder works on a few frames of every clip
+#: at a time.
 PIXELS_AT_ONCE, FRAME_AT_ONCE = 2**25, 2**20
 #: The most tokens of a prompt: the default of the stock pipelines, and what Wan was trained with.
 LONGEST_PROMPT = 512
@@ -37,8 +38,8 @@ LONGEST_PROMPT = 512
 
 @dataclass(frozen=True)
 class ComfyUI:
-    """A model in ComfyUI: the files of its text encoder and its autoencoder, as ComfyUI's own templates name them, and
-    the nodes that make latents and shift the noise levels."""
+    """A model in ComfyUI: the files of its text encoder and autoencoder, named as in ComfyUI's templates, and the nodes
+    that create latents and apply the time shift."""
 
     text: str
     text_type: str
@@ -50,32 +51,32 @@ class ComfyUI:
 class PipelineTeacher(Runner):
     """A teacher that diffusers loads.
 
-    A family is one subclass in a file of its own: docs/extend.md. `family` is its name in identities,
-    `pipeline_class` diffusers' class. Latents are normalised, as the pipeline has them.
+    Each family is one subclass in a file of its own; docs/extend.md has an example. `family` is its name in identities,
+    and `pipeline_class` is its diffusers pipeline. Latents are normalised, as they are inside the pipeline.
     """
 
     family: ClassVar[str]
     pipeline_class: ClassVar[Any]
-    #: The linear layers that adapters sit on: a pattern that matches their whole names.
+    #: A regular expression for the full names of the linear layers that get LoRA adapters.
     adapted_layers: ClassVar[str]
-    #: Names of those layers in ComfyUI, where they differ: diffusers' part of the name -> ComfyUI's.
+    #: How to translate layer names for ComfyUI: a fragment of diffusers' name -> ComfyUI's fragment.
     comfyui_names: ClassVar[dict[str, str]] = {}
-    #: What ComfyUI expects before these names.
+    #: The prefix that ComfyUI expects before layer names.
     comfyui_prefix: ClassVar[str] = "diffusion_model."
-    #: The pipeline's text encoders, by name; a tokenizer's is that of its encoder with "tokenizer" in place of
+    #: The names of the pipeline's text encoders. Each tokenizer has its encoder's name, with "tokenizer" in place of
     #: "text_encoder".
     encoders: ClassVar[tuple[str, ...]] = ("text_encoder",)
-    #: What a transformer's config calls the width of the prompt embeddings that it takes.
+    #: The key in the transformer's config for the width of the prompt embeddings.
     text_width: ClassVar[str]
-    #: Tokens of the family's own template around a prompt, of those that the text encoder reads.
+    #: How many of the text encoder's tokens the family's prompt template uses up.
     template_tokens: ClassVar[int] = 0
-    #: How many prompts the text encoder takes together.
+    #: The text encoder's batch size.
     prompts_at_once: ClassVar[int] = 256
-    #: The negative prompt that identities do not state: the default of versions that had none.
+    #: The negative prompt that is left out of identities: the default of the versions that did not record one.
     unstated_prompt: ClassVar[str] = ""
-    #: Of the family's published weights, and so of what is trained from them.
+    #: The licence of the family's published weights, which students inherit.
     licence: ClassVar[str] = "apache-2.0"
-    #: The precision in which a model card loads the stock pipeline: the autoencoder's is pdmd's own.
+    #: The dtype argument in the model card's code. The autoencoder runs in float32, as it does in pdmd.
     stock_dtype: ClassVar[str] = '{"vae": torch.float32, "default": torch.bfloat16}'
     #: The side of the square of pixels that becomes one token: heights and widths are multiples of it.
     multiple: int
@@ -92,18 +93,18 @@ class PipelineTeacher(Runner):
         """`experts` and `bounds` are for a pipeline with several transformers. Raises UserError if the settings do not
         fit."""
         self.pipeline, self.name, self.folder, self.settings = pipeline, name, folder, settings
-        #: What `load_teacher` finds this teacher by.
+        #: The name that `load_teacher` takes for this teacher.
         self.spec = str(folder)
-        #: Where set, embeddings are kept there, and the text encoder is in memory only to make them.
+        #: The disk cache of embeddings. If there is one, the text encoder is loaded only to fill it.
         self.embeddings: Embeddings | None = None
-        #: What `encode_ahead` made: the embeddings of whole batches of prompts.
+        #: The embeddings that `encode_ahead` computed, by batch of prompts.
         self.encoded: dict[tuple[str, ...], list[Rows]] = {}
-        #: The files merged into its weights, for its identity; and what they changed, for each transformer.
+        #: The LoRA files merged into the weights, for the identity, and what they changed in each transformer.
         self.fine_tune: dict[str, Any] | None = None
         self.merged: list[FineTune] = []
-        #: What `resize` changed, for its identity.
+        #: The settings that `resize` changed, for the identity.
         self.resized: dict[str, int] = {}
-        #: Tokens that the text encoder reads of a prompt.
+        #: The most tokens of a prompt that the text encoder reads.
         self.length = min(pipeline.tokenizer.model_max_length, LONGEST_PROMPT)
         self.domain, self.frames, self.fps = settings.domain, settings.frames, settings.fps
         self.size = (settings.height, settings.width)
@@ -115,6 +116,7 @@ class PipelineTeacher(Runner):
 
     @property
     def no_prompt(self) -> str:
+        """The negative prompt, which conditions the unconditional branch of guidance."""
         return self.settings.negative_prompt
 
     def set_negative_prompt(self, prompt: str) -> None:
@@ -135,7 +137,7 @@ class PipelineTeacher(Runner):
         self.pipeline.vae.to(self.device)
         for net in self.experts:
             self.prepare(net)
-        self.experts[0].to(self.device)  # others wait on the CPU
+        self.experts[0].to(self.device)  # the other experts stay offloaded
 
     @staticmethod
     @abstractmethod
@@ -155,12 +157,12 @@ class PipelineTeacher(Runner):
 
     @property
     def comfyui(self) -> ComfyUI | None:
-        """None if ComfyUI does not have the family."""
+        """The model's files and nodes in ComfyUI; None if ComfyUI does not support the family."""
         return None
 
     @property
     def in_lightx2v(self) -> bool:
-        """Whether LightX2V has the model."""
+        """Whether LightX2V supports the model."""
         return False
 
     @property
@@ -177,13 +179,13 @@ class PipelineTeacher(Runner):
         return self.latent(self.pipeline.vae.config, replace(self.settings, frames=frames))
 
     def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """See `flow.guide`."""
+        """One network's velocity with classifier-free guidance: v_uncond + w (v_cond - v_uncond)."""
         if w == 1:
             return self.velocity(net, x, t, cond)
         return guide(self.velocity(net, x, t, cond), self.velocity(net, x, t, self.unprompted(len(x))), w)
 
     def unprompted(self, n: int) -> Any:
-        """The conditions of n samples without a prompt, or with the negative one."""
+        """The negative prompt's condition, repeated for n samples."""
         return self._no_prompt[torch.zeros(n, dtype=torch.long)]
 
     @abstractmethod
@@ -191,13 +193,13 @@ class PipelineTeacher(Runner):
         """The text encoder's output for each prompt, without padding."""
 
     def collate(self, rows: Sequence[Rows]) -> Any:
-        """The conditions (a `Cond`) from the results of `embed`: here padded to the longest prompt."""
+        """Batch the results of `embed` into a `Cond`. By default they are padded to the longest prompt."""
         embeds = [row["embeds"] for row in rows]
         return Text(pad_sequence(embeds, batch_first=True), torch.tensor([len(row) for row in embeds]))
 
     def too_long(self, prompts: Sequence[str]) -> list[str]:
         room = self.length - self.template_tokens
-        long = [prompt for prompt in prompts if len(prompt.encode()) > room - 2]  # others have fewer tokens
+        long = [prompt for prompt in prompts if len(prompt.encode()) > room - 2]  # at most one token per byte
         return [prompt for prompt in long if len(self.pipeline.tokenizer(prompt, verbose=False).input_ids) > room]
 
     @torch.no_grad()
@@ -205,52 +207,55 @@ class PipelineTeacher(Runner):
         if self.embeddings is None:
             return False
         self.embeddings.add([*prompts, self.no_prompt], self._embed_alone, self.device, progress)
-        self._fitting(*self.embeddings.rows([self.no_prompt], self._embed_alone, self.device))
+        self._check_width(*self.embeddings.rows([self.no_prompt], self._embed_alone, self.device))
         return True
 
     @torch.no_grad()
     def encode(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None = None) -> Any:
-        """From the disk, if embeddings are kept there. Otherwise the text encoder stays in memory, and they are what
-        `encode_ahead` made, or are computed now."""
+        """The conditions of the prompts, read from the disk cache if there is one. Otherwise the text encoder stays in
+        memory, and encodes every batch that `encode_ahead` has not encoded."""
         if self.embeddings is not None:
             rows = self.embeddings.rows([*prompts, self.no_prompt], self._embed_alone, self.device)[:-1]
-        elif not (rows := self.encoded.get(tuple(prompts), [])):
-            (rows,) = self.with_room(partial(self._embed_batches, [prompts]))
-        self._fitting(rows[0])
+        elif encoded := self.encoded.get(tuple(prompts)):
+            rows = encoded
+        else:
+            (rows,) = self.retry_offloaded(partial(self._embed_batches, [prompts]))
+        self._check_width(rows[0])
         return self.collate(rows)
 
-    def _fitting(self, row: Rows) -> Rows:
-        """The embedding itself. Raises UserError if it is not as wide as the transformer wants it."""
-        made, taken = row["embeds"].shape[-1], self.pipeline.transformer.config[self.text_width]
-        if made != taken:
-            raise UserError(f"{self.folder}: its text encoder makes {made} channels, its transformer takes {taken}")
+    def _check_width(self, row: Rows) -> Rows:
+        """Return the embedding. Raises UserError if its width is not what the transformer expects."""
+        width, expected = row["embeds"].shape[-1], self.pipeline.transformer.config[self.text_width]
+        if width != expected:
+            raise UserError(f"{self.folder}: its text encoder makes {width} channels, its transformer takes {expected}")
         return row
 
     @torch.no_grad()
     def encode_ahead(self, batches: Iterable[Sequence[str]]) -> None:
         self.encoded = {}
-        if self.embeddings is None and (unique := list(dict.fromkeys(map(tuple, batches)))):
+        unique = list(dict.fromkeys(map(tuple, batches))) if self.embeddings is None else []
+        if unique:
             unique.append((self.no_prompt,))
-            self.encoded = dict(zip(unique, self.with_room(partial(self._embed_batches, unique)), strict=True))
+            self.encoded = dict(zip(unique, self.retry_offloaded(partial(self._embed_batches, unique)), strict=True))
 
     def _embed_batches(self, batches: Sequence[Sequence[str]]) -> list[list[Rows]]:
-        """The embeddings of batches of prompts, on the CPU, by text encoders in its memory, which visit the device."""
+        """The embeddings of batches of prompts, on the CPU. The text encoders are on the device only meanwhile."""
         with ExitStack() as stack:
             for name in self.encoders:
                 stack.enter_context(self.hold(getattr(self.pipeline, name)))
-            return [[*self._embed_parts(batch)] for batch in batches]
+            return [[*self._embed_in_chunks(batch)] for batch in batches]
 
-    def _embed_parts(self, prompts: Sequence[str]) -> Iterator[Rows]:
+    def _embed_in_chunks(self, prompts: Sequence[str]) -> Iterator[Rows]:
         for i in range(0, len(prompts), self.prompts_at_once):
             yield from map(on_cpu, self.embed(list(prompts[i : i + self.prompts_at_once])))
 
     def _embed_alone(self, prompts: Sequence[str]) -> Iterator[Rows]:
-        """The embedding of each prompt, on the CPU, by text encoders that are loaded for it. An encoder can be as large
-        as a transformer, so these wait on the CPU meanwhile."""
+        """Load the text encoders, and yield the embedding of each prompt on the CPU. An encoder can be as large as a
+        transformer, so the transformers are offloaded meanwhile."""
         assert self.embeddings
-        with moved_away(self.movable, self.device), self.embeddings.loaded(self.pipeline, self.device):
+        with offloaded(self.movable, self.device), self.embeddings.loaded(self.pipeline, self.device):
             for prompt in prompts:
-                yield self._fitting(on_cpu(self.embed([prompt])[0]))
+                yield self._check_width(on_cpu(self.embed([prompt])[0]))
 
     @cached_property
     def _no_prompt(self) -> Any:
@@ -262,9 +267,9 @@ class PipelineTeacher(Runner):
 
     @torch.no_grad()
     def decode(self, x: Tensor) -> np.ndarray:
-        frame = math.prod(self.size)
-        count = max(1, min(FRAME_AT_ONCE // frame, PIXELS_AT_ONCE // (self.frames * frame)))
-        return np.concatenate([self.with_room(partial(self._decode, part)) for part in x.split(count)])
+        frame_pixels = math.prod(self.size)
+        batch_size = max(1, min(FRAME_AT_ONCE // frame_pixels, PIXELS_AT_ONCE // (self.frames * frame_pixels)))
+        return np.concatenate([self.retry_offloaded(partial(self._decode, part)) for part in x.split(batch_size)])
 
     def _decode(self, x: Tensor) -> np.ndarray:
         vae = self.pipeline.vae
@@ -288,21 +293,25 @@ class PipelineTeacher(Runner):
         return folder_sha256(self.folder)
 
     def identity(self) -> dict[str, Any]:
-        own = self.no_prompt == self.unstated_prompt
-        made: dict[str, Any] = {"kind": "teacher", "family": self.family, "path": str(self.folder)}
-        made |= {"sha256": self._sha256} | ({"fine_tune": self.fine_tune} if self.fine_tune else {}) | self.resized
-        return made if own else made | {"negative_prompt": self.no_prompt}
+        identity: dict[str, Any] = {"kind": "teacher", "family": self.family, "path": str(self.folder)}
+        identity["sha256"] = self._sha256
+        if self.fine_tune:
+            identity["fine_tune"] = self.fine_tune
+        identity |= self.resized
+        if self.no_prompt != self.unstated_prompt:
+            identity["negative_prompt"] = self.no_prompt
+        return identity
 
     def scheduler(self, grid: Sequence[float]) -> Any:
-        """A scheduler with which the stock pipeline samples at these noise levels. This one is for pipelines that pass
-        the scheduler the levels 1, (N - 1) / N, ..., 1 / N."""
+        """A scheduler with which the stock pipeline samples at these noise levels. The default suits pipelines that
+        pass the levels 1, (N - 1) / N, ..., 1 / N to their scheduler."""
         return FlowMatchEulerDiscreteScheduler(shift=shift_of(grid))
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
         self.scheduler(grid)
 
     def student_parts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> dict[str, Any]:
-        """The parts of a stock pipeline that holds a student's experts, as many as it has places for."""
+        """The components of a stock pipeline for a student: as many of its experts as the pipeline has slots for."""
         return {"transformer": experts[0]}
 
 

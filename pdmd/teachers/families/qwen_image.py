@@ -1,4 +1,4 @@
-"""Qwen-Image: text to image, with guidance that keeps the length of the conditional prediction."""
+"""Qwen-Image: text to image, with guidance that preserves the norm of the conditional prediction."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ from pdmd.teachers.sources.published import PUBLISHED
 
 
 def guide_rescaled(v_cond: Tensor, v_uncond: Tensor, w: float) -> Tensor:
-    """The standard form, each token (..., channels) rescaled to the length of the conditional one's
-    (`true_cfg_scale` of diffusers' QwenImagePipeline)."""
+    """Classifier-free guidance, with each token (..., channels) rescaled to the norm of the conditional prediction.
+    This is `true_cfg_scale` in diffusers' QwenImagePipeline."""
     v = guide(v_cond, v_uncond, w)
     return v * (v_cond.norm(dim=-1, keepdim=True) / v.norm(dim=-1, keepdim=True))
 
 
 class QwenImage(ImageTeacher):
-    """A Qwen-Image teacher. The packing of latents stays in here."""
+    """A Qwen-Image teacher. Latents are packed into tokens only around the network's call."""
 
     family = "qwen-image"
     pipeline_class = QwenImagePipeline
-    template_tokens = 5  # those behind the prompt
+    template_tokens = 5  # the tokens after the prompt
     unstated_prompt = " "
     prompts_at_once = 64
     text_width = "joint_attention_dim"
@@ -78,8 +78,8 @@ class QwenImage(ImageTeacher):
     def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Text) -> Tensor:
         if w == 1:
             return self.velocity(net, x, t, cond)
-        none = self._tokens(net, x, t, self.unprompted(len(x)))
-        v = guide_rescaled(self._tokens(net, x, t, cond), none, w)
+        v_uncond = self._tokens(net, x, t, self.unprompted(len(x)))
+        v = guide_rescaled(self._tokens(net, x, t, cond), v_uncond, w)
         return unpack(v, x.shape)
 
     def embed(self, prompts: list[str]) -> list[Rows]:

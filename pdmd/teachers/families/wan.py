@@ -20,9 +20,9 @@ from pdmd.teachers.runtime.embeddings import Rows
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.published import PUBLISHED, Blueprint
 
-#: The transformer's clock: it takes 1000 t.
-CLOCK = 1000.0
-#: The time shift of the schedulers in Wan's diffusers folders. TI2V-5B's has 5, as its makers do.
+#: The transformer takes the timestep 1000 t.
+TIMESTEP_SCALE = 1000.0
+#: The time shift of the schedulers in Wan's diffusers folders. TI2V-5B's folder has 5, as in the original code.
 FOLDER_SHIFT = 3.0
 
 
@@ -33,16 +33,24 @@ def scheduler_shift(pipeline: Any) -> float:
 
 
 def settings_of(pipeline: Any, names: Sequence[str]) -> Settings:
-    """The settings of the published model that a pipeline is, of these names. One of another size has those of the
-    first that is built alike, without the negative prompt of Wan's makers. The shift of its own scheduler holds if it
-    is not the one of Wan's folders."""
+    """The default settings for a Wan pipeline, taken from the published model among `names` that it matches.
+
+    A pipeline of another size gets the settings of the first model with the same structure, without Wan's negative
+    prompt. If its scheduler has another shift than Wan's folders do, the scheduler's shift is used.
+    """
     net = {"num_attention_heads": pipeline.transformer.config.num_attention_heads}
-    own = Blueprint("", dict(pipeline.config), net, {}, {}, {}).alike
-    models = {PUBLISHED[name].blueprint.alike: PUBLISHED[name].settings for name in names}
-    if own in models:
-        return models[own] if scheduler_shift(pipeline) == FOLDER_SHIFT else replace(models[own], shift=0.0)
-    near = [settings for alike, settings in models.items() if (alike[0] is None, alike[1]) == (own[0] is None, own[1])]
-    return replace((near or [*models.values()])[0], shift=0.0, negative_prompt="")
+    signature = Blueprint("", dict(pipeline.config), net, {}, {}, {}).signature
+    models = {PUBLISHED[name].blueprint.signature: PUBLISHED[name].settings for name in names}
+    if signature in models:
+        settings = models[signature]
+        return settings if scheduler_shift(pipeline) == FOLDER_SHIFT else replace(settings, shift=0.0)
+    boundary, per_token, _ = signature
+    similar = [
+        settings
+        for (other_boundary, other_per_token, _), settings in models.items()
+        if (other_boundary is None) == (boundary is None) and other_per_token == per_token
+    ]
+    return replace((similar or [*models.values()])[0], shift=0.0, negative_prompt="")
 
 
 class Wan(PipelineTeacher):
@@ -75,12 +83,13 @@ class Wan(PipelineTeacher):
         experts = [net for net in (pipeline.transformer, pipeline.transformer_2) if net is not None]
         super().__init__(pipeline, name, folder, settings, experts, [] if boundary is None else [boundary])
         vae, net = pipeline.vae.config, pipeline.transformer.config
-        needed = (vae.z_dim + self.given_channels, vae.z_dim)
+        needed = (vae.z_dim + self.conditioning_channels, vae.z_dim)
         for config in (expert.config for expert in experts):
-            if (has := (config.in_channels, config.out_channels or config.in_channels)) != needed:
+            actual = (config.in_channels, config.out_channels or config.in_channels)
+            if actual != needed:
                 raise UserError(
-                    f"{folder}: the autoencoder has {vae.z_dim} latent channels, the transformer takes {has[0]} and "
-                    f"makes {has[1]}, not {needed[0]} and {needed[1]}"
+                    f"{folder}: the autoencoder has {vae.z_dim} latent channels, the transformer takes {actual[0]} and "
+                    f"makes {actual[1]}, not {needed[0]} and {needed[1]}"
                 )
             if config.text_dim != net.text_dim:
                 raise UserError(f"{folder}: its transformers take prompts {net.text_dim} and {config.text_dim} wide")
@@ -94,14 +103,14 @@ class Wan(PipelineTeacher):
         return settings_of(pipeline, ("wan2.1-14b", "wan2.1-1.3b", "wan2.2-t2v-a14b", "wan2.2-ti2v-5b"))
 
     @property
-    def given_channels(self) -> int:
+    def conditioning_channels(self) -> int:
         """The number of channels that the transformer takes besides the noisy latent."""
         return 0
 
     @property
     def is_5b(self) -> bool:
-        """Whether it is built as Wan2.2-TI2V-5B is: with an autoencoder of its own, and from images with a first frame
-        in place of a noisy one, where other models see it beside the latent."""
+        """Whether the model is built like Wan2.2-TI2V-5B. That model has its own autoencoder, and its first frame
+        replaces the first noisy latent frame, whereas other models take it as extra channels."""
         return bool(self.pipeline.config.expand_timesteps)
 
     @property
@@ -136,29 +145,29 @@ class Wan(PipelineTeacher):
         return math.prod(self.shape(frames)[1:]) // math.prod(self.pipeline.transformer.config.patch_size)
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        return self.run(net, x, CLOCK * t, cond)
+        return self.run(net, x, TIMESTEP_SCALE * t, cond)
 
     def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """See `flow.guide`. Both velocities are computed in one call."""
+        """One network's velocity with classifier-free guidance. Both branches are computed in one batch."""
         if w == 1:
             return self.velocity(net, x, t, cond)
-        both = self.velocity(net, x.repeat(2, *[1] * (x.ndim - 1)), t.repeat(2), self.beside_no_prompt(cond))
+        both = self.velocity(net, x.repeat(2, *[1] * (x.ndim - 1)), t.repeat(2), self.with_negative_prompt(cond))
         v_cond, v_uncond = both.chunk(2)
         return guide(v_cond, v_uncond, w)
 
-    def beside_no_prompt(self, cond: Any) -> Any:
-        """The conditions, followed by the negative prompt's condition as many times."""
+    def with_negative_prompt(self, cond: Any) -> Any:
+        """A batch of twice the size: the conditions, followed by as many copies of the negative prompt's."""
         return torch.cat([cond, self._no_prompt.expand(len(cond), -1, -1)])
 
     def embed(self, prompts: list[str]) -> list[Rows]:
-        """The embedding (length, dim) of each prompt, up to its end mark, as in WanPipeline."""
+        """The embedding (length, dim) of each prompt, up to its end-of-sequence token."""
         device = self.pipeline.text_encoder.device
-        made = self.pipeline._get_t5_prompt_embeds(prompts, max_sequence_length=self.length, device=device)
-        # Behind its end mark the pipeline sets a prompt to zero, which the encoder gives for no token.
-        return [{"embeds": row[: int(row.any(-1).sum())].float()} for row in made]
+        padded = self.pipeline._get_t5_prompt_embeds(prompts, max_sequence_length=self.length, device=device)
+        # The pipeline pads with zeros, and the encoder's output for a real token is never all zero.
+        return [{"embeds": row[: int(row.any(-1).sum())].float()} for row in padded]
 
     def collate(self, rows: Sequence[Rows]) -> Tensor:
-        """Embeddings (n, length, dim) with zeros after the end mark, as in WanPipeline."""
+        """Embeddings (n, length, dim), padded with zeros as WanPipeline pads them."""
         return torch.stack([pad(row["embeds"], (0, 0, 0, self.length - len(row["embeds"]))) for row in rows])
 
     def student_parts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> dict[str, Any]:
@@ -183,7 +192,7 @@ class Wan(PipelineTeacher):
         n = len(grid) - 1
         if n == 1:
             return FlowMatchEulerDiscreteScheduler(shift=1.0)
-        last = CLOCK - 1
+        last = TIMESTEP_SCALE - 1
         ratio = (1 - 1 / shift_of(grid)) * (n - 1) / n
         root = (last * (1 - ratio)) ** 2 - 4 * last * ratio
         if root < 0:

@@ -20,24 +20,25 @@ from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.flow import velocity_from_x0
 from pdmd.io.progress import Update
-from pdmd.teachers.families.wan import CLOCK, Wan, settings_of
-from pdmd.teachers.interface import Pictured, Prompts
+from pdmd.teachers.compat import Pictured
+from pdmd.teachers.families.wan import TIMESTEP_SCALE, Wan, settings_of
+from pdmd.teachers.interface import Prompts
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows
 from pdmd.teachers.sources.model_files import Settings
 
-#: Clips of small frames are encoded together, up to so many pixels.
+#: Small clips are encoded in batches of up to this many pixels.
 PIXELS_AT_ONCE = 2**20
 
 
 @dataclass(frozen=True)
 class FirstFrames:
-    """A condition: prompt embeddings (n, length, dim), and what is given of the clip.
+    """An image-to-video condition: prompt embeddings (n, length, dim), and the encoded first frames in `given`.
 
-    For A14B these are channels (n, c, t, h, w) that the transformer sees beside the noisy latent: a mask, which is 1
-    for the first frame, and the latent of a clip that is grey after its first frame. For TI2V-5B it is the latent
-    (n, z, 1, h, w) of the first frame, which the transformer sees in place of a noisy one.
+    For A14B, `given` has the channels (n, c, t, h, w) that are concatenated to the noisy latent: a mask, which is 1 for
+    the first frame, and the latent of a clip that is grey after its first frame. For TI2V-5B it is the latent (n, z, 1,
+    h, w) of the first frame, which replaces the first noisy latent frame.
 
-    `given` stays in the CPU's memory, because a network needs only the rows of one batch at a time.
+    `given` stays in host memory, because a network needs only the rows of one batch at a time.
     """
 
     embeds: Tensor
@@ -55,8 +56,8 @@ class FirstFrames:
 
 
 def masked(latent: Tensor, stride: int) -> Tensor:
-    """The given channels of the normalised latents (n, z, t, h, w) of first frames: a mask of `stride` channels, one
-    for each frame in a step of the latent's time, 1 where the frame is given; then the latents."""
+    """The conditioning channels for normalised first-frame latents (n, z, t, h, w): a mask, followed by the latents.
+    The mask has `stride` channels, one for each frame in a latent time step, and is 1 for the first frame."""
     mask = latent.new_zeros(len(latent), stride, *latent.shape[2:])
     mask[:, :, 0] = 1
     return torch.cat([mask, latent], dim=1)
@@ -80,7 +81,7 @@ class WanI2V(Wan):
         return settings_of(pipeline, ("wan2.2-i2v-a14b", "wan2.2-ti2v-5b-i2v"))
 
     @property
-    def given_channels(self) -> int:
+    def conditioning_channels(self) -> int:
         vae = self.pipeline.vae.config
         return 0 if self.is_5b else vae.scale_factor_temporal + vae.z_dim
 
@@ -96,48 +97,48 @@ class WanI2V(Wan):
             images = [prompt.image for prompt in prompts if isinstance(prompt, Pictured)]
         if len(images) != len(prompts):
             raise UserError(f"teacher {self.name} needs a first frame with every prompt")
-        images = [np.asarray(image) for image in images]  # pictures of PIL, as diffusers takes them, fit too
+        images = [np.asarray(image) for image in images]  # PIL images are accepted too
         if self.embeddings is None:
             rows = list(self._first_frames(images, range(len(images))))
         else:
-            rows = self._stored.rows(*self._by_key(images), self.device)
+            rows = self._frame_cache.rows(*self._by_key(images), self.device)
         return FirstFrames(super().encode(prompts), torch.stack([row["given"] for row in rows]))
 
     @torch.no_grad()
     def store(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None, progress: Update | None) -> bool:
-        """First frames, too: the autoencoder takes seconds for each."""
+        """Cache the encoded first frames as well as the prompts, since the autoencoder takes seconds for each frame."""
         if self.embeddings is not None and images is not None:
-            self._stored.add(*self._by_key(images), self.device, progress)
+            self._frame_cache.add(*self._by_key(images), self.device, progress)
         return super().store(prompts, images, progress)
 
     @cached_property
-    def _stored(self) -> Embeddings:
-        """What the autoencoder makes of first frames, in the folder of the prompts' embeddings."""
+    def _frame_cache(self) -> Embeddings:
+        """The cache of encoded first frames, in the same folder as the prompt embeddings."""
         assert self.embeddings
-        return self.embeddings.beside("vae")
+        return self.embeddings.for_part("vae")
 
     def _by_key(self, images: Sequence[np.ndarray]) -> tuple[list[str], Callable[[list[str]], Iterator[Rows]]]:
-        """For each first frame what decides its tensors, beside the autoencoder; and what makes these tensors of it."""
-        own = f"{self.frames} {self.size} {self.is_5b}"
-        keys = [f"{own} {image.shape} {hashlib.sha256(image.tobytes()).hexdigest()}" for image in images]
-        numbers = {key: i for i, key in enumerate(keys)}
-        return keys, lambda missing: self._first_frames(images, [numbers[key] for key in missing])
+        """The cache key of each first frame, and a function that encodes the frames with given keys."""
+        geometry = f"{self.frames} {self.size} {self.is_5b}"
+        keys = [f"{geometry} {image.shape} {hashlib.sha256(image.tobytes()).hexdigest()}" for image in images]
+        indices = {key: i for i, key in enumerate(keys)}
+        return keys, lambda missing: self._first_frames(images, [indices[key] for key in missing])
 
-    def _first_frames(self, images: Sequence[np.ndarray], numbers: Sequence[int]) -> Iterator[Rows]:
-        """`given` of the images with these numbers; small ones are encoded together. `images` may read each from its
-        file, and all of them would fill the memory."""
-        n = max(1, PIXELS_AT_ONCE // (self.frames * math.prod(self.size)))
-        for i in range(0, len(numbers), n):
-            some = [images[number] for number in numbers[i : i + n]]
-            yield from ({"given": x} for x in self.with_room(partial(self._given, some)))
+    def _first_frames(self, images: Sequence[np.ndarray], indices: Sequence[int]) -> Iterator[Rows]:
+        """Encode the images at these indices, in batches if they are small. `images` may load each image lazily,
+        because all of them together would fill the memory."""
+        batch_size = max(1, PIXELS_AT_ONCE // (self.frames * math.prod(self.size)))
+        for i in range(0, len(indices), batch_size):
+            batch = [images[index] for index in indices[i : i + batch_size]]
+            yield from ({"given": x} for x in self.retry_offloaded(partial(self._encode_frames, batch)))
 
-    def _given(self, images: Sequence[np.ndarray]) -> Tensor:
-        """What `FirstFrames` has of these first frames, uint8 (H, W, 3) each of any size, on the CPU, as
-        WanImageToVideoPipeline makes it."""
+    def _encode_frames(self, images: Sequence[np.ndarray]) -> Tensor:
+        """Encode first frames as WanImageToVideoPipeline does. Each is uint8 (H, W, 3) of any size, and the result is
+        on the CPU."""
         vae, (height, width), processor = self.pipeline.vae, self.size, self.pipeline.video_processor
         first = torch.cat([processor.preprocess(Image.fromarray(x), height=height, width=width) for x in images])
-        grey = 0 if self.is_5b else self.frames - 1
-        clip = torch.cat([first[:, :, None], first.new_zeros(len(first), 3, grey, height, width)], dim=2)
+        grey_frames = 0 if self.is_5b else self.frames - 1
+        clip = torch.cat([first[:, :, None], first.new_zeros(len(first), 3, grey_frames, height, width)], dim=2)
         latent = vae.encode(clip.to(self.device, vae.dtype)).latent_dist.mode().float().cpu()
         mean, std = (torch.tensor(x).view(1, -1, 1, 1, 1) for x in (vae.config.latents_mean, vae.config.latents_std))
         latent = (latent - mean) / std
@@ -151,18 +152,18 @@ class WanI2V(Wan):
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: FirstFrames) -> Tensor:
         given = cond.given.to(x)
         if not self.is_5b:
-            return self.run(net, torch.cat([x, given], dim=1), CLOCK * t, cond.embeds)
+            return self.run(net, torch.cat([x, given], dim=1), TIMESTEP_SCALE * t, cond.embeds)
         frames = x.shape[2]
         levels = t[:, None].repeat(1, frames)  # of each latent frame
         levels[:, 0] = 0
         levels = levels.repeat_interleave(self.tokens(self.frames) // frames, dim=1)  # of each token
-        v = self.run(net, torch.cat([given, x[:, :, 1:]], dim=2), CLOCK * levels, cond.embeds)
+        v = self.run(net, torch.cat([given, x[:, :, 1:]], dim=2), TIMESTEP_SCALE * levels, cond.embeds)
         # The first frame's velocity leads straight to the given latent, so every sample starts with it.
         return torch.cat([velocity_from_x0(x[:, :, :1], given, t), v[:, :, 1:]], dim=2)
 
-    def beside_no_prompt(self, cond: FirstFrames) -> FirstFrames:
-        """Both halves have the sample's first frame."""
-        return FirstFrames(super().beside_no_prompt(cond.embeds), cond.given.repeat(2, 1, 1, 1, 1))
+    def with_negative_prompt(self, cond: FirstFrames) -> FirstFrames:
+        """The doubled batch for guidance. Both halves keep each sample's first frame."""
+        return FirstFrames(super().with_negative_prompt(cond.embeds), cond.given.repeat(2, 1, 1, 1, 1))
 
     def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
         """n prompts of a test world, each with a first frame that it describes."""

@@ -1,4 +1,4 @@
-"""Z-Image: text to image. Its network's time runs from noise to image, and so does its velocity."""
+"""Z-Image: text to image. Its network's time and velocity run from noise to image, the reverse of pdmd's."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ class ZImage(ImageTeacher):
 
     def embed(self, prompts: list[str]) -> list[Rows]:
         device = self.pipeline.text_encoder.device
-        made = self.pipeline._encode_prompt(list(prompts), device, max_sequence_length=self.length)
-        return [{"embeds": embeds.float()} for embeds in made]
+        batch = self.pipeline._encode_prompt(list(prompts), device, max_sequence_length=self.length)
+        return [{"embeds": embeds.float()} for embeds in batch]
 
     def denormalised(self, x: Tensor) -> Tensor:
         config = self.pipeline.vae.config

@@ -1,1 +1,7 @@
-"""How a teacher's networks run: precision, offloading, checkpointing, LoRA and cached prompt embeddings."""
+"""How a teacher's networks run.
+
+runner.py                  routing to experts, precision and offloading
+gradient_checkpointing.py  gradient checkpointing that works with adapters
+lora.py                    several LoRA adapters on one frozen transformer
+embeddings.py              the disk cache of prompt embeddings, and loading of text encoders
+"""

@@ -1,5 +1,7 @@
-"""Prompt embeddings on disk. A text encoder can be as large as the transformer, so it is loaded only while there are
-new prompts to encode."""
+"""The disk cache of prompt embeddings.
+
+A text encoder can be as large as the transformer, so it is loaded only while there are new prompts to encode.
+"""
 
 from __future__ import annotations
 
@@ -23,21 +25,21 @@ from pdmd.io.files import parse_json, write_bytes
 from pdmd.io.progress import Update
 from pdmd.teachers.sources.pipeline_folder import variant
 
-#: Raised whenever an adapter's embeddings of the same prompt by the same encoder change.
+#: Part of every cache key. Increase it when the same prompt and encoder give a different embedding.
 VERSION = 1
-#: The same for prompts that are not ASCII.
-SPELT = 2
-WORDS = "tokenizer.json"
-#: So many bytes of embeddings are read from the disk only once.
+#: An additional version in the cache keys of prompts that are not ASCII.
+NON_ASCII_VERSION = 2
+TOKENIZER_FILE = "tokenizer.json"
+#: Up to this many bytes of embeddings are also cached in memory.
 IN_MEMORY = 10**9
-CHECK = "sha256"  # in a file's metadata: the checksum of its numbers
-#: What an adapter makes of one prompt: tensors by name, without padding.
+CHECKSUM_KEY = "sha256"  # the metadata key for the checksum of a file's tensor data
+#: The encoding of one prompt: named tensors, without padding.
 Rows = dict[str, Tensor]
 
 
 @dataclass(frozen=True)
 class Text:
-    """Prompt embeddings (n, length, dim), and how many of their tokens count: (n,), always in the CPU's memory."""
+    """Prompt embeddings (n, length, dim), and their unpadded `lengths` (n,), which always stay on the CPU."""
 
     embeds: Tensor
     lengths: Tensor
@@ -56,42 +58,50 @@ def on_cpu(rows: Rows) -> Rows:
     return {name: x.cpu() for name, x in rows.items()}
 
 
+def _in_float32(rows: Rows) -> Rows:
+    return {name: x.float() for name, x in rows.items()}
+
+
 class Embeddings:
-    """The embeddings of one pipeline's prompts, in a file per prompt. The file's name is a hash of text encoder and
-    prompt. Each prompt is encoded alone, so that its embedding depends on nothing else.
+    """The cache of one pipeline's prompt embeddings, with one file per prompt.
+
+    A file's name is a hash of the text encoder and the prompt. Each prompt is encoded alone, so that its embedding does
+    not depend on the batch.
     """
 
     def __init__(self, folder: Path, pipeline_folder: Path, encoders: Sequence[str]) -> None:
         self.folder, self.pipeline_folder, self.encoders = folder, pipeline_folder, encoders
         digest = hashlib.sha256(str(VERSION).encode())
-        for part in (part for name in encoders for part in (name, name.replace("text_encoder", "tokenizer"))):
-            for file in sorted((pipeline_folder / part).glob("*")):
-                digest.update(file.name.encode() + bytes.fromhex(known_sha256(file)))
+        for encoder in encoders:
+            for part in encoder, encoder.replace("text_encoder", "tokenizer"):
+                for file in sorted((pipeline_folder / part).glob("*")):
+                    digest.update(file.name.encode() + bytes.fromhex(known_sha256(file)))
         self.encoder = digest.hexdigest()
-        self.recent: dict[Path, Rows] = {}
-        self.held = 0  # bytes of them
+        self.in_memory: dict[Path, Rows] = {}
+        self.bytes_in_memory = 0
 
-    def beside(self, part: str) -> Embeddings:
-        """What another part of the pipeline makes, in the same folder."""
+    def for_part(self, part: str) -> Embeddings:
+        """A cache in the same folder for the outputs of another part of the pipeline, such as the autoencoder."""
         return Embeddings(self.folder, self.pipeline_folder, (part,))
 
     def path(self, prompt: str, dtype: torch.dtype = torch.float32) -> Path:
-        """The file with the embedding that an encoder in this precision makes."""
+        """The cache file for a prompt that is encoded in this precision."""
         key = self.encoder + ("" if dtype == torch.float32 else f"{dtype} ") + prompt
-        if not prompt.isascii():  # version 0.1.0 spelt some characters in another way
-            key = f"{SPELT} {key}"
+        if not prompt.isascii():  # version 0.1.0 tokenised some characters differently
+            key = f"{NON_ASCII_VERSION} {key}"
         return self.folder / f"{hashlib.sha256(key.encode()).hexdigest()}.safetensors"
 
     def rows(
         self, prompts: Sequence[str], embed: Callable[[list[str]], Iterable[Rows]], device: torch.device
     ) -> list[Rows]:
-        """The embedding of each prompt, float32 on the CPU. It is read from the folder, or computed by `embed`, on the
-        device, if it is missing there. Raises UserError if the folder cannot be written.
-        """
+        """The embedding of each prompt, float32 on the CPU. Prompts that are not cached are encoded by `embed` on the
+        device. Raises UserError if the cache cannot be written."""
         paths = {prompt: self.path(prompt, precision(device)) for prompt in prompts}
-        found = {prompt: rows for prompt, path in paths.items() if (rows := self._recall(path)) is not None}
-        found |= self._encode({prompt: path for prompt, path in paths.items() if prompt not in found}, embed)
-        return [{name: x.float() for name, x in found[prompt].items()} for prompt in prompts]
+        cached = {prompt: self._read_cached(path) for prompt, path in paths.items()}
+        embeddings = {prompt: rows for prompt, rows in cached.items() if rows is not None}
+        missing = {prompt: path for prompt, path in paths.items() if prompt not in embeddings}
+        embeddings |= self._encode(missing, embed)
+        return [_in_float32(embeddings[prompt]) for prompt in prompts]
 
     def add(
         self,
@@ -100,7 +110,7 @@ class Embeddings:
         device: torch.device,
         progress: Update | None = None,
     ) -> None:
-        """Write the embeddings that the folder lacks. They are not held in memory together."""
+        """Encode and cache the prompts that are missing, without holding all of their embeddings in memory."""
         paths = {prompt: self.path(prompt, precision(device)) for prompt in prompts}
         missing = {prompt: path for prompt, path in paths.items() if not path.exists()}
         for i, _ in enumerate(self._encode(missing, embed), start=1):
@@ -115,23 +125,25 @@ class Embeddings:
             _write(path, rows)
             yield prompt, rows
 
-    def _recall(self, path: Path) -> Rows | None:
-        """What `_read` returns; the first IN_MEMORY bytes of it are kept."""
-        if path in self.recent:
-            return self.recent[path]
+    def _read_cached(self, path: Path) -> Rows | None:
+        """A cached embedding, or None if it is missing or damaged. The first IN_MEMORY bytes stay in memory."""
+        if path in self.in_memory:
+            return self.in_memory[path]
         if rows := _read(path):
             size = sum(x.nbytes for x in rows.values())
-            if self.held + size <= IN_MEMORY:
-                self.recent[path], self.held = rows, self.held + size
+            if self.bytes_in_memory + size <= IN_MEMORY:
+                self.in_memory[path] = rows
+                self.bytes_in_memory += size
         return rows
 
     def load(self, part: str, device: torch.device) -> nn.Module:
-        """A text encoder on the device. The GPU report has one of random weights."""
+        """Load a text encoder onto the device. The GPU report overrides this to use random weights."""
         return load_encoder(self.pipeline_folder, part, precision(device)).to(device)
 
     @contextmanager
     def loaded(self, pipeline: Any, device: torch.device) -> Iterator[None]:
-        """Inside, the pipeline has its text encoders on the device. Raises UserError if one cannot be loaded."""
+        """Load the pipeline's text encoders for this block, and free them afterwards. Raises UserError if an encoder
+        cannot be loaded."""
         for part in self.encoders:
             setattr(pipeline, part, self.load(part, device))
         try:
@@ -139,7 +151,7 @@ class Embeddings:
         finally:
             for part in self.encoders:
                 setattr(pipeline, part, None)
-            gc.collect()  # an encoder holds on to itself in circles
+            gc.collect()  # an encoder has reference cycles
             if device.type == "cuda":
                 torch.cuda.empty_cache()
 
@@ -151,57 +163,60 @@ def _read(path: Path) -> Rows | None:
         rows = load(content)
     except (OSError, SafetensorError):
         return None
-    header, data = _parts(content)
-    facts = json.loads(header).get("__metadata__") or {}
-    return rows if facts.get(CHECK, data) == data else None
+    header, checksum = _header_and_checksum(content)
+    metadata = json.loads(header).get("__metadata__") or {}
+    return rows if metadata.get(CHECKSUM_KEY, checksum) == checksum else None
 
 
 def _write(path: Path, rows: Rows) -> None:
-    """Write an embedding as its encoder made it: in half the size if that was in bfloat16."""
-    rows = {name: half if torch.equal((half := x.bfloat16()).float(), x) else x for name, x in rows.items()}
-    rows = {name: x.contiguous() for name, x in rows.items()}
-    content = save(rows, {CHECK: _parts(save(rows))[1]})
+    """Write an embedding with its checksum. Tensors are stored in bfloat16 if that loses nothing."""
+    stored = {}
+    for name, x in rows.items():
+        half = x.bfloat16()
+        stored[name] = (half if torch.equal(half.float(), x) else x).contiguous()
+    _, checksum = _header_and_checksum(save(stored))
+    content = save(stored, {CHECKSUM_KEY: checksum})
     write_bytes(path, content, "choose another folder with --set embeddings=DIR")
 
 
-def _parts(content: bytes) -> tuple[bytes, str]:
-    """The header of a safetensors file, which is JSON, and the sha256 of the numbers behind it."""
+def _header_and_checksum(content: bytes) -> tuple[bytes, str]:
+    """The JSON header of a safetensors file, and the sha256 of the tensor data that follows it."""
     end = 8 + int.from_bytes(content[:8], "little")
     return content[8:end], hashlib.sha256(content[end:]).hexdigest()
 
 
 def precision(device: torch.device | str) -> torch.dtype:
-    """What a text encoder computes in. The makers of all supported models run theirs in bfloat16, and publish its
-    weights in it. On a CPU that is slow."""
+    """The dtype of a text encoder on this device. All supported models publish and run their encoders in bfloat16, but
+    that is slow on a CPU."""
     return torch.float32 if torch.device(device).type == "cpu" else torch.bfloat16
 
 
 def load_encoder(folder: Path, part: str, dtype: torch.dtype) -> nn.Module:
-    """A pipeline's text encoder, frozen, in the CPU's memory. Raises UserError if it cannot be loaded or lacks weights,
-    which transformers would fill with random numbers."""
-    kind = encoder_class(folder / "model_index.json", part)
+    """A pipeline's text encoder, frozen, on the CPU. Raises UserError if it cannot be loaded or lacks weights, which
+    transformers would initialise randomly."""
+    model_type = encoder_class(folder / "model_index.json", part)
     try:
         options = {"dtype": dtype, "variant": variant(folder / part)}
-        encoder, about = kind.from_pretrained(folder / part, **options, output_loading_info=True)
-        if lacking := sorted(about["missing_keys"]):
-            raise ValueError(lack(lacking))
-    except Exception as error:  # whatever a damaged folder makes transformers raise
+        encoder, loading_info = model_type.from_pretrained(folder / part, **options, output_loading_info=True)
+        if lacking := sorted(loading_info["missing_keys"]):
+            raise ValueError(missing_weights_message(lacking))
+    except Exception as error:  # transformers raises many kinds of errors for a damaged folder
         raise UserError(f"cannot load {folder / part}: {first_line(error)}") from None
     net: nn.Module = encoder.requires_grad_(False).eval()
     return net
 
 
-def follow_file(tokenizer: Any, folder: Path) -> None:
-    """Have a T5 tokenizer, such as Wan's, do what its tokenizer.json says, as it did for the model's makers. Of that
-    file transformers 5 takes the words, but not how characters without a word are spelt."""
+def follow_tokenizer_file(tokenizer: Any, folder: Path) -> None:
+    """Make a T5 tokenizer, such as Wan's, follow its tokenizer.json exactly, as it did when the model was trained.
+    transformers 5 takes the vocabulary from that file, but not the handling of characters outside the vocabulary."""
     import transformers
 
-    file = folder / WORDS
+    file = folder / TOKENIZER_FILE
     if isinstance(tokenizer, transformers.T5TokenizerFast) and file.is_file():
         tokenizer._tokenizer = type(tokenizer.backend_tokenizer).from_file(str(file))
 
 
-def lack(names: Sequence[str]) -> str:
+def missing_weights_message(names: Sequence[str]) -> str:
     return f"its files lack {len(names)} of its weights: {names[0]}{' and others' if len(names) > 1 else ''}"
 
 

@@ -1,4 +1,4 @@
-"""Gradient checkpointing: the backward pass computes each block again, in place of keeping its activations."""
+"""Gradient checkpointing: the backward pass recomputes each block instead of storing its activations."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ Context = AbstractContextManager[Any]
 
 
 def checkpoint_blocks(net: Any, keep_attention: bool = False) -> None:
-    """Recompute each block with the adapter that was active in its forward pass.
+    """Enable gradient checkpointing. Each block is recomputed with the adapter that was active in its forward pass.
 
-    On clips, self-attention is most of a block's work, and its output is no larger than the block's input. So it can
-    pay to keep that output: `keep_attention`.
+    On clips, self-attention is most of a block's work, and its output is no larger than the block's input.
+    `keep_attention` therefore saves that output instead of recomputing it.
     """
 
     def run(block: nn.Module, *args: Any) -> Any:
@@ -37,7 +37,7 @@ def checkpoint_blocks(net: Any, keep_attention: bool = False) -> None:
 
 
 def _keep_self_attention(context: Any, operator: Any, *args: Any, **kwargs: Any) -> CheckpointPolicy:
-    """Keep what torch's fused attention kernels return. Attention to a prompt has few keys and is cheap to repeat."""
+    """Save the output of torch's fused self-attention. Cross-attention has few keys and is cheap to recompute."""
     if operator.name().startswith("aten::_scaled_dot_product"):
         query, key = args[:2]
         if key.shape[-2] == query.shape[-2]:

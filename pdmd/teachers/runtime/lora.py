@@ -26,8 +26,8 @@ Factors = dict[str, tuple[Tensor, Tensor]]
 
 @dataclass
 class FineTune:
-    """What LoRA files changed in a transformer: the factors of linear layers, and the differences of its `others`, the
-    remaining parameters, by their names."""
+    """What LoRA files changed in a transformer. `factors` has the low-rank changes of linear layers, and `others` the
+    dense differences of parameters, by name."""
 
     factors: Factors
     others: dict[str, Tensor]
@@ -61,11 +61,11 @@ class Adapted(nn.Module):
     def parts(self) -> dict[str, tuple[Any, Any]]:
         """The linear layers A and B of each adapted layer, by the layer's name in the base."""
         adapter: Any = self.adapter
-        found = {path: adapter[path.replace(".", "/")] for path in self.paths}
-        return {path: (layer["lora_A"], layer["lora_B"]) for path, layer in found.items()}
+        layers = {path: adapter[path.replace(".", "/")] for path in self.paths}
+        return {path: (layer["lora_A"], layer["lora_B"]) for path, layer in layers.items()}
 
     def factors(self) -> Factors:
-        """What the adapter changes; B includes its scale."""
+        """The adapter's factors A and B for each layer. B includes the scale alpha / rank."""
         parts = self.parts()
         return {path: (a.weight.detach(), b.weight.detach() * self.scale(path)) for path, (a, b) in parts.items()}
 
@@ -76,12 +76,14 @@ class Adapted(nn.Module):
 
 
 def adapt(base: nn.Module, lora: Lora, targets: str) -> Adapted:
-    """A new adapter on the linear layers whose whole name matches `targets`; it replaces an adapter of the same name.
-    It changes nothing at first: B is 0, and A is random from the adapter's seed."""
+    """Add an adapter to the linear layers whose full name matches `targets`, replacing any adapter of the same name.
+
+    The new adapter has no effect yet: B is 0, and A is drawn from the adapter's seed.
+    """
     trained = {id(p) for p in base.parameters() if p.requires_grad}
     remove(base, lora.name)
     config = LoraConfig(r=lora.rank, lora_alpha=lora.alpha, target_modules=targets)  # type: ignore[arg-type]
-    with torch.random.fork_rng(devices=[]):  # PEFT draws first weights from the CPU's global random stream
+    with torch.random.fork_rng(devices=[]):  # PEFT initialises from the CPU's global random generator
         inject_adapter_in_model(config, base, lora.name)
     del base.peft_config
     for layer in layers_of(base).values():
@@ -108,7 +110,7 @@ def remove(base: nn.Module, name: str) -> None:
 
 
 def base_of(net: nn.Module) -> nn.Module:
-    """The base of an `Adapted`; any other network itself."""
+    """The base of an `Adapted`. Any other network is returned unchanged."""
     return net.base if isinstance(net, Adapted) else net
 
 
@@ -119,18 +121,18 @@ def adapters_of(base: nn.Module) -> list[nn.Module]:
 def plain(net: nn.Module) -> nn.Module:
     """A float32 copy of a network without adapters. The adapter of an `Adapted` is merged into the copy."""
     name = net.name if isinstance(net, Adapted) else None
-    made = copy.deepcopy(base_of(net))
-    for p in made.parameters():
+    merged = copy.deepcopy(base_of(net))
+    for p in merged.parameters():
         p.data = p.data.float()
-    for path, layer in layers_of(made).items():
+    for path, layer in layers_of(merged).items():
         if name is not None:
             layer.merge(adapter_names=[name])
-        made.set_submodule(path, layer.get_base_layer())
-    return made
+        merged.set_submodule(path, layer.get_base_layer())
+    return merged
 
 
 def in_dtype(net: Any, dtype: torch.dtype) -> nn.Module:
-    """The network with its weights in a dtype, except for those that diffusers keeps in float32."""
+    """Cast a network's weights in place and return it. Modules that diffusers keeps in float32 are skipped."""
     keep = net._keep_in_fp32_modules or ()
     for name, p in net.named_parameters():
         if not any(part in keep for part in name.split(".")):
@@ -140,7 +142,7 @@ def in_dtype(net: Any, dtype: torch.dtype) -> nn.Module:
 
 @contextmanager
 def switched(layers: Collection[LoraLayer], name: str | None) -> Iterator[None]:
-    """Inside, these layers use one adapter, or none; afterwards the one that was active before."""
+    """Activate one adapter on these layers, or none, and restore the previous adapter after the block."""
     before = active_adapters(layers)
     _switch(layers, [name] if name else [])
     try:
@@ -161,4 +163,4 @@ def active_adapters(layers: Collection[LoraLayer]) -> list[str]:
 
 def _switch(layers: Collection[LoraLayer], names: list[str]) -> None:
     for layer in layers:
-        layer._active_adapter = names  # its own set_adapter switches requires_grad as well
+        layer._active_adapter = names  # PEFT's set_adapter would also change requires_grad

@@ -1,4 +1,4 @@
-"""A teacher's networks: which one answers, in what precision they run, and which wait in the CPU's memory."""
+"""Runs a teacher's networks: routing to experts, precision, and offloading to the CPU."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from pdmd.teachers.interface import Compute, Lora, Teacher, expert_at
 from pdmd.teachers.runtime.gradient_checkpointing import checkpoint_blocks
 from pdmd.teachers.runtime.lora import adapt, adapters_of, base_of, plain, remove
 
-#: Where networks wait.
+#: Where offloaded networks are kept.
 CPU = torch.device("cpu")
 #: The attribute of a weight on the device that holds its copy on the CPU.
-HOME = "_pdmd_home"
-#: What diffusers calls those ways to compute attention that have a backward pass and are not torch's own.
+CPU_COPY = "_pdmd_home"
+#: diffusers' names for the attention backends, other than torch's default, that have a backward pass.
 ATTENTION = {"cudnn": "_native_cudnn", "flash3": "_flash_3_hub"}
 #: The most traces that torch.compile keeps for a block.
-TRACES = 64
+RECOMPILE_LIMIT = 64
 T = TypeVar("T")
 
 
@@ -34,43 +34,47 @@ def place(net: nn.Module) -> torch.device:
 
 
 def move(net: nn.Module, device: torch.device, returns: bool = False) -> None:
-    """Move a network to a device; an adapter moves without its base, and a base without its adapters.
+    """Move a network to a device. An adapter moves without its base, and a base without its adapters.
 
-    If it `returns` to the CPU soon, its frozen weights also stay there: they do not change, so nothing is copied back.
+    Set `returns` if the network will be offloaded again soon. Its frozen weights then keep their copy on the CPU, so
+    that nothing has to be copied back.
     """
 
     def moved(x: Tensor) -> Tensor:
-        home: Tensor | None = x.__dict__.pop(HOME, None)
+        cpu_copy: Tensor | None = x.__dict__.pop(CPU_COPY, None)
         if x.requires_grad or not isinstance(x, nn.Parameter):
             return x.to(device)
         if device == CPU:
-            return x.to(CPU) if home is None else home
+            return x.to(CPU) if cpu_copy is None else cpu_copy
         if returns:
-            setattr(x, HOME, x.data)
+            setattr(x, CPU_COPY, x.data)
         return x.to(device)
 
-    others = {id(module) for adapter in adapters_of(net) for module in adapter.modules()}
+    adapter_modules = {id(module) for adapter in adapters_of(net) for module in adapter.modules()}
     for module in net.modules():
-        if id(module) not in others:
+        if id(module) not in adapter_modules:
             module._apply(moved, recurse=False)
 
 
 @contextmanager
-def moved_away(nets: Sequence[nn.Module], device: torch.device, again: bool = False) -> Iterator[None]:
-    """Inside, those of the networks that are on the device wait on the CPU. Say if they will have to `again`."""
-    away = [net for net in nets if place(net) == device != CPU]
-    for net in away:
+def offloaded(nets: Sequence[nn.Module], device: torch.device, again: bool = False) -> Iterator[None]:
+    """Offload these networks to the CPU for this block. Set `again` if they will soon be offloaded again."""
+    on_device = [net for net in nets if place(net) == device != CPU]
+    for net in on_device:
         move(net, CPU)
     try:
         yield
     finally:
-        for net in away:
+        for net in on_device:
             move(net, device, again)
 
 
 class Runner(Teacher):
-    """A teacher's transformers, its `experts`: the first for t >= bounds[0], the second for t between bounds[1] and
-    bounds[0], and so on. Each has its guidance weight. It also runs networks that are trained in their place."""
+    """A teacher whose networks are transformers. It also runs the student and the critic.
+
+    The first of the `experts` covers t >= bounds[0], the second covers t between bounds[1] and bounds[0], and so on.
+    `weights` has each expert's guidance scale.
+    """
 
     experts: list[nn.Module]
     bounds: list[float]
@@ -80,8 +84,8 @@ class Runner(Teacher):
     device = CPU
 
     def set_experts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> None:
-        """Use these experts, with these noise levels between them. Raises UserError unless there is one weight of
-        guidance, or one per expert."""
+        """Set the experts and the boundaries between them. Raises UserError unless there is a single guidance scale, or
+        one for each expert."""
         self.experts, self.bounds, n = list(experts), list(bounds), len(experts)
         w = [self.guidance] * n if isinstance(self.guidance, int | float) else list(self.guidance)
         if len(w) != n:
@@ -89,6 +93,7 @@ class Runner(Teacher):
         self.weights = w
 
     def owner(self, t: float) -> nn.Module:
+        """The expert for noise level t."""
         return self.experts[expert_at(t, self.bounds)]
 
     def calls_at(self, t: float) -> int:
@@ -98,8 +103,8 @@ class Runner(Teacher):
         return place(self.owner(t)) != self.device
 
     def prepare(self, net: Any) -> nn.Module:
-        """The network, with attention, checkpointing and compilation set up. Raises UserError if what is to compute
-        attention is not installed."""
+        """Set up the attention backend, gradient checkpointing and compilation, and return the network. Raises
+        UserError if the attention backend is not available."""
         if backend := ATTENTION.get(self.compute.attention):
             sharding.keep_dtype(net)
             try:
@@ -114,22 +119,29 @@ class Runner(Teacher):
             checkpoint_blocks(net, self.compute.keep_attention)
         if self.compute.compile:
             # Each adapter and phase is a trace of its own; past the limit (8) torch would run uncompiled.
-            torch._dynamo.config.recompile_limit = TRACES
+            torch._dynamo.config.recompile_limit = RECOMPILE_LIMIT
             net.compile_repeated_blocks()
         return net
 
     def keep_on_device(self, nets: Sequence[nn.Module], others: Sequence[nn.Module], t: float | None = None) -> None:
-        """Moving an adapter also moves its base. An F with several networks moves alone; its bases are loaded in
-        turn."""
-        if processes.world_size() > 1:  # all are shared out over the devices
+        """Keep `nets` and the expert for t on the device, and offload `others` and the remaining experts.
+
+        An adapter keeps its base on the device too. A critic with several adapters does not: their bases are loaded
+        one at a time.
+        """
+        if processes.world_size() > 1:  # all networks are sharded, so none is offloaded
             return
-        own = self.experts if self.roomy else [] if t is None else [self.owner(t)]
-        parts = [[*net.values()] if isinstance(net, nn.ModuleDict) else [base_of(net), net] for net in (*nets, *own)]
-        stay = dict.fromkeys(net for part in parts for net in part)
-        for net in dict.fromkeys(net for one in (*self.experts, *others) for net in (base_of(one), one)):
+        needed_experts = self.experts if self.roomy else [] if t is None else [self.owner(t)]
+        stay: list[nn.Module] = []
+        for net in (*nets, *needed_experts):
+            stay += net.values() if isinstance(net, nn.ModuleDict) else (base_of(net), net)
+        candidates: list[nn.Module] = []
+        for net in (*self.experts, *others):
+            candidates += base_of(net), net
+        for net in dict.fromkeys(candidates):
             if net not in stay and place(net) != CPU:
                 move(net, CPU)
-        for net in stay:
+        for net in dict.fromkeys(stay):
             if place(net) != self.device:
                 move(net, self.device)
 
@@ -138,28 +150,28 @@ class Runner(Teacher):
 
     @contextmanager
     def hold(self, net: nn.Module) -> Iterator[None]:
-        """Inside, a network is on the device. One that waits on the CPU is moved in and out again. If its base has to
-        come too, experts on the device make room meanwhile, where a backward pass does without them.
+        """Keep a network on the device for this block. An offloaded network is loaded first and offloaded afterwards.
 
-        They may leave between their forward and their backward pass if their blocks are recomputed, or if their
-        activations are on the CPU: then autograd does not hold their weights, and they are back in time.
+        If its base has to be loaded too, the other experts are offloaded meanwhile. That is safe between their forward
+        and backward passes only with gradient checkpointing or activation offloading, because autograd then holds no
+        reference to their weights.
         """
         base = base_of(net)
-        away = [one for one in dict.fromkeys((base, net)) if place(one) != self.device]
-        make_room = base in away and (self.compute.checkpointing or self.compute.offload)
-        others = [one for one in self.movable if one is not base] if make_room else []
-        with moved_away(others, self.device, again=True):
+        to_load = [module for module in dict.fromkeys((base, net)) if place(module) != self.device]
+        make_room = base in to_load and (self.compute.checkpointing or self.compute.offload)
+        others = [module for module in self.movable if module is not base] if make_room else []
+        with offloaded(others, self.device, again=True):
             try:
-                for one in away:
-                    move(one, self.device, returns=True)
+                for module in to_load:
+                    move(module, self.device, returns=True)
                 yield
             finally:
-                for one in away:
-                    move(one, CPU)
+                for module in to_load:
+                    move(module, CPU)
 
     def run(self, net: nn.Module, x: Any, *args: Any, **kwargs: Any) -> Tensor:
-        """A network's output in float32, also where it takes and makes a list of samples x. The network is on the
-        device while it runs, and so are conditions, which `encode` leaves on the CPU."""
+        """Call a network on the device and return its output in float32. A list of outputs is stacked into one tensor.
+        Conditions, which `encode` leaves on the CPU, are moved to the device first."""
         args, kwargs = tree_map_only(Tensor, lambda cond: cond.to(self.device), (args, kwargs))
         with self.hold(net), ExitStack() as stack:
             if self.compute.dtype != "float32":
@@ -168,16 +180,16 @@ class Runner(Teacher):
                 stack.enter_context(torch.autocast(self.device.type, half, cache_enabled=False))
             if self.compute.offload and torch.is_grad_enabled():
                 stack.enter_context(save_on_cpu(pin_memory=self.device.type == "cuda"))
-            made = net(x, *args, return_dict=False, **kwargs)[0]
-            return (torch.stack(made) if isinstance(made, list) else made).float()
+            output = net(x, *args, return_dict=False, **kwargs)[0]
+            return (torch.stack(output) if isinstance(output, list) else output).float()
 
     @abstractmethod
     def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """One network's velocity with guidance of weight w."""
+        """One network's velocity with guidance scale w."""
 
     @torch.no_grad()
     def guided(self, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """With several networks each sample runs through the one for its t."""
+        """The teacher's guided velocity. Each sample runs through the expert for its noise level t."""
         cond = cond.to(self.device)
         if len(self.experts) == 1:
             return self.guided_by(self.experts[0], self.weights[0], x, t, cond)
@@ -185,16 +197,17 @@ class Runner(Teacher):
         owner = expert_at(t, self.bounds)
         for k, (net, w) in enumerate(zip(self.experts, self.weights, strict=True)):
             rows = (owner == k).nonzero().flatten()
-            if processes.any_rank(len(rows) > 0):  # where a network is shared out all processes run it together
-                own = rows if len(rows) else owner.new_zeros(1)
-                v[rows] = self.guided_by(net, w, x[own], t[own], cond[own])[: len(rows)]
+            if processes.any_rank(len(rows) > 0):  # all ranks must call a sharded network together
+                computed = rows if len(rows) else owner.new_zeros(1)
+                v[rows] = self.guided_by(net, w, x[computed], t[computed], cond[computed])[: len(rows)]
         return v
 
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:
         return self.networks([t], lora)[0]
 
     def networks(self, levels: Sequence[float], lora: Lora | None = None) -> list[nn.Module]:
-        """Adapters replace those of the same name on all of the teacher's transformers."""
+        """One new trainable network for each noise level. A new adapter replaces the adapters of the same name on all
+        of the teacher's transformers."""
         if lora is None:
             return [self._copy(self.owner(t)) for t in levels]
         for net in self.experts:
@@ -202,21 +215,21 @@ class Runner(Teacher):
         return [adapt(self.owner(t), lora, self.adapted_layers) for t in levels]
 
     def _copy(self, net: nn.Module) -> nn.Module:
-        net = sharding.copied(net, self.device) if sharding.shared_out(net) else plain(net)
+        net = sharding.sharded_copy(net, self.device) if sharding.is_sharded(net) else plain(net)
         return self.prepare(net.requires_grad_(True))
 
     @property
     def movable(self) -> list[nn.Module]:
-        """The experts that are not shared out over several devices."""
-        return [net for net in self.experts if not sharding.shared_out(net)]
+        """The experts that can be offloaded, because they are not sharded."""
+        return [net for net in self.experts if not sharding.is_sharded(net)]
 
-    def with_room(self, run: Callable[[], T]) -> T:
-        """run(). If the device's memory is too small for it, it runs again while the experts wait on the CPU."""
+    def retry_offloaded(self, run: Callable[[], T]) -> T:
+        """Return run(). If the device runs out of memory, offload the experts and try once more."""
         try:
             return run()
         except torch.OutOfMemoryError:
             if all(place(net) != self.device for net in self.movable):
                 raise
-        torch.cuda.empty_cache()  # after the error, which holds on to what was there
-        with moved_away(self.movable, self.device):
+        torch.cuda.empty_cache()  # outside the except block, whose traceback keeps the tensors alive
+        with offloaded(self.movable, self.device):
             return run()

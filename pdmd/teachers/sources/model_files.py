@@ -18,20 +18,21 @@ from pdmd.version import __version__, is_newer
 STUDENT_FILE, SETTINGS_FILE = "student.json", "pdmd.json"
 #: The model card in a student's folder. Users may edit it, so it has no checksum.
 CARD = "README.md"
-#: To be raised when older versions would misread the file.
+#: The format of student.json. Increase it when older versions would misread the file.
 FORMAT = 1
-#: What version 0.1.0 did not write.
-UNSTATED = {"format": 1, "pdmd": "0.1.0"}
-#: An expert's lower bound lies this much above the end of its phase: a scheduler meets the grid's levels within 1e-6.
-ABOVE = 1e-4
+#: Defaults for the keys that version 0.1.0 did not write.
+MISSING_KEYS = {"format": 1, "pdmd": "0.1.0"}
+#: An expert's lower boundary lies this far above the end of its phase, because a scheduler reproduces the grid's levels
+#: only within 1e-6.
+BOUNDARY_MARGIN = 1e-4
 Size = Annotated[int, Range(1, 10**6)]
 Number = Annotated[float, Range(0, 10**6)]
 
 
 @dataclass(frozen=True)
 class LoraFiles:
-    """A LoRA student's adapters: `files` has one per expert, and `on` the number of the transformer of `base` that each
-    of them sits on."""
+    """A LoRA student's adapters. `files` has one file per expert, and `on` has the index of the transformer in `base`
+    that each file applies to."""
 
     base: str
     files: list[str]
@@ -40,9 +41,13 @@ class LoraFiles:
 
 @dataclass(frozen=True)
 class StudentFile:
-    """`grid` has the N + 1 noise levels of the student's N steps, from 1 down to 0; `experts` has the number of the
-    expert that makes each step; `teacher` is the teacher's identity, with its guidance in training and the network
-    calls of one of its samples. `pdmd` is the version that wrote the file."""
+    """The content of student.json.
+
+    grid     the N + 1 noise levels of the student's N steps, from 1 down to 0
+    experts  the index of the expert for each step
+    teacher  the teacher's identity, with its guidance in training and its network calls per sample
+    pdmd     the version that wrote the file
+    """
 
     grid: list[float]
     experts: list[CountOr0]
@@ -61,7 +66,7 @@ class StudentFile:
         above the end of a phase, so that the step that starts there belongs to the next expert."""
         steps = enumerate(pairwise(self.experts))
         ends = [(self.grid[i], self.grid[i + 1]) for i, (expert, following) in steps if expert != following]
-        return [end + min(ABOVE, (before - end) / 2) for before, end in ends]
+        return [end + min(BOUNDARY_MARGIN, (before - end) / 2) for before, end in ends]
 
     def write(self, folder: Path) -> None:
         content = {name: value for name, value in asdict(self).items() if value is not None}
@@ -77,7 +82,7 @@ def read_student(folder: Path) -> StudentFile:
     """Raises UserError if the folder's student.json is missing or damaged, or if a newer pdmd wrote it."""
     path = folder / STUDENT_FILE
     try:
-        student = read(StudentFile, UNSTATED | parse_json(path.read_bytes()), str(path))
+        student = read(StudentFile, MISSING_KEYS | parse_json(path.read_bytes()), str(path))
         _check(student)
     except (OSError, ValueError, TypeError, UserError):
         refuse_newer(folder)
@@ -86,8 +91,8 @@ def read_student(folder: Path) -> StudentFile:
 
 
 def refuse_newer(folder: Path) -> None:
-    """Raises UserError if the folder's student.json says that a newer pdmd wrote it. To be called where something in
-    the folder is not understood: a newer version's files are welcome otherwise."""
+    """Raises UserError if a newer pdmd wrote the folder's student.json. Call it only when something in the folder is
+    not understood, because a newer version's files are accepted otherwise."""
     path = folder / STUDENT_FILE
     try:
         content = parse_json(path.read_bytes())
@@ -99,7 +104,8 @@ def refuse_newer(folder: Path) -> None:
 
 
 def _check(student: StudentFile) -> None:
-    """Raises ValueError if the grid does not fall, or if a step has no expert, an expert no step or no LoRA file."""
+    """Raises ValueError unless the grid descends, each step has an expert, and each expert has a step and, in a LoRA
+    student, a file."""
     grid, steps, lora = student.grid, student.experts, student.lora
     if not steps or len(grid) != len(steps) + 1 or not all(1 >= a > b >= 0 for a, b in pairwise(grid)):
         raise ValueError("needs a falling grid with one expert per step")
@@ -111,11 +117,14 @@ def _check(student: StudentFile) -> None:
 
 @dataclass(frozen=True)
 class Settings:
-    """A family's defaults, which `pdmd.json` in a teacher's folder can replace.
+    """A family's defaults, which `pdmd.json` in a teacher's folder can override.
 
-    `domain` names the prompts it understands; a clip has `frames` of `height` x `width` pixels at `fps`;
-    `guidance` is its weight w, one an expert or one for all; `steps` those of its own sampling, over a grid of
-    the time shift `shift`; 0: the scheduler's own; `negative_prompt` is what guidance goes away from.
+    domain           the kind of prompts that the teacher understands
+    frames, fps      the length and frame rate of a clip
+    height, width    its size in pixels
+    guidance         the guidance scale w: one number, or one for each expert
+    steps, shift     the teacher's own sampling steps and time shift; a shift of 0 means the scheduler's
+    negative_prompt  the prompt of the unconditional branch of guidance
     """
 
     domain: str
@@ -130,29 +139,29 @@ class Settings:
 
 
 def read_settings(folder: Path, settings: Settings) -> Settings:
-    """The settings, with the values of the folder's `pdmd.json`. Raises UserError, with the line, if something in that
-    file is wrong, and if a newer pdmd wrote it."""
+    """`settings` with the overrides from the folder's `pdmd.json`. Raises UserError, with the line number, if that file
+    has a mistake, or if a newer pdmd wrote something unknown into it."""
     path = folder / SETTINGS_FILE
     if not path.is_file():
         return settings
     try:
         text = decode(path.read_bytes())
-        given = parse_json(text)
+        content = parse_json(text)
     except (OSError, ValueError) as error:
         raise UserError(f"{path} cannot be read: {first_line(error)}") from None
-    if not isinstance(given, dict):
+    if not isinstance(content, dict):
         raise UserError(f"{path} is damaged: it is not a JSON object")
-    own: dict[str, Any] = {}
+    overrides: dict[str, Any] = {}
     try:
-        for key, value in given.items():
-            own |= check(Settings, {key: value}, f"{path}, line {_line_of(key, text)}")
+        for key, value in content.items():
+            overrides |= check(Settings, {key: value}, f"{path}, line {_line_of(key, text)}")
     except UserError:
         refuse_newer(folder)
         raise
-    return replace(settings, **own)
+    return replace(settings, **overrides)
 
 
 def _line_of(key: str, text: str) -> int:
     """The line of a key in JSON; of several with the same name the last one counts."""
-    places = [match.start() for match in re.finditer(rf'"{re.escape(key)}"\s*:', text)]
-    return 1 + text.count("\n", 0, places[-1] if places else 0)
+    offsets = [match.start() for match in re.finditer(rf'"{re.escape(key)}"\s*:', text)]
+    return 1 + text.count("\n", 0, offsets[-1] if offsets else 0)

@@ -1,4 +1,5 @@
-"""Which model a name means, and what its folder says of it. Nothing is loaded; only hub ids leave this machine."""
+"""Resolves a model's name and reads what its folder says about it. It loads no weights, and uses the network only for
+hub ids."""
 
 from __future__ import annotations
 
@@ -6,7 +7,6 @@ import difflib
 import re
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
 
 from pdmd.errors import UserError
 from pdmd.io.files import parse_json
@@ -14,7 +14,7 @@ from pdmd.teachers.interface import EMBEDDED, UNCONDITIONAL
 from pdmd.teachers.sources.model_files import Settings, StudentFile, has_student, read_settings, read_student
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED
 
-RUNS = Path("runs")  # the folder of runs without --out
+RUNS = Path("runs")  # where runs go without --out
 STUDENT = "student"  # the finished student's folder inside a run's
 #: The teachers that ship with pdmd as folders.
 SHIPPED = {
@@ -26,18 +26,12 @@ HUB_ID = re.compile(r"[A-Za-z0-9][\w.-]*/[A-Za-z0-9][\w.-]*", re.ASCII)
 UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
 #: Names of models and LoRA files that were made for a few steps. FLUX.2-klein-4B was, FLUX.2-klein-base-4B was not.
 FEW_STEP = re.compile(r"turbo|lightning|lightx2v|fastwan|schnell|distill|klein-\d", re.IGNORECASE)
-#: What earlier versions had for published models where today's settings are others. Runs that they began keep it.
-NO_PROMPT = {name: {"negative_prompt": ""} for name in PUBLISHED if name.startswith("wan")}
-OTHER_DEFAULTS: dict[str, dict[str, dict[str, Any]]] = {
-    "0.1.0": NO_PROMPT | {"wan2.1-1.3b": {"negative_prompt": "", "guidance": 5.0}},
-    "0.2.0": NO_PROMPT,
-}
 UNKNOWN = Settings(domain="", frames=0, fps=0, height=0, width=0, guidance=0.0, steps=0)
 
 
 def check_name(name: str) -> None:
-    """Raises UserError, with the nearest names, unless `name` is an embedded teacher, a path that exists, or can be a
-    hub id: owner/name, where the owner is not a folder here."""
+    """Raises UserError, with suggestions, unless `name` is a built-in teacher, an existing path, or a possible hub id.
+    A hub id is owner/name, where the owner is not a local folder."""
     path = Path(name)
     parent = path.parent
     if name in EMBEDDED or path.exists():
@@ -46,19 +40,19 @@ def check_name(name: str) -> None:
         return
     if path.name == name:
         published = HUB_IDS | {hub_id.partition("/")[2].lower(): hub_id for hub_id in HUB_IDS.values()}
-        if alike := difflib.get_close_matches(name.lower(), published, n=1, cutoff=0.7):
-            raise UserError(f"no model {name!r} here; on the hub it is called {published[alike[0]]}")
+        if similar := difflib.get_close_matches(name.lower(), published, n=1, cutoff=0.7):
+            raise UserError(f"no model {name!r} here; on the hub it is called {published[similar[0]]}")
         problem = f"no model {name!r}: give {', '.join(EMBEDDED)}, a folder, or a hub id (owner/name)"
         known = [*EMBEDDED, *_folders(RUNS)]
     else:
         problem, known = f"there is no folder {name}", _folders(parent)
-    if near := difflib.get_close_matches(name, known, cutoff=0):
-        raise UserError(f"{problem}; the nearest here: {', '.join(near)}")
+    if nearest := difflib.get_close_matches(name, known, cutoff=0):
+        raise UserError(f"{problem}; the nearest here: {', '.join(nearest)}")
     raise UserError(f"{problem}; {parent} {'has no folders' if parent.is_dir() else 'does not exist either'}")
 
 
 def check_planned(name: str) -> None:
-    """Raises UserError, with the nearest names, unless `name` is a published size or can be a teacher's."""
+    """Raises UserError, with suggestions, unless a dry run can use `name`: a published size or a teacher's name."""
     if name == "mixture":
         raise UserError("teacher mixture needs no GPU: it trains on a CPU in a minute")
     try:
@@ -74,7 +68,7 @@ def needs_few_steps(name: str) -> bool:
         if parse_json((Path(name) / "model_index.json").read_bytes()).get("is_distilled"):
             return True
     except (OSError, ValueError, AttributeError):
-        pass  # loading it says what is wrong
+        pass  # loading the model will report the error
     return bool(FEW_STEP.search(Path(name).name))
 
 
@@ -85,8 +79,8 @@ def is_unconditional(name: str) -> bool:
 
 def makes_only_images(name: str) -> bool:
     """Whether a teacher belongs to a published family that makes images from prompts."""
-    of_images = [model.blueprint.pipeline for model in PUBLISHED.values() if model.settings.frames == 1]
-    return _pipeline_class(name) in of_images
+    image_pipelines = [model.blueprint.pipeline for model in PUBLISHED.values() if model.settings.frames == 1]
+    return _pipeline_class(name) in image_pipelines
 
 
 def _pipeline_class(name: str) -> str:
@@ -110,14 +104,16 @@ def _pipeline_class(name: str) -> str:
 
 
 def lora_paths(text: str) -> list[str]:
-    """The files in a list with commas. A comma only separates files after a file ending, so names may have commas."""
+    """Split a comma-separated list of files. Only commas after ".safetensors" count, so names may contain commas."""
     return re.split(r"(?<=\.safetensors)\s*,\s*", text.strip()) if text else []
 
 
 def relocated(path: str, near: Path) -> str:
-    """A folder or file that may have moved together with the folder `near`, as when a project is moved or copied to
-    another machine. If the absolute `path` is gone, this looks for its longest ending below each folder above `near`.
-    Whoever loads the result has to compare its checksum."""
+    """The current location of a path that may have moved together with the folder `near`.
+
+    This happens when a project is moved or copied to another machine. If the absolute `path` is gone, its longest
+    suffix is searched for under each parent of `near`. The caller must verify the checksum of the result.
+    """
     old = Path(path)
     if not old.is_absolute() or old.exists():
         return path
@@ -135,8 +131,8 @@ def _folders(parent: Path) -> list[str]:
 
 @dataclass(frozen=True)
 class ModelSource:
-    """What a model's name means: the student in `folder`, or without `student` a teacher. Of a student on the hub the
-    folder has only the small files, until `whole` fetches the others."""
+    """A resolved model name: the student in `folder`, or a teacher if `student` is None. For a student on the hub, the
+    folder has only the small files until `whole` downloads the rest."""
 
     name: str
     folder: Path
@@ -154,11 +150,11 @@ class ModelSource:
 
     @property
     def spec(self) -> str:
-        """What `load_teacher` finds the model by, from any folder."""
+        """The name that `load_teacher` takes for this model, from any working directory."""
         return str(self.folder.resolve()) if self.name not in EMBEDDED and Path(self.name).exists() else self.name
 
     def whole(self) -> Path:
-        """The folder with all of its files."""
+        """The model's folder. For a student on the hub, all of its files are downloaded first."""
         if not self.student or Path(self.name).exists():
             return self.folder
         from pdmd.teachers.sources.pipeline_folder import fetch
@@ -167,8 +163,10 @@ class ModelSource:
 
 
 def find_model(name: str) -> ModelSource:
-    """Asks the hub whether a model there is a student. Raises UserError if there is no such model, if a run is not
-    finished, or if a student cannot be read."""
+    """Resolve a model's name. For a hub id, this asks the hub whether the model is a student.
+
+    Raises UserError if there is no such model, if a run is not finished, or if a student cannot be read.
+    """
     check_name(name)
     path = Path(name)
     if name in EMBEDDED:
@@ -188,7 +186,7 @@ def find_model(name: str) -> ModelSource:
 
 
 def _with_base_found(student: StudentFile, folder: Path) -> StudentFile:
-    """The student in a folder, with the present place of its base if it is a LoRA student."""
+    """The student, with the current location of its base if it is a LoRA student."""
     if not student.lora:
         return student
     return replace(student, lora=replace(student.lora, base=relocated(student.lora.base, folder)))
@@ -196,7 +194,8 @@ def _with_base_found(student: StudentFile, folder: Path) -> StudentFile:
 
 @dataclass(frozen=True)
 class Outline:
-    """What a model makes; `pdmd.sample.Model` explains the fields."""
+    """What a model generates: the `domain` of its prompts, the `frames` of a sample, and whether each prompt needs a
+    first frame."""
 
     name: str
     domain: str
@@ -205,7 +204,7 @@ class Outline:
 
 
 def outline(source: ModelSource) -> Outline | None:
-    """What a model makes, from the small files in its folder. None if only loading it tells."""
+    """What a model generates, read from the small files in its folder. None if the model must be loaded to know."""
     name = Path(source.name).name
     if source.is_mixture:
         return Outline(name, domain="mixture", frames=1, first_frames=False)
@@ -217,27 +216,7 @@ def outline(source: ModelSource) -> Outline | None:
         settings = read_settings(source.folder, UNKNOWN)
         pipeline = str(parse_json((source.folder / "model_index.json").read_bytes())["_class_name"])
     except (UserError, OSError, ValueError, KeyError, TypeError, RecursionError):
-        return None  # loading it says what is wrong
+        return None  # loading the model will report the error
     if UNKNOWN.domain == settings.domain or UNKNOWN.frames == settings.frames:
         return None
     return Outline(name, settings.domain, settings.frames, first_frames="ImageToVideo" in pipeline)
-
-
-def earlier_settings(spec: str, version: str) -> dict[str, Any]:
-    """The `guidance` and `negative_prompt` that an earlier version of pdmd had for a teacher, by embedded name, folder
-    or hub id. Those that are the same today are left out, and those that the teacher's folder states."""
-    if spec in EMBEDDED or version not in OTHER_DEFAULTS or is_unconditional(spec):
-        return {}
-    from pdmd.teachers.sources.pipeline_folder import read_blueprint, settings_folder
-
-    try:
-        check_name(spec)
-        own = read_blueprint(spec)
-        name = next(name for name, model in PUBLISHED.items() if own.same_model(model.blueprint))
-        today = PUBLISHED[name].settings
-        earlier = replace(today, **OTHER_DEFAULTS[version].get(name, {}))
-        taken = read_settings(settings_folder(spec), earlier)
-    except (UserError, StopIteration):
-        return {}  # loading it says what is wrong
-    values = {key: getattr(taken, key) for key in ("guidance", "negative_prompt")}
-    return {key: value for key, value in values.items() if getattr(earlier, key) == value != getattr(today, key)}

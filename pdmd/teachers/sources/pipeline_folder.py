@@ -1,5 +1,4 @@
-"""A pipeline's folder, here or on the hub, before anything in it is loaded: its class, parts and configuration, and the
-hash of its weights."""
+"""Inspects a pipeline's folder, locally or on the hub, without loading it: its class, parts, configuration and hash."""
 
 from __future__ import annotations
 
@@ -31,51 +30,54 @@ HUB_ERRORS: dict[type[Exception], str] = {
     EntryNotFoundError: "has no model_index.json, so it is not a diffusers model "
     "(Wan's are named ...-Diffusers on the hub; a LoRA goes into --set teacher_lora=FILE)",
     HFValidationError: "is no folder here and no valid hub id (owner/name)",
-    HfHubHTTPError: "cannot be had from the hub: it answered with an error",
+    HfHubHTTPError: "cannot be downloaded from the hub: it answered with an error",
 }
-#: The small files of a student, which say what it makes.
-SMALL = ["*.json", "*/config.json"]
+#: The small files of a student, which describe it.
+SMALL_FILES = ["*.json", "*/config.json"]
 #: Libraries that parts of a pipeline may come from. diffusers itself imports any module that model_index.json names.
 LIBRARIES = ("diffusers", "transformers")
-#: A student's experts that the stock pipeline has no place for.
+#: The folders of a student's experts that the stock pipeline may have no slot for.
 EXPERT = re.compile(r"transformer_2|expert_\d+")
 #: Weights in another precision, as in model.fp16.safetensors or model.fp16-00001-of-00002.safetensors.
 VARIANT = re.compile(r"[^.]+\.([^.]+?)(-\d+-of-\d+)?\.safetensors")
-#: The configurations that a Blueprint has, in its order.
+#: The configuration files of a Blueprint, in the order of its fields.
 PARTS = ("transformer/config.json", "vae/config.json", "scheduler/scheduler_config.json", "text_encoder/config.json")
 
 
 def refusal(spec: str, error: Exception) -> UserError:
-    """What to tell the user about one of HUB_ERRORS."""
-    if status := _answered(error):
+    """The one-line UserError for an exception in HUB_ERRORS."""
+    if status := _proxy_status(error):
         reason = ": it has no such model, or no model_index.json in it" if status == 404 else ""
         return UserError(f"{spec} is no folder here, and the hub answered {status}{reason}")
     message = next(text for kind, text in HUB_ERRORS.items() if isinstance(error, kind))
     return UserError(f"{spec} {message.format(spec)}")
 
 
-def _answered(error: Exception) -> int | None:
-    """The status with which a server answered that sends none of the hub's own headers, as mirrors and proxies do."""
+def _proxy_status(error: Exception) -> int | None:
+    """The HTTP status of a reply without the hub's own headers, as from a mirror or proxy; None for other errors."""
     response = getattr(error.__cause__, "response", None)
     return response.status_code if response is not None and isinstance(error, LocalEntryNotFoundError) else None
 
 
 def find_student(spec: str) -> Path | None:
-    """The folder of a student on the hub, with its small files. None for a model that is not a student, and offline for
-    one whose cached files do not include a student.json. Raises UserError if the hub does not say."""
+    """Download the small files of a student on the hub, and return their folder.
+
+    Returns None if the model is not a student, or if it is cached without a student.json and the hub is offline. Raises
+    UserError if the hub gives no usable answer.
+    """
     try:
         huggingface_hub.hf_hub_download(spec, STUDENT_FILE)
     except tuple(HUB_ERRORS) as error:
         absent = isinstance(error, EntryNotFoundError) and not isinstance(error, LocalEntryNotFoundError)
         cached = huggingface_hub.try_to_load_from_cache(spec, "model_index.json")
-        if absent or _answered(error) == 404 or isinstance(cached, str):
+        if absent or _proxy_status(error) == 404 or isinstance(cached, str):
             return None
         raise refusal(spec, error) from None
-    return fetch(spec, SMALL)
+    return fetch(spec, SMALL_FILES)
 
 
 def fetch(spec: str, patterns: list[str] | None = None) -> Path:
-    """The folder of a model on the hub, fetched whole, or only its files that match `patterns`."""
+    """Download a model from the hub, or only the files that match `patterns`, and return its folder."""
     try:
         return Path(huggingface_hub.snapshot_download(spec, allow_patterns=patterns))
     except tuple(HUB_ERRORS) as error:
@@ -107,15 +109,15 @@ def class_name(index: Path) -> str:
 def part_names(index: Path) -> list[str]:
     """The parts of the pipeline, each a folder of its own. Raises UserError if model_index.json names a class outside
     LIBRARIES, because loading it would run foreign code."""
-    parts = {name: named for name, named in parse_json(index.read_bytes()).items() if isinstance(named, list)}
-    for part, named in parts.items():
-        if len(named) != 2 or named[0] not in (None, *LIBRARIES):
+    parts = {name: entry for name, entry in parse_json(index.read_bytes()).items() if isinstance(entry, list)}
+    for part, entry in parts.items():
+        if len(entry) != 2 or entry[0] not in (None, *LIBRARIES):
             raise UserError(f"{index}: its {part} is not a class of {' or '.join(LIBRARIES)}")
-    return [part for part, named in parts.items() if named[0]]
+    return [part for part, entry in parts.items() if entry[0]]
 
 
 def variant(*folders: Path) -> str | None:
-    """What libraries have to be asked for, such as "fp16", if one of these folders has no weights without a variant."""
+    """The weight variant to load, such as "fp16", if one of these folders has only variant weights; else None."""
     for folder in folders:
         names = [VARIANT.fullmatch(file.name) for file in sorted(folder.glob("*.safetensors"))]
         if names and names[0] and all(names):
@@ -134,7 +136,7 @@ def folder_sha256(folder: Path) -> str:
 
 
 def has_sha256(folder: Path, stated: object) -> bool:
-    """Whether a folder's hash is the one that a file states. In earlier versions all files counted."""
+    """Whether `stated` is the folder's hash. The hash of earlier versions, over all weight files, is accepted too."""
     return stated in (folder_sha256(folder), _sha256_of(folder, _weights(folder)))
 
 
@@ -150,19 +152,19 @@ def _sha256_of(folder: Path, files: list[Path]) -> str:
 
 
 def read_blueprint(spec: str) -> Blueprint:
-    """The blueprint of a published size, a folder or a hub id. Of the hub only small files are fetched. Raises
-    UserError if they cannot be read."""
+    """The blueprint of a published size, a folder or a hub id. Only small files are downloaded. Raises UserError if
+    they cannot be read."""
     if spec in PUBLISHED:
         return PUBLISHED[spec].blueprint
     index = find_index(spec)
     try:
-        about = parse_json(index.read_bytes())
+        model_index = parse_json(index.read_bytes())
         folder = Path(spec) if Path(spec).exists() else fetch(spec, list(PARTS))
         parts = (parse_json((folder / name).read_bytes()) for name in PARTS)
-        options = {name: value for name, value in about.items() if name[0] != "_" and not isinstance(value, list)}
+        options = {name: value for name, value in model_index.items() if name[0] != "_" and not isinstance(value, list)}
         configs = list(map(dict, parts))
-        configs[-1]["_class_name"] = about["text_encoder"][1]
-        return Blueprint(str(about["_class_name"]), options, *configs)
+        configs[-1]["_class_name"] = model_index["text_encoder"][1]
+        return Blueprint(str(model_index["_class_name"]), options, *configs)
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
         raise UserError(f"cannot read the configuration of {spec}: {first_line(error)}") from None
 

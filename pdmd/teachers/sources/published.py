@@ -1,6 +1,6 @@
-"""The published models: what each is built from, known without a download, and how its makers sample it.
+"""The published models: their configurations, known without a download, and their official sampling settings.
 
-docs/teachers.md says where the settings are from, and where pdmd differs.
+docs/teachers.md gives the sources of the settings, and says where pdmd differs.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from pdmd.teachers.sources.model_files import Settings
 
 @dataclass(frozen=True)
 class Blueprint:
-    """What a pipeline is built from: the name of diffusers' class, its own `options`, as model_index.json has them, and
-    the configurations of its parts, as their config.json has them. What they leave out is the default of the class."""
+    """A pipeline's architecture: the name of its diffusers class, its `options` from model_index.json, and the
+    config.json of each part. Missing keys have the default of their class."""
 
     pipeline: str
     options: dict[str, Any]
@@ -29,13 +29,13 @@ class Blueprint:
         return self.options.get("boundary_ratio")
 
     @property
-    def alike(self) -> tuple[Any, ...]:
-        """What tells the Wan models apart: the boundary, whether noise levels go by token, and the heads."""
+    def signature(self) -> tuple[Any, ...]:
+        """What distinguishes Wan models: the boundary, whether timesteps are per token, and the attention heads."""
         heads = self.transformer.get("num_attention_heads", WAN_HEADS)
         return self.boundary, bool(self.options.get("expand_timesteps")), heads
 
     def same_model(self, other: Blueprint) -> bool:
-        return (self.pipeline, self.alike) == (other.pipeline, other.alike)
+        return (self.pipeline, self.signature) == (other.pipeline, other.signature)
 
     @property
     def experts(self) -> int:
@@ -44,8 +44,8 @@ class Blueprint:
 
 @dataclass(frozen=True)
 class Published:
-    """A published model. `hub_id` is empty where another row has it. Without a `shift` in pdmd's `settings` that of the
-    scheduler in the model's folder holds. `comfyui` has its transformers' files in ComfyUI's templates."""
+    """A published model. `hub_id` is empty if another entry has the same repository. If `settings` has no `shift`, the
+    scheduler's shift is used. `comfyui` has the file names of its transformers in ComfyUI's templates."""
 
     hub_id: str
     settings: Settings
@@ -53,13 +53,13 @@ class Published:
     comfyui: tuple[str, ...] = ()
 
 
-#: The heads of attention of Wan2.1-14B, which are the default of diffusers' class.
+#: The number of attention heads in Wan2.1-14B, which is the default of the diffusers class.
 WAN_HEADS = 40
-#: The two halves of an autoencoder of images, and diffusers' names of their blocks.
-WAYS = {"down": "DownEncoder", "up": "UpDecoder"}
+#: The two halves of an image autoencoder, and diffusers' names for their blocks.
+VAE_HALVES = {"down": "DownEncoder", "up": "UpDecoder"}
 
-#: The text encoders: Wan's; those of Z-Image and FLUX.2-klein-4B, of FLUX.2-klein-9B, of Qwen-Image. `_class_name` is
-#: transformers' class, as model_index.json has it.
+#: The text encoders, in order: Wan; Z-Image and FLUX.2-klein-4B; FLUX.2-klein-9B; Qwen-Image. `_class_name` is the
+#: transformers class that model_index.json names.
 UMT5_XXL = {"_class_name": "UMT5EncoderModel", "vocab_size": 256384, "d_model": 4096, "d_ff": 10240} | {
     "num_layers": 24, "num_heads": 64,
 }  # fmt: skip
@@ -88,16 +88,17 @@ def _wan(pipeline: str = "WanPipeline", boundary: float | None = None, **transfo
 
 def _wan_5b(pipeline: str = "WanPipeline") -> Blueprint:
     """Wan2.2-TI2V-5B, whose autoencoder is its own."""
-    made = _wan(pipeline, num_attention_heads=24, ffn_dim=14336, num_layers=30, in_channels=48, out_channels=48)
+    blueprint = _wan(pipeline, num_attention_heads=24, ffn_dim=14336, num_layers=30, in_channels=48, out_channels=48)
     sizes = {"z_dim": 48, "base_dim": 160, "decoder_base_dim": 256, "scale_factor_spatial": 16}
     pixels = {"in_channels": 12, "out_channels": 12, "patch_size": 2, "is_residual": True}
-    normal = {"latents_mean": [0.0] * 48, "latents_std": [1.0] * 48}  # the published ones do not change what it takes
-    return replace(made, options={"expand_timesteps": True}, vae=made.vae | sizes | pixels | normal)
+    # Placeholders: memory does not depend on the published values.
+    normalisation = {"latents_mean": [0.0] * 48, "latents_std": [1.0] * 48}
+    return replace(blueprint, options={"expand_timesteps": True}, vae=blueprint.vae | sizes | pixels | normalisation)
 
 
 def _blocks(*channels: int) -> dict[str, Any]:
     """The blocks of an autoencoder of images, in its configuration."""
-    kinds = {f"{way}_block_types": [f"{name}Block2D"] * len(channels) for way, name in WAYS.items()}
+    kinds = {f"{half}_block_types": [f"{name}Block2D"] * len(channels) for half, name in VAE_HALVES.items()}
     return {"block_out_channels": channels, **kinds}
 
 
@@ -109,7 +110,7 @@ def _klein(double: int, single: int, encoder: dict[str, Any], **transformer: int
     return Blueprint("Flux2KleinPipeline", {}, net, vae, scheduler, encoder)
 
 
-#: What Wan's makers guide away from: `sample_neg_prompt` in `wan/configs/shared_config.py` of Wan2.1 and Wan2.2.
+#: Wan's official negative prompt: `sample_neg_prompt` in `wan/configs/shared_config.py` of Wan2.1 and Wan2.2.
 WAN_NEGATIVE = (
     "色调艳丽，过曝，静态，细节模糊不清，字幕，风格，作品，画作，画面，静止，整体发灰，最差质量，低质量，"
     "JPEG压缩残留，丑陋的，残缺的，多余的手指，画得不好的手部，画得不好的脸部，畸形的，毁容的，形态畸形的肢体，"

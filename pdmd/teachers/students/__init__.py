@@ -1,1 +1,7 @@
-"""A student's folder: its weights, its model card, and its files for other programs."""
+"""Saves and loads a student's folder.
+
+pipeline_students.py  students of pipelines: a diffusers folder, or LoRA files
+ddpm_students.py      students of unconditional U-Nets
+model_card.py         the folder's README.md
+other_programs.py     files and instructions for diffusers, ComfyUI and LightX2V
+"""

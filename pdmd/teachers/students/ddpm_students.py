@@ -23,7 +23,7 @@ from pdmd.teachers.families.ddpm_schedule import Schedule
 from pdmd.teachers.interface import Compute
 from pdmd.teachers.sources.model_files import CARD, StudentFile
 from pdmd.teachers.sources.names import ModelSource
-from pdmd.teachers.students.model_card import forget_path, public_name, unconditional_card
+from pdmd.teachers.students.model_card import public_name, remove_private_path, unconditional_card
 
 
 def expert_names(count: int) -> list[str]:
@@ -51,7 +51,7 @@ def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], ste
         unet.load_state_dict(expert.state_dict())
         retime(unet, trained_at, scheduler.timesteps.float())
         unet.save_pretrained(to / name)
-        forget_path(to / name / "config.json")
+        remove_private_path(to / name / "config.json")
     index = {
         "_class_name": "DDIMPipeline",
         "_diffusers_version": diffusers.__version__,
@@ -68,7 +68,7 @@ def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], ste
 
 
 def load_experts(source: ModelSource, compute: Compute) -> tuple[Ddpm, list[nn.Module]]:
-    """What runs a student, and its experts. Raises UserError if a file is missing or damaged."""
+    """The `Ddpm` that runs a student, and the student's experts. Raises UserError if a file is missing or damaged."""
     assert source.student
     folder, compute = source.whole(), replace(compute, checkpointing=False)
     check_compute(source.name, compute)

@@ -1,4 +1,4 @@
-"""What a student's folder tells the public: its model card, and its teacher's name without private paths."""
+"""A student's model card, and its teacher's name without private paths."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pdmd.teachers.sources.names import HUB_ID, SHIPPED, STUDENT
 
 #: The first diffusers whose pipelines know `dtype`. Before 0.39 it also samples Z-Image at other noise levels.
 DIFFUSERS = "0.40"
-#: What diffusers and transformers call the folder that a part was loaded from.
+#: The keys under which diffusers and transformers record the folder that a part was loaded from.
 PATHS = {"_name_or_path", "name_or_path"}
 
 HEAD = """---
@@ -112,7 +112,7 @@ first and makes wrong samples with it, so run the steps yourself. FOLDER is this
             x = scheduler.step(unets[expert](x, t).sample, t, x).prev_sample
     image = (x / 2 + 0.5).clamp(0, 1)
 """
-#: What LoRA files need, if their base is on the hub, ships with pdmd, or neither.
+#: The sentence about a LoRA student's base, for a base that is on the hub, built in, or neither.
 ON_HUB = "These LoRA files fit `{}` on the hub, and no other model."
 SHIPPED_BASE = (
     "These LoRA files fit `{}`, which ships with pdmd, and no other model. BASE is the folder `pdmd/sprites/{}`."
@@ -123,8 +123,8 @@ Publish it too, or say where it is. To use them with pdmd, write that folder, or
 
 
 def public_name(spec: str) -> str:
-    """The name of a teacher without its path: its hub id (owner/name), "sprites", or the name of its folder. `spec` is
-    what `load_teacher` finds it by, with a whole path."""
+    """A teacher's name without its path: its hub id (owner/name), its built-in name, or the name of its folder. `spec`
+    is a name that `load_teacher` takes; a path must be absolute."""
     path = Path(spec)
     if spec in SHIPPED or HUB_ID.fullmatch(spec):
         return spec
@@ -141,38 +141,41 @@ def stated_name(teacher: Mapping[str, Any]) -> str:
     return visible(teacher.get("name") or public_name(f"/{teacher.get('path')}"))
 
 
-def forget_path(config: Path) -> None:
-    """Remove from a part's configuration where it was loaded from, which is nobody's business."""
+def remove_private_path(config: Path) -> None:
+    """Remove the private path that a part was loaded from out of its configuration file."""
     content = parse_json(config.read_bytes())
     if PATHS & content.keys():
-        kept = {key: value for key, value in content.items() if key not in PATHS}
-        config.write_text(json.dumps(kept, indent=2) + "\n")
+        public = {key: value for key, value in content.items() if key not in PATHS}
+        config.write_text(json.dumps(public, indent=2) + "\n")
 
 
 def saved(teacher: PipelineTeacher, call: str) -> list[str]:
-    """Lines that write what a call of the stock pipeline makes into a file."""
+    """Lines of code that save the result of `call`, a call of the stock pipeline, as an image or a clip."""
     if teacher.frames == 1:
         return [f'{call}.images[0].save("image.png")']
     written = f'export_to_video({call}.frames[0], "clip.mp4", fps={teacher.fps})'
     return ["from diffusers.utils import export_to_video", written]
 
 
-def install(teacher: PipelineTeacher, *more: str) -> str:
-    """The command that installs what the stock pipeline and `saved` need besides torch and diffusers. Without the last
-    two, diffusers samples a clip and then cannot write it."""
-    clip = ["ftfy", "imageio", "imageio-ffmpeg"] if teacher.frames > 1 else []
-    return " ".join(["pip install transformers accelerate", *more, *clip])
+def install(teacher: PipelineTeacher, *packages: str) -> str:
+    """The pip command for what the model card's code needs besides torch and diffusers. Without imageio and
+    imageio-ffmpeg, diffusers samples a clip and then cannot write it."""
+    video_packages = ["ftfy", "imageio", "imageio-ffmpeg"] if teacher.frames > 1 else []
+    return " ".join(["pip install transformers accelerate", *packages, *video_packages])
 
 
 def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: str = "") -> str:
-    """Markdown with the front matter of a model card. `kind` is "pipeline" (stock), "beside" or "lora". `programs` says
-    how others open LoRA files."""
+    """A student's model card, as Markdown with front matter.
+
+    `kind` is "pipeline" if the stock pipeline runs the student, "beside" if it has no slots for all experts, or "lora".
+    `programs` is Markdown on how other programs load the LoRA files.
+    """
     name, grid, bounds = stated_name(student.teacher), student.grid, student.bounds
     on_hub, shipped = HUB_ID.fullmatch(name), SHIPPED.get(name)
     n, image, from_image = len(bounds) + 1, teacher.frames == 1, teacher.first_frames
-    asked = "image=IMAGE, prompt=PROMPT" if from_image else "prompt=PROMPT"
+    inputs = "image=IMAGE, prompt=PROMPT" if from_image else "prompt=PROMPT"
     arguments = ", ".join(f"{key}={value}" for key, value in teacher.stock_arguments.items())
-    call = f"pipe({asked}, num_inference_steps={len(grid) - 1}, {arguments})"
+    call = f"pipe({inputs}, num_inference_steps={len(grid) - 1}, {arguments})"
     values = {
         "licence": teacher.licence,
         "fine_tune": "",
@@ -198,8 +201,9 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
         "install": install(teacher),
         "programs": programs,
     }
-    if own := teacher.fine_tune:
-        values["fine_tune"] = f"| the teacher's own LoRA | {', '.join(own['files'])}, strength {own['strength']:g} |\n"
+    if teacher.fine_tune:
+        files, strength = ", ".join(teacher.fine_tune["files"]), teacher.fine_tune["strength"]
+        values["fine_tune"] = f"| the teacher's own LoRA | {files}, strength {strength:g} |\n"
     return (HEAD + {"pipeline": PIPELINE, "beside": BESIDE, "lora": LORA}[kind]).format(**values)
 
 

@@ -7,6 +7,7 @@ from typing import Any
 
 from pdmd.flow import shift_of
 from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.teachers.sources.names import HUB_ID, SHIPPED
 from pdmd.teachers.sources.published import PUBLISHED
@@ -22,7 +23,7 @@ prompt and press Run.
 TABLES = """It leaves out what the teacher's own LoRA changes in tables of scales and shifts, so its samples differ from
 pdmd's.
 """
-#: ComfyUI's nodes that take a first frame into the latent, or hand it to the transformer beside one.
+#: ComfyUI's nodes that put a first frame into the latent, or pass it to the transformer as extra channels.
 IN_PLACE_OF_NOISE, BESIDE_NOISE = "Wan22ImageToVideoLatent", "WanImageToVideo"
 STOCK = """
 ### diffusers
@@ -47,67 +48,75 @@ In this folder. BASE is the folder of {2}:
 
 
 def other_programs(teacher: PipelineTeacher, student: StudentFile, on: Sequence[int]) -> tuple[dict[str, Any], str]:
-    """Files by their names, with their content for JSON, and Markdown that says how to use them. `on` has the number of
-    the transformer under each expert."""
+    """The files for other programs (name -> JSON content), and Markdown that explains how to use them. `on` has the
+    index of each expert's base transformer."""
     files, name = dict[str, Any](), stated_name(student.teacher)
     text = _for_diffusers(teacher, name, student, on)
-    if name not in SHIPPED and teacher.comfyui:  # the others do not have what ships with pdmd
+    if name not in SHIPPED and teacher.comfyui:  # other programs do not have the built-in teachers
         files["comfyui.json"] = workflow(teacher, name, student, on)
-        tables = any("scale_shift_table" in part for tuned in teacher.merged for part in tuned.others)
+        tables = any(_changes_tables(tuned) for tuned in teacher.merged)
         text = COMFYUI + TABLES * tables + text
-        if teacher.in_lightx2v and _one_each(teacher, on):
+        if teacher.in_lightx2v and _one_expert_each(teacher, on):
             files["lightx2v.json"] = _lightx2v(teacher, student)
             kind = "wan2.1_distill" if len(on) == 1 else "wan2.2_moe_distill"
             task = "i2v --image_path IMAGE" if teacher.first_frames else "t2v"
-            text += LIGHTX2V.format(kind, task, _makers_base(name))
-    first = [student.experts.index(k) + 1 for k in range(student.expert_count)]  # step of each expert, from 1
-    changes = "".join(f"Expert {k} takes over at step {step}.\n" for k, step in enumerate(first, 1) if step > 1)
+            text += LIGHTX2V.format(kind, task, _original_name(name))
+    first_steps = [student.experts.index(k) + 1 for k in range(student.expert_count)]  # counted from 1
+    changes = "".join(f"Expert {k} takes over at step {step}.\n" for k, step in enumerate(first_steps, 1) if step > 1)
     return files, changes + text
 
 
-def _makers_base(name: str) -> str:
-    """What to call the base as its makers published it, before it was made a diffusers folder."""
+def _changes_tables(fine_tune: FineTune) -> bool:
+    """Whether the teacher's own LoRA changes a scale-shift table."""
+    return any("scale_shift_table" in name for name in fine_tune.others)
+
+
+def _original_name(name: str) -> str:
+    """The name of the base's original release, before its conversion to the diffusers format."""
     return f"`{name.removesuffix('-Diffusers')}`" if HUB_ID.fullmatch(name) else "the base as its makers published it"
 
 
-def _one_each(teacher: PipelineTeacher, on: Sequence[int]) -> bool:
+def _one_expert_each(teacher: PipelineTeacher, on: Sequence[int]) -> bool:
+    """Whether each of the teacher's transformers carries exactly one expert, in order."""
     return list(on) == list(range(len(teacher.experts)))
 
 
 def _for_diffusers(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequence[int]) -> str:
     """Lines that sample the student with the stock pipeline."""
-    if not (_one_each(teacher, on) or len(teacher.experts) == 1) or any(tuned.others for tuned in teacher.merged):
+    if not (_one_expert_each(teacher, on) or len(teacher.experts) == 1) or any(
+        tuned.others for tuned in teacher.merged
+    ):
         return MERGE
     kind, steps = teacher.pipeline_class.__name__, len(student.experts)
     scheduler = teacher.scheduler(student.grid)
-    usual = type(scheduler)().config
-    stated = {key: x for key, x in scheduler.config.items() if key[0] != "_" and x != usual[key]}
-    asked = {"num_inference_steps": steps, **teacher.stock_arguments}
-    before = []
+    defaults = type(scheduler)().config
+    scheduler_arguments = {key: x for key, x in scheduler.config.items() if key[0] != "_" and x != defaults[key]}
+    call_arguments = {"num_inference_steps": steps, **teacher.stock_arguments}
+    setup = []
     if len(teacher.experts) > 1:
-        before = [f"pipe.register_to_config(boundary_ratio={student.bounds[0]:.6g})"]
+        setup = [f"pipe.register_to_config(boundary_ratio={student.bounds[0]:.6g})"]
     elif len(on) > 1:
-        asked["callback_on_step_end"] = "next_expert"
-        before = [
+        call_arguments["callback_on_step_end"] = "next_expert"
+        setup = [
             f"experts = {[f'expert_{k + 1}' for k in student.experts]}  # of each step",
             "def next_expert(pipe, step, t, kwargs):",
             f"    pipe.set_adapters(experts[min(step + 1, {steps - 1})])",
             "    return kwargs",
             "pipe.set_adapters(experts[0])",
         ]
-    for k, place in reversed(list(enumerate(on, 1))):
-        where = ", load_into_transformer_2=True" if place else ""
+    for k, transformer in reversed(list(enumerate(on, 1))):
+        where = ", load_into_transformer_2=True" if transformer else ""
         file = f'weight_name="expert_{k}.safetensors", adapter_name="expert_{k}"'
-        before.insert(0, f"pipe.load_lora_weights(FOLDER, {file}{where})")
+        setup.insert(0, f"pipe.load_lora_weights(FOLDER, {file}{where})")
     base, image = repr(name) if HUB_ID.fullmatch(name) else "BASE", "image=IMAGE, " if teacher.first_frames else ""
     lines = [
         "import torch",
         f"from diffusers import {type(scheduler).__name__}, {kind}",
         f"pipe = {kind}.from_pretrained({base}, dtype={teacher.stock_dtype})",
-        f"pipe.scheduler = {type(scheduler).__name__}({_call(stated)})",
-        *before,
+        f"pipe.scheduler = {type(scheduler).__name__}({_call(scheduler_arguments)})",
+        *setup,
         'pipe.to("cuda")',
-        *saved(teacher, f"pipe({image}prompt=PROMPT, {_call(asked)})"),
+        *saved(teacher, f"pipe({image}prompt=PROMPT, {_call(call_arguments)})"),
     ]
     return STOCK.format(DIFFUSERS, install(teacher, "peft"), "\n".join(f"    {line}" for line in lines))
 
@@ -117,9 +126,9 @@ def _call(arguments: dict[str, Any]) -> str:
 
 
 def _lightx2v(teacher: PipelineTeacher, student: StudentFile) -> dict[str, Any]:
-    """The settings of LightX2V's runs with distilled LoRAs. Its levels are those of the student before the shift."""
+    """LightX2V's configuration for a distilled LoRA. It takes the student's noise levels before the time shift."""
     n, files = len(student.experts), [f"expert_{k + 1}_comfyui.safetensors" for k in range(student.expert_count)]
-    made: dict[str, Any] = {
+    config: dict[str, Any] = {
         "infer_steps": n,
         "denoising_step_list": [round(1000 * (1 - i / n)) for i in range(n)],
         "sample_shift": round(shift_of(student.grid), 6),
@@ -135,16 +144,16 @@ def _lightx2v(teacher: PipelineTeacher, student: StudentFile) -> dict[str, Any]:
         "lora_configs": [{"path": file, "strength": 1.0} for file in files],
     }
     if teacher.first_frames:
-        made["use_image_encoder"] = False  # Wan2.2 has none
+        config["use_image_encoder"] = False  # Wan2.2 has none
     if len(files) == 2:
-        made["boundary_step_index"] = student.experts.index(1)
-        for lora, place in zip(made["lora_configs"], ("high_noise_model", "low_noise_model"), strict=True):
-            lora["name"] = place
-    return made
+        config["boundary_step_index"] = student.experts.index(1)
+        for lora, model_name in zip(config["lora_configs"], ("high_noise_model", "low_noise_model"), strict=True):
+            lora["name"] = model_name
+    return config
 
 
 def workflow(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequence[int]) -> dict[str, Any]:
-    """A workflow in the form that ComfyUI's window and its server take. One sampler for each expert makes its steps."""
+    """A ComfyUI workflow, in the format that both its window and its server accept. Each expert has a sampler node."""
     parts, nodes = teacher.comfyui, dict[str, Any]()
     assert parts
 
@@ -163,7 +172,7 @@ def workflow(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequ
     published = {model.hub_id.rpartition("/")[2]: model.comfyui for model in PUBLISHED.values() if model.hub_id}
     files = published.get(leaf) or [f"{leaf}_{k + 1}.safetensors" for k in range(len(teacher.experts))]
     bases = [add("UNETLoader", "Base model", unet_name=file, weight_dtype="default") for file in files]
-    # the last in its column, because it grows with its picture
+    # This node comes last in its column, because it grows with its image.
     image = {"start_image": add("LoadImage", "First frame", image="first_frame.png")} if teacher.first_frames else {}
     in_place = parts.latent == IN_PLACE_OF_NOISE
     if parts.latent == BESIDE_NOISE:
@@ -172,17 +181,18 @@ def workflow(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequ
     else:
         latent = add(parts.latent, "Size", **({"vae": vae, **size, **image} if in_place else size))
     last = student.expert_count - 1
-    if keeps := in_place and image and last:
+    restore_first_frame = in_place and image and last
+    if restore_first_frame:
         first_frame = add("LatentCut", "First frame alone", samples=latent, dim="t", index=0, amount=1)
-    for k, place in enumerate(on):
+    for k, transformer in enumerate(on):
         model = add(
             "LoraLoaderModelOnly",
             f"Expert {k + 1}",
-            model=bases[place],
+            model=bases[transformer],
             lora_name=f"expert_{k + 1}_comfyui.safetensors",
             strength_model=1.0,
         )
-        if k and keeps:  # the sampler before has left noise on the first frame
+        if k and restore_first_frame:  # the previous sampler has left noise on the first frame
             latent = add(
                 "ReplaceVideoLatentFrames", "First frame again", destination=latent, source=first_frame, index=0
             )

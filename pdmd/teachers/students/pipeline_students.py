@@ -1,7 +1,7 @@
-"""Students of pipeline teachers on disk: a pipeline folder with whole experts, or LoRA files for the teacher's weights.
+"""Saves and loads students of pipelines: a pipeline folder after full fine-tuning, or LoRA files for the teacher.
 
-student.json has the grid and the expert of each step in both. With LoRA files it also has `lora`: the base that
-they sit on and, for each file, which of the base's transformers. docs/export.md.
+In both cases student.json has the grid and the expert of each step. For LoRA files it also names the base model and
+each file's transformer. docs/export.md describes the formats.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ from pdmd.teachers.interface import Lora
 from pdmd.teachers.runtime.lora import Adapted, FineTune, adapt
 from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, LoraFiles, Settings, StudentFile
 from pdmd.teachers.sources.pipeline_folder import has_sha256, part_names
-from pdmd.teachers.students.model_card import card, forget_path, stated_name
+from pdmd.teachers.students.model_card import card, remove_private_path, stated_name
 from pdmd.teachers.students.other_programs import other_programs
 
 #: What diffusers' `load_lora_weights` expects before a transformer's names.
 DIFFUSERS = "transformer."
-#: What DiffSynth-Studio leaves out before its names, which are ComfyUI's for all families here.
+#: The prefix that DiffSynth-Studio strips from layer names. For all supported families, its names are ComfyUI's.
 DIFFSYNTH = "diffusion_model."
 #: What ComfyUI calls the difference of a layer's weight and bias.
 DIFFERENCES = {"weight": "diff", "bias": "diff_b"}
-#: The files of a pipeline's parts: settings, weights, and what tokenizers know.
-COPIED = (".json", ".safetensors", ".txt", ".model", ".jinja")
+#: The suffixes of the files that are copied from a pipeline's parts: configurations, weights and vocabularies.
+COPIED_SUFFIXES = (".json", ".safetensors", ".txt", ".model", ".jinja")
 
 
 def expert_names(count: int) -> list[str]:
@@ -50,21 +50,21 @@ def student_settings(settings: Settings, grid: Sequence[float]) -> Settings:
 
 
 def save(teacher: PipelineTeacher, experts: Sequence[Any], student: StudentFile, to: Path) -> None:
-    """Write a student's folder. Adapters become LoRA files; whole networks become a pipeline folder."""
+    """Write a student's folder. Adapters become LoRA files; fully fine-tuned networks become a pipeline folder."""
     if not all(isinstance(net, Adapted) for net in experts):
         save_pipeline(teacher, experts, student, to, lambda k, folder: experts[k].save_pretrained(folder))
         return
-    on = [next(i for i, base in enumerate(teacher.experts) if base is net.base) for net in experts]
+    on = [teacher.experts.index(net.base) for net in experts]
     tuned = [teacher.merged[base] if teacher.merged else FineTune({}, {}) for base in on]
     changes = (
-        FineTune(joined(own.factors, net.factors()) if own.factors else net.factors(), own.others)
-        for own, net in zip(tuned, experts, strict=True)
+        FineTune(joined(fine_tune.factors, net.factors()) if fine_tune.factors else net.factors(), fine_tune.others)
+        for fine_tune, net in zip(tuned, experts, strict=True)
     )
     save_lora(teacher, changes, on, student, to)
 
 
 def _public(student: StudentFile) -> StudentFile:
-    """The same with its teacher's name in place of the path, which is nobody's business."""
+    """The student's description with its teacher's name in place of the private path."""
     teacher = without_path(student.teacher) | {"name": stated_name(student.teacher)}
     return StudentFile(student.grid, student.experts, teacher)
 
@@ -76,54 +76,58 @@ def save_pipeline(
     to: Path,
     save_expert: Callable[[int, Path], object],
 ) -> None:
-    """Write a pipeline folder with the experts in `transformer`, `transformer_2`, `expert_3` and so on, and a scheduler
-    for the student's noise levels. `save_expert` writes one of them, by its number, into a folder. The stock pipeline
-    ignores experts that it has no place for. All other parts are copied from the teacher's folder, in the precision
-    that they have there."""
+    """Write a pipeline folder with a scheduler for the student's noise levels.
+
+    The experts go into `transformer`, `transformer_2`, `expert_3` and so on; `save_expert(k, folder)` writes expert k.
+    The stock pipeline ignores experts that it has no slot for. All other parts are copied from the teacher's folder, in
+    their original precision.
+    """
     student = _public(student)
-    own = {"scheduler": teacher.scheduler(student.grid), **teacher.student_parts(experts, student.bounds)}
-    teacher.pipeline_class(**teacher.pipeline.components | own).save_config(to)
-    own["scheduler"].save_pretrained(to / "scheduler")
-    _copy_parts(Path(teacher.pipeline.name_or_path), to, own)
-    stock = len(experts) == sum(own.get(name) is not None for name in expert_names(len(experts)))
+    replaced = {"scheduler": teacher.scheduler(student.grid), **teacher.student_parts(experts, student.bounds)}
+    teacher.pipeline_class(**teacher.pipeline.components | replaced).save_config(to)
+    replaced["scheduler"].save_pretrained(to / "scheduler")
+    _copy_parts(Path(teacher.pipeline.name_or_path), to, replaced)
+    fits_stock_pipeline = len(experts) == sum(replaced.get(name) is not None for name in expert_names(len(experts)))
     for k, name in enumerate(expert_names(len(experts))):
         save_expert(k, to / name)
     for file in to.glob("*/*config.json"):
-        forget_path(file)
+        remove_private_path(file)
     settings = asdict(student_settings(teacher.settings, student.grid))
     (to / SETTINGS_FILE).write_text(json.dumps(settings, indent=1) + "\n")
     student.write(to)
-    (to / CARD).write_text(card(teacher, student, "pipeline" if stock else "beside"), encoding="utf-8")
+    (to / CARD).write_text(card(teacher, student, "pipeline" if fits_stock_pipeline else "beside"), encoding="utf-8")
 
 
-def _copy_parts(source: Path, to: Path, own: Collection[str]) -> None:
-    """Copy the parts of a pipeline's folder into another one that has model_index.json, except those in `own`.
-    Raises UserError if the first one is gone."""
+def _copy_parts(source: Path, to: Path, skip: Collection[str]) -> None:
+    """Copy a pipeline's parts, except those in `skip`, into `to`, and enter them in its model_index.json. Raises
+    UserError if the source folder is gone."""
     if not (source / "model_index.json").is_file():
         raise UserError(f"{source} is gone, and the student needs its other parts; restore it, then use --resume")
-    theirs, index = (parse_json((folder / "model_index.json").read_bytes()) for folder in (source, to))
+    source_index, index = (parse_json((folder / "model_index.json").read_bytes()) for folder in (source, to))
     for part in part_names(source / "model_index.json"):
-        if part not in own:
+        if part not in skip:
             (to / part).mkdir()
             for file in (source / part).iterdir():
-                if file.suffix in COPIED:
+                if file.suffix in COPIED_SUFFIXES:
                     shutil.copyfile(file, to / part / file.name)
-            index[part] = theirs[part]
+            index[part] = source_index[part]
     (to / "model_index.json").write_text(json.dumps(index, indent=2) + "\n")
 
 
 def save_lora(
     teacher: PipelineTeacher, changes: Iterable[FineTune], on: list[int], student: StudentFile, to: Path
 ) -> None:
-    """Write expert_1.safetensors and so on, each with diffusers' names and again with ComfyUI's. Where DiffSynth-Studio
-    does not read these, it gets a file of its own. B includes the scale alpha / rank, so loaders use a strength of 1.
-    `changes` has what each expert changes in the transformer that `on` names by its number, as it was published."""
+    """Write expert_1.safetensors and so on, each with diffusers' layer names and again with ComfyUI's.
+
+    DiffSynth-Studio gets its own file if it cannot read ComfyUI's. B includes the scale alpha / rank, so loaders use a
+    strength of 1. `changes` has each expert's change to the published base, and `on` the index of its transformer.
+    """
     student = _public(student)
-    forms = [(DIFFUSERS, {}, ""), (teacher.comfyui_prefix, teacher.comfyui_names, "_comfyui")]
+    formats = [(DIFFUSERS, {}, ""), (teacher.comfyui_prefix, teacher.comfyui_names, "_comfyui")]
     if teacher.comfyui_prefix != DIFFSYNTH:
-        forms.append((DIFFSYNTH, teacher.comfyui_names, "_diffsynth"))
+        formats.append((DIFFSYNTH, teacher.comfyui_names, "_diffsynth"))
     for k, (change, base) in enumerate(zip(changes, on, strict=True)):
-        about = {
+        description = {
             "grid": student.grid,
             "shift": round(shift_of(student.grid), 6),
             "boundaries": student.bounds,
@@ -133,9 +137,9 @@ def save_lora(
             "licence": teacher.licence,
             "guidance_scale": teacher.stock_arguments.get("guidance_scale", 1.0),
         }
-        metadata = {"pdmd": json.dumps(about)}  # one entry: safetensors writes several in no fixed order
-        for prefix, names, suffix in forms:
-            tensors = _lora_tensors(change, one_each=bool(suffix))
+        metadata = {"pdmd": json.dumps(description)}  # one entry: safetensors writes several in no fixed order
+        for prefix, names, suffix in formats:
+            tensors = _lora_tensors(change, fold_factors=bool(suffix))
             renamed = {prefix + _renamed(key, names): x.cpu().contiguous() for key, x in tensors.items()}
             save_file(renamed, to / f"expert_{k + 1}{suffix}.safetensors", metadata=metadata)
     files = [f"expert_{k}.safetensors" for k in range(1, len(on) + 1)]
@@ -147,35 +151,36 @@ def save_lora(
     (to / CARD).write_text(card(teacher, student, "lora", text), encoding="utf-8")
 
 
-def _lora_tensors(change: FineTune, one_each: bool) -> dict[str, Tensor]:
-    """A LoRA file's content: factors and, in ComfyUI's form, differences of whole parameters. ComfyUI takes one change
-    for each: with `one_each`, the difference of a weight includes its factors."""
-    made, factors, others = dict[str, Tensor](), change.factors, change.others
+def _lora_tensors(change: FineTune, fold_factors: bool) -> dict[str, Tensor]:
+    """The tensors of a LoRA file: low-rank factors, and dense differences in ComfyUI's format. ComfyUI accepts only one
+    change per parameter, so `fold_factors` adds a weight's factors to its dense difference."""
+    tensors, factors, others = dict[str, Tensor](), change.factors, change.others
     for path, (a, b) in factors.items():
-        if not (one_each and f"{path}.weight" in others):
-            made |= {f"{path}.lora_A.weight": a, f"{path}.lora_B.weight": b}
+        if not (fold_factors and f"{path}.weight" in others):
+            tensors |= {f"{path}.lora_A.weight": a, f"{path}.lora_B.weight": b}
     for name, x in others.items():
         layer, _, part = name.rpartition(".")
-        if one_each and part == "weight" and layer in factors:
+        if fold_factors and part == "weight" and layer in factors:
             a, b = factors[layer]
             x = x.cpu().float() + b.cpu() @ a.cpu()
-        made[f"{layer}.{DIFFERENCES[part]}" if part in DIFFERENCES else f"{name}.diff"] = x
-    return made
+        tensors[f"{layer}.{DIFFERENCES[part]}" if part in DIFFERENCES else f"{name}.diff"] = x
+    return tensors
 
 
 def read_lora(file: Path, names: Collection[str]) -> FineTune:
-    """What `save_lora` wrote into an expert_K.safetensors. `names` are those of the transformer's parameters. Raises
-    KeyError if a factor is missing."""
+    """Read the change that a student's expert_K.safetensors makes. `names` are the transformer's parameter names.
+    Raises KeyError if a factor is missing."""
     tensors = {key.removeprefix(DIFFUSERS): x for key, x in load_file(file).items()}
-    made, parts = FineTune({}, {}), {theirs: ours for ours, theirs in DIFFERENCES.items()}
+    change, parts = FineTune({}, {}), {theirs: ours for ours, theirs in DIFFERENCES.items()}
     for key, x in tensors.items():
         layer, _, part = key.rpartition(".")
         if key.endswith(".lora_A.weight"):
             path = key.removesuffix(".lora_A.weight")
-            made.factors[path] = x, tensors[f"{path}.lora_B.weight"]
+            change.factors[path] = x, tensors[f"{path}.lora_B.weight"]
         elif ".lora_" not in key:
-            made.others[name if (name := f"{layer}.{parts[part]}") in names else layer] = x
-    return made
+            name = f"{layer}.{parts[part]}"
+            change.others[name if name in names else layer] = x
+    return change
 
 
 def _renamed(name: str, names: Mapping[str, str]) -> str:
@@ -196,13 +201,13 @@ def attach(base: PipelineTeacher, folder: Path, student: StudentFile) -> list[nn
     lora = student.lora
     assert lora
     check_base(base, folder, student)
-    made: list[nn.Module] = []
+    experts: list[nn.Module] = []
     base.merged = [FineTune({}, {}) for _ in base.experts]
     for k, (name, on) in enumerate(zip(lora.files, lora.on, strict=True)):
         try:
             tensors = {key.removeprefix(DIFFUSERS): tensor for key, tensor in load_file(folder / name).items()}
             tensors = {key: x for key, x in tensors.items() if ".lora_" in key}
-            if not base.merged[on].others:  # the files of all experts on one transformer have the same
+            if not base.merged[on].others:  # all experts on one transformer have the same dense differences
                 base.merged[on] = merge_file(base.experts[on], folder / name, 1.0, with_factors=False)
             rank = next(iter(tensors.values())).shape[0]
             paths = {key.rpartition(".lora_")[0] for key in tensors}
@@ -214,5 +219,5 @@ def attach(base: PipelineTeacher, folder: Path, student: StudentFile) -> list[nn
                 b.weight.data.copy_(tensors[f"{path}.lora_B.weight"])
         except (OSError, SafetensorError, KeyError, IndexError, ValueError, RuntimeError, StopIteration) as error:
             raise UserError(f"cannot load {folder / name} on {lora.base}: {first_line(error)}") from None
-        made.append(net.requires_grad_(False).eval())
-    return made
+        experts.append(net.requires_grad_(False).eval())
+    return experts
