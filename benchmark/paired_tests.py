@@ -18,7 +18,7 @@ from .stats import Cells, Interval, PValue
 #: below it by a factor of 1000, and the moving ones are all above it.
 FLOW_FLOOR = 0.01
 #: The fewest prompts that can prove a loss. With fewer, all prompts lose too often by chance.
-FEWEST = 4
+MIN_PROMPTS = 4
 MAX_LOG_GAIN = float(np.log(1e6))  # keeps the bounds of two or three very different prompts finite
 MAX_NONCENTRALITY = 1e6  # beyond it scipy's noncentral t is NaN; at it the probability is 0 or 1
 POWER = 0.8  # the probability of detection at which an effect counts as detectable

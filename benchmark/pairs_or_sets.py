@@ -14,7 +14,7 @@ from .compare.steps import compare_sides
 from .compare.voting.votes import Ballots
 from .features import load
 from .media.folder_files import has_videos, media_files
-from .metrics.sets.pairs import FEWEST
+from .metrics.sets.pairs import MIN_IMAGES
 from .results.saved import is_result
 
 if TYPE_CHECKING:
@@ -46,7 +46,9 @@ def as_pairs_or_sets(
 
 def _is_set(folder: Path) -> bool:
     """Whether a path is a folder with enough images for a comparison of sets."""
-    return not is_result(folder) and not has_videos(folder) and len(media_files(folder, images=True).files) >= FEWEST
+    return (
+        not is_result(folder) and not has_videos(folder) and len(media_files(folder, images=True).files) >= MIN_IMAGES
+    )
 
 
 def _as_sets(folders: list[Path], refusal: NoPairsError, settings: dict[str, Any]) -> SetComparison:

@@ -139,4 +139,4 @@ if __name__ == "__main__":
         trained = []
         for levels in phases:  # earlier phases are frozen, and make the samples that this phase starts from
             trained.append((train_phase(pretrained, trained, levels, UPDATES // len(phases)), levels))
-        print(f"{name:14} {total_variation(generate(trained, 8192)):4.0%} of the points are in the wrong group")
+        print(f"{name:14} {total_variation(generate(trained, 8192)):4.0%} of the points are in the wrong mode")

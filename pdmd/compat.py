@@ -63,6 +63,7 @@ MOVED_NAMES = {
         "LONGEST_PROMPT": "pdmd.teachers.families.pipeline:LONGEST_PROMPT",
         "Text": "pdmd.teachers.runtime.embeddings:Text",
     },
+    "pdmd.teachers.interface": {"Pictured": "pdmd.teachers.compat:Pictured"},
     "pdmd.teachers.sources.published": {
         "MADE": "pdmd.teachers.sources.published:PUBLISHED",
         "scheduler_shift": "pdmd.teachers.families.wan:scheduler_shift",

@@ -25,7 +25,7 @@ OUT_OF_MEMORY_ADVICE = {
     "encoding the prompts": "the text encoder needs the GPU for itself: end what else runs there",
     "sampling for the next phase": "--set accumulate=N makes fewer samples at once",
     "a training step": "--set accumulate=N splits the batch into micro-batches, and --dry-run shows what would fit",
-    "a health check": "--set probe_every=0 skips it",
+    "validation": "--set probe_every=0 skips it",
     "saving": "free some host memory",
     "sampling": "make fewer samples at once, or take --dtype bfloat16",
     "decoding": "make fewer or shorter samples at once",

@@ -210,7 +210,7 @@ def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, Valid
     run.forget_best(later_than=last_saved_step)
     validation_set = None
     if config.probe_every:
-        with during("a health check"):
+        with during("validation"):
             prompts = batches.encoded_prompts[teacher.frames].prompts
             validation_set = ValidationSet(teacher, prompts, batches.split, reference, bars)
         if not (saved or reference):  # log the teacher's metrics now: for a large teacher they took hours

@@ -321,10 +321,10 @@ def _bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> di
 
     from .. import features
     from ..media.generate import own_shard
-    from ..metrics.sets.pairs import FEWEST, MOST
+    from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
 
     _check_without_prompts(options, [source.name for source in sources], "without prompts", UNCONDITIONAL_OPTIONS)
-    check_number("--limit", options.limit, FEWEST, MOST)
+    check_number("--limit", options.limit, MIN_IMAGES, MAX_IMAGES)
     out, weights = options.out or Path("bench/unconditional"), named_files("--weights", options.weights or [])
     check_place("--out", out, folder=True)
     features.weights.check_paths(weights)

@@ -21,7 +21,7 @@ from pdmd.io.files import write_whole
 from ..report.history import summary
 from ..results import result
 from ..results.provenance import without_folders
-from ..results.saved import BESIDE, FIRST, locate, read_saved
+from ..results.saved import COMPANION_FILES, FIRST_BASELINE, locate, read_saved
 from .align.values import align, first_of
 from .gate_files import read_gates
 from .judge.comparison import Comparison
@@ -88,7 +88,7 @@ def keep_first(baseline: Path, comparison: Comparison | None) -> str:
 
     If the first baseline was reset, returns to which result and why; otherwise an empty string.
     """
-    first = baseline.parent / FIRST
+    first = baseline.parent / FIRST_BASELINE
     if comparison is None or comparison.failed:
         shutil.rmtree(first, ignore_errors=True)
         return f"this one, since {'a gate failed' if comparison else 'it cannot be compared with the one before'}"
@@ -102,7 +102,7 @@ def keep_first(baseline: Path, comparison: Comparison | None) -> str:
 
 def copy_companion_files(source: Path, target: Path) -> None:
     """Copy the files next to a result.json that a comparison reads, and delete those that the source does not have."""
-    for name in BESIDE:
+    for name in COMPANION_FILES:
         source_file, target_file = source.with_name(name), target.with_name(name)
         if source_file.is_file():
             write_whole(target_file, partial(shutil.copyfile, source_file))

@@ -14,7 +14,7 @@ from pdmd.io.files import parse_toml
 from pdmd.io.strict import Positive, Range, read
 
 from .. import stats
-from ..metrics.table import COMPANIONS, CONTENT, STATED_BY
+from ..metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS
 
 #: The margin of the gates on fidelity to the prompt, unless a gates file sets it. Every gates file gets these gates,
 #: because artefacts also raise motion and diversity.
@@ -106,7 +106,7 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
         print(f"gates {visible(where)}: without_fidelity {UNNEEDED}", file=sys.stderr)
     if not file.gate and file.min_speedup is None:
         raise UserError(f"gates {where}: there is no gate; write [gate.METRIC] and a margin")
-    companions = [Gate(name, COMPANION_MARGIN, optional=name != "fidelity") for name in COMPANIONS]
+    companions = [Gate(name, COMPANION_MARGIN, optional=name != "fidelity") for name in PROMPT_FIDELITY_METRICS]
     gates = [gate for gate in companions if gate.metric not in file.gate]
     gates += [Gate(name, **vars(row)) for name, row in file.gate.items()]
     return Gates(where, tuple(gates), file.level, file.suite, allow=file.allow, min_speedup=file.min_speedup)
@@ -120,6 +120,6 @@ def check_suite(gates: Gates, suite: str) -> None:
 
 def needed(gates: Gates) -> list[str]:
     """The metrics that a result must have for these gates to be judged."""
-    exempt = *COMPANIONS, *CONTENT
+    exempt = *PROMPT_FIDELITY_METRICS, *CONTENT
     names = [gate.metric for gate in gates.gates if not gate.optional and gate.metric not in exempt]
-    return [STATED_BY.get(name, name) for name in names]
+    return [MISSING_REASON_FROM.get(name, name) for name in names]

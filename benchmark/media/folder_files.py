@@ -15,11 +15,11 @@ from pdmd.media import (
     Clip,
     Kind,
     frame_files,
+    is_named_as_frame,
     kind_of,
-    only_pointer,
+    lfs_pointer_problem,
     path_inside,
     read_through,
-    says_frames,
 )
 
 from .frame_format import FrameFormat, frame_format
@@ -90,7 +90,7 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
 def has_videos(folder: Path) -> bool:
     """Whether there is a video in a folder or its subfolders."""
     clips = (path for path in _walk(folder, {}, clips=True) if kind_of(path) == "video")
-    return _is_one_clip(folder) or any(path.is_file() or says_frames(frame_files(path)[0]) for path in clips)
+    return _is_one_clip(folder) or any(path.is_file() or is_named_as_frame(frame_files(path)[0]) for path in clips)
 
 
 def _is_one_clip(folder: Path) -> bool:
@@ -99,7 +99,7 @@ def _is_one_clip(folder: Path) -> bool:
         frames = frame_files(folder)
     except OSError:
         return False
-    if not frames or not says_frames(frames[0]):
+    if not frames or not is_named_as_frame(frames[0]):
         return False
     return not any(path.is_dir() or path.suffix.lower() in VIDEOS for path in _walk(folder, {}, clips=True))
 
@@ -158,7 +158,7 @@ def _why_unusable(path: Path) -> str | None:
         return "is not a file but a pipe or a device"
     if not os.access(path, os.R_OK):
         return "may not be read; ask its owner for permission"
-    return only_pointer(path) or None
+    return lfs_pointer_problem(path) or None
 
 
 def _copy_of(path: Path, others: Collection[Path]) -> str | None:

@@ -33,7 +33,7 @@ from pdmd.io.checksums import digest, json_sha256, sha256
 from pdmd.io.files import PART, without_path, write_text
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import CODEC, Codec, as_fraction, codec_record, read_video, write_png, write_video
-from pdmd.teachers.interface import Pictured
+from pdmd.teachers import Pictured
 
 from ..suites import Prompt, PromptSet, Suite, first_frames_record, prompts_record
 from .manifest import Sample, is_file, line, read_manifest

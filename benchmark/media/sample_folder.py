@@ -98,7 +98,7 @@ class Media:
             raise UserError(f"{path} is damaged: its sha256 differs from the manifest's")
         return path
 
-    def told(self, error: UserError) -> str:
+    def without_folder(self, error: UserError) -> str:
         """An error's message without the folder's path, since people commit their results."""
         return str(error).replace(f"{self.folder}{os.sep}", "")
 

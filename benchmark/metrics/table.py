@@ -41,12 +41,12 @@ UNKNOWN_METRIC = MetricSpec("", "higher", "better", "worse", bounded(-math.inf, 
 PICTURES_ALIKE = "pictures_alike"  # comes from the images of all prompts together
 DIS = "_dis"  # ends the name of a metric that OpenCV's DIS has measured instead of RAFT
 #: Whether samples show their prompts: `fidelity` is for the built-in world, `prompt_match` for all others.
-COMPANIONS = "fidelity", "prompt_match"
+PROMPT_FIDELITY_METRICS = "fidelity", "prompt_match"
 LIKENESS = "dinov3_likeness"
 SIMILARITY = "dinov3_similarity"  # for the base, this takes the place of `dinov3_likeness`
 CONTENT = "content", "prompts_alike", "seeds_alike"
 #: Metrics that need both results -> the metric under which a single result explains why their embeddings are missing.
-STATED_BY = {LIKENESS: SIMILARITY} | dict.fromkeys(CONTENT, CONTENT[0])
+MISSING_REASON_FROM = {LIKENESS: SIMILARITY} | dict.fromkeys(CONTENT, CONTENT[0])
 
 
 def spec(name: str) -> MetricSpec:

@@ -14,7 +14,7 @@ from pdmd.errors import UserError
 from pdmd.io.files import write_text, write_whole
 from pdmd.media import contact_sheet, path_inside, read_video
 
-from ..metrics.world.frechet_sprites import LEAST_PROMPTS
+from ..metrics.world.frechet_sprites import MIN_PROMPTS
 from ..metrics.world.frechet_sprites import NAME as FRECHET
 from ..report.markdown import grid
 from ..results.saved import SavedResult, read_saved
@@ -41,8 +41,8 @@ def learning_rates(options: ReproduceOptions, methods: Collection[str]) -> dict[
     """
     if options.lr is not None or not methods:
         return dict.fromkeys(methods, options.lr or 0.0)
-    if options.limit is not None and options.limit < LEAST_PROMPTS:
-        raise UserError(f"the choice of learning rates needs --limit {LEAST_PROMPTS} or more; or add --set lr=RATE")
+    if options.limit is not None and options.limit < MIN_PROMPTS:
+        raise UserError(f"the choice of learning rates needs --limit {MIN_PROMPTS} or more; or add --set lr=RATE")
     students = {}
     for method, variant in ALL_METHODS.items():
         students[method] = [StudentRun(variant, options.teacher, lr, SEED) for lr in LEARNING_RATES]

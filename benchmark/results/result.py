@@ -112,9 +112,9 @@ def load(path: Path) -> Result:
     except OSError as error:
         raise UserError(f"cannot read the result {path}: {error.strerror or error}") from None
     except ValueError as error:
-        from pdmd.media import only_pointer  # slow to import
+        from pdmd.media import lfs_pointer_problem  # slow to import
 
-        if pointer := only_pointer(path):
+        if pointer := lfs_pointer_problem(path):
             raise UserError(f"{path} {pointer}") from None
         raise UserError(f"{path} is not valid JSON ({first_line(error)}); run the benchmark again") from None
     return from_json(row, path)

@@ -12,7 +12,7 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import digest
 from pdmd.io.csv_file import read_csv
 from pdmd.io.files import parse_json
-from pdmd.media import only_pointer, path_inside
+from pdmd.media import lfs_pointer_problem, path_inside
 
 from ..media.manifest import MANIFEST, Sample, grouped
 from ..media.matching.pairing import own_table
@@ -20,10 +20,10 @@ from . import compat, embeddings, result
 from .result import NOT_AVERAGED, Result
 
 #: The files that belong to a result.json. Not every result has the last three.
-BESIDE = ("items.csv", "prompts.csv", embeddings.DINOV3, embeddings.DINOV2)
+COMPANION_FILES = ("items.csv", "prompts.csv", embeddings.DINOV3, embeddings.DINOV2)
 ITEM_COLUMNS = ("id", "seed", "prompt", "file", "frames", "height", "width", "fps")  # items.csv always has these
-HEAD = ("id", "prompt", "seed", "file")  # the first columns of a data frame
-FIRST = "first"  # the subfolder in which a baseline keeps the first baseline that was accepted
+LEADING_COLUMNS = ("id", "prompt", "seed", "file")  # the first columns of a data frame
+FIRST_BASELINE = "first"  # the subfolder in which a baseline keeps the first baseline that was accepted
 
 Key = tuple[str, str]  # a sample: the id of its prompt, and its seed; or a whole prompt, without a seed
 
@@ -138,7 +138,9 @@ def saved_in(folder: Path) -> list[Path]:
     if is_result(folder):
         return [locate(folder)]
     return [
-        file for file in sorted(folder.rglob("result.json")) if file.parent.name != FIRST and is_result(file.parent)
+        file
+        for file in sorted(folder.rglob("result.json"))
+        if file.parent.name != FIRST_BASELINE and is_result(file.parent)
     ]
 
 
@@ -155,9 +157,9 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
     parts += [loaded.provenance.get(part) or {} for part in ("git", "packages")]
     if not all(isinstance(part, Mapping) for part in parts) or not isinstance(parts[4].get("paired", []), list):
         raise UserError(f"{file} is not a complete result; run the benchmark again")
-    for name in BESIDE:
+    for name in COMPANION_FILES:
         beside = file.with_name(name)
-        pointer = only_pointer(beside) if beside.is_file() else None
+        pointer = lfs_pointer_problem(beside) if beside.is_file() else None
         if pointer:
             raise UserError(f"{beside} {pointer}")
     unescaped = compat.has_unescaped_cells(loaded.provenance)

@@ -15,13 +15,13 @@ from pdmd.io.strict import ANY
 from ..media.manifest import grouped
 from ..metrics import dynamic_degree, optical_flow
 from ..metrics.common.arithmetic import mean
-from .saved import HEAD, Key, SavedResult, key_of, read_saved, seed_of
+from .saved import LEADING_COLUMNS, Key, SavedResult, key_of, read_saved, seed_of
 
 if TYPE_CHECKING:
     import pandas as pd
 
 #: These columns stay text even if they look like numbers.
-TEXT_COLUMNS = (*HEAD, "why", "sha256", "fps", "pair_scores", "problems", "read", "look")
+TEXT_COLUMNS = (*LEADING_COLUMNS, "why", "sha256", "fps", "pair_scores", "problems", "read", "look")
 #: The columns with RAFT's metrics if blank frames count as still (scores/blank_frames.py).
 WITHOUT_BLANK = {"optical_flow": optical_flow.WITHOUT_BLANK, "dynamic_degree": dynamic_degree.WITHOUT_BLANK}
 CELL_ROUNDING = 1e-4  # relative: these columns have six digits
@@ -161,7 +161,7 @@ def sample_frame(files: Sequence[Path], folder: Path) -> pd.DataFrame:
             numbers = pd.to_numeric(rows[name], errors="coerce")
             if (numbers.notna() | (rows[name] == "")).all():  # else it has words, such as colours
                 rows[name] = numbers
-        rows = rows[[*HEAD, *(name for name in rows if name not in HEAD)]]
+        rows = rows[[*LEADING_COLUMNS, *(name for name in rows if name not in LEADING_COLUMNS)]]
         if len(files) > 1:
             rows.insert(0, "result", file.parent.relative_to(folder).as_posix())
         frames.append(rows)

@@ -79,7 +79,7 @@ class Images(Scorer):
             try:
                 images.append(self._read(media, sample, item))
             except UserError as error:
-                item.problems["image"] = media.told(error)
+                item.problems["image"] = media.without_folder(error)
             else:
                 measure_sample(item, self.sample_estimators(media), item.prompt, None, images[-1][None])
         if problem := incomplete(prompt.items, media.seeds):

@@ -82,7 +82,7 @@ class Motion(Scorer):
         except UserError as error:
             clip = Item.of(sample)
             clip.facts = {"interval": 0}
-            clip.problems = dict.fromkeys(self.names(media), media.told(error))
+            clip.problems = dict.fromkeys(self.names(media), media.without_folder(error))
         return PromptScore([clip])
 
     def _measure_clip(self, media: Media, sample: Sample, task: TaskProgress, video: files.Clip) -> Item:

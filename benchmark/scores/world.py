@@ -17,7 +17,7 @@ from ..media.sample_folder import Media
 from ..metrics.common.arithmetic import mean
 from ..metrics.table import spec
 from ..metrics.world.factor_diversity import expected_entropy, open_entropies
-from ..metrics.world.frechet_sprites import LEAST_PROMPTS, NAME, frechet_sprites
+from ..metrics.world.frechet_sprites import MIN_PROMPTS, NAME, frechet_sprites
 from ..results import embeddings
 from ..results.embeddings import Embeddings
 from ..results.result import Metric, Missing
@@ -51,8 +51,8 @@ def entropy_details(reader: Reader, prompts: Sequence[PromptScore], seeds: int) 
 def measure(ours: Embeddings, base: Embeddings, expected: int, model: str, estimator: str) -> Metric | Missing:
     """The distance over the prompts for which both models have the same samples. `model` is the base model's name."""
     shared_ids = [key for key in ours if ours[key].keys() == base.get(key, {}).keys()]
-    if len(shared_ids) < LEAST_PROMPTS:
-        reason = f"only {len(shared_ids)} prompts have the same samples from both models; it takes {LEAST_PROMPTS}"
+    if len(shared_ids) < MIN_PROMPTS:
+        reason = f"only {len(shared_ids)} prompts have the same samples from both models; it takes {MIN_PROMPTS}"
         return Missing(NAME, reason, "none: run the suite on more prompts")
     distance = frechet_sprites([ours[key] for key in shared_ids], [base[key] for key in shared_ids])
     return Metric(

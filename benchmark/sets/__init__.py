@@ -1,10 +1,12 @@
 """Sets of images that have no prompts and no pairs. They are compared as distributions of DINOv2's embeddings.
 
-ladder    unconditional models against their teacher, and against the teacher with fewer steps (pdmd bench)
-folders   two folders whose file names have nothing in common (pdmd compare)
-images    a set's embeddings; what a model has generated is cached
-result    the numbers, and what they mean in words
-report    the terminal, Markdown, JSON and the page
+unconditional  unconditional models against their teacher (pdmd bench)
+ladder         the number of the teacher's steps that a model is as good as
+shipped        the published teacher's sets, which come with pdmd
+folders        two folders whose file names have nothing in common (pdmd compare)
+images         a set's embeddings; generated images are cached
+result         the metrics of a set, with their intervals
+report         the terminal, Markdown, JSON and the page
 
-The formulas are in ../set_metrics.py.
+The formulas are in ../metrics/sets/.
 """

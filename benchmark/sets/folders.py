@@ -13,7 +13,7 @@ from pdmd.io.progress import add_bar, progress_bars
 from ..features.dino import Dinov2
 from ..media.folder_files import media_files
 from ..media.matching.file_names import listed
-from ..metrics.sets.pairs import FEWEST, MOST
+from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
 from .images import ImageSet, from_files
 from .result import KERNEL, SetComparison, SetScores, measure
 
@@ -30,12 +30,14 @@ def compare_folders(folders: Sequence[Path], names: Sequence[str], encoder: Dino
     with progress_bars(quiet) as bars:
         for folder, name in zip(folders, names, strict=True):
             files = [str(file) for file in media_files(folder, images=True).files]
-            if len(files) > MOST:
-                notes.append(f"{name} has {len(files):,} images; {MOST:,} of them were drawn at random.")
-            shuffled = [files[i] for i in rng.permutation(len(files))[:MOST]]  # folders are often sorted by subject
+            if len(files) > MAX_IMAGES:
+                notes.append(f"{name} has {len(files):,} images; {MAX_IMAGES:,} of them were drawn at random.")
+            shuffled = [
+                files[i] for i in rng.permutation(len(files))[:MAX_IMAGES]
+            ]  # folders are often sorted by subject
             images, unread = from_files(folder, name, shuffled, encoder, add_bar(bars, name))
-            if len(images.embeddings) < FEWEST:
-                raise UserError(f"{folder} has {len(images.embeddings)} readable images; a set needs {FEWEST}")
+            if len(images.embeddings) < MIN_IMAGES:
+                raise UserError(f"{folder} has {len(images.embeddings)} readable images; a set needs {MIN_IMAGES}")
             if unread:
                 notes.append(f"Left out of {name}: {listed(unread, '; ')}")
             sets.append(images)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 #: How many images of a set a report shows.
 SHOWN = 64
-#: Generated images are cached in files of this many, so an interrupted benchmark goes on where it stopped.
+#: Generated images are cached in files of this many, so an interrupted benchmark resumes where it stopped.
 CHUNK = 16
 
 
@@ -61,7 +61,7 @@ def generated(model: Model, name: str, seeds: range, encoder: Dinov2, batch_size
 def generated_and_timed(
     model: Sampler, name: str, seeds: range, encoder: Dinov2, batch_size: int, progress: Update
 ) -> tuple[ImageSet, Speed]:
-    """`generated`, and the model's speed. If all images are in the cache, one batch is generated again to time it."""
+    """The model's images for these seeds, and its speed. If all are cached, one batch is generated again to time it."""
     first_batch = seeds[:batch_size]
     with timing(model) as stopwatch:
         model.warm_up([""] * len(first_batch), first_batch)

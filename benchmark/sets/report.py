@@ -39,11 +39,8 @@ def cells(row: SetScores) -> list[tuple[str, str]]:
     """Each metric's value and interval, as text."""
     texts = []
     for name in row.shown:
-        estimate = row.metrics[name]
-        value, low, high = (
-            format(x, "z" + SET_METRICS[name].style) for x in (estimate.value, estimate.low, estimate.high)
-        )
-        texts.append((value, f"{low} to {high}"))
+        estimate, style = row.metrics[name], "z" + SET_METRICS[name].style
+        texts.append((f"{estimate.value:{style}}", f"{estimate.low:{style}} to {estimate.high:{style}}"))
     return texts
 
 
@@ -66,10 +63,8 @@ def markdown(comparison: SetComparison) -> str:
         rows.append([escape(row.images.name), *(f"{value} ({interval})" for value, interval in cells(row))])
     answers = "\n".join(f"- {escape(line)}" for line in comparison.summary)
     notes = [escape(note) for note in (LEGEND, *comparison.notes)]
-    return (
-        "\n\n".join(filter(None, [f"## {escape(comparison.title)}", answers, grid(head(comparison), rows), *notes]))
-        + "\n"
-    )
+    paragraphs = [f"## {escape(comparison.title)}", answers, grid(head(comparison), rows), *notes]
+    return "\n\n".join(filter(None, paragraphs)) + "\n"
 
 
 def record(comparison: SetComparison) -> dict[str, Any]:

@@ -37,10 +37,8 @@ class SetMetricSpec:
 
     def estimate(self, reference: np.ndarray, samples: np.ndarray) -> tuple[Estimate, np.ndarray]:
         """The metric with its interval, and its jackknife replicates."""
-        value, replicates = (
-            self.formula(reference, samples),
-            self.jackknife.replicates(self.formula, reference, samples),
-        )
+        value = self.formula(reference, samples)
+        replicates = self.jackknife.replicates(self.formula, reference, samples)
         if self.share:
             return self.jackknife.share_interval(value, replicates, min(len(reference), len(samples))), replicates
         return self.jackknife.interval(value, replicates, self.low), replicates
@@ -92,10 +90,10 @@ def measure(reference: np.ndarray, images: ImageSet, twins: np.ndarray | None = 
     """All metrics of a set against the reference's embeddings. The paired kernel distance needs `twins`: the embeddings
     of what the reference's model makes of the set's own noises."""
     metrics, replicates = {}, {}
-    for name, column in SET_METRICS.items():
+    for name, metric in SET_METRICS.items():
         against = twins if name == PAIRED_KERNEL else reference
         if against is not None:
-            metrics[name], replicates[name] = column.estimate(against, images.embeddings)
+            metrics[name], replicates[name] = metric.estimate(against, images.embeddings)
     return SetScores(images, metrics, replicates)
 
 

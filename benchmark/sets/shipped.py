@@ -59,7 +59,7 @@ def find(wanted: Mapping[str, Any]) -> ShippedSet | None:
 
 
 def write(name: str, made_by: Mapping[str, Any], images: ShippedSet) -> None:
-    """Save a set in FOLDER, with its embeddings in float16. `made_by` is the result of `sampler_record`."""
+    """Save a set in FOLDER, with its embeddings in float16. `made_by` is the record that `find` looks for."""
     tensors = {"embeddings": images.embeddings.astype(np.float16), "pixels": images.pixels[:IMAGES]}
     record = json.dumps({"recipe": made_by, "provenance": images.provenance})
     write_bytes(FOLDER / f"{name}.safetensors", safetensors.numpy.save(tensors, {"record": record}))

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Any
 
 from pdmd.io.files import without_path
 from pdmd.io.progress import add_bar, progress_bars
@@ -22,7 +23,7 @@ from pdmd.teachers.sources.names import ModelSource, find_model
 
 from ..features.dino import Dinov2
 from ..speed import Speed, speedup
-from .images import generated, generated_and_timed
+from .images import ImageSet, generated, generated_and_timed
 from .ladder import Ladder, Standing
 from .result import SetComparison, SetScores, measure
 
@@ -57,6 +58,24 @@ class TeacherSamplers:
         return named | {SECOND_NAME: self.reference}
 
 
+@dataclass(frozen=True)
+class SampledSets:
+    """The images of a benchmark: the `reference`, a set for each of the `models`, and a set for each way to sample the
+    `teacher`. The models' `identities` and `speeds` are by name."""
+
+    reference: ImageSet
+    models: Sequence[ImageSet]
+    teacher: Mapping[Guided, ImageSet]
+    identities: Mapping[str, Any]
+    speeds: Mapping[str, Speed]
+    teacher_speed: Speed
+
+    @property
+    def shipped(self) -> dict[str, Any]:
+        """The provenance of the sets that came with pdmd, by their names."""
+        return {images.name: images.shipped for images in (self.reference, *self.teacher.values()) if images.shipped}
+
+
 def samplers_of(teacher: Guided, converged: bool = True) -> TeacherSamplers:
     """Unless the reference is to be `converged`, it is the teacher as given, and there is only Euler's ladder."""
     euler = {rung: Guided(teacher.teacher, rung, teacher.compute) for rung in EULER_RUNGS if rung < teacher.steps}
@@ -89,14 +108,57 @@ def bench(
     teacher = load_source(source, steps, compute=compute)
     assert isinstance(teacher, Guided)
     samplers = samplers_of(teacher, converged=steps is None)
-    others = _by_name([other for other in sources if other is not source])
+    models = _by_name([other for other in sources if other is not source])
+    sets = _sample_sets(models, teacher, samplers, encoder, images, batch_size, quiet)
 
-    # Draw the images. The models come first, so that a damaged one is found at once.
+    # Measure the sets, and place each model on the ladders.
+    reference = sets.reference.embeddings
+    twins = sets.teacher[samplers.reference].embeddings if samplers.converged else None
+    rows = [measure(reference, image_set, twins) for image_set in sets.models]
+    teacher_rows = {sampler: measure(reference, image_set, twins) for sampler, image_set in sets.teacher.items()}
+    ladders = _ladders(samplers, teacher_rows)
+    standings: dict[str, dict[str, Standing]] = {}
+    for key, ladder in ladders.items():
+        standings[key] = {row.images.name: ladder.standing(row) for row in rows}
+
+    # Put the result into words.
+    summary = []
+    for name in models:
+        places = [ladder.in_words(standings[key][name]) for key, ladder in ladders.items()]
+        summary.append(f"{name}: {' and '.join(places)}; {speedup(sets.teacher_speed, sets.speeds[name])}")
+    summary += [_against_the_first(row, rows[0]) for row in rows[1:]]
+    notes = _notes(samplers, models, bool(sets.shipped))
+    notes += [f"{name}: {speed.in_detail()}." for name, speed in {**sets.speeds, "teacher": sets.teacher_speed}.items()]
+    details = {
+        "teacher": without_path(teacher.identity),
+        "reference_sampler": without_path(samplers.reference.identity),
+        "models": sets.identities,
+        **{key: _as_dicts(places) for key, places in standings.items()},
+        "teacher_speed": asdict(sets.teacher_speed),
+        "speeds": _as_dicts(sets.speeds),
+        "first_seeds": {"reference": 0, "others": SECOND_DRAW},
+        "encoder": encoder.provenance(),
+        "shipped": sets.shipped,
+    }
+    title = f"{images} images of each model against {teacher.name}"
+    return SetComparison(title, summary, sets.reference, [*rows, *teacher_rows.values()], notes, details)
+
+
+def _sample_sets(
+    models: Mapping[str, ModelSource],
+    teacher: Guided,
+    samplers: TeacherSamplers,
+    encoder: Dinov2,
+    images: int,
+    batch_size: int,
+    quiet: bool,
+) -> SampledSets:
+    """Sample and time all sets. The models come first, so that a damaged model is found at once."""
     seeds = range(SECOND_DRAW, SECOND_DRAW + images)
     identities, speeds, model_sets, teacher_sets = {}, {}, [], {}
     with progress_bars(quiet) as bars:
-        for name, other in others.items():
-            model = load_source(other, compute=compute)
+        for name, source in models.items():
+            model = load_source(source, compute=teacher.compute)
             assert isinstance(model, Sampler)
             identities[name] = without_path(model.identity)
             image_set, speeds[name] = generated_and_timed(model, name, seeds, encoder, batch_size, add_bar(bars, name))
@@ -109,38 +171,7 @@ def bench(
                 teacher_sets[sampler] = generated(*job)
         name = "teacher, converged" if samplers.converged else f"teacher, {teacher.steps} steps"
         reference = generated(samplers.reference, name, range(images), encoder, batch_size, add_bar(bars, name))
-
-    # Measure them, and place each model on the ladders.
-    twins = teacher_sets[samplers.reference].embeddings if samplers.converged else None
-    rows = [measure(reference.embeddings, image_set, twins) for image_set in model_sets]
-    teacher_rows = {sampler: measure(reference.embeddings, drawn, twins) for sampler, drawn in teacher_sets.items()}
-    ladders = _ladders(samplers, teacher_rows)
-    standings: dict[str, dict[str, Standing]] = {}
-    for key, ladder in ladders.items():
-        standings[key] = {row.images.name: ladder.standing(row) for row in rows}
-
-    # Say it.
-    summary = []
-    for name in others:
-        places = [ladder.in_words(standings[key][name]) for key, ladder in ladders.items()]
-        summary.append(f"{name}: {' and '.join(places)}; {speedup(teacher_speed, speeds[name])}")
-    summary += [_against_the_first(row, rows[0]) for row in rows[1:]]
-    shipped = {drawn.name: drawn.shipped for drawn in (reference, *teacher_sets.values()) if drawn.shipped}
-    notes = _notes(samplers, others, bool(shipped))
-    notes += [f"{name}: {speed.in_detail()}." for name, speed in {**speeds, "teacher": teacher_speed}.items()]
-    details = {
-        "teacher": without_path(teacher.identity),
-        "reference_sampler": without_path(samplers.reference.identity),
-        "models": identities,
-        **{key: _as_dicts(places) for key, places in standings.items()},
-        "teacher_speed": asdict(teacher_speed),
-        "speeds": _as_dicts(speeds),
-        "first_seeds": {"reference": 0, "others": SECOND_DRAW},
-        "encoder": encoder.provenance(),
-        "shipped": shipped,
-    }
-    title = f"{images} images of each model against {teacher.name}"
-    return SetComparison(title, summary, reference, [*rows, *teacher_rows.values()], notes, details)
+    return SampledSets(reference, model_sets, teacher_sets, identities, speeds, teacher_speed)
 
 
 def _ladders(samplers: TeacherSamplers, rows: Mapping[Guided, SetScores]) -> dict[str, Ladder]:

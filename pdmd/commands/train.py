@@ -135,7 +135,7 @@ def _dry_run(config: Config, gpus: int) -> dict[str, Any]:
 
         if gpus > 1:
             raise UserError(f"the dry run times {config.teacher} on one device of this machine: leave out --gpus")
-        needs = unet.figures(config)
+        needs = unet.requirements(config)
         print(unet.dry_run(config, needs))
         return needs
     known = {hub_id: name for name, hub_id in HUB_IDS.items()}  # these are estimated without a download
@@ -143,7 +143,7 @@ def _dry_run(config: Config, gpus: int) -> dict[str, Any]:
     print(advice.dry_run(size, config, gpus))
     if line := advice.free_student(config):
         print(line, file=sys.stderr)
-    return advice.figures(size, config, gpus)
+    return advice.requirements(size, config, gpus)
 
 
 def _check_not_under_srun() -> None:
@@ -252,7 +252,7 @@ def _load(config: Config, resumed_sha256: str = "", folder: Path | None = None, 
         print("there is room to keep attention's output: training with keep_attention=true")
     task = prepare(config, warn, resumed_sha256, checkpointed, tuning_log)
     if size:
-        task.teacher.roomy = advice.holds_all(size, config)
+        task.teacher.roomy = advice.fits_all_experts(size, config)
     return task
 
 

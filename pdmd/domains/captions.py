@@ -14,8 +14,6 @@ from itertools import count
 from random import Random
 from typing import TypeVar
 
-from pdmd.domains.compat import earlier_captions as earlier  # noqa: F401
-
 #: `{red|blue}` is a random choice. Choices in a line that have the same number agree: `{1:She|He} ... {1:her|his}`.
 CHOICE = re.compile(r"\{(?:(\d):)?([^{}]*)\}")
 # The probabilities that a caption ...

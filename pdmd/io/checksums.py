@@ -84,7 +84,7 @@ def hub_sha256(path: Path) -> str | None:
     return blob.name if blob.parent.name == "blobs" and re.fullmatch(r"[0-9a-f]{64}", blob.name) else None
 
 
-def known_sha256(path: Path) -> str:
+def cached_sha256(path: Path) -> str:
     """The sha256 of a file. For a large file it is cached in ~/.cache/pdmd until the file changes."""
     if known := hub_sha256(path):
         return known

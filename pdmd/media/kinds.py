@@ -78,7 +78,7 @@ def frame_files(folder: Path) -> list[Path]:
     return [file for _, file in sorted(zip(map(int, differing[0]), names, strict=True))]
 
 
-def says_frames(file: Path) -> bool:
+def is_named_as_frame(file: Path) -> bool:
     """Whether an image's name marks it as a frame of a clip."""
     return "frame" in file.stem.lower()
 
@@ -91,7 +91,7 @@ def check_file(path: Path) -> None:
         raise UserError(f"{path} may not be read; ask its owner for permission")
 
 
-def only_pointer(path: Path) -> str:
+def lfs_pointer_problem(path: Path) -> str:
     """The message for a file that is only a Git LFS pointer; empty for any other file."""
     return LFS_PROBLEM if is_pointer(path) else ""
 

@@ -10,7 +10,7 @@ import argparse
 from pdmd.config import make_config
 from pdmd.errors import check_number
 from pdmd.io.command import run_command
-from pdmd.memory.estimate import GB, on_cpu, parts
+from pdmd.memory.estimate import GB, host_memory, step_memory
 from pdmd.memory.sizes import find_size
 
 #: Names of version 0.1.0 for published sizes.
@@ -29,9 +29,9 @@ def main() -> None:
     print(f"{args.teacher}: {size.parameters / GB:.2f} billion parameters, {size.tokens} tokens a sample")
     columns = []
     for n in args.processes:
-        on_device = parts(size, config, n)
+        on_device = step_memory(size, config, n)
         columns.append(
-            on_device | {"all": sum(on_device.values()), "on the CPU": sum(on_cpu(size, config, n).values())}
+            on_device | {"all": sum(on_device.values()), "on the CPU": sum(host_memory(size, config, n).values())}
         )
     print(f"{'GB on each device, of':48}", *(f"{n:>8}" for n in args.processes))
     for name in columns[0]:

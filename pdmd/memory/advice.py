@@ -98,7 +98,7 @@ def disk_needs(size: Size, config: Config) -> float:
     return (config.keep + 1) * checkpoint + (2 if config.probe_every else 1) * student
 
 
-def holds_all(size: Size, config: Config) -> bool:
+def fits_all_experts(size: Size, config: Config) -> bool:
     """Whether a GPU has room for all experts of the teacher at once, beside what a step takes."""
     if not size.bounds or not config.device.startswith("cuda"):
         return False
@@ -235,7 +235,7 @@ def what_would_fit(size: Size, config: Config, processes: int, local: int) -> st
     return f"it would fit, at {needed / GB:.3g} GB, with {as_options(changed)}"
 
 
-def figures(size: Size, config: Config, processes: int) -> dict[str, Any]:
+def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
     """The JSON of a dry run: the peak memory on each of `processes` GPUs and the memory of each activity, the disk
     space, the FLOPs of a training step, and time and cost on each kind of GPU. "dollars" is None if the price is not
     known."""
@@ -268,7 +268,7 @@ def dry_run(size: Size, config: Config, processes: int) -> str:
     """What `pdmd train --dry-run` prints: memory, time and cost on each kind of GPU, and what to change."""
     config = replace(config, device="cuda")
     gpus, utilisation = read_gpus()
-    needed = figures(size, config, processes)
+    needed = requirements(size, config, processes)
     flops, peak = needed["step_flops"], needed["memory_bytes"]
     where, plan = "the GPU" if processes == 1 else f"each of {processes} GPUs", config.plan()
     updates = (
@@ -279,7 +279,7 @@ def dry_run(size: Size, config: Config, processes: int) -> str:
     for activity, bytes_ in _largest_first(needed["moments"]):
         lines.append(f"  {ACTIVITY_LABELS.get(activity, activity):54}{bytes_ / GB:7.1f}")
         if activity == estimate.STEP:
-            step_parts = _largest_first(estimate.parts(size, config, processes))
+            step_parts = _largest_first(estimate.step_memory(size, config, processes))
             lines += [f"    {what:52}{x / GB:7.1f}" for what, x in step_parts]
     lines += [
         f"{'GB on the disk':56}{needed['disk_bytes'] / GB:7.1f}",

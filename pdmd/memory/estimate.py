@@ -18,7 +18,7 @@ from pdmd.teachers.runtime.embeddings import IN_MEMORY
 #: Bytes for each pixel of a clip in validation, which holds the device's output and a copy as uint8.
 CLIP_BYTES_PER_PIXEL = 6
 #: Bytes of a trained parameter: its float32 value, its gradient, and AdamW's two moments.
-TRAINED = 16
+TRAINED_BYTES = 16
 #: AdamW's temporaries in bytes a parameter: on a single GPU (True), and sharded. Measured by tests/support/simulation.
 OPTIMIZER_TEMPORARIES = {True: 4, False: 10}
 #: A block's activations and temporaries during its backward pass, in bytes a token: the factors of the hidden size and
@@ -34,8 +34,8 @@ BLOCK_FORWARD_BYTES = {"bfloat16": (15, 5), "float32": (30, 10)}
 LATENTS_PER_SAMPLE = 4
 #: The labels of the parts of a step's memory.
 FROZEN, POOL, ACTIVATIONS = "teacher: weights", "samples that later phases start from", "activations"
-STUDENT, FAKE = "student: weights, gradient, optimiser", "critic: weights, gradient, optimiser"
-AVERAGE, GATHERED = "student: EMA weights", "weights gathered from the shards"
+STUDENT, CRITIC = "student: weights, gradient, optimiser", "critic: weights, gradient, optimiser"
+EMA, GATHERED = "student: EMA weights", "weights gathered from the shards"
 #: The activities of a run. They are the keys of "moments" in the dry run's JSON, so their wording is fixed.
 STEP, SAMPLING, SAVING = "a training step", "sampling for the pool and the health checks", "saving"
 ENCODING, DECODING = "encoding the prompts", "decoding the samples of a health check"
@@ -68,7 +68,7 @@ def critic_count(size: Size, config: Config) -> int:
     return max(len(plan.fake_levels(stage, bounds)) for stage in range(len(plan.stages)))
 
 
-def parts(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
+def step_memory(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """Bytes on each device at the peak of a training step, by what they hold."""
     plan, single, weight_bytes = config.plan(), processes == 1, bytes_per_weight(config)
     later_experts, rows, tokens = max(plan.experts), config.rows_at_once(processes), size.tokens / config.context
@@ -100,9 +100,9 @@ def parts(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     temporaries = OPTIMIZER_TEMPORARIES[single] * max(count.values()) / processes
     return {
         FROZEN: experts * expert_bytes(size, config),
-        STUDENT: (TRAINED * count["student"] + idle_experts) / processes,
-        AVERAGE: 4 * count["student"] / processes if plan.ema else 0,
-        FAKE: TRAINED * critic_count(size, config) * count["fake"] / processes,
+        STUDENT: (TRAINED_BYTES * count["student"] + idle_experts) / processes,
+        EMA: 4 * count["student"] / processes if plan.ema else 0,
+        CRITIC: TRAINED_BYTES * critic_count(size, config) * count["fake"] / processes,
         GATHERED: gathered,
         POOL: 4 * size.latent * config.pool if later_experts else 0,
         ACTIVATIONS: 4 * size.autoencoder
@@ -128,13 +128,13 @@ def level_bytes(size: Size, tokens: float) -> float:
 
 def total(size: Size, config: Config, processes: int = 1) -> float:
     """Bytes on each device at the peak of a training step."""
-    return sum(parts(size, config, processes).values())
+    return sum(step_memory(size, config, processes).values())
 
 
 def memory_by_stage(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """Bytes on each device during each activity of a run. While prompts are encoded and samples decoded, the
     transformers are offloaded to the CPU."""
-    step, autoencoder = parts(size, config, processes), 4.0 * size.autoencoder
+    step, autoencoder = step_memory(size, config, processes), 4.0 * size.autoencoder
     guided = 2 * config.rows_at_once(processes) * size.tokens / config.context  # tokens, with and without the prompt
     forward = guided * _token_bytes(size, BLOCK_FORWARD_BYTES[config.dtype]) + level_bytes(size, guided / 2)
     weights = sum(step.values()) - step[ACTIVATIONS]
@@ -145,7 +145,7 @@ def memory_by_stage(size: Size, config: Config, processes: int = 1) -> dict[str,
         ENCODING: size.encoder * (4.0 if config.device == "cpu" else 2.0) + autoencoder,
     }
     if config.probe_every:
-        stages[DECODING] = size.decoding + autoencoder + step[STUDENT] + step[AVERAGE] + step[FAKE] + step[POOL]
+        stages[DECODING] = size.decoding + autoencoder + step[STUDENT] + step[EMA] + step[CRITIC] + step[POOL]
     if size.first_frame:
         stages[FIRST_FRAMES] = size.first_frame + autoencoder
     return stages
@@ -156,13 +156,13 @@ def peak(size: Size, config: Config, processes: int = 1) -> float:
     return max(memory_by_stage(size, config, processes).values())
 
 
-def on_cpu(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
+def host_memory(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """Bytes of host memory that each process takes, by what they hold."""
     single, expert, resident = processes == 1, expert_bytes(size, config), experts_on_device(size, config)
     offloaded = len(size.bounds) + 1 - resident
     trained = 4 * max(config.plan().experts) * trained_parameters(size, config)["student"]
-    all_activations = parts(size, dataclasses.replace(config, offload=False), processes)[ACTIVATIONS]
-    device_activations = parts(size, config, processes)[ACTIVATIONS]
+    all_activations = step_memory(size, dataclasses.replace(config, offload=False), processes)[ACTIVATIONS]
+    device_activations = step_memory(size, config, processes)[ACTIVATIONS]
     return {
         "offloaded networks": single * (offloaded * expert + trained),
         "offloaded activations": all_activations - device_activations,
@@ -201,7 +201,7 @@ def read_prompts(file: str) -> tuple[str, ...]:
 def needs(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """The peak bytes of each process, by device. With a GPU, "cpu" is the host memory, into which the whole teacher is
     loaded first, with its text encoder in bfloat16."""
-    device, host = peak(size, config, processes), sum(on_cpu(size, config, processes).values())
+    device, host = peak(size, config, processes), sum(host_memory(size, config, processes).values())
     if config.device.startswith("cuda"):
         return {config.device: device, "cpu": max(host, loading(size, config) + 2 * size.encoder)}
     return {config.device: max(device + host, loading(size, config))}
@@ -215,8 +215,8 @@ def loading(size: Size, config: Config) -> float:
 def least_needs(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """A lower bound on each process's bytes, by device: the whole teacher in host memory while it is loaded, and
     weights, gradients and optimiser states on the training device."""
-    on_device = parts(size, config, processes)
-    least = sum(on_device[name] for name in (FROZEN, STUDENT, AVERAGE, FAKE))
+    on_device = step_memory(size, config, processes)
+    least = sum(on_device[name] for name in (FROZEN, STUDENT, EMA, CRITIC))
     teacher = loading(size, config)
     return {config.device: least, "cpu": teacher} if config.device != "cpu" else {"cpu": max(least, teacher)}
 

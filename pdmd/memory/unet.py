@@ -12,7 +12,7 @@ from torch import Tensor, nn
 from torch.autograd.graph import saved_tensors_hooks
 
 from pdmd.config import Config
-from pdmd.memory.estimate import TRAINED, bytes_per_weight
+from pdmd.memory.estimate import TRAINED_BYTES, bytes_per_weight
 from pdmd.memory.machine import GB, duration
 from pdmd.memory.passes import first_pools, network_calls, passes, updates_in_words
 from pdmd.teachers.families import ddpm
@@ -24,7 +24,7 @@ LIBRARIES = 0.9 * GB
 TIMED_PIXELS = 8 * 32 * 32
 
 
-def figures(config: Config) -> dict[str, Any]:
+def requirements(config: Config) -> dict[str, Any]:
     """Time, memory and disk of a run on its device. Downloads no weights. Raises UserError if the teacher's
     configuration cannot be read, or if it cannot have this student."""
     teacher = ddpm.blank(config.teacher, replace(config.compute, compile=False))
@@ -49,7 +49,7 @@ def figures(config: Config) -> dict[str, Any]:
 
     parameters, experts = sum(p.numel() for p in net.parameters()), max(plan.experts) + 1
     trained = 1 + plan.has_fake
-    weights = parameters * (4 + bytes_per_weight(config) + TRAINED * trained + 4 * (experts - 1 + bool(plan.ema)))
+    weights = parameters * (4 + bytes_per_weight(config) + TRAINED_BYTES * trained + 4 * (experts - 1 + bool(plan.ema)))
     graphs = max(phase.steps if phase.full_graph else 1 for phase in plan.phases)
     activations = graphs * config.rows_at_once(1) / rows * _activations(net, lambda: teacher.velocity(net, x, t, None))
     checkpoint = 4 * parameters * (experts + 2 + 3 * plan.has_fake + bool(plan.ema))

@@ -14,11 +14,6 @@ from pdmd.prompt_files.caption_folder import folder_rows
 from pdmd.prompt_files.foreign_prompts import NOTE, split_name, split_prompt, split_tags
 from pdmd.prompt_files.prompt_table import PARQUET, TABLES, TEXT, Row, parquet_rows, table_rows, title_lines
 
-#: What 0.2.0 left out behind a prompt, and sometimes within it: today's rule is `foreign_prompts.OPTION`.
-EARLIER_OPTIONS = re.compile(
-    r"(?:^|\s+)(?:(?:--|—)[a-z]+[\s=]+[\d.]|--[a-z]+(?=\s*$|\s+--[a-z])|--(?:n|no|neg|i|ei|ci|cn|ctr|style|[cs]ref)\s).*",
-    re.IGNORECASE | re.DOTALL,
-)
 COMMENT = re.compile("#")  # what a comment of a text file begins with
 #: The magic bytes of binary files, and the advice for each kind.
 BINARY = {
@@ -53,37 +48,6 @@ def prompt_content(path: Path) -> bytes:
         return read_content(path)
     except (OSError, ValueError) as error:  # a NUL in its name
         raise UserError(f"cannot read prompts {path}: {getattr(error, 'strerror', None) or error}") from None
-
-
-def _earlier_rows(path: Path, lines: LineFilter) -> list[Row]:
-    """The rows of a file or folder as versions up to 0.3.0 found them."""
-    if path.is_dir():
-        return folder_rows(path, recursive=False, lists=False)
-    return raw_rows(prompt_content(path), str(path), lines, titles=False)
-
-
-def _as_in_0_3(path: Path) -> list[Row]:
-    return without_options(_earlier_rows(path, without_notes), str(path), None)
-
-
-def _as_in_0_2(path: Path) -> list[Row]:
-    rows = _earlier_rows(path, without_comments)
-    return [(where, {**row, "text": EARLIER_OPTIONS.sub("", row["text"])}) for where, row in rows]
-
-
-def _with_comments(path: Path) -> list[Row]:
-    return _earlier_rows(path, lambda lines, *_: lines)
-
-
-def _all_lines(path: Path) -> list[Row]:
-    lines = prompt_content(path).decode(errors="replace").replace("\r\n", "\n").replace("\r", "\n").split("\n")
-    return [("", {"text": line.strip()}) for line in lines if line.strip()]
-
-
-#: Today's reading of a file, and the earlier ones, which resumed runs may need. 0.3.0 kept LoRA tags, odd spaces and
-#: empty prompts; 0.2.0 took some sentences for options; before that, comments and options were trained on; and the
-#: first release trained on each line of a table, with its byte order mark.
-READINGS = (read_rows, _as_in_0_3, _as_in_0_2, _with_comments, _all_lines)
 
 
 def parse_rows(content: bytes, name: str, log: Log | None = None) -> list[Row]:

@@ -277,11 +277,3 @@ class Teacher(Protocol):
     def hold_at(self, t: float) -> AbstractContextManager[None]:
         """Keep the teacher's expert for noise level t on the device inside this block."""
         return nullcontext()
-
-
-def __getattr__(name: str) -> Any:
-    if name == "Pictured":
-        from pdmd.teachers.compat import Pictured
-
-        return Pictured
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -13,11 +13,13 @@ import numpy as np
 from torch import Tensor
 
 from pdmd.config import Config
-from pdmd.domains import captions, domain_of
+from pdmd.domains import domain_of
+from pdmd.domains.compat import earlier_captions
 from pdmd.errors import UserError, during
 from pdmd.io.files import typed_path
 from pdmd.io.progress import Update, add_bar, progress_bars
-from pdmd.prompt_files.prompt_file import READINGS, Log, Row, read_rows
+from pdmd.prompt_files.compat import READINGS
+from pdmd.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher
 
 #: A warning lists at most this many captions that are too long.
@@ -67,7 +69,7 @@ def prompts_of(
         count, seed = config.prompt_count, config.seed
         built_in = {frames: teacher.training_prompts(count, seed, frames < teacher.frames) for frames in lengths}
         if resumed_sha256 and teacher.domain == "open" and checksum(built_in.values()) != resumed_sha256:
-            return dict.fromkeys(lengths, Prompts(captions.earlier(count, seed)))
+            return dict.fromkeys(lengths, Prompts(earlier_captions(count, seed)))
         fewest = min(map(len, built_in.values()))
         if warn and teacher.domain == "open" and fewest < count:
             warn(f"pdmd has only {fewest:,} different captions, not prompt_count={count}; for more, --set prompts=FILE")

@@ -57,11 +57,11 @@ class StageValidator:
         if self.guidance_progress and first_check:
             self._warn_or_stop(self.guidance_progress.warning(metrics["moved"], self.end - step), row["seconds"])
         if due:
-            with during("a health check"):
+            with during("validation"):
                 # The critic follows the latest weights, so its lag is measured before the EMA is swapped in.
                 metrics |= _critic_lag_metric(self.task, self.state, self.stage)
                 states.swap_in_ema(self.state)
-                metrics |= _health(self.run, self.task, self.state, self.stage, self.validation_set, self.warn)
+                metrics |= _validate(self.run, self.task, self.state, self.stage, self.validation_set, self.warn)
                 states.swap_in_ema(self.state)
         return metrics
 
@@ -76,7 +76,7 @@ class StageValidator:
             self.warn(f"step {self.state.step}: {warning}")
 
 
-def _health(
+def _validate(
     run: Run, task: Task, state: State, stage: int, validation_set: ValidationSet, warn: Log
 ) -> dict[str, float]:
     """The validation metrics after a step. Warns if the student loses its diversity, over-saturates or ignores its

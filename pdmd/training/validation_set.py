@@ -72,9 +72,9 @@ class ValidationSet:
         others = by_length[PROMPTS:]
         #: Prompts of all lengths that are not among the validation prompts.
         self.extra_texts = others[:: max(1, len(others) // EXTRA_PROMPTS)][:EXTRA_PROMPTS]
-        self.reference = reference or self._teacher_figures(bars)
+        self.reference = reference or self._teacher_metrics(bars)
 
-    def _teacher_figures(self, bars: Bars) -> ValidationMetrics:
+    def _teacher_metrics(self, bars: Bars) -> ValidationMetrics:
         return self.measure(self._guided(self.z, self.teacher.grid(self.teacher.steps), bars))
 
     def _guided(self, x: Tensor, grid: tuple[float, ...], bars: Bars = no_bars) -> Tensor:

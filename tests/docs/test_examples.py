@@ -61,6 +61,6 @@ def test_the_clips_that_readme_compares(tmp_path):
 def test_the_one_file_shows_that_phases_keep_the_modes():
     """README quotes its answer, whose digits depend on the processor."""
     done = subprocess.run([sys.executable, EXAMPLES / "phased_dmd.py"], capture_output=True, text=True, check=True)
-    sgts, phased = map(int, re.findall(r"(\d+)% of the points are in the wrong group", done.stdout))
+    sgts, phased = map(int, re.findall(r"(\d+)% of the points are in the wrong mode", done.stdout))
     assert phased <= 13
     assert sgts >= 2 * phased

@@ -11,7 +11,7 @@ import pytest
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.io import checksums
-from pdmd.io.checksums import known_sha256, sha256
+from pdmd.io.checksums import cached_sha256, sha256
 from pdmd.run import Run
 from pdmd.teachers.sources.pipeline_folder import folder_sha256, has_sha256
 
@@ -90,7 +90,7 @@ def test_the_hubs_cache_gives_the_checksum(tmp_path, reads, shared: bool) -> Non
     else:
         blob.write_bytes(CONTENT)
     file.symlink_to(f"../../blobs/{DIGEST}")
-    assert known_sha256(file) == DIGEST
+    assert cached_sha256(file) == DIGEST
     assert reads == []
 
 
@@ -99,10 +99,10 @@ def test_a_large_file_is_read_once_until_it_changes(tmp_path, monkeypatch, reads
     monkeypatch.setattr(checksums, "LARGE", 1)
     file = tmp_path / "model.safetensors"
     file.write_bytes(CONTENT)
-    assert [known_sha256(file) for _ in range(3)] == [DIGEST] * 3
+    assert [cached_sha256(file) for _ in range(3)] == [DIGEST] * 3
     assert len(reads) == 1
     file.write_bytes(CONTENT * 2)
-    assert known_sha256(file) == sha256(file)
+    assert cached_sha256(file) == sha256(file)
     for note in (tmp_path / "cache" / "checksums").iterdir():
         note.write_text("damaged")
-    assert known_sha256(file) == sha256(file)
+    assert cached_sha256(file) == sha256(file)

@@ -61,7 +61,7 @@ def test_a_resumed_run_does_not_measure_the_teacher_again(tmp_path, monkeypatch)
             run_to_the_end(tmp_path / "run", "probe_every=4")
     measured = []
     monkeypatch.setattr(
-        "pdmd.training.validation_set.ValidationSet._teacher_figures", lambda self, _: measured.append(self)
+        "pdmd.training.validation_set.ValidationSet._teacher_metrics", lambda self, _: measured.append(self)
     )
     run_to_the_end(tmp_path / "run", resume=True)
     assert measured == []
@@ -76,7 +76,7 @@ def test_a_resumed_run_does_not_measure_the_teacher_again(tmp_path, monkeypatch)
             "encoding the prompts; the text encoder needs the GPU for itself",
         ),
         ("pdmd.train.train_step", "a training step; --set accumulate=N"),
-        ("pdmd.training.validation._health", "a health check; --set probe_every=0"),
+        ("pdmd.training.validation._validate", "validation; --set probe_every=0"),
         ("pdmd.training.checkpoints.save", "saving; free some host memory"),
     ],
 )

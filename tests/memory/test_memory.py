@@ -104,7 +104,7 @@ def test_both_experts_stay_on_a_gpu_that_has_room(monkeypatch):
     size = sizes.find_size(config.teacher)
     for gb in (80, 141, 180):
         have(monkeypatch, cuda=gb * 1e9)
-        found[gb] = advice.holds_all(size, config)
+        found[gb] = advice.fits_all_experts(size, config)
     assert found == {80: False, 141: True, 180: True}
 
 
@@ -116,7 +116,7 @@ def test_a_run_that_may_not_fit_gets_a_warning_and_one_that_cannot_is_refused(ti
         ["dtype=float32", "accumulate=1", "prompt_count=10", "batch=2", "pool=2"],
     )
     cuda, cpu = (make_config("phased", str(folder), None, [*settings, f"device={name}"]) for name in ("cuda", "cpu"))
-    beside = sum(estimate.on_cpu(size, cuda).values())
+    beside = sum(estimate.host_memory(size, cuda).values())
     assert beside > 4 * (size.parameters + 10 * size.prompt)
     assert estimate.needs(size, cpu) == {"cpu": estimate.peak(size, cpu) + beside}
     needed, least = estimate.needs(size, cuda), estimate.least_needs(size, cuda)
@@ -189,7 +189,7 @@ def test_the_command_prints_memory_hours_and_dollars(monkeypatch, capsys):
     assert lines[1].split() == "a training step 73.3".split()
     parts = [line for line in lines if re.match(" {4}\\S", line)]
     named = {line.strip().rsplit("  ", 1)[0].strip() for line in parts}
-    assert named >= {estimate.FROZEN, estimate.STUDENT, estimate.FAKE, estimate.ACTIVATIONS, estimate.GATHERED}
+    assert named >= {estimate.FROZEN, estimate.STUDENT, estimate.CRITIC, estimate.ACTIVATIONS, estimate.GATHERED}
     assert sum(float(line.split()[-1]) for line in parts) == pytest.approx(73.3, abs=0.3)
     step = re.search(r"(\S+) TFLOP$", "\n".join(lines), re.MULTILINE)
     hours = 3 * float(step[1].replace(",", "")) / 500 / 3600

@@ -29,7 +29,7 @@ from tests.support.simulation.run import Piece, measure, with_blocks
 pytestmark = pytest.mark.fault("a GPU that is not there")
 
 SETTINGS = ("dtype=bfloat16", "checkpointing=true", "batch=8", "accumulate=8", "pool=8", "steps=2")
-MEMORY = {estimate.FROZEN, estimate.STUDENT, estimate.AVERAGE, estimate.FAKE, estimate.POOL, estimate.ACTIVATIONS}
+MEMORY = {estimate.FROZEN, estimate.STUDENT, estimate.EMA, estimate.CRITIC, estimate.POOL, estimate.ACTIVATIONS}
 KINDS = {"adapters": ("student=lora", "fake=lora"), "whole": ("student=full", "fake=full")}
 #: Every family with every kind. The default tests run each family on one GPU, and Wan2.1 on two: see below.
 CASES = [

@@ -32,7 +32,7 @@ def test_a_run_ends_with_its_metric_its_plot_and_commands_that_lead_to_a_compari
     assert cli("train", "--teacher", "mixture", "--recipe", "mixture-paper", "--out", "runs/phased", *SHORT) == 0
     out = capsys.readouterr().out
     assert "samples: runs/phased/samples.png (" in out
-    assert "% are in the wrong group)" in out
+    assert "% are in the wrong mode)" in out
     assert share_of(tmp_path / "runs/phased/samples.png", modes.BLUE) > 0
     train, bench = next_lines(out)
     assert "--recipe mixture-paper" in train  # the same for both

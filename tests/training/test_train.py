@@ -268,7 +268,7 @@ def test_samples_for_the_next_phase_and_validation_are_given_up(tmp_path, monkey
         return compute(*args, **options)
 
     monkeypatch.setattr(trainer, "GRACE", 0.0)
-    monkeypatch.setattr(ValidationSet, "_teacher_figures", lambda *_: ValidationMetrics(1.0, 0.0, 0.3, 0.2, None))
+    monkeypatch.setattr(ValidationSet, "_teacher_metrics", lambda *_: ValidationMetrics(1.0, 0.0, 0.3, 0.2, None))
     monkeypatch.setattr(f"pdmd.{name}", interrupted)
     run = Run.create(tmp_path / "run", make_config("phased", "mixture", None, (*SHORT, "accumulate=16")))
     with pytest.raises(Interrupted, match=str(saved)):

@@ -29,7 +29,7 @@ def run_with(folder: Path, monkeypatch, diversity: dict[int, float], total: int 
     """A run of one phase whose samples have this share of the teacher's diversity, by step."""
     run = Run.create(folder, make_config("sgts", "mixture", None, (*SETTINGS, f"generator_steps={total}")))
     shares, said = iter(diversity.values()), []
-    monkeypatch.setattr(ValidationSet, "_teacher_figures", lambda *_: TEACHER)
+    monkeypatch.setattr(ValidationSet, "_teacher_metrics", lambda *_: TEACHER)
     monkeypatch.setattr(ValidationSet, "measure", lambda *_: ValidationMetrics(next(shares), 0.5, 0.3, 0.2, None))
     train(run, prepare(run.config), False, Reporter(warn=said.append))
     return run, said
@@ -132,7 +132,7 @@ def test_the_best_student_is_chosen_by_more_prompts_than_the_validation_set_has(
 
 
 def test_a_run_that_hardly_learns_says_so_after_its_first_steps(tmp_path, monkeypatch):
-    monkeypatch.setattr(ValidationSet, "_teacher_figures", lambda *_: TEACHER)
+    monkeypatch.setattr(ValidationSet, "_teacher_metrics", lambda *_: TEACHER)
     monkeypatch.setattr("pdmd.training.validation_set.SEEDS", 1)
 
     def begun(*settings: str) -> tuple[float, list[str]]:
@@ -160,7 +160,7 @@ def test_a_run_that_hardly_learns_says_so_after_its_first_steps(tmp_path, monkey
 def test_progress_is_measured_as_a_fraction_of_what_guidance_changes(monkeypatch):
     config = make_config("phased", "sprites", None, ("prompt_count=8", "steps=2"))
     task = prepare(config)
-    monkeypatch.setattr(ValidationSet, "_teacher_figures", lambda *_: TEACHER)
+    monkeypatch.setattr(ValidationSet, "_teacher_metrics", lambda *_: TEACHER)
     probe = ValidationSet(task.teacher, task.batches.encoded_prompts[task.teacher.frames].prompts, task.batches.split)
     began = state.begin(task.teacher, config)
     headway = GuidanceProgress(probe, config.plan(), began, 0)

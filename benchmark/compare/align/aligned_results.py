@@ -12,7 +12,7 @@ from ...artefacts.detectors import Row, Samples
 from ...media.frame_format import format_of
 from ...media.manifest import grouped
 from ...media.matching.pairing import JointTable, without_common_seed
-from ...results.saved import HEAD, Key, SavedResult, key_of
+from ...results.saved import LEADING_COLUMNS, Key, SavedResult, key_of
 
 T = TypeVar("T")
 
@@ -99,7 +99,7 @@ class AlignedResults:
             return False
         if all(row.get("sha256") for row in rows):
             return all(base[key]["sha256"] == student[key]["sha256"] for key in base)
-        columns = rows[0].keys() & rows[-1].keys() - {*HEAD, "why", "sha256", "problems"}
+        columns = rows[0].keys() & rows[-1].keys() - {*LEADING_COLUMNS, "why", "sha256", "problems"}
         same = all(base[key][name] == student[key][name] for key in base for name in columns)
         return same and self.base.prompts == self.student.prompts
 

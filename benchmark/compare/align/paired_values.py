@@ -27,7 +27,15 @@ from ...metrics.diversity.prompts_alike import prompts_alike
 from ...metrics.diversity.seeds_alike import seeds_alike
 from ...metrics.quality.content import told_apart
 from ...metrics.quality.dinov3_likeness import likeness
-from ...metrics.table import COMPANIONS, CONTENT, LIKENESS, PICTURES_ALIKE, SIMILARITY, STATED_BY, spec
+from ...metrics.table import (
+    CONTENT,
+    LIKENESS,
+    MISSING_REASON_FROM,
+    PICTURES_ALIKE,
+    PROMPT_FIDELITY_METRICS,
+    SIMILARITY,
+    spec,
+)
 from ...paired_tests import PairedValues
 from ...results import embeddings
 from ...results.embeddings import Embeddings
@@ -42,8 +50,8 @@ MAX_DAMAGED_SHARE = 0.05  # of another tool's samples; if more are damaged, a ga
 
 def can_compare(saved: SavedResult, metric: str) -> bool:
     """Whether a result can be compared by a metric."""
-    stated = metric in CONTENT or saved.result.metric(STATED_BY.get(metric, metric)) is not None
-    return stated and (metric not in STATED_BY or _embeddings_file(saved, metric).is_file())
+    stated = metric in CONTENT or saved.result.metric(MISSING_REASON_FROM.get(metric, metric)) is not None
+    return stated and (metric not in MISSING_REASON_FROM or _embeddings_file(saved, metric).is_file())
 
 
 def pair_all(results: AlignedResults) -> list[PairedValues]:
@@ -51,7 +59,7 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
     last. Raises UserError if the embeddings are damaged or come from another run than their result."""
     base, student = results.base, results.student
     shared = [m.name for m in base.result.metrics if student.result.metric(m.name) and spec(m.name).by_prompt]
-    shared.sort(key=lambda name: name not in COMPANIONS)
+    shared.sort(key=lambda name: name not in PROMPT_FIDELITY_METRICS)
     paired = [(pair_pictures_alike if name == PICTURES_ALIKE else pair_values)(results, name) for name in shared]
     if can_compare(base, CONTENT[0]) and can_compare(student, CONTENT[0]):
         paired += pair_content(results)

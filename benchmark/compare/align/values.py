@@ -15,7 +15,7 @@ from pdmd.errors import UserError
 from ...media.frame_format import nearly
 from ...media.matching.file_names import listed
 from ...paired_tests import PairedValues
-from ...results.saved import FIRST, SavedResult, locate, read_saved
+from ...results.saved import FIRST_BASELINE, SavedResult, locate, read_saved
 from ...results.values import corrected_for_blank
 from ...suites import NO_PROMPTS
 from .aligned_results import AlignedResults
@@ -55,7 +55,7 @@ def align(baseline: Path, new: Path, same_noise: bool = True) -> Aligned:
 
 def first_of(baseline: Path) -> Path | None:
     """The folder of the first baseline, if it is not the current baseline."""
-    first = locate(baseline).parent / FIRST
+    first = locate(baseline).parent / FIRST_BASELINE
     return first if locate(first).is_file() else None
 
 

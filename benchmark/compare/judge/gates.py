@@ -21,7 +21,7 @@ from typing import Any
 
 from ... import stats
 from ...metrics.table import spec, title
-from ...paired_tests import FEWEST, POWER, UNDECIDED, PairedValues
+from ...paired_tests import MIN_PROMPTS, POWER, UNDECIDED, PairedValues
 from ...speed import SPEED, Speedup
 from ...stats import Step
 from ..gate_files import NOT_WORSE, Gate, Gates
@@ -132,10 +132,12 @@ def _settled(gate: Gate, paired: PairedValues | None, absent: str | None) -> Out
     if paired.same:
         return _outcome(gate, PASSED, "the files are the same", bound=0.0)
     judged, stopped = len(paired.judged.base), paired.stopped.count > 0
-    if len(paired.base) >= FEWEST and not (judged or stopped):
+    if len(paired.base) >= MIN_PROMPTS and not (judged or stopped):
         return _outcome(gate, PASSED, "no prompt has lost its motion", bound=0.0)
     if gate.require == NOT_WORSE:
-        return None if judged >= FEWEST or stopped else _outcome(gate, UNDECIDED, f"fewer than {FEWEST} prompts")
+        return (
+            None if judged >= MIN_PROMPTS or stopped else _outcome(gate, UNDECIDED, f"fewer than {MIN_PROMPTS} prompts")
+        )
     return None if judged > 1 else _outcome(gate, FAILED, "a single prompt shows nothing")
 
 
@@ -143,8 +145,8 @@ def _p_values(gate: Gate, paired: PairedValues) -> list[float]:
     """The p-value of "the mean loss is within the margin". A second p-value tests the share of prompts that have lost
     all motion, but only if there are enough such prompts: a test that cannot reject would weaken the others."""
     losses, stopped = paired.judged.losses, paired.stopped
-    mean = losses.margin_p_value(losses.inner(gate.margin)) if len(losses.drops) >= FEWEST else 1.0
-    return [mean, stopped.margin_p_value(gate.margin)] if stopped.count >= FEWEST else [mean]
+    mean = losses.margin_p_value(losses.inner(gate.margin)) if len(losses.drops) >= MIN_PROMPTS else 1.0
+    return [mean, stopped.margin_p_value(gate.margin)] if stopped.count >= MIN_PROMPTS else [mean]
 
 
 def _not_worse(gate: Gate, paired: PairedValues, steps: Sequence[Step], alpha: float, level: float) -> Outcome:
@@ -156,8 +158,8 @@ def _not_worse(gate: Gate, paired: PairedValues, steps: Sequence[Step], alpha: f
         if stop.rejected:
             bound, reason = paired.stopped.bound(stop.level), "too many prompts have lost all motion"
             return _outcome(gate, FAILED, reason, bound=bound, level=stop.level, adjusted=stop.adjusted)
-    if len(losses.drops) < FEWEST:
-        return _outcome(gate, UNDECIDED, f"fewer than {FEWEST} prompts move on both sides")
+    if len(losses.drops) < MIN_PROMPTS:
+        return _outcome(gate, UNDECIDED, f"fewer than {MIN_PROMPTS} prompts move on both sides")
     margin, interval = losses.inner(gate.margin), losses.interval(level)
     assert interval is not None
     within = interval.high < margin or math.isclose(interval.high, margin)

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pdmd.errors import UserError, suggest
 
-from ...metrics.table import COMPANIONS, CONTENT, STATED_BY, spec, title
+from ...metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, spec, title
 from ...paired_tests import BETTER, UNDECIDED
 from ...results.saved import SavedResult
 from ...speed import speedup
@@ -103,8 +103,8 @@ def _check_gates(gates: Gates, results: AlignedResults) -> None:
     """Raise UserError for gates of another suite, or on metrics that neither result has."""
     check_suite(gates, results.base.result.suite)
     computed = {metric.name for metric in (*results.base.result.metrics, *results.student.result.metrics)}
-    computed |= {name for name in STATED_BY if can_compare(results.base, name)}
-    others = [gate for gate in gates.gates if gate.metric not in COMPANIONS]
+    computed |= {name for name in MISSING_REASON_FROM if can_compare(results.base, name)}
+    others = [gate for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
     for gate in others:
         if not spec(gate.metric).by_prompt:
             raise UserError(
@@ -131,7 +131,7 @@ def _absent(gates: Gates, results: AlignedResults) -> dict[str, str]:
             continue
         which, lacking = ("student", results.student) if in_base else ("base", results.base)
         reasons = {m.metric: m.reason for m in lacking.result.missing}
-        reason = reasons.get(STATED_BY.get(gate.metric, gate.metric))
+        reason = reasons.get(MISSING_REASON_FROM.get(gate.metric, gate.metric))
         absent[gate.metric] = f"the {which} was measured without it" + (f" ({reason})" if reason else "")
     return absent
 
@@ -140,7 +140,7 @@ def _had_metric(saved: SavedResult, metric: str) -> bool:
     """Whether the version that wrote this result already had the metric. Such a result has the metric or records why it
     is missing. The metrics of CONTENT are never listed, but they were added in the same version as the column
     `look`."""
-    name, result = STATED_BY.get(metric, metric), saved.result
+    name, result = MISSING_REASON_FROM.get(metric, metric), saved.result
     stated = {m.name for m in result.metrics} | {m.metric for m in result.missing}
     return name in stated or (name in CONTENT and any("look" in row for row in saved.items[:1]))
 

@@ -9,7 +9,7 @@ import numpy as np
 
 from ...artefacts.detectors import looks
 from ...metrics.table import DIS
-from ...paired_tests import FEWEST
+from ...paired_tests import MIN_PROMPTS
 from ...speed import SPEED
 from ..judge.comparison import Comparison
 from ..judge.gates import FAILED, UNDECIDED, Outcome
@@ -86,7 +86,7 @@ def _seeds_needed(comparison: Comparison, undecided: Sequence[Outcome]) -> str:
     """Advice on how many seeds would decide the gates with the same prompts. The number is a lower bound, because more
     seeds only help if the losses vary by chance and not by prompt."""
     by_prompt = comparison.results.readable[1]
-    if len(by_prompt) < FEWEST:
+    if len(by_prompt) < MIN_PROMPTS:
         return ""
     seeds_now = min(map(len, by_prompt.values()))
     seeds = math.ceil(seeds_now * max(outcome.needed or 0 for outcome in undecided) / len(by_prompt))

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Set
 from dataclasses import dataclass, replace
 
 from ...features.weights import SOURCES, can_run, fetch_command
-from ...metrics.table import COMPANIONS, DIS, STATED_BY, compares_seeds, spec, title
+from ...metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, compares_seeds, spec, title
 from ...paired_tests import FLOW_FLOOR, UNDECIDED, Ratio, Share
 from ...speed import SPEED
 from ...stats import Interval
@@ -228,7 +228,7 @@ def sensitivity(outcome: Outcome, scale: str) -> str:
 def notes(comparison: Comparison) -> list[str]:
     """The notes that follow the answers: coverage, what was left out, and what could not be judged."""
     judged = {o.metric.removesuffix(DIS) for o in comparison.outcomes if o.status != NOT_MEASURED}
-    unguarded = [] if judged & {*COMPANIONS, "content"} else [UNGUARDED]
+    unguarded = [] if judged & {*PROMPT_FIDELITY_METRICS, "content"} else [UNGUARDED]
     underpowered = [f"{title(o.metric)} {sensitivity(o, '')}" for o in comparison.outcomes if o.blind]
     too_few_prompts = [f"too few prompts: {', '.join(underpowered)}"] if underpowered else []
     still = [
@@ -248,8 +248,8 @@ def _not_judged(comparison: Comparison, judged: Set[str]) -> Iterator[str]:
     lacking -= {"dinov2", "musiq"} if "fidelity" in judged else set()  # the built-in world does not need them
     fetchable = [metric for metric in absent if spec(metric).network in lacking]
     if all(len(rows) == 1 for rows in comparison.results.student.by_prompt.values()):  # no diversity with one seed
-        fetchable = [metric for metric in fetchable if not compares_seeds(STATED_BY.get(metric, metric))]
-    unnamed = *COMPANIONS, "factor_diversity", "seeds_alike", *fetchable
+        fetchable = [metric for metric in fetchable if not compares_seeds(MISSING_REASON_FROM.get(metric, metric))]
+    unnamed = *PROMPT_FIDELITY_METRICS, "factor_diversity", "seeds_alike", *fetchable
     if others := [metric for metric in absent if metric not in unnamed]:
         yield f"not in both results, so not judged: {', '.join(map(title, others))}"
     if fetchable:

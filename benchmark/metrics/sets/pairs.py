@@ -9,7 +9,7 @@ import numpy as np
 from .jackknife import GROUPS
 
 #: A set needs an image in each group. With more than the maximum, comparing all pairs would take longer than embedding.
-FEWEST, MOST = GROUPS, 10_000
+MIN_IMAGES, MAX_IMAGES = GROUPS, 10_000
 ROWS_PER_BLOCK = 1024  # of a matrix of all pairs that are in memory at once
 
 

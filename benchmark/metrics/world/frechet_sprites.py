@@ -17,7 +17,7 @@ from ..common.spec import MetricSpec
 
 NAME = "frechet_sprites"
 GROUPS = 20  # of prompts, at most: the jackknife leaves out one at a time
-LEAST_PROMPTS = 4
+MIN_PROMPTS = 4
 
 
 def with_deviations(samples: BySeed) -> np.ndarray:

@@ -20,7 +20,7 @@ from torch import Tensor, nn
 from pdmd.distributed import processes
 from pdmd.errors import UserError, first_line
 from pdmd.flow import time_grid
-from pdmd.io.checksums import json_sha256, known_sha256
+from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.files import parse_json, refuse_pointers
 from pdmd.teachers.families.ddpm_schedule import Schedule, radius
 from pdmd.teachers.interface import UNCONDITIONAL, Compute, Lora, Prompts, Teacher, check_device
@@ -121,7 +121,7 @@ class Ddpm(Teacher):
     @cached_property
     def _sha256(self) -> str:
         """One hash over the weights and the schedule. Levels are rounded because CPUs differ in their last digits."""
-        weights = [known_sha256(file) for file in weight_files(part_folder(self.folder, "unet"))]
+        weights = [cached_sha256(file) for file in weight_files(part_folder(self.folder, "unet"))]
         return json_sha256([weights, self.schedule.prediction, self.schedule.levels[::100].round(3).tolist()])
 
 

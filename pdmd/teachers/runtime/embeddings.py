@@ -20,7 +20,7 @@ from safetensors.torch import load, save
 from torch import Tensor, nn
 
 from pdmd.errors import UserError, first_line
-from pdmd.io.checksums import known_sha256
+from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import parse_json, write_bytes
 from pdmd.io.progress import Update
 from pdmd.teachers.sources.pipeline_folder import variant
@@ -75,7 +75,7 @@ class Embeddings:
         for encoder in encoders:
             for part in encoder, encoder.replace("text_encoder", "tokenizer"):
                 for file in sorted((pipeline_folder / part).glob("*")):
-                    digest.update(file.name.encode() + bytes.fromhex(known_sha256(file)))
+                    digest.update(file.name.encode() + bytes.fromhex(cached_sha256(file)))
         self.encoder = digest.hexdigest()
         self.in_memory: dict[Path, Rows] = {}
         self.bytes_in_memory = 0

@@ -17,7 +17,7 @@ from huggingface_hub.errors import (
 )
 
 from pdmd.errors import UserError, first_line
-from pdmd.io.checksums import known_sha256
+from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import parse_json, refuse_pointers
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, STUDENT_FILE
 from pdmd.teachers.sources.published import PUBLISHED, Blueprint
@@ -147,7 +147,7 @@ def _weights(folder: Path) -> list[Path]:
 def _sha256_of(folder: Path, files: list[Path]) -> str:
     digest = hashlib.sha256()
     for file in files:
-        digest.update(str(file.relative_to(folder)).encode() + bytes.fromhex(known_sha256(file)))
+        digest.update(str(file.relative_to(folder)).encode() + bytes.fromhex(cached_sha256(file)))
     return digest.hexdigest()
 
 

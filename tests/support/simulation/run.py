@@ -23,10 +23,10 @@ from pdmd.distributed import sharding
 from pdmd.draw import Batch
 from pdmd.memory.estimate import (
     ACTIVATIONS,
-    AVERAGE,
+    CRITIC,
     DECODING,
+    EMA,
     ENCODING,
-    FAKE,
     FIRST_FRAMES,
     FROZEN,
     GATHERED,
@@ -113,7 +113,7 @@ def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Pie
         for net in teacher.experts:
             sharding.shard(net, teacher.device, config.context)
         state = states.begin(teacher, config, stage)
-        trainees = {STUDENT: state.expert, FAKE: state.fake}
+        trainees = {STUDENT: state.expert, CRITIC: state.fake}
 
         def next_piece() -> None:
             flops.append(meter.flops)
@@ -122,7 +122,7 @@ def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Pie
             for name, trainee in trainees.items():
                 meter.name(name, tensors_of(trainee))
             meter.name(POOL, (pool.x for pool in state.pools.values()))
-            meter.name(AVERAGE, (state.ema or {}).values())
+            meter.name(EMA, (state.ema or {}).values())
             peaks.append(meter.parts(ACTIVATIONS))
             meter.restart()
 
