@@ -1,7 +1,7 @@
 """How the samples of the teacher `mixture` and of its students spread over the 16 modes: a metric and two plots.
 
 The metric is the total variation of the modes' weights. The command line prints it as the share of samples "in the
-wrong mode".
+wrong group".
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ def _panel(axis: Axes, name: str, modes: Modes) -> Axes:
     axis.set(xlim=(-1.8, 1.8), ylim=(-1.8, 1.8), xticks=[], yticks=[], aspect="equal")
     axis.spines[:].set_color(GREY)
     axis.set_title(name, fontsize=24)
-    axis.set_xlabel(f"{total_variation(modes)} in the wrong mode", fontsize=20)
+    axis.set_xlabel(f"{total_variation(modes)} in the wrong group", fontsize=20)
     return axis
 
 
@@ -104,7 +104,7 @@ def plot_run(run: Path) -> str:
     shows."""
     picture = run / "samples.png"
     modes = plot_samples(load_model(str(run)), picture)
-    return f"{picture} ({total_variation(modes)} are in the wrong mode)"
+    return f"{picture} ({total_variation(modes)} are in the wrong group)"
 
 
 def next_commands(run: Path, method: str, recipe: Path | None) -> list[str]:

@@ -358,8 +358,9 @@ def _bench_mixtures(options: Options, names: Sequence[str]) -> dict[str, Any]:
     measured = [(model.name, modes.measure(model)) for model in models]
     width = max(len(name) for name, _ in measured)
     for name, spread in measured:
-        wrong = f"{modes.total_variation(spread):>5} of the samples are in the wrong mode"
-        far = f"{spread.spread:.1f} times as far from their mode's centre as the teacher's"
+        # Scripts read this line, so it keeps its released word for a mode.
+        wrong = f"{modes.total_variation(spread):>5} of the samples are in the wrong group"
+        far = f"{spread.spread:.1f} times as far from their group's centre as the teacher's"
         print(f"{visible(name):{width}}  {wrong}; all lie {far}")
     picture = (options.out or Path("bench/mixture")) / "groups.png"
     modes.plot_mode_weights(measured, picture)

@@ -32,14 +32,14 @@ from tests.scripts.ship_sets import BATCH, TEACHER
 
 def mean_difference(rows: list[SetScores], others: list[SetScores], metric: str) -> Estimate:
     """The mean over training seeds of a paired difference. Its interval adds the error from the images, which all seeds
-    share, to the error from the training seeds."""
+    share, to the error from the training seeds. A single seed has only the error from the images."""
     differences, replicates = [], []
     for row, other in zip(rows, others, strict=True):
         differences.append(row.metrics[metric].value - other.metrics[metric].value)
         replicates.append(row.replicates[metric] - other.replicates[metric])
     mean = float(np.mean(differences))
     from_images = SET_METRICS[metric].jackknife.interval(mean, np.mean(replicates, axis=0)).high - mean
-    from_training = stats.t.ppf(0.975, len(rows) - 1) * stats.sem(differences)
+    from_training = stats.t.ppf(0.975, len(rows) - 1) * stats.sem(differences) if len(rows) > 1 else 0.0
     margin = float(np.hypot(from_images, from_training))
     return Estimate(mean, mean - margin, mean + margin)
 

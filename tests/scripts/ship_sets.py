@@ -40,8 +40,8 @@ def main(images: int, names: list[str]) -> None:
         with progress_bars() as bars:
             drawn = generated(sampler, name, seeds, encoder, BATCH, add_bar(bars, name))
         origin = {"teacher": TEACHER, "images": images, **provenance.record()}
-        recipe = shipped.sampler_record(sampler.identity, encoder.digest, first_seed)
-        shipped.write(f"cifar10-{name}", recipe, shipped.ShippedSet(drawn.embeddings, np.array(drawn.shown), origin))
+        record = shipped.sampler_record(sampler.identity, encoder.digest, first_seed)
+        shipped.write(f"cifar10-{name}", record, shipped.ShippedSet(drawn.embeddings, np.array(drawn.shown), origin))
 
 
 if __name__ == "__main__":

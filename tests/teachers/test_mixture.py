@@ -32,7 +32,7 @@ def test_a_run_ends_with_its_metric_its_plot_and_commands_that_lead_to_a_compari
     assert cli("train", "--teacher", "mixture", "--recipe", "mixture-paper", "--out", "runs/phased", *SHORT) == 0
     out = capsys.readouterr().out
     assert "samples: runs/phased/samples.png (" in out
-    assert "% are in the wrong mode)" in out
+    assert "% are in the wrong group)" in out
     assert share_of(tmp_path / "runs/phased/samples.png", modes.BLUE) > 0
     train, bench = next_lines(out)
     assert "--recipe mixture-paper" in train  # the same for both
@@ -62,7 +62,8 @@ def test_an_option_without_a_use_for_a_mixture_is_named(cli, capsys):
     assert cli("bench", "--model", "mixture", "--limit", 5, "--dtype", "bfloat16") == 0
     out, err = capsys.readouterr()
     assert err == "note: models of the teacher mixture have no use for --limit, --dtype\n"
-    assert "all lie 1.0 times as far from their mode's centre as the teacher's" in out
+    assert "% of the samples are in the wrong group" in out  # scripts match on these words
+    assert "all lie 1.0 times as far from their group's centre as the teacher's" in out
 
 
 def test_a_mode_is_red_only_if_its_share_is_far_off(tmp_path):
