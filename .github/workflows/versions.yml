@@ -24,7 +24,7 @@ jobs:
           - session: newest
             python: "3.14"  # onnxruntime has no build for 3.15
     runs-on: ubuntu-latest
-    timeout-minutes: 200  # two slow tests distil a published model
+    timeout-minutes: 300  # two slow tests distil a published model
     env:
       PIP_EXTRA_INDEX_URL: https://download.pytorch.org/whl/cpu
     steps:
