@@ -57,7 +57,7 @@ def encoder(monkeypatch):
 
 
 def test_distances_equal_their_textbook_formulas(monkeypatch):
-    monkeypatch.setattr("pdmd.benchmark.metrics.sets.pairs.ROWS", 7)  # several blocks
+    monkeypatch.setattr("pdmd.benchmark.metrics.sets.pairs.ROWS_PER_BLOCK", 7)  # several blocks
     a, b = draw(40, 1), draw(30, 2, groups=5)
     within = [(1 + x @ x.T)[~np.eye(len(x), dtype=bool)] ** 3 for x in (a, b)]
     kernel = within[0].mean() + within[1].mean() - 2 * ((1 + a @ b.T) ** 3).mean()
