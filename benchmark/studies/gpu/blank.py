@@ -35,7 +35,7 @@ class _Embeddings(Embeddings):
     def __init__(self, row: Rows | None = None) -> None:
         self.row, self.cache = row, dict[str, Rows]()
 
-    def beside(self, part: str) -> Embeddings:
+    def for_part(self, part: str) -> Embeddings:
         return _Embeddings()
 
     def add(self, prompts: Sequence[str], embed: Any, *_: object) -> None:
