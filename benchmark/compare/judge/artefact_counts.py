@@ -123,8 +123,10 @@ def count_artefacts(results: AlignedResults, gates: Gates) -> tuple[ArtefactCoun
 
 def _detect(base: Samples, student: Samples) -> dict[str, _Detections]:
     """The artefacts that some sample has, and that both results have the statistics for."""
-    if not (any(row.get("look") for row in base.rows) and any(row.get("look") for row in student.rows)):
-        return {}
+    for samples in base, student:
+        has_thumbnails = any(row.get("look") for row in samples.rows)
+        if not has_thumbnails:
+            return {}
     in_base, in_student = find_artefacts(base, student=False), find_artefacts(student)
     detections = {}
     for name, artefact in ARTEFACTS.items():

@@ -73,7 +73,7 @@ class Piece:
 
 
 class _FirstMicroBatch(Batch):
-    """A batch of which only the first micro-batch is computed."""
+    """A batch that yields only its first micro-batch."""
 
     def parts(self, count: int) -> Iterator[tuple[Batch, float]]:
         return islice(super().parts(count), 1)
