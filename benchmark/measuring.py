@@ -55,7 +55,10 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
     if shard.rank == 0:
         _announce(request, networks, folders)
     if suite.first_frames:
-        generations = [with_first_frames(generation, request.first_frames, out, shard) for generation in generations]
+        generations = [
+            with_first_frames(generation, request.first_frames, request.prompts, out, shard)
+            for generation in generations
+        ]
     # Several comparisons may need the same base at once, so they lock its folder only while they measure it.
     shared_folders = [] if request.reports else folders
     with ExitStack() as stack:

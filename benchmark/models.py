@@ -82,7 +82,7 @@ def _teacher_identity(student: ModelSource, origin: Origin, overrides: Mapping[s
     """What identifies a student's teacher, wherever its files are."""
     assert student.student
     recorded = student.student.teacher
-    setup = {key: recorded.get(key) for key in ("sha256", "fine_tune", "negative_prompt")}
+    setup = {key: recorded.get(key) for key in ("sha256", "fine_tune", "negative_prompt", "settings")}
     return {**setup, "guidance": origin.guidance, **overrides}
 
 

@@ -60,7 +60,7 @@ class Suite:
                    the samples are measured as clips, otherwise as images
     seeds          the seeds of each prompt's samples
     frames         the length of each sample; None for the model's own length
-    first_frames   whether each clip starts from an image that its prompt describes
+    first_frames   whether each prompt has an image: the first frame of its clip, or the image to edit
     """
 
     name: str
@@ -160,14 +160,21 @@ def get_suite(name: str, clips: bool = False) -> Suite:
     return replace(SUITES[name], frames=None)
 
 
+def for_editing(suite: Suite) -> Suite:
+    """A suite for models that edit images: the diversity suite then has an image for each prompt."""
+    return replace(suite, first_frames=True) if suite.name == DIVERSITY.name else suite
+
+
 def suites_for(domains: Iterable[str], first_frames: bool, clips: bool) -> list[Suite]:
     """The suites that have prompts for all of these domains and match `first_frames`. Without `clips`, only suites of
-    images count.
+    images count, and a model with `first_frames` edits images.
 
     Raises UserError if there is no such suite.
     """
     wanted = set(domains)
-    suites = [s for s in SUITES.values() if s.first_frames == first_frames and wanted <= set(s.prompt_files)]
+    suites = [s for s in SUITES.values() if wanted <= set(s.prompt_files)]
+    edits = first_frames and not clips
+    suites = [s for s in suites if s.first_frames == first_frames or (edits and s is DIVERSITY)]
     suites = [s for s in suites if clips or s.frames == 1]
     if not suites:
         raise UserError(f"no suite has prompts for {' and '.join(map(repr, sorted(wanted)))} models")

@@ -14,7 +14,7 @@ from typing import Annotated, Any, Literal
 from pdmd.errors import UserError, check_choices, check_known
 from pdmd.io.files import cache_folder, parse_toml
 from pdmd.io.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
-from pdmd.plan import METHODS, FakeSamples, Interval, Plan, Regression, Target, WarmStart, Weight, with_options
+from pdmd.plan import METHODS, FakeSamples, Interval, Plan, Regression, Target, WarmStart, Weight, on_grid, with_options
 from pdmd.recipes import DEFAULT_METHOD, Recipe, find_recipe
 from pdmd.teachers import Compute, Guidance, faster_dtype
 from pdmd.teachers.sources.names import lora_paths
@@ -43,7 +43,7 @@ class Config:
 
     # Start here
     method: str = DEFAULT_METHOD  # [The methods, and each teacher's default](train.md).
-    teacher: str = "sprites"  # `sprites`, `sprites-i2v`, `mixture`, a diffusers folder or a hub id.
+    teacher: str = "sprites"  # `sprites`, `sprites-i2v`, `mixture`, a folder, a checkpoint or a hub id.
     teacher_lora: str = ""  # A LoRA file to merge into the teacher; two for Wan2.2-A14B, separated by a comma.
     teacher_lora_strength: float = 1.0  # Strength of that LoRA.
     start_from: str = ""  # A student or a run to [initialise the student from](train.md#continue-training).
@@ -54,6 +54,7 @@ class Config:
     points: Count | None = None  # Teacher evaluations per step (`trajectory`: 2, `path`: 3).
     boundary: Count | None = None  # Steps in the first phase (`phased` only; an even split by default).
     shift: Positive = 5.0  # Time shift of the sampling steps; above 1 they move towards noise.
+    grid: tuple[float, ...] = ()  # Set by pdmd if [the teacher's scheduler](pipelines.md#noise-levels) fixes the steps.
     sgts: bool | None = None  # Stop rollouts at a random step of the phase (`phased` only; on by default).
     interval: Interval | None = None  # Range of t in a phase that ends at s: `nested` (s, 1) or `disjoint` (s, start).
     target: Target | None = None  # The critic's target: `exact`, `x0`, or `naive`, which is biased.
@@ -137,6 +138,9 @@ class Config:
                 raise UserError(f"method {self.method} takes no {'sgts' if name == 'random_stop' else name}")
         try:
             plan = make_plan(**options)
+            if len(self.grid) not in (0, len(plan.grid)):
+                raise ValueError(f"grid needs {len(plan.grid)} noise levels; leave it out")
+            plan = on_grid(plan, self.grid) if self.grid else plan
         except ValueError as error:
             raise UserError(f"method {self.method}: {error}") from None
         if self.warm_start:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import logging
 import math
 import unicodedata
 from collections.abc import Iterable, Iterator
@@ -42,6 +43,17 @@ def during(activity: str) -> Iterator[None]:
         if not out_of_memory(error):
             raise
         raise UserError(f"out of memory during: {activity}; {OUT_OF_MEMORY_ADVICE[activity]}") from error
+
+
+@contextmanager
+def without_logged_warnings() -> Iterator[None]:
+    """Hide the warnings that libraries log in this block, because they would repeat."""
+    disabled = logging.root.manager.disable
+    logging.disable(logging.WARNING)
+    try:
+        yield
+    finally:
+        logging.disable(disabled)
 
 
 def out_of_memory(error: Exception) -> bool:

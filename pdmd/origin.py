@@ -6,7 +6,7 @@ teacher is looked for on the hub, in the working folder, and beside the student.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -16,7 +16,7 @@ from pdmd.io.checksums import sha256
 from pdmd.run import read_config
 from pdmd.teachers import EMBEDDED, Compute, Guidance, Teacher
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.sources.model_files import STUDENT_FILE
+from pdmd.teachers.sources.model_files import STUDENT_FILE, recorded_overrides
 from pdmd.teachers.sources.names import HUB_ID, ModelSource
 from pdmd.teachers.sources.pipeline_folder import has_sha256
 
@@ -32,6 +32,7 @@ class Origin:
     lora: Sequence[str] = ()
     strength: float = 1.0
     from_run: bool = False
+    settings: Mapping[str, Any] | None = None
 
 
 def origin_of(source: ModelSource) -> Origin:
@@ -50,6 +51,7 @@ def origin_of(source: ModelSource) -> Origin:
             negative_prompt=None if negative_prompt is None else str(negative_prompt),
             lora=tuple(_find_lora(name, checksum, source) for name, checksum in files.items()),
             strength=float(fine_tune.get("strength", 1.0)),
+            settings=recorded_overrides(source.student),
         )
     except (AttributeError, TypeError, ValueError):
         raise UserError(f"{source.folder / STUDENT_FILE} is damaged; export or train the student again") from None
@@ -72,7 +74,14 @@ def load_origin(origin: Origin, source: ModelSource, compute: Compute) -> Teache
     student was trained."""
     try:
         teacher = load_teacher(
-            origin.teacher, origin.guidance, None, compute, origin.negative_prompt, origin.lora, origin.strength
+            origin.teacher,
+            origin.guidance,
+            None,
+            compute,
+            origin.negative_prompt,
+            origin.lora,
+            origin.strength,
+            origin.settings,
         )
     except UserError as error:
         raise UserError(f"cannot load the teacher of {source.name}: {error}") from None
@@ -121,7 +130,7 @@ def _find_teacher(source: ModelSource) -> str:
     if name in EMBEDDED or HUB_ID.fullmatch(name):
         return name
     for folder in _places(name, source):
-        if folder.is_dir() and folder.resolve() != source.folder.resolve():
+        if folder.exists() and folder.resolve() != source.folder.resolve():
             return str(folder)
     raise UserError(
         f"cannot find the folder {name}, the teacher of {source.name}: give the student's run, or add --model with "

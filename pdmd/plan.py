@@ -128,7 +128,7 @@ class Plan:
 
     @property
     def grid(self) -> tuple[float, ...]:
-        """The noise levels of the sampling trajectory, from 1 down to 0."""
+        """The noise levels of the sampling trajectory, from noise down to 0."""
         step_ends = [t for phase in self.phases for t in phase.times[1:]]
         return (self.phases[0].start, *step_ends)
 
@@ -301,6 +301,16 @@ def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:
             times += phase.times[1:]
         phases.append(Phase(times, times[-1], 1.0, first.expert, each_step=True))
     return replace(plan.warm_start.method, phases=tuple(phases), interleaved=True)
+
+
+def on_grid(plan: Plan, grid: Sequence[float]) -> Plan:
+    """The plan with its steps at other noise levels. Raises ValueError unless `grid` has one for each of its own."""
+    moved = dict(zip(plan.grid, grid, strict=True)) | {1.0: grid[0]}
+    phases = []
+    for phase in plan.phases:
+        times = tuple(moved[t] for t in phase.times)
+        phases.append(replace(phase, times=times, low=moved[phase.low], high=moved[phase.high]))
+    return replace(plan, phases=tuple(phases))
 
 
 def with_options(plan: Plan, **options: object) -> Plan:

@@ -150,7 +150,7 @@ class Sampler(ABC):
         """Run every network on this batch without timing it. The first call of a network is slower than later ones."""
         stopwatch, self.stopwatch = self.stopwatch, None
         try:
-            self._decode(self._denoise(self.short_flow, prompts, seeds, frames, images), seeds)
+            self._decode(*self._denoise(self.short_flow, prompts, seeds, frames, images), seeds)
         finally:
             self.stopwatch = stopwatch
 
@@ -164,7 +164,7 @@ class Sampler(ABC):
         frames: int | None = None,
         images: Sequence[np.ndarray] | None = None,
     ) -> Tensor:
-        return self._denoise(self.flow, prompts, seeds, frames, images)
+        return self._denoise(self.flow, prompts, seeds, frames, images)[0]
 
     def _denoise(
         self,
@@ -173,12 +173,13 @@ class Sampler(ABC):
         seeds: Sequence[int],
         frames: int | None,
         images: Sequence[np.ndarray] | None,
-    ) -> Tensor:
+    ) -> tuple[Tensor, Cond]:
+        """The finished latents, and their conditions."""
         x = noise(self.teacher, seeds, frames or self.teacher.frames)
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, len(x)):
             cond = self.teacher.encode(prompts, images)
         with during("sampling"), self._timing(DENOISING, len(x)):
-            return flow(x, cond.to(self.teacher.device))
+            return flow(x, cond.to(self.teacher.device)), cond
 
     def encode_ahead(self, batches: Sequence[Sequence[str]]) -> None:
         """Encode the prompts of several calls of `generate` together, and drop those that were encoded before. A text
@@ -194,12 +195,12 @@ class Sampler(ABC):
         images: Sequence[np.ndarray] | None = None,
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if a sample is not finite."""
-        return self._decode(self.latents(prompts, seeds, frames, images), seeds)
+        return self._decode(*self._denoise(self.flow, prompts, seeds, frames, images), seeds)
 
-    def _decode(self, x: Tensor, seeds: Sequence[int]) -> np.ndarray:
+    def _decode(self, x: Tensor, cond: Cond, seeds: Sequence[int]) -> np.ndarray:
         check_finite(x, self.name, seeds)
         with during("decoding"), self._timing(DECODER, len(x)):
-            return self.teacher.decode(x)
+            return self.teacher.pixels(x, cond)
 
 
 class Guided(Sampler):
@@ -217,10 +218,14 @@ class Guided(Sampler):
         return teacher.identity() | sampler | self.compute.stated
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
-        return guided_flow(self.teacher, x, cond, self.teacher.grid(self.steps), True, self.progress)
+        return self._euler_steps(x, cond, self.steps, self.progress)
 
     def short_flow(self, x: Tensor, cond: Cond) -> Tensor:
-        return guided_flow(self.teacher, x, cond, self.teacher.grid(min(WARM_UP_STEPS, self.steps)), True)
+        return self._euler_steps(x, cond, min(WARM_UP_STEPS, self.steps))
+
+    def _euler_steps(self, z: Tensor, cond: Cond, steps: int, progress: Update | None = None) -> Tensor:
+        grid = self.teacher.grid(steps)
+        return guided_flow(self.teacher, self.teacher.from_noise(z, grid[0]), cond, grid, True, progress)
 
     @property
     def network_calls(self) -> int:

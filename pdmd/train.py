@@ -68,6 +68,7 @@ def prepare(
         with during("loading the teacher"):
             teacher = teacher_of(config, config.compute)
         teacher.shape(teacher.frames)  # raises UserError if the family makes no clips of this length
+        config = on_teachers_grid(config, teacher)
         teacher.check_student(config.plan().grid, lora="lora" in (config.student, config.fake))
         start = states.start_weights(teacher, config) if config.start_from and not checkpointed else []
         batches = Batches(teacher, config, warn, resumed_sha256)
@@ -80,12 +81,25 @@ def prepare(
     return Task(config, teacher, batches, start)
 
 
+def on_teachers_grid(config: Config, teacher: Teacher) -> Config:
+    """The configuration with the noise levels that the teacher's pipeline can sample a student at, if they are not
+    those of the method. Raises UserError if the configuration has others."""
+    wanted = replace(config, grid=()).plan().grid
+    grid = teacher.student_grid(wanted)
+    if config.grid and not torch.allclose(torch.tensor(config.grid), torch.tensor(grid)):
+        raise UserError(f"teacher {teacher.name} cannot have a student at the noise levels of grid; leave it out")
+    return replace(config, grid=() if grid == wanted else grid)
+
+
 def _tuned(config: Config, teacher: Teacher, batches: Batches, log: Log) -> Config:
     """Switch the teacher to the fastest attention backend and compile setting, and return the updated configuration."""
     from pdmd.teachers.families.pipeline import PipelineTeacher
+    from pdmd.teachers.families.stock.teacher import StockTeacher
     from pdmd.training import tuner
 
     if not isinstance(teacher, PipelineTeacher) or config.context > 1:  # context parallelism limits both choices
+        return config
+    if isinstance(teacher, StockTeacher):  # one block does not show what works for an unknown network
         return config
     trials = []
     if processes.rank() == 0:

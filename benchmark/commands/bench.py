@@ -14,7 +14,18 @@ import typer
 from pdmd.errors import UserError, check_known, check_number, nearest, visible
 from pdmd.io.files import as_json, json_output, named_files, parse_json
 
-from ..suites import ALL, FIRST_FRAMES, MOTION, SUITES, Suite, get_suite, load_prompts, suites_for
+from ..suites import (
+    ALL,
+    DIVERSITY,
+    FIRST_FRAMES,
+    MOTION,
+    SUITES,
+    Suite,
+    for_editing,
+    get_suite,
+    load_prompts,
+    suites_for,
+)
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
@@ -82,7 +93,10 @@ class Options:
     ] = None
     first_frames: Annotated[
         Path | None,
-        typer.Option(help="For motion-i2v: a folder from prepare-i2v, or with files ID.png.  [rendered for sprites]"),
+        typer.Option(
+            help="For motion-i2v, and for a model that edits: a folder from prepare-i2v, or with files ID.png.  "
+            "[rendered for sprites]"
+        ),
     ] = None
     limit: Annotated[
         int | None,
@@ -178,6 +192,8 @@ def _bench(options: Options) -> dict[str, Any]:
         clips = all(model.frames > 1 for model in models)
         fitting = suites_for([model.domain for model in models], models[0].first_frames, clips)
         requests = [request for request in requests if request.suite in fitting]
+    if any(model.first_frames and model.frames == 1 for model in models):
+        requests = [replace(request, suite=for_editing(request.suite)) for request in requests]
     checked = [replace(request, models=models) for request in requests]  # validates all before the first runs
     measured = {}
     for request in checked:
@@ -287,13 +303,14 @@ def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
 
 
 def _prepare_i2v(model: Model, request: Request, out: Path) -> None:
-    """Make the first frames of the motion-i2v suite, or of the user's own prompts, into `out`."""
+    """Make the first frames of the motion-i2v suite, the images for the diversity suite, or those of the user's own
+    prompts, into `out`."""
     from pdmd.io.progress import add_bar, progress_bars
 
     from ..media.first_frames import prepare
     from ..media.generate import Generation
 
-    suite = get_suite(FIRST_FRAMES)
+    suite = for_editing(request.suite) if request.suite.name == DIVERSITY.name else get_suite(FIRST_FRAMES)
     prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
     generation = Generation(suite, prompts, model, request.batch_size)
     with progress_bars(request.quiet or request.shard.rank > 0) as bars:

@@ -1,4 +1,5 @@
-"""The first frames of the image-to-video suite: for each prompt, an image of what its `image` field describes.
+"""The first frames of the image-to-video suite: for each prompt, an image of what its `image` field describes. A model
+that edits images gets its inputs for the diversity suite in the same way.
 
 The built-in world renders its first frames. Other first frames come from a text-to-image or text-to-video model, which
 gets the description as its prompt. They are generated like samples: resumable, sharded across ranks, and hashed in
@@ -7,6 +8,7 @@ manifest.jsonl.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import replace
@@ -18,11 +20,11 @@ import numpy as np
 from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.io.checksums import digest
-from pdmd.io.files import claim
+from pdmd.io.files import claim, typed_path
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import read_video
 
-from ..suites import FIRST_FRAMES, FirstFrame, Prompt, PromptSet, Suite
+from ..suites import FIRST_FRAMES, FirstFrame, Prompt, PromptSet, Suite, load_prompts
 from .folder_files import media_files
 from .generate import ALONE, Generation, Shard, generate
 from .manifest import Sample, read_manifest
@@ -82,14 +84,44 @@ def prepare(
 
     Raises UserError if a prompt describes no first frame, or if the model itself needs a first frame.
     """
-    prompts = generation.prompts
+    prompts = _with_descriptions(generation)
     descriptions = replace(prompts, prompts=tuple(described(prompt, prompts.domain) for prompt in prompts.prompts))
     model = Renders(prompts.domain) if domain_of(prompts.domain).renderer else generation.model
     if model.first_frames:
         raise UserError(f"model {model.name} needs first frames itself; use a text-to-image or text-to-video model")
-    images = replace(generation, suite=replace(generation.suite, frames=1), prompts=descriptions, model=model)
+    images = replace(
+        generation,
+        suite=replace(generation.suite, frames=1, seeds=generation.suite.seeds[:1]),
+        prompts=descriptions,
+        model=model,
+    )
     with claim(out) if shard.rank == 0 else nullcontext():
         return generate(images, out, progress, shard)
+
+
+def _with_descriptions(generation: Generation) -> PromptSet:
+    """The prompts. In a suite of images, a prompt that describes no image to edit is its own description."""
+    prompts = generation.prompts
+    if generation.suite.frames != 1:
+        return prompts
+    return replace(prompts, prompts=tuple(replace(p, image=p.image or p.text) for p in prompts.prompts))
+
+
+def named_files(prompts: PromptSet, file: Path | None) -> PromptSet | None:
+    """The prompts with their images, if the user's prompt `file` names images as a file of training prompts does; None
+    if it describes them. Raises UserError if only some of the images exist, or if one is unreadable."""
+    if file is None:
+        return None
+    paths = [typed_path(prompt.image or "", file.parent) for prompt in prompts.prompts]
+    if not any(map(os.path.isfile, paths)):
+        return None
+    with_images = []
+    for prompt, path in zip(prompts.prompts, paths, strict=True):
+        if not os.path.isfile(path):
+            raise UserError(f"{file}: prompt {prompt.id} has no image file; name one as 'image', relative to that file")
+        read_video(path)  # raises for an unreadable file
+        with_images.append(replace(prompt, first_frame=FirstFrame(path, digest(path))))
+    return replace(prompts, prompts=tuple(with_images))
 
 
 def attach(prompts: PromptSet, folder: Path) -> PromptSet:
@@ -124,26 +156,35 @@ def attach(prompts: PromptSet, folder: Path) -> PromptSet:
     return replace(prompts, prompts=tuple(with_frames))
 
 
-def check_model(suite: Suite, model: Model, folder: Path | None) -> None:
+def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path | None = None) -> None:
     """Check that a model fits a suite. Raises UserError if the suite needs clips and the model makes images, if only
-    one of the two uses first frames, or if first frames are needed but there is no `folder` and no renderer."""
+    one of the two uses first frames, or if first frames are needed but there is no `folder`, no renderer, and no
+    file of `prompts` that names them."""
     if suite.frames is None and model.frames == 1:
         raise UserError(f"model {model.name} makes single images, but suite {suite.name} needs clips")
     if suite.first_frames and not model.first_frames:
         raise UserError(f"model {model.name} takes no first frame, but suite {suite.name} starts from one")
     if model.first_frames and not suite.first_frames:
         raise UserError(f"model {model.name} starts from a first frame, but suite {suite.name} has none")
-    if suite.first_frames and folder is None and not domain_of(model.domain).renderer:
+    if not suite.first_frames or folder is not None or domain_of(model.domain).renderer:
+        return
+    if not named_files(load_prompts(suite, model.domain, prompts, limit=1), prompts):
+        which = "" if suite.name == FIRST_FRAMES else f" --suite {suite.name}"
         raise UserError(
-            f"suite {suite.name} needs --first-frames DIR for {model.name}; make them with: pdmd bench prepare-i2v "
-            "--model MODEL --out DIR, where MODEL is a text-to-image or text-to-video model"
+            f"suite {suite.name} needs --first-frames DIR for {model.name}; make them with: pdmd bench prepare-i2v"
+            f"{which} --model MODEL --out DIR, where MODEL is a text-to-image or text-to-video model"
         )
 
 
-def with_first_frames(generation: Generation, folder: Path | None, out: Path, shard: Shard = ALONE) -> Generation:
-    """The generation with a first frame for each prompt: from `folder`, or rendered into `out`/first-frames."""
+def with_first_frames(
+    generation: Generation, folder: Path | None, prompt_file: Path | None, out: Path, shard: Shard = ALONE
+) -> Generation:
+    """The generation with a first frame for each prompt: from `folder`, from the files that `prompt_file` names, or
+    rendered into `out`/first-frames."""
+    if folder is None and (prompts := named_files(generation.prompts, prompt_file)):
+        return replace(generation, prompts=prompts)
     if folder is None:
         renders = Renders(generation.prompts.domain)
         prepare(Generation(generation.suite, generation.prompts, renders), out / FOLDER, shard=shard)
         shard.wait()
-    return replace(generation, prompts=attach(generation.prompts, folder or out / FOLDER))
+    return replace(generation, prompts=attach(_with_descriptions(generation), folder or out / FOLDER))

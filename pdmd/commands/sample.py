@@ -21,7 +21,7 @@ SHEET_SAMPLES, SHEET_COLUMNS = 64, 8
 def sample(
     model: Annotated[str, typer.Argument(help="A run's folder, a student's folder or a teacher.")],
     prompt: Annotated[str | None, typer.Option(help="What to show; unconditional models take none.")] = None,
-    image: Annotated[Path | None, typer.Option(help="The first frame, for an image-to-video model.")] = None,
+    image: Annotated[Path | None, typer.Option(help="The image to edit, or the first frame of a clip.")] = None,
     seed: Annotated[
         list[int] | None,
         typer.Option(metavar="N", help="The noise's seed; repeat it for a contact sheet.  [0]"),

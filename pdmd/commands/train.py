@@ -33,8 +33,8 @@ def train(
     teacher: Annotated[
         str | None,
         typer.Option(
-            help="sprites, sprites-i2v, mixture, or a diffusers folder or hub id of Wan, Qwen-Image, Z-Image, "
-            "FLUX.2-klein or an unconditional U-Net.  [sprites]"
+            help="sprites, sprites-i2v, mixture, a folder or hub id of any diffusers pipeline, or a "
+            ".safetensors checkpoint of SD 1.5 or SDXL.  [sprites]"
         ),
     ] = None,
     recipe: Annotated[
@@ -251,6 +251,11 @@ def _load(config: Config, resumed_sha256: str = "", folder: Path | None = None, 
         config = replace(config, keep_attention=True)
         print("there is room to keep attention's output: training with keep_attention=true")
     task = prepare(config, warn, resumed_sha256, checkpointed, tuning_log)
+    if task.teacher.proof:
+        print(visible(task.teacher.proof))
+    if task.config.grid:
+        levels = ", ".join(f"{t:.3f}" for t in task.config.grid[:-1])
+        print(f"the teacher's scheduler puts the student's steps at t = {levels}; shift has no effect")
     if size:
         task.teacher.roomy = advice.fits_all_experts(size, config)
     return task
@@ -314,7 +319,8 @@ def _print_next_steps(run: Run, teacher: Teacher, recipe: Path | None) -> None:
         commands = [f"pdmd sample {run.folder} --out sheet.png", f"pdmd bench {models}"]
     elif teacher.first_frames:
         frames = "" if domain_of(teacher.domain).renderer else " --first-frames DIR"
-        commands = [f"{sample} --image FILE", f"pdmd bench --suite motion-i2v {models}{frames}"]
+        suite = "motion-i2v" if teacher.frames > 1 else "diversity"
+        commands = [f"{sample} --image FILE", f"pdmd bench --suite {suite} {models}{frames}"]
     else:
         suite = "motion" if teacher.frames > 1 else "diversity"
         commands = [sample, f"pdmd bench --suite {suite} {models}"]

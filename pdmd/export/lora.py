@@ -43,9 +43,10 @@ def _write_for_peft(folder: Path) -> None:
 
     student = read_student(folder)
     for name in student.lora.files if student.lora else ():
-        tensors = {key.removeprefix("transformer."): x for key, x in load_file(folder / name).items()}
-        if not all(".lora_" in key for key in tensors):
-            continue  # PEFT cannot store dense differences
+        stored = load_file(folder / name)
+        if any(".lora_" not in key or key.startswith("text_encoder") for key in stored):
+            continue  # PEFT cannot store dense differences, or the changes of a second network
+        tensors = {key.partition(".")[2]: x for key, x in stored.items()}
         to = folder / f"{Path(name).stem}_peft"
         to.mkdir()
         save_file({f"base_model.model.{key}": x for key, x in tensors.items()}, to / "adapter_model.safetensors")

@@ -17,14 +17,17 @@ from safetensors.torch import save_file
 from torch import Tensor
 
 from pdmd.errors import UserError, first_line
-from pdmd.export.stored import ERRORS, Export, base_of, empty_network, read_change, without_weights
+from pdmd.export.stored import ERRORS, Export, base_of, read_change, without_weights
 from pdmd.io.files import parse_json
+from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.interface import Compute
+from pdmd.teachers.load_empty import empty_network
 from pdmd.teachers.load_pipeline import check_weights_loaded
-from pdmd.teachers.runtime.lora import FineTune, in_dtype
+from pdmd.teachers.runtime.lora import FineTune, in_dtype, product
 from pdmd.teachers.sources.model_files import CARD, STUDENT_FILE
 from pdmd.teachers.sources.names import ModelSource, find_model
-from pdmd.teachers.students.pipeline_students import expert_names, save_pipeline
+from pdmd.teachers.sources.pipeline_folder import variant
+from pdmd.teachers.students.pipeline_students import save_pipeline
 
 #: diffusers' file name pattern for the shards of a network, and the largest size of a shard in bytes.
 SHARD_PATTERN = SAFETENSORS_WEIGHTS_NAME.replace(".", "{suffix}.")
@@ -37,8 +40,11 @@ def as_pipeline(source: ModelSource, compute: Compute) -> Export:
     student = source.student
     assert student
     teacher = base_of(source) if student.lora else without_weights(source)
+    teacher.recall(student, source.whole())
     folder, parts = Path(teacher.pipeline.name_or_path), [teacher.experts[0]] * student.expert_count
-    experts = [_find_expert(source, k, folder) for k in range(student.expert_count)]
+    experts = [_find_expert(source, k, teacher) for k in range(student.expert_count)]
+    for file in experts[0].loras if teacher.tunable_encoders else ():
+        teacher.change_encoders(read_change(file, teacher.experts[0].state_dict()).encoders)
     memory, written = zip(*(expert.sizes(compute.dtype) for expert in experts), strict=True)
     other_bytes = sum(_folder_bytes(folder / part) for part in ("vae", *teacher.encoders))
 
@@ -107,12 +113,13 @@ class Expert:
             raise UserError(f"cannot read {self.folder}: {first_line(error)}") from None
 
 
-def _find_expert(source: ModelSource, number: int, folder: Path) -> Expert:
-    """Where a model's expert is stored. `folder` has the full networks at the bottom of the chain of LoRA students."""
+def _find_expert(source: ModelSource, number: int, teacher: PipelineTeacher) -> Expert:
+    """Where a model's expert is stored. The teacher's pipeline has the full networks at the bottom of the chain of LoRA
+    students."""
     student = source.student
     if not (student and student.lora):
-        return Expert(folder / expert_names(number + 1)[number])
-    base = _find_expert(find_model(student.lora.base), student.lora.on[number], folder)
+        return Expert(Path(teacher.pipeline.name_or_path, teacher.expert_names(number + 1)[number]))
+    base = _find_expert(find_model(student.lora.base), student.lora.on[number], teacher)
     return Expert(base.folder, [*base.loras, source.whole() / student.lora.files[number]])
 
 
@@ -130,8 +137,10 @@ def _reader(net: Any, folder: Path) -> Callable[[str], Tensor]:
     elif single.is_file():
         with safe_open(single, "pt") as file:
             file_of_weight = dict.fromkeys(file.keys(), single.name)
-    if not net.state_dict().keys() <= file_of_weight.keys():  # an older format, which diffusers can convert
-        loaded = type(net).from_pretrained(folder)
+    if (
+        not net.state_dict().keys() <= file_of_weight.keys()
+    ):  # a variant, or an older format, which diffusers can convert
+        loaded = type(net).from_pretrained(folder, variant=variant(folder))
         check_weights_loaded(loaded)
         return loaded.state_dict().__getitem__
 
@@ -150,5 +159,5 @@ def _merged(name: str, x: Tensor, changes: Sequence[FineTune]) -> Tensor:
             x = x + change.others[name].to(x.device)
         if name.endswith(".weight") and (factors := change.factors.get(name.removesuffix(".weight"))):
             a, b = (factor.to(x.device) for factor in factors)
-            x = x + b @ a
+            x = x + product(a, b)
     return x

@@ -239,7 +239,7 @@ def step_flops(size: Size, config: Config) -> float:
     A forward pass takes 2 for each weight and token, and attention 4 for each pair of tokens and channel. The gradient
     of the input takes as many again, and so does that of the weights; of attention it takes twice as many.
     """
-    per_sample = passes(config)
+    per_sample = passes(config, size.guided)
     linear, attention = 2.0 * size.per_token * size.tokens, 4.0 * size.tokens**2 * size.width * size.blocks
     forward = linear + attention
     recomputed = linear if keeps_attention(config) else config.checkpointing * forward

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from types import SimpleNamespace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import torch
 from torch import nn
@@ -17,10 +17,14 @@ from torch import nn
 from pdmd.distributed.sharding import blocks_of
 from pdmd.errors import UserError, first_line
 from pdmd.teachers.runtime.embeddings import model_class
-from pdmd.teachers.sources.model_files import read_settings
-from pdmd.teachers.sources.names import SHIPPED, find_model, is_unconditional
-from pdmd.teachers.sources.pipeline_folder import read_blueprint, settings_folder
+from pdmd.teachers.sources.model_files import read_overrides, read_settings, recorded_overrides
+from pdmd.teachers.sources.names import SHIPPED, ModelSource, find_model, follow_base, is_unconditional
+from pdmd.teachers.sources.pipeline_folder import find_index, read_blueprint, settings_folder
 from pdmd.teachers.sources.published import PUBLISHED, Blueprint
+
+if TYPE_CHECKING:  # they load diffusers
+    from pdmd.memory.counting import Counts
+    from pdmd.teachers.families.stock.teacher import StockTeacher
 
 #: The tokens of a prompt.
 PROMPT = 512
@@ -30,6 +34,8 @@ DECODER_BYTES = {"AutoencoderKLWan": 213, "AutoencoderKLQwenImage": 72}
 DECODER_BYTES_DEFAULT, DECODER_BYTES_PATCHED = 24, 90
 #: The memory for encoding a first frame, as a share of that for decoding: with grey frames after it, or by itself.
 ENCODER_SHARE, ENCODER_SHARE_ONE_FRAME = 0.7, 0.085
+#: The bytes that a float32 transformer block saves for its backward pass, for each token and channel (estimate.py).
+SAVED_BYTES_PER_ELEMENT = 92
 #: Layers that only a prompt's tokens pass, by a part of their names.
 PROMPT_LAYERS = re.compile(r"\b(add_|to_add_|txt_|ff_context|context_refiner)")
 
@@ -57,6 +63,7 @@ class Size:
     level_per_token: bool  # whether each token has its own noise level
     domain: str  # what its prompts are about
     frames: int  # of a clip
+    guided: bool = True  # whether a step of the teacher takes two passes
 
     def forward_flops(self, tokens: float) -> float:
         """Floating-point operations of a forward pass: 2 for each weight and token, and in attention 4 for each pair of
@@ -64,22 +71,25 @@ class Size:
         return 2.0 * self.per_token * tokens + 4.0 * tokens**2 * self.width * self.blocks
 
 
-def size_in(spec: str, blueprint: Blueprint) -> Size:
+def size_in(spec: str, blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) -> Size:
     """The sizes of a teacher that is built from a blueprint, with the settings in the folder `spec` if there are any.
-    Raises UserError if its family is unknown, and KeyError if the blueprint lacks a value."""
+    Raises KeyError if it has no family, or if the blueprint lacks a value."""
     import diffusers
     from diffusers.configuration_utils import FrozenDict
 
-    from pdmd.teachers.load_pipeline import family_of
+    from pdmd.teachers.load_pipeline import FAMILIES
 
-    family, vae = family_of(blueprint.pipeline, spec), blueprint.vae
+    family, vae = FAMILIES[blueprint.pipeline], blueprint.vae
     with torch.device("meta"):
         net = getattr(diffusers, blueprint.transformer["_class_name"]).from_config(blueprint.transformer)
         autoencoder = getattr(diffusers, vae["_class_name"]).from_config(vae)
         encoder = build_encoder(blueprint)
     scheduler = SimpleNamespace(config=FrozenDict(blueprint.scheduler))
     defaults = family.defaults(SimpleNamespace(config=blueprint.options, transformer=net, scheduler=scheduler))
-    settings, config = read_settings(settings_folder(spec), defaults), net.config
+    settings, config = (
+        dataclasses.replace(read_settings(settings_folder(spec), defaults), **overrides or {}),
+        net.config,
+    )
     blocks = blocks_of(net) or [net]
     layers = {name: m for name, m in net.named_modules() if isinstance(m, nn.Linear)}
     adapted = {name: m for name, m in layers.items() if re.fullmatch(family.adapted_layers, name)}
@@ -137,26 +147,80 @@ def decoder_bytes_per_pixel(vae: Mapping[str, Any]) -> float:
     return float(DECODER_BYTES.get(vae["_class_name"], DECODER_BYTES_DEFAULT) * width)
 
 
-def find_size(spec: str) -> Size:
+def find_size(spec: str, overrides: Mapping[str, Any] | None = None) -> Size:
     """The sizes of a published model, a built-in teacher, a folder or a hub id, read from configuration files alone.
-    For a LoRA student they are those of its base. Raises UserError if the files do not give them."""
+    For a LoRA student they are those of its base. `overrides` are keys as in a pdmd.json. Raises UserError if the files
+    do not give the sizes."""
     if spec == "mixture":
         raise UserError("teacher mixture needs no GPU, and hardly any memory")
     if is_unconditional(spec):
         raise UserError(f"{spec} is an unconditional U-Net; pdmd train --dry-run measures what it needs")
-    spec = str(SHIPPED.get(spec, spec))
+    spec, stated = follow_base(spec)
+    spec, overrides = str(SHIPPED.get(spec, spec)), {**stated, **(overrides or {})}
     try:
-        student = None if spec in PUBLISHED else find_model(spec).student
+        if spec in PUBLISHED:
+            return size_in(spec, read_blueprint(spec), overrides)
+        source = find_model(spec)
+        student = source.student
         if student and student.lora:
-            return find_size(student.lora.base)
-        size = size_in(spec, read_blueprint(spec))
+            return find_size(student.lora.base, recorded_overrides(student) | overrides)
+        size = _size_of(source, overrides)
         return dataclasses.replace(size, bounds=tuple(student.bounds)) if student else size
     except (OSError, ValueError, KeyError, TypeError, AttributeError, RuntimeError) as error:
         raise UserError(f"cannot read the size of {spec}: {first_line(error)}") from None
 
 
-def read_size(spec: str) -> Size | None:
+def _size_of(source: ModelSource, overrides: Mapping[str, Any]) -> Size:
+    """The sizes of a pipeline: by its family's formulas, or else counted in its own loop."""
+    from pdmd.memory.counting import count
+    from pdmd.teachers.families.stock.teacher import StockTeacher
+    from pdmd.teachers.load_empty import empty_teacher
+    from pdmd.teachers.load_pipeline import family_of
+
+    spec = str(source.whole()) if source.folder.is_file() else source.name
+    family = family_of(find_index(spec), read_overrides(settings_folder(spec)) | dict(overrides), source.name)
+    if not issubclass(family, StockTeacher):
+        return size_in(spec, read_blueprint(spec), overrides)
+    teacher = empty_teacher(source, overrides, weights=False)
+    assert isinstance(teacher, StockTeacher)
+    return _counted_size(teacher, count(teacher))
+
+
+def _counted_size(teacher: StockTeacher, counts: Counts) -> Size:
+    """The sizes of a stock teacher, whose network need not be a row of equal blocks. It is described as the transformer
+    that has the same activations in its largest block and in all blocks, and the same operations."""
+    net, settings = teacher.experts[0], counts.survey.settings
+    blocks = max(1, round(counts.saved / counts.block_saved))
+    block_elements = counts.block_saved / SAVED_BYTES_PER_ELEMENT  # tokens times width
+    tokens = max(1, round(counts.attention_flops / (4 * block_elements * blocks)))
+    width = max(1, round(block_elements / tokens))
+    adapted = [layer.weight for name, layer in net.named_modules() if re.fullmatch(teacher.adapted_layers, name)]
+    return Size(
+        bounds=(),
+        parameters=count_parameters(net),
+        per_token=round(counts.linear_flops / (2 * tokens)),
+        per_rank=sum(len(weight) + weight[0].numel() for weight in adapted),
+        block=max(map(count_parameters, blocks_of(net) or [net])),
+        blocks=blocks,
+        width=width,
+        feed=4 * width,
+        tokens=tokens,
+        latent=math.prod(counts.survey.guided.latent),
+        prompt=counts.prompt,
+        encoder=sum(count_parameters(getattr(teacher.pipeline, part)) for part in teacher.encoders),
+        autoencoder=count_parameters(teacher.pipeline.vae),
+        decoding=counts.decoding,
+        first_frame=counts.encoding if settings.image else 0.0,
+        pixels=settings.frames * settings.height * settings.width,
+        level_per_token=False,
+        domain=settings.domain,
+        frames=settings.frames,
+        guided=counts.survey.guided.passes > 1,
+    )
+
+
+def read_size(spec: str, overrides: Mapping[str, Any] | None = None) -> Size | None:
     """A teacher's sizes, or None if its configuration files do not give them. Loading the teacher reports the error."""
     with suppress(UserError):
-        return find_size(spec)
+        return find_size(spec, overrides)
     return None

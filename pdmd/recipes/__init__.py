@@ -14,7 +14,7 @@ from pdmd.errors import UserError, first_line
 from pdmd.io.files import parse_toml, read_content, with_home
 from pdmd.recipes import compat
 from pdmd.teachers import EMBEDDED
-from pdmd.teachers.sources.names import is_unconditional, makes_only_images
+from pdmd.teachers.sources.names import is_unconditional, makes_only_images, predicts_noise
 
 DEFAULT_METHOD = "phased"
 #: The default method for image teachers, where it matches DEFAULT_METHOD with one network in place of two. On clips,
@@ -61,7 +61,9 @@ def recipe_of(teacher: str) -> str:
     """The name of a teacher's own recipe."""
     if teacher in EMBEDDED:
         return teacher
-    return "unconditional" if is_unconditional(teacher) else "default"
+    if is_unconditional(teacher):
+        return "unconditional"
+    return "stable-diffusion" if predicts_noise(teacher) else "default"
 
 
 def find_recipe(recipe: Path | None, teacher: str | None) -> Recipe:
@@ -74,7 +76,7 @@ def find_recipe(recipe: Path | None, teacher: str | None) -> Recipe:
     teacher = teacher or stated.get("teacher") or "sprites"
     name = str(recipe) if str(recipe) in shipped else recipe_of(teacher)
     base = _read(shipped[name], name)
-    for_images = name == "default" and makes_only_images(teacher)
+    for_images = name in ("default", "stable-diffusion") and makes_only_images(teacher)
     if not stated:
         return Recipe(f"the recipe {name}", base, {}, for_images)
     if compat.is_complete(stated, base):

@@ -3,7 +3,8 @@
 interface.py      what the trainer and the sampler need from a teacher
 load.py           loads a teacher or a student by name, and saves a student
 load_pipeline.py  loads diffusers pipelines, and has the table of families
-fine_tune.py      merges the user's own LoRA files into a teacher
+load_empty.py     loads them without weights, for exports and estimates
+fine_tune.py      merges the user's own LoRA files into a teacher; layer_names.py finds the layers that they name
 compat.py         what programs and runs of earlier versions need
 families/         one file for each model family
 runtime/          precision, offloading, gradient checkpointing, LoRA adapters, the cache of prompt embeddings

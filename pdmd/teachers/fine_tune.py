@@ -10,29 +10,27 @@ import json
 import math
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from itertools import product
 from pathlib import Path
 from typing import Any
 
 import torch
-from diffusers.loaders.single_file_model import SINGLE_FILE_LOADABLE_CLASSES
 from peft.utils.other import get_pattern_key
 from safetensors import SafetensorError, safe_open
 from torch import Tensor, nn
-from torch.nn.functional import pad
 
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import sha256
 from pdmd.io.files import parse_json
 from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.layer_names import TEXT_ENCODER, LayerNames, UnknownLayer, encoder_layer
 from pdmd.teachers.runtime.lora import Factors, FineTune
 
 #: The prefixes that programs put before a transformer's layer names. After a prefix that ends in "_", all dots in the
 #: name are underscores.
 PREFIX = re.compile(
-    r"(base_model\.model\.)?(model\.)?(transformer(_2)?\.|diffusion_model\.|lora_(unet|transformer)_|lycoris_)?"
+    r"(base_model\.model\.)?(model\.)?(transformer(_2)?\.|unet\.|diffusion_model\.|lora_(unet|transformer)_|lycoris_)?"
 )
 #: What compiled, distributed and checkpointed networks add to the names of their layers.
 WRAPPER = re.compile(r"(_orig_mod|_fsdp_wrapped_module|_checkpoint_wrapped_module)[._]|(?<![^.])module\.")
@@ -53,14 +51,15 @@ UNSUPPORTED = {
 }  # fmt: skip
 PEFT_CONFIG = "adapter_config.json"  # next to a file that PEFT wrote
 DIFFUSERS_CONFIG = "lora_adapter_metadata"  # in the header of a file that diffusers wrote
-MAX_WORDS = 12  # the most words in a layer name for which each underscore is also tried as a dot
+#: Translates the tensors of a file into diffusers' names.
+Convert = Callable[[dict[str, Tensor]], Any]
 
 
 def merge(teacher: PipelineTeacher, files: list[str], strength: float) -> None:
     """Merge LoRA files into the teacher's transformers, one file for each transformer.
 
-    The files may use the layer names of diffusers, ComfyUI, PEFT, DiffSynth-Studio or OneTrainer. Raises UserError if
-    any part of a file does not fit.
+    The files may use the layer names of diffusers, ComfyUI, PEFT, kohya, DiffSynth-Studio or OneTrainer. Raises
+    UserError if any part of a file does not fit.
     """
     count = len(teacher.experts)
     if len(files) != count:
@@ -70,76 +69,74 @@ def merge(teacher: PipelineTeacher, files: list[str], strength: float) -> None:
         )
     for net, file in zip(teacher.experts, files, strict=True):
         try:
-            teacher.merged.append(merge_file(net, Path(file), strength))
+            merged = merge_file(net, Path(file), strength, teacher=teacher)
         except (OSError, SafetensorError, ValueError, KeyError, TypeError, RuntimeError) as error:
             raise UserError(
                 f"teacher_lora {file} does not fit {teacher.name}: {first_line(error)}; give a LoRA for this model, in "
-                "the names of diffusers, ComfyUI, PEFT, DiffSynth-Studio or OneTrainer"
+                "the names of diffusers, ComfyUI, PEFT, kohya, DiffSynth-Studio or OneTrainer"
             ) from None
+        teacher.merged.append(merged)
+        teacher.change_encoders(merged.encoders)
     teacher.fine_tune = {"strength": strength, "files": {Path(file).name: sha256(Path(file)) for file in files}}
 
 
-def merge_file(net: nn.Module, file: Path, strength: float, with_factors: bool = True, dry: bool = False) -> FineTune:
-    """Merge a LoRA file into a transformer's weights, and return what changed.
+def merge_file(
+    net: nn.Module,
+    file: Path,
+    strength: float,
+    with_factors: bool = True,
+    dry: bool = False,
+    teacher: PipelineTeacher | None = None,
+) -> FineTune:
+    """Merge a LoRA file into a denoiser's weights, and return what changed.
 
     Without `with_factors`, the low-rank factors are skipped and only the rest of the file is merged. With `dry`, the
-    weights stay unchanged. Raises ValueError if any part of the file does not fit.
+    weights stay unchanged. If the denoiser's `teacher` is given, the file may change its text encoders too; these
+    changes are only returned. Raises ValueError if any part of the file does not fit.
     """
-    merged = FineTune({}, {})
-    # PEFT wraps adapted layers
-    parameters = {name.replace(".base_layer.", "."): p for name, p in net.named_parameters()}
-    names = {name.replace(".", "_"): name for name in parameters}
-    for layer, part, change in read_lora(file, with_factors):
-        targets = _target_parameters(type(net).__name__, names, layer, part, len(change.x))
-        before = torch.cat([parameters[name].detach().float().cpu() for name in targets])
+    merged, names = FineTune({}, {}), LayerNames(net)
+    encoders = teacher.tunable_encoders if teacher else {}
+    convert = teacher.lora_converter if teacher else None
+    if convert and _has_known_names(file, names):
+        convert = None
+    for layer, part, change in read_lora(file, with_factors, convert):
+        if in_encoder := encoder_layer(layer, encoders):
+            encoder, path, module = in_encoder
+            if not change.factors or change.x.shape != module.weight.shape:
+                raise ValueError(f"its change of {layer} is no LoRA of that layer's size")
+            a, b = change.factors
+            merged.encoders.setdefault(encoder, {})[path] = a, strength * b
+            continue
+        targets = names.targets(layer, part, len(change.x))
+        before = torch.cat([names.parameters[name].detach().float().cpu() for name in targets])
         if before.numel() != change.x.numel() or len(before) != len(change.x):
             name, shape = next(iter(targets)), tuple(change.x.shape)
             raise ValueError(f"the transformer's {name} has the shape {tuple(before.shape)}, the file's {shape}")
         before = before[torch.cat(list(targets.values())).argsort()].reshape(change.x.shape)  # the file's row order
         difference = strength * change.difference(before)
         for name, rows in targets.items():
-            p, added = parameters[name], difference[rows].reshape(parameters[name].shape)
+            p = names.parameters[name]
+            added = difference[rows].reshape(p.shape)
             if not dry:
                 p.data = (p.float() + added.to(p.device)).to(p.dtype)
-            if change.factors and p.ndim == 2:
+            if change.factors and p.ndim in (2, 4):  # a linear layer, or a convolution of images
                 a, b = change.factors
+                a, b = a.reshape(len(a), *p.shape[1:]), b.reshape(len(b), len(a), *[1] * (p.ndim - 2))
                 merged.factors[name.removesuffix(".weight")] = a, strength * b[rows]
             elif added.any():
                 merged.others[name] = added.to(p.dtype)
     return merged
 
 
-def _target_parameters(class_name: str, names: dict[str, str], layer: str, part: str, count: int) -> dict[str, Tensor]:
-    """The parameters that a file's layer of `count` rows maps to, each with the indices of its rows in that layer.
-
-    The layer may have its diffusers name or its name in the original model, where queries, keys and values are fused.
-    `names` maps each parameter name with underscores for dots to the real name. Raises ValueError if the transformer
-    has no such layer.
-    """
-    rows, convert = torch.arange(count), SINGLE_FILE_LOADABLE_CLASSES[class_name]["checkpoint_mapping_fn"]
-    for name in (f"{layer}.{part}", layer):  # some parameters belong to no layer
-        if parameter := names.get(name.replace(".", "_")):
-            return {parameter: rows}
-    for spelling in _spellings(layer):
-        for name in (f"{spelling}.{part}", spelling):
+def _has_known_names(file: Path, names: LayerNames) -> bool:
+    """Whether the denoiser has the first layer that a file changes outside of the text encoders."""
+    for layer, part, change in read_lora(file):
+        if not TEXT_ENCODER.match(layer):
             try:
-                converted = convert({name: rows})
-            except KeyError:  # diffusers does not know this name
-                continue
-            known = all(names.get(name.replace(".", "_")) == name for name in converted)
-            if known and sum(map(len, converted.values())) == count:
-                return converted
-    raise ValueError(f"the transformer has no layer {layer}")
-
-
-def _spellings(layer: str) -> Iterator[str]:
-    """The layer's name. If its dots were written as underscores, every name that it could stand for."""
-    words = layer.split("_")
-    if "." in layer or len(words) > MAX_WORDS:
-        yield layer
-        return
-    for marks in product("_.", repeat=len(words) - 1):
-        yield "".join(word + mark for word, mark in zip(words, (*marks, ""), strict=True))
+                return bool(names.targets(layer, part, len(change.x)))
+            except UnknownLayer:
+                return False
+    return True
 
 
 def joined(first: Factors, second: Factors) -> Factors:
@@ -149,7 +146,12 @@ def joined(first: Factors, second: Factors) -> Factors:
         pairs = [factors[path] for factors in (first, second) if path in factors]
         stacked[path] = torch.cat([a.cpu() for a, _ in pairs]), torch.cat([b.cpu() for _, b in pairs], dim=1)
     rank = max((len(a) for a, _ in stacked.values()), default=0)
-    return {path: (pad(a, (0, 0, 0, rank - len(a))), pad(b, (0, rank - len(a)))) for path, (a, b) in stacked.items()}
+    padded = {}
+    for path, (a, b) in stacked.items():
+        spare = rank - len(a)
+        zeros_a, zeros_b = a.new_zeros(spare, *a.shape[1:]), b.new_zeros(len(b), spare, *b.shape[2:])
+        padded[path] = torch.cat([a, zeros_a]), torch.cat([b, zeros_b], dim=1)
+    return padded
 
 
 @dataclass(frozen=True)
@@ -177,39 +179,58 @@ class ParameterChange:
         return after - before
 
 
-def read_lora(file: Path, with_factors: bool = True) -> Iterator[tuple[str, str, ParameterChange]]:
+def read_lora(
+    file: Path, with_factors: bool = True, convert: Convert | None = None
+) -> Iterator[tuple[str, str, ParameterChange]]:
     """Yields each change in a file as (layer, "weight" or "bias", change).
 
-    Layers keep the file's names, without the prefix of the program that wrote it. Raises ValueError if the file
-    contains anything unsupported.
+    Layers keep the file's names, without the prefix of the program that wrote it, unless `convert` translates them.
+    Raises ValueError if the file contains anything unsupported.
     """
     layers: dict[str, dict[str, Tensor]] = defaultdict(dict)
     with safe_open(file, "pt") as opened:
         config = json.loads((opened.metadata() or {}).get(DIFFUSERS_CONFIG, "{}"))
-        for stored in opened.keys():  # noqa: SIM118
-            key = WRAPPER.sub("", stored)
-            if ".lora_" in key and not with_factors:
-                continue
-            if kind := next((kind for part, kind in UNSUPPORTED.items() if part in key), None):
-                raise ValueError(f"it is {kind} ({key}), which cannot be merged")
-            if not (match := KEY.fullmatch(key, PREFIX.match(key).end())):  # type: ignore[union-attr]
-                raise ValueError(f"it has {key}, which pdmd does not know")
-            layer, part, bias = match.groups("")
-            if part == "diff_m":  # LightX2V's name for the difference of a scale-shift table
-                layer, part = f"{layer}.modulation", "diff"
-            part = ALIASES.get(part, part) + bias
-            if part in layers[layer]:
-                raise ValueError(f"it changes {layer} twice")
-            layers[layer][part] = x = opened.get_tensor(stored)
-            if not x.numel():  # DeepSpeed saves empty tensors unless the shards were gathered
-                raise ValueError(f"{stored} is empty: a sharded model must be gathered before its LoRA is saved")
-            peft_config = file.with_name(PEFT_CONFIG)
-            if key.startswith("base_model.") and not config and peft_config.is_file():
-                config = parse_json(peft_config.read_bytes())
-    config = {name.removeprefix("transformer."): value for name, value in config.items()}
-    for layer, tensors in layers.items():  # one layer at a time: all dense changes are as large as the model
-        for part, change in _changes(layer, {name: x.float() for name, x in tensors.items()}, config).items():
+        names = [name for name in opened.keys() if with_factors or ".lora_" not in name]  # noqa: SIM118
+        tensors = {name: opened.get_tensor(name) for name in names}
+    if convert:
+        tensors = _converted(tensors, convert)
+    for stored, x in tensors.items():
+        key = WRAPPER.sub("", stored)
+        if kind := next((kind for part, kind in UNSUPPORTED.items() if part in key), None):
+            raise ValueError(f"it is {kind} ({key}), which cannot be merged")
+        if not (match := KEY.fullmatch(key, PREFIX.match(key).end())):  # type: ignore[union-attr]
+            raise ValueError(f"it has {key}, which pdmd does not know")
+        layer, part, bias = match.groups("")
+        if part == "diff_m":  # LightX2V's name for the difference of a scale-shift table
+            layer, part = f"{layer}.modulation", "diff"
+        part = ALIASES.get(part, part) + bias
+        if part in layers[layer]:
+            raise ValueError(f"it changes {layer} twice")
+        layers[layer][part] = x
+        if not x.numel():  # DeepSpeed saves empty tensors unless the shards were gathered
+            raise ValueError(f"{stored} is empty: a sharded model must be gathered before its LoRA is saved")
+        peft_config = file.with_name(PEFT_CONFIG)
+        if key.startswith("base_model.") and not config and peft_config.is_file():
+            config = parse_json(peft_config.read_bytes())
+    config = {re.sub(r"^(transformer|unet)\.", "", name): value for name, value in config.items()}
+    for layer, parts in layers.items():  # one layer at a time: all dense changes are as large as the model
+        for part, change in _changes(layer, {name: x.float() for name, x in parts.items()}, config).items():
             yield layer, part, change
+
+
+def _converted(tensors: dict[str, Tensor], convert: Convert) -> dict[str, Tensor]:
+    """A file's tensors in diffusers' names. Those of text encoders stay as they are. Raises ValueError if a part of the
+    file is lost, which diffusers would only log."""
+    of_encoders = {name: x for name, x in tensors.items() if TEXT_ENCODER.match(name)}
+    of_denoiser = {name: x for name, x in tensors.items() if name not in of_encoders}
+    converted = convert(dict(of_denoiser))
+
+    def weights(named: Mapping[str, Tensor]) -> int:
+        return sum(x.numel() for x in named.values() if x.ndim)
+
+    if not isinstance(converted, dict) or weights(converted) < weights(of_denoiser):
+        raise ValueError("neither pdmd nor diffusers knows all of its layers")
+    return converted | of_encoders
 
 
 def is_plain(file: Path) -> bool:
@@ -271,6 +292,8 @@ def _product(parts: dict[str, Tensor], scale: float) -> ParameterChange | None:
 
 def _scale(config: Mapping[str, Any], layer: str) -> float:
     """The factor by which PEFT scales a layer's change, according to the adapter's configuration."""
+    if encoder := re.match(r"(text_encoder(?:_\d)?\.)", layer):  # diffusers stores a configuration for each network
+        config = {key.removeprefix(encoder[1]): value for key, value in config.items() if key.startswith(encoder[1])}
     if not config:
         return 1.0
 

@@ -177,6 +177,12 @@ class Teacher(Protocol):
     bounds: Sequence[float] = ()
     #: Whether all experts fit on the device at once.
     roomy: bool = False
+    #: What `prove` has shown, as a line for the log.
+    proof: str = ""
+
+    def prove(self) -> None:
+        """Check the loaded teacher against the program that it stands for. Raises UserError if they differ."""
+        return
 
     @property
     @abstractmethod
@@ -192,10 +198,15 @@ class Teacher(Protocol):
 
     @abstractmethod
     def grid(self, steps: int) -> tuple[float, ...]:
-        """The family's own noise levels for this many steps: 1 = t_0 > ... > t_N = 0."""
+        """The family's own noise levels for this many steps: 1 >= t_0 > ... > t_N = 0."""
+
+    def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
+        """The noise levels of a student's steps: those that its method wants, unless the teacher's pipeline can sample
+        only at others."""
+        return tuple(wanted)
 
     def from_noise(self, z: Tensor, t: float) -> Tensor:
-        """The latents at a student's first noise level t, computed from standard normal noise z."""
+        """The latents at the first noise level t of a grid, computed from standard normal noise z."""
         return z
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
@@ -247,6 +258,14 @@ class Teacher(Protocol):
     def decode(self, x: Tensor) -> np.ndarray:
         """The pixels of latents, uint8 (n, frames, H, W, 3)."""
 
+    def pixels(self, x: Tensor, cond: Any) -> np.ndarray:
+        """The pixels of latents with their conditions. Some pipelines put a prompt's image back into the sample."""
+        return self.decode(x)
+
+    def latent_motion(self, x: Tensor) -> float:
+        """The RMS difference of consecutive frames of latents (n, channels, frames, height, width); 0 for images."""
+        return float(x.diff(dim=2).pow(2).mean().sqrt()) if x.ndim == 5 and x.shape[2] > 1 else 0.0
+
     @abstractmethod
     def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
         """n default prompts for training; with `image` for single images. Raises UserError if the family has none."""
@@ -258,6 +277,10 @@ class Teacher(Protocol):
     @abstractmethod
     def identity(self) -> dict[str, Any]:
         """What identifies the weights: their kind, path and sha256."""
+
+    def for_saving(self, on_cpu: Teacher) -> Teacher:
+        """The teacher that saves the student of a sharded run. `on_cpu` is this teacher loaded again, without proof."""
+        return on_cpu
 
     # Offloading to the CPU. Only teachers whose networks may not fit on the device together override these methods.
 

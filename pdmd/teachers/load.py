@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -38,14 +38,17 @@ def load_teacher(
     negative_prompt: str | None = None,
     lora: Sequence[str] = (),
     strength: float = 1.0,
+    settings: Mapping[str, Any] | None = None,
+    prove: bool = True,
 ) -> Teacher:
-    """Load a teacher by built-in name, from a folder in the diffusers format, or by hub id.
+    """Load a teacher by built-in name, from a folder in the diffusers format or a single file, or by hub id.
 
     `guidance` and `negative_prompt` override the teacher's defaults. `embeddings` is a folder that caches prompt
     embeddings, so that the text encoder is in memory only while it is needed. `lora` names LoRA files to merge into the
-    teacher's transformers at the given `strength`.
+    teacher's transformers at the given `strength`. `settings` are keys as in a pdmd.json. Without `prove`, a stock
+    teacher has its networks, but cannot run them.
 
-    Raises UserError if `spec` names no model, or if the model cannot be loaded.
+    Raises UserError if `spec` names no model, if the model cannot be loaded, or if it fails its proof.
     """
     compute = compute or Compute()
     if spec == "mixture":
@@ -63,11 +66,13 @@ def load_teacher(
         from pdmd.teachers import load_pipeline  # diffusers takes seconds to import
         from pdmd.teachers.fine_tune import merge
 
-        pipeline = teacher = load_pipeline.load(spec, guidance, embeddings, compute)
+        pipeline = teacher = load_pipeline.load(spec, guidance, embeddings, compute, settings)
         if lora:
             merge(pipeline, list(lora), strength)
     if negative_prompt is not None:
         teacher.set_negative_prompt(negative_prompt)
+    if prove:
+        teacher.prove()
     return teacher
 
 
@@ -94,6 +99,7 @@ def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[n
         from pdmd.teachers import load_pipeline
 
         teacher, experts = load_pipeline.load_experts(source, compute)
+    teacher.prove()
     identity = {"kind": "student", "path": str(source.whole()), "sha256": folder_sha256(source.whole())}
     return teacher, experts, teacher.identity() | identity
 

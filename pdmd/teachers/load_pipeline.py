@@ -1,9 +1,12 @@
-"""Loads pipelines: model_index.json names the class, and FAMILIES has a teacher for each class."""
+"""Loads pipelines: model_index.json names the class, and its teacher is in FAMILIES, or else a stock teacher."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 import diffusers
 import torch
@@ -15,6 +18,8 @@ from pdmd.io.checksums import SUMS, check_student, check_sums
 from pdmd.teachers.families.flux2_klein import Flux2Klein
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.qwen_image import QwenImage
+from pdmd.teachers.families.stock.family import refuse_pickles, stock_family
+from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.families.wan_i2v import WanI2V
 from pdmd.teachers.families.z_image import ZImage
@@ -27,12 +32,29 @@ from pdmd.teachers.runtime.embeddings import (
     precision,
 )
 from pdmd.teachers.runtime.lora import in_dtype, plain
-from pdmd.teachers.sources.model_files import SETTINGS_FILE, STUDENT_FILE, read_settings, refuse_newer
-from pdmd.teachers.sources.names import SHIPPED, UNET_PIPELINES, ModelSource, find_model
-from pdmd.teachers.sources.pipeline_folder import class_name, fetch, find_index, part_names, variant
-from pdmd.teachers.students.pipeline_students import attach, expert_names, student_settings
+from pdmd.teachers.sources.kinds import pipeline_class
+from pdmd.teachers.sources.model_files import (
+    CARD,
+    SETTINGS_FILE,
+    STUDENT_FILE,
+    read_overrides,
+    recorded_overrides,
+    refuse_newer,
+)
+from pdmd.teachers.sources.names import SHIPPED, ModelSource, find_model, follow_base
+from pdmd.teachers.sources.pipeline_folder import (
+    SMALL_FILES,
+    class_name,
+    fetch,
+    fetch_file,
+    find_index,
+    part_names,
+    variant,
+)
+from pdmd.teachers.students.pipeline_students import attach
 
-#: The teacher for each pipeline class of diffusers. A new family is a file and a line here: docs/extend.md.
+#: The pipeline classes of diffusers that have a family of their own.
+#: A new family is a file and a line here: docs/extend.md.
 FAMILIES: dict[str, type[PipelineTeacher]] = {
     "WanPipeline": Wan,
     "WanImageToVideoPipeline": WanI2V,
@@ -42,32 +64,87 @@ FAMILIES: dict[str, type[PipelineTeacher]] = {
 }
 
 
-def family_of(kind: str, spec: str) -> type[PipelineTeacher]:
-    """The family of the model `spec`, by its pipeline's class. Raises UserError if there is none."""
-    if kind not in FAMILIES:
-        raise UserError(
-            f"{spec} is a {kind}, which is not supported; pdmd supports {', '.join([*FAMILIES, *UNET_PIPELINES])}; "
-            "docs/extend.md says how to add one"
-        )
-    return FAMILIES[kind]
+def family_of(index: Path, overrides: Mapping[str, Any], spec: str) -> type[PipelineTeacher]:
+    """The family of the model `spec`, by its model_index.json and its pdmd.json. Raises UserError if it cannot be a
+    teacher.
 
-
-def load(spec: str, guidance: Guidance | None, embeddings: Path | None, compute: Compute) -> PipelineTeacher:
-    """Load a teacher by built-in name, folder or hub id. A student is loaded as a teacher with all of its experts.
-
-    `embeddings` is a folder that caches prompt embeddings. Raises UserError if there is no pipeline, if its family is
-    unknown, or if it is damaged.
+    A family's own code serves only the call that it was written for. So a pipeline is left to its own loop if the
+    settings change that call, and if it has an image encoder, as Wan2.1 for image to video has.
     """
-    source = find_model(spec)
+    kind = class_name(index)
+    family = FAMILIES.get(kind)
+    if family and "call" not in overrides and "image" not in overrides and "image_encoder" not in part_names(index):
+        return family
+    if pipeline_class(kind) is None:
+        refuse_newer(index.parent)
+    return stock_family(index, spec)
+
+
+@dataclass(frozen=True)
+class PipelineFiles:
+    """A pipeline's folder, its family, and the keys of its pdmd.json together with further overrides."""
+
+    folder: Path
+    family: type[PipelineTeacher]
+    overrides: dict[str, Any]
+
+
+def locate(source: ModelSource, overrides: Mapping[str, Any], weights: bool = True) -> PipelineFiles:
+    """Find a pipeline's files and its family. A model on the hub is downloaded once its family is known; without
+    `weights`, only its small files are. Raises UserError if there is no pipeline, or if it cannot be a teacher."""
+    spec, folder = source.name, source.whole()
+    index = find_index(folder)
+    stated = read_overrides(folder if folder.exists() else fetch(spec, [SETTINGS_FILE]))
+    if "base" in stated:
+        raise UserError(f"{spec} is a model itself, so its {SETTINGS_FILE} cannot name a base; remove that key")
+    family = family_of(index, {**stated, **overrides}, spec)
+    hide_bars()
+    if not folder.exists():
+        with loading(spec, family):
+            folder = Path(family.pipeline_class.download(spec)) if weights else fetch(spec, SMALL_FILES)
+        with suppress(UserError):  # it has the licence
+            fetch_file(spec, CARD)
+    return PipelineFiles(folder, family, {**stated, **overrides})
+
+
+@contextmanager
+def loading(spec: str, family: type[PipelineTeacher]) -> Iterator[None]:
+    """Turn an error in this block into one line. The libraries raise many kinds of errors for a damaged folder."""
+    try:
+        yield
+    except UserError:
+        raise
+    except Exception as error:
+        kind = family.pipeline_class.__name__
+        raise UserError(f"cannot load {spec} as a {kind}, try to download it again: {first_line(error)}") from None
+
+
+def load(
+    spec: str,
+    guidance: Guidance | None,
+    embeddings: Path | None,
+    compute: Compute,
+    overrides: Mapping[str, Any] | None = None,
+) -> PipelineTeacher:
+    """Load a teacher by built-in name, folder, file or hub id. A student becomes a teacher with all of its experts.
+
+    `embeddings` is a folder that caches prompt embeddings, and `overrides` are keys as in a pdmd.json. Raises UserError
+    if there is no pipeline, if it cannot be a teacher, or if it is damaged.
+    """
+    base, stated = follow_base(spec)
+    source, overrides = find_model(base), {**stated, **(overrides or {})}
     check_device(compute.device)
-    if spec in SHIPPED:
+    if base in SHIPPED:
         check_sums(source.folder / SUMS)
         embeddings = None
     if source.student:
         check_student(source.whole())
-        if source.student.lora:
-            return _merged(source, guidance, embeddings, compute)
-    return _load_pipeline(source, guidance, embeddings, compute)
+    if source.student and source.student.lora:
+        teacher = _merged(source, guidance, embeddings, compute, overrides)
+    else:
+        teacher = _load_pipeline(source, guidance, embeddings, compute, overrides)
+    teacher.name, teacher.overrides = Path(spec).name, overrides
+    return teacher
 
 
 def hide_bars() -> None:
@@ -77,49 +154,52 @@ def hide_bars() -> None:
 
 
 def _load_pipeline(
-    source: ModelSource, guidance: Guidance | None, embeddings: Path | None, compute: Compute
+    source: ModelSource,
+    guidance: Guidance | None,
+    embeddings: Path | None,
+    compute: Compute,
+    overrides: Mapping[str, Any],
 ) -> PipelineTeacher:
     """The pipeline in a folder or on the hub, with all experts of a student."""
-    spec, folder, student = source.name, source.whole(), source.student
-    index = find_index(folder)
-    pipeline_name = class_name(index)
-    if pipeline_name not in FAMILIES:
-        refuse_newer(index.parent)
-    family, parts = family_of(pipeline_name, spec), part_names(index)
-    hide_bars()
-    dtype = getattr(torch, compute.dtype)
-    dtypes = {"transformer": dtype, "transformer_2": dtype, "default": torch.float32}
-    try:
-        if not folder.exists():
-            folder = Path(family.pipeline_class.download(spec))
-            fetch(spec, [SETTINGS_FILE])  # diffusers fetches its own files only
-        if missing := [part for part in parts if not (folder / part).is_dir()]:
-            raise UserError(f"{folder} lacks {', '.join(missing)}, which model_index.json names: download it again")
-        encoder_dtype = precision(compute.device)
-        encoders = {part: None if embeddings else load_encoder(folder, part, encoder_dtype) for part in family.encoders}
-        weights_variant = variant(*(folder / part for part in parts))
-        pipeline = family.pipeline_class.from_pretrained(folder, dtype=dtypes, variant=weights_variant, **encoders)
-        for part in pipeline.components.values():
-            if isinstance(part, nn.Module):
-                check_weights_loaded(part)
-        for tokenizer in (part.replace("text_encoder", "tokenizer") for part in family.encoders):
-            follow_tokenizer_file(getattr(pipeline, tokenizer), folder / tokenizer)
-        settings = read_settings(folder, family.defaults(pipeline))
+    files, student, dtype = locate(source, overrides), source.student, getattr(torch, compute.dtype)
+    folder, family = files.folder, files.family
+    with loading(source.name, family):
+        pipeline = _read_pipeline(files, dtype, None if embeddings else precision(compute.device))
+        settings = family.settings_for(pipeline, files.overrides)
         if guidance is not None:
             settings = replace(settings, guidance=guidance)
-        teacher = family(pipeline, Path(spec).name, folder, settings)
-    except UserError:
-        raise
-    except Exception as error:  # the libraries raise many kinds of errors for a damaged folder
-        reason = first_line(error)
-        raise UserError(f"cannot load {spec} as a {pipeline_name}, try to download it again: {reason}") from None
+        teacher = family(pipeline, Path(source.name).name, folder, settings)
     teacher.spec = source.spec
     if embeddings is not None:
-        teacher.embeddings = Embeddings(embeddings, folder, family.encoders)
+        teacher.embeddings = Embeddings(embeddings, folder, family.encoders, family.conditioning_parts)
     if student:
         teacher.set_experts(_full_experts(teacher, student.expert_count, dtype), student.bounds)
     teacher.run_as(compute)
     return teacher
+
+
+def _read_pipeline(files: PipelineFiles, dtype: torch.dtype, encoder_dtype: torch.dtype | None) -> Any:
+    """A pipeline with its denoisers in `dtype`. Without an `encoder_dtype` its encoders are not loaded."""
+    folder, family = files.folder, files.family
+    parts = [part for part in part_names(folder / "model_index.json") if part not in family.unused_parts]
+    if missing := [part for part in parts if not (folder / part).is_dir()]:
+        raise UserError(f"{folder} lacks {', '.join(missing)}, which model_index.json names: download it again")
+    if issubclass(family, StockTeacher):
+        refuse_pickles(folder, parts)
+    given: dict[str, Any] = dict.fromkeys(family.unused_parts)
+    for part in family.encoders:
+        given[part] = (
+            load_encoder(folder, part, encoder_dtype) if encoder_dtype else family.absent_encoder(folder, part)
+        )
+    dtypes = {family.denoiser: dtype, "transformer_2": dtype, "default": torch.float32}
+    weights_variant = variant(*(folder / part for part in parts))
+    pipeline = family.pipeline_class.from_pretrained(folder, dtype=dtypes, variant=weights_variant, **given)
+    for name, part in pipeline.components.items():
+        if isinstance(part, nn.Module) and name not in given:
+            check_weights_loaded(part)
+    for tokenizer in (part.replace("text_encoder", "tokenizer") for part in family.encoders):
+        follow_tokenizer_file(getattr(pipeline, tokenizer, None), folder / tokenizer)
+    return pipeline
 
 
 def check_weights_loaded(net: nn.Module) -> None:
@@ -132,11 +212,11 @@ def check_weights_loaded(net: nn.Module) -> None:
 def _full_experts(teacher: PipelineTeacher, count: int, dtype: torch.dtype) -> list[nn.Module]:
     """The experts in a student's pipeline folder."""
     experts: list[nn.Module] = []
-    for name in expert_names(count):
+    for name in teacher.expert_names(count):
         net = getattr(teacher.pipeline, name, None)
         if net is None:  # the stock pipeline has no slot for this expert
             try:
-                net = type(teacher.pipeline.transformer).from_pretrained(teacher.folder / name, dtype=dtype)
+                net = type(getattr(teacher.pipeline, teacher.denoiser)).from_pretrained(teacher.folder / name, dtype=dtype)
                 check_weights_loaded(net)
             except Exception as error:  # diffusers raises many kinds of errors for a damaged folder
                 raise UserError(f"cannot load expert {teacher.folder / name}: {first_line(error)}") from None
@@ -145,17 +225,20 @@ def _full_experts(teacher: PipelineTeacher, count: int, dtype: torch.dtype) -> l
 
 
 def _merged(
-    source: ModelSource, guidance: Guidance | None, embeddings: Path | None, compute: Compute
+    source: ModelSource,
+    guidance: Guidance | None,
+    embeddings: Path | None,
+    compute: Compute,
+    overrides: Mapping[str, Any],
 ) -> PipelineTeacher:
     """Load a LoRA student as a teacher. Its adapters are merged into copies of the base in float32."""
     base, adapted = load_experts(source, Compute(), embeddings)
     assert source.student
     experts = [in_dtype(plain(net), getattr(torch, compute.dtype)) for net in adapted]
-    base.pipeline.transformer = experts[0]  # frees the base's transformers
+    setattr(base.pipeline, base.denoiser, experts[0])  # frees the base's networks
     if getattr(base.pipeline, "transformer_2", None) is not None:
         base.pipeline.transformer_2 = experts[-1]
-    settings = student_settings(base.settings, source.student.grid)
-    teacher = type(base)(base.pipeline, Path(source.name).name, source.whole(), settings)
+    teacher = base.as_student(source.student, Path(source.name).name, source.whole(), overrides)
     teacher.spec, teacher.embeddings = source.spec, base.embeddings
     if guidance is not None:
         teacher.guidance = guidance
@@ -173,12 +256,13 @@ def load_experts(
     assert student
     if student.lora:
         try:
-            teacher = load(student.lora.base, None, embeddings, compute)
+            teacher = load(student.lora.base, None, embeddings, compute, recorded_overrides(student))
         except UserError as error:
             raise UserError(f"{source.folder} needs its base, named in {STUDENT_FILE}: {error}") from None
+        teacher.recall(student, folder)
         experts = attach(teacher, folder, student)
         teacher.fine_tune = student.teacher.get("fine_tune")
     else:
-        teacher = _load_pipeline(source, None, embeddings, compute)
+        teacher = _load_pipeline(source, None, embeddings, compute, {})
         experts = teacher.experts
     return teacher, experts

@@ -91,8 +91,9 @@ class Batches:
         return self._simulate(state, before, z, rows, frames, len(z)), rows
 
     def _noise(self, n: int, frames: int, rng: torch.Generator) -> tuple[Tensor, Tensor]:
-        """Noise, and the index of each sample's prompt."""
+        """Noise at the plan's first noise level, and the index of each sample's prompt."""
         z = torch.randn((n, *self.teacher.shape(frames)), generator=rng).to(self.teacher.device)
+        z = self.teacher.from_noise(z, self.plan.grid[0])
         return z, torch.randint(len(self.encoded_prompts[frames].prompts), (n,), generator=rng)
 
     def _simulate(

@@ -18,7 +18,7 @@ from pdmd.teachers.families import ddpm, mixture
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.fine_tune import merge_file
 from pdmd.teachers.interface import Teacher, expert_at
-from pdmd.teachers.runtime.lora import Adapted, FineTune
+from pdmd.teachers.runtime.lora import Adapted, FineTune, base_of, product
 from pdmd.teachers.sources.names import ModelSource, find_model, lora_paths
 from pdmd.teachers.sources.pipeline_folder import fetch
 from pdmd.teachers.students import ddpm_students, pipeline_students
@@ -47,7 +47,7 @@ def _from_files(files: Sequence[str], teacher: Teacher, experts: Sequence[nn.Mod
     if len(files) not in (1, len(experts)):
         raise ValueError(f"name one file, or one for each of the student's {len(experts)} experts")
     for k, net in enumerate(experts):
-        _add(net, _read(net, Path(files[k % len(files)])))
+        _add(net, _read(teacher, net, Path(files[k % len(files)])))
 
 
 def _from_model(source: ModelSource, teacher: Teacher, net: nn.Module, level: float) -> None:
@@ -64,7 +64,7 @@ def _from_model(source: ModelSource, teacher: Teacher, net: nn.Module, level: fl
     elif isinstance(net, Adapted):
         raise ValueError("it has fully fine-tuned networks, which do not fit into adapters; add --student full")
     else:
-        part = pipeline_students.expert_names(expert + 1)[expert]
+        part = teacher.expert_names(expert + 1)[expert]
         folder = source.whole() if source.whole().exists() else fetch(source.name, [f"{part}/*"])
         architecture: Any = type(teacher.experts[0])
         net.load_state_dict(architecture.from_pretrained(folder / part).state_dict())
@@ -78,7 +78,7 @@ def _from_adapter(source: ModelSource, teacher: PipelineTeacher, net: nn.Module,
     pipeline_students.check_base(teacher, folder, student)
     if student.lora.on[expert] != base:
         raise ValueError("its experts sit on other transformers of the teacher; use its method and boundary")
-    change = _read(net, folder / student.lora.files[expert])
+    change = _read(teacher, net, folder / student.lora.files[expert])
     if fine_tune := student.teacher.get("fine_tune"):
         if fine_tune != teacher.fine_tune:
             raise ValueError(f"it was trained with teacher_lora {', '.join(fine_tune['files'])}; set the same")
@@ -86,8 +86,8 @@ def _from_adapter(source: ModelSource, teacher: PipelineTeacher, net: nn.Module,
     _add(net, change)
 
 
-def _read(net: nn.Module, file: Path) -> FineTune:
-    return merge_file(net.base if isinstance(net, Adapted) else net, file, 1.0, dry=True)
+def _read(teacher: PipelineTeacher, net: nn.Module, file: Path) -> FineTune:
+    return merge_file(base_of(net), file, 1.0, dry=True, teacher=teacher)
 
 
 def _without(change: FineTune, fine_tune: FineTune) -> FineTune:
@@ -96,7 +96,7 @@ def _without(change: FineTune, fine_tune: FineTune) -> FineTune:
     factors = {}
     for path, (a, b) in change.factors.items():
         first = len(fine_tune.factors[path][0]) if path in fine_tune.factors else 0
-        used = b[:, first:].any(0)  # the rest is padding
+        used = b[:, first:].any(0).flatten()  # the rest is padding
         if used.any():
             factors[path] = a[first:][used], b[:, first:][:, used]
     return FineTune(factors, {})
@@ -104,10 +104,12 @@ def _without(change: FineTune, fine_tune: FineTune) -> FineTune:
 
 def _add(net: nn.Module, change: FineTune) -> None:
     """Add a change to a network's weights, or copy it into a new adapter."""
+    if change.encoders:
+        raise ValueError("it changes a text encoder, which a student leaves alone; give it as teacher_lora")
     if isinstance(net, Adapted):
         _fill(net, change)
         return
-    differences = {f"{path}.weight": b @ a for path, (a, b) in change.factors.items()}
+    differences = {f"{path}.weight": product(a, b) for path, (a, b) in change.factors.items()}
     for name, difference in (*differences.items(), *change.others.items()):
         weight = net.get_parameter(name).data
         weight += difference.to(weight)

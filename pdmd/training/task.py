@@ -31,11 +31,17 @@ class Task:
     start: list[states.StateDict] = field(default_factory=list)
 
 
-def teacher_of(config: Config, compute: Compute) -> Teacher:
+def teacher_of(config: Config, compute: Compute, prove: bool = True) -> Teacher:
     """The configuration's teacher."""
-    fine_tune = config.lora_files, config.teacher_lora_strength
     return load_teacher(
-        config.teacher, config.guidance_weights, config.embeddings_folder, compute, config.negative_prompt, *fine_tune
+        config.teacher,
+        config.guidance_weights,
+        config.embeddings_folder,
+        compute,
+        config.negative_prompt,
+        config.lora_files,
+        config.teacher_lora_strength,
+        prove=prove,
     )
 
 
@@ -48,7 +54,7 @@ def write_student(task: Task, state: State, to: Path, gap: float | None = None) 
         if processes.rank() > 0:
             processes.barrier()  # writing can take longer than the timeout of a collective on GPUs
             return
-        teacher = teacher_of(config, replace(config.compute, device="cpu"))
+        teacher = teacher.for_saving(teacher_of(config, replace(config.compute, device="cpu"), prove=False))
         experts = states.first_experts(teacher, config)
         for net, trained in zip(experts, weights, strict=True):
             net.load_state_dict(trained)

@@ -41,7 +41,7 @@ class ValidationMetrics:
     """The metrics of a model's samples on the validation set.
 
     distance   diversity: the mean RMS distance between the latents of one prompt, in standard deviations
-    motion     the RMS difference of consecutive latent frames; 0 for images
+    motion     the RMS difference of consecutive latent frames; 0 for images and for stock teachers
     colour     the mean difference between a pixel's largest and smallest channel, from 0 to 1
     contrast   the mean standard deviation of a frame's grey values, from 0 to 1
     fidelity   the share of the prompts' attributes that the samples show; None outside the built-in world

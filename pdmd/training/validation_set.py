@@ -75,7 +75,8 @@ class ValidationSet:
         self.reference = reference or self._teacher_metrics(bars)
 
     def _teacher_metrics(self, bars: Bars) -> ValidationMetrics:
-        return self.measure(self._guided(self.z, self.teacher.grid(self.teacher.steps), bars))
+        grid = self.teacher.grid(self.teacher.steps)
+        return self.measure(self._guided(self.teacher.from_noise(self.z, grid[0]), grid, bars))
 
     def _guided(self, x: Tensor, grid: tuple[float, ...], bars: Bars = no_bars) -> Tensor:
         """The samples (n, ...) that the guided teacher generates from x. All samples pass through one of its experts
@@ -94,7 +95,7 @@ class ValidationSet:
     def sample(self, plan: Plan, state: State, stage: int) -> Tensor:
         """The student's latents (n, ...), finished by the teacher if later phases are not trained yet."""
         trained = plan.phases if plan.interleaved else plan.phases[: stage + 1]
-        x = self.run(trained, state)
+        x = self.run(plan, trained, state)
         if trained[-1].end > 0:
             remaining = [t for t in self.teacher.grid(4 * FINISH_STEPS) if t < trained[-1].end]
             grid = (trained[-1].end, *remaining[:: max(1, len(remaining) // FINISH_STEPS)], 0.0)
@@ -102,11 +103,12 @@ class ValidationSet:
         return x
 
     @torch.no_grad()
-    def run(self, phases: Sequence[Phase], state: State) -> Tensor:
-        """The validation noise after these phases of the student (n, ...)."""
-        return self._run(phases, state, self.z, self.cond)
+    def run(self, plan: Plan, phases: Sequence[Phase], state: State) -> Tensor:
+        """The validation noise after these first phases of the plan (n, ...)."""
+        return self._run(plan, phases, state, self.z, self.cond)
 
-    def _run(self, phases: Sequence[Phase], state: State, x: Tensor, cond: Cond) -> Tensor:
+    def _run(self, plan: Plan, phases: Sequence[Phase], state: State, z: Tensor, cond: Cond) -> Tensor:
+        x = self.teacher.from_noise(z, plan.grid[0])
         for phase in phases:
             with self.teacher.hold(state.experts[phase.expert]):
                 x = self.split.sample(partial(simulate, self.teacher.velocity, state.experts, (phase,)), x, cond)
@@ -152,7 +154,7 @@ class ValidationSet:
         for seeds in torch.arange(len(self.extra_texts)).tensor_split(-(-len(self.extra_texts) // len(x))):
             cond = self.teacher.encode([self.extra_texts[i] for i in seeds]).to(self.teacher.device)
             z = noise(self.teacher, (SEEDS + 1 + seeds).tolist(), self.teacher.frames)
-            extra_gain, extra_difference = self._prompt_gain(self._run(plan.phases, state, z, cond), cond, 1)
+            extra_gain, extra_difference = self._prompt_gain(self._run(plan, plan.phases, state, z, cond), cond, 1)
             gain, difference = gain + extra_gain, difference + extra_difference
         return gain / max(difference, MIN_GUIDANCE_NORM**2)
 
@@ -186,20 +188,21 @@ class ValidationSet:
             show(np.stack(previews).reshape(rows, -1, *previews[0].shape[1:]))
         groups = x.flatten(1).view(-1, self.seeds, x[0].numel())
         pairs = torch.stack([torch.pdist(g) for g in groups]) / x[0].numel() ** 0.5
-        motion = float(x.diff(dim=2).pow(2).mean().sqrt()) if x.ndim == 5 and x.shape[2] > 1 else 0.0
+        motion = self.teacher.latent_motion(x)
         colour, contrast = map(float, np.mean(colours_and_contrasts, axis=0))
         fidelity = float(np.nanmean(fidelities)) if fidelities else None
         return ValidationMetrics(float(pairs.mean()), motion, colour, contrast, fidelity)
 
     def _decoded(self, x: Tensor) -> Iterator[np.ndarray]:
         """The clips of latents, one at a time where they are large."""
-        for chunk in self._decode_batches(x):
-            yield from self.teacher.decode(chunk)
+        for rows in self._decode_batches(x):
+            yield from self.teacher.pixels(x[rows], self.cond[rows])
 
-    def _decode_batches(self, x: Tensor) -> Iterator[Tensor]:
-        for chunk in x.split(max(1, DECODE_ELEMENTS // x[0].numel())):
+    def _decode_batches(self, x: Tensor) -> Iterator[slice]:
+        count = max(1, DECODE_ELEMENTS // x[0].numel())
+        for first in range(0, len(x), count):
             self.split.before_part()
-            yield chunk
+            yield slice(first, first + count)
 
 
 class GuidanceProgress:
@@ -211,7 +214,7 @@ class GuidanceProgress:
     def __init__(self, validation_set: ValidationSet, plan: Plan, state: State, stage: int) -> None:
         self.teacher, self.split, self.cond = validation_set.teacher, validation_set.split, validation_set.cond
         phase, self.net = plan.stages[stage][0], state.expert.net
-        self.t, self.x = phase.start, validation_set.run(plan.before(phase), state)
+        self.t, self.x = phase.start, validation_set.run(plan, plan.before(phase), state)
         initial_net = self.teacher.experts[expert_at(plan.level(phase.expert), self.teacher.bounds)]
         self.unguided = self._velocity(partial(self.teacher.velocity, initial_net))
         self.guidance_norm = float((self._velocity(self.teacher.guided) - self.unguided).norm())

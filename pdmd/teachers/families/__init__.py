@@ -5,6 +5,7 @@ wan_i2v.py        Wan image-to-video
 qwen_image.py     Qwen-Image
 z_image.py        Z-Image
 flux2_klein.py    FLUX.2-klein
+stock/            any other pipeline of diffusers, through its own loop
 ddpm.py           unconditional U-Nets; ddpm_schedule.py converts their predictions to velocities
 mixture.py        a Gaussian mixture with an exact velocity
 

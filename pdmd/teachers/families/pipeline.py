@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import math
 from abc import abstractmethod
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -23,9 +23,9 @@ from pdmd.flow import guide, shift_of, time_grid
 from pdmd.io.progress import Update
 from pdmd.teachers.interface import Compute, Prompts
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows, Text, on_cpu
-from pdmd.teachers.runtime.lora import FineTune
-from pdmd.teachers.runtime.runner import Runner, offloaded
-from pdmd.teachers.sources.model_files import Settings
+from pdmd.teachers.runtime.lora import Factors, FineTune, add_factors
+from pdmd.teachers.runtime.runner import Runner, offloaded, place
+from pdmd.teachers.sources.model_files import Settings, StudentFile
 from pdmd.teachers.sources.pipeline_folder import folder_sha256
 
 #: Limits on the pixels that are decoded in one batch. Over all frames, the limit is one clip of 81 frames of 480 x 832.
@@ -57,6 +57,8 @@ class PipelineTeacher(Runner):
 
     family: ClassVar[str]
     pipeline_class: ClassVar[Any]
+    #: The name of the pipeline's U-Net or transformer.
+    denoiser: ClassVar[str] = "transformer"
     #: A regular expression for the full names of the linear layers that get LoRA adapters.
     adapted_layers: ClassVar[str]
     #: How to translate layer names for ComfyUI: a fragment of diffusers' name -> ComfyUI's fragment.
@@ -66,6 +68,9 @@ class PipelineTeacher(Runner):
     #: The names of the pipeline's text encoders. Each tokenizer has its encoder's name, with "tokenizer" in place of
     #: "text_encoder".
     encoders: ClassVar[tuple[str, ...]] = ("text_encoder",)
+    #: The other parts of the pipeline that cached conditions depend on, and the parts that are not loaded.
+    conditioning_parts: ClassVar[tuple[str, ...]] = ()
+    unused_parts: ClassVar[tuple[str, ...]] = ()
     #: The key in the transformer's config for the width of the prompt embeddings.
     text_width: ClassVar[str]
     #: How many of the text encoder's tokens the family's prompt template uses up.
@@ -104,15 +109,26 @@ class PipelineTeacher(Runner):
         self.merged: list[FineTune] = []
         #: The settings that `resize` changed, for the identity.
         self.resized: dict[str, int] = {}
-        #: The most tokens of a prompt that the text encoder reads.
-        self.length = min(pipeline.tokenizer.model_max_length, LONGEST_PROMPT)
+        #: The settings that come from elsewhere than the model's own folder, for the identity.
+        self.overrides: dict[str, Any] = {}
+        #: What LoRA files have changed in the text encoders: the encoder's name and the factors, in their order.
+        self.encoder_changes: list[tuple[str, Factors]] = []
         self.domain, self.frames, self.fps = settings.domain, settings.frames, settings.fps
         self.size = (settings.height, settings.width)
         self.guidance, self.steps = settings.guidance, settings.steps
         for part in pipeline.components.values():
             if isinstance(part, nn.Module):
                 part.requires_grad_(False).eval()
-        self.set_experts(experts or [pipeline.transformer], bounds)
+        self.set_experts(experts or [getattr(pipeline, self.denoiser)], bounds)
+
+    @property
+    def tokenizer(self) -> Any:
+        return self.pipeline.tokenizer
+
+    @cached_property
+    def length(self) -> int:
+        """The most tokens of a prompt that the text encoder reads."""
+        return min(self.tokenizer.model_max_length, LONGEST_PROMPT)
 
     @property
     def no_prompt(self) -> str:
@@ -143,6 +159,16 @@ class PipelineTeacher(Runner):
     @abstractmethod
     def defaults(pipeline: Any) -> Settings:
         """The family's default settings for a pipeline."""
+
+    @classmethod
+    def settings_for(cls, pipeline: Any, overrides: Mapping[str, Any]) -> Settings:
+        """The defaults with the keys of a pdmd.json."""
+        return replace(cls.defaults(pipeline), **overrides)
+
+    @staticmethod
+    def absent_encoder(folder: Path, part: str) -> nn.Module | None:
+        """What the pipeline has in place of an encoder that is not loaded."""
+        return None
 
     @staticmethod
     def latent(vae: Mapping[str, Any], settings: Settings) -> tuple[int, ...]:
@@ -200,7 +226,7 @@ class PipelineTeacher(Runner):
     def too_long(self, prompts: Sequence[str]) -> list[str]:
         room = self.length - self.template_tokens
         long = [prompt for prompt in prompts if len(prompt.encode()) > room - 2]  # at most one token per byte
-        return [prompt for prompt in long if len(self.pipeline.tokenizer(prompt, verbose=False).input_ids) > room]
+        return [prompt for prompt in long if len(self.tokenizer(prompt, verbose=False).input_ids) > room]
 
     @torch.no_grad()
     def store(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None, progress: Update | None) -> bool:
@@ -238,11 +264,42 @@ class PipelineTeacher(Runner):
             unique.append((self.no_prompt,))
             self.encoded = dict(zip(unique, self.retry_offloaded(partial(self._embed_batches, unique)), strict=True))
 
-    def _embed_batches(self, batches: Sequence[Sequence[str]]) -> list[list[Rows]]:
-        """The embeddings of batches of prompts, on the CPU. The text encoders are on the device only meanwhile."""
+    @contextmanager
+    def encoders_on_device(self) -> Iterator[None]:
+        """Have the text encoders on the device for this block. With a disk cache they are loaded for it. An encoder can
+        be as large as a transformer, so the transformers are then offloaded."""
         with ExitStack() as stack:
-            for name in self.encoders:
-                stack.enter_context(self.hold(getattr(self.pipeline, name)))
+            if self.embeddings is None:
+                for name in self.encoders:
+                    stack.enter_context(self.hold(getattr(self.pipeline, name)))
+            else:
+                stack.enter_context(offloaded(self.movable, self.device))
+                stack.enter_context(self.embeddings.loaded(self.pipeline, self.device))
+                for name, factors in self.encoder_changes:
+                    add_factors(getattr(self.pipeline, name), factors)
+            yield
+
+    def change_encoders(self, changes: Mapping[str, Factors]) -> None:
+        """Merge low-rank changes into the text encoders: now, or whenever they are loaded."""
+        for name, factors in changes.items():
+            self.encoder_changes.append((name, factors))
+            encoder = getattr(self.pipeline, name)
+            if place(encoder).type != "meta":
+                add_factors(encoder, factors)
+
+    @property
+    def tunable_encoders(self) -> dict[str, nn.Module]:
+        """The text encoders that a LoRA file may change, by name."""
+        return {}
+
+    @property
+    def lora_converter(self) -> Callable[[dict[str, Tensor]], Any] | None:
+        """What translates a LoRA file whose names pdmd does not know into diffusers' names."""
+        return None
+
+    def _embed_batches(self, batches: Sequence[Sequence[str]]) -> list[list[Rows]]:
+        """The embeddings of batches of prompts, on the CPU."""
+        with self.encoders_on_device():
             return [[*self._embed_in_chunks(batch)] for batch in batches]
 
     def _embed_in_chunks(self, prompts: Sequence[str]) -> Iterator[Rows]:
@@ -250,10 +307,8 @@ class PipelineTeacher(Runner):
             yield from map(on_cpu, self.embed(list(prompts[i : i + self.prompts_at_once])))
 
     def _embed_alone(self, prompts: Sequence[str]) -> Iterator[Rows]:
-        """Load the text encoders, and yield the embedding of each prompt on the CPU. An encoder can be as large as a
-        transformer, so the transformers are offloaded meanwhile."""
-        assert self.embeddings
-        with offloaded(self.movable, self.device), self.embeddings.loaded(self.pipeline, self.device):
+        """Load the text encoders, and yield the embedding of each prompt on the CPU."""
+        with self.encoders_on_device():
             for prompt in prompts:
                 yield self._check_width(on_cpu(self.embed([prompt])[0]))
 
@@ -274,10 +329,14 @@ class PipelineTeacher(Runner):
     def _decode(self, x: Tensor) -> np.ndarray:
         vae = self.pipeline.vae
         frames = vae.decode(self.denormalised(x).to(vae.dtype), return_dict=False)[0]
-        if not bool(torch.isfinite(frames).all()):
-            raise UserError(f"teacher {self.name}: its autoencoder made pixels that are not finite (NaN or infinite)")
+        self.check_pixels(frames)
         pixels = ((frames.float().clamp(-1, 1) + 1) * 127.5).round().to(torch.uint8)
         return pixels.reshape(len(x), 3, -1, *self.size).permute(0, 2, 3, 4, 1).cpu().numpy()
+
+    def check_pixels(self, frames: Tensor) -> None:
+        """Raises UserError if a pixel is not finite."""
+        if not bool(torch.isfinite(frames).all()):
+            raise UserError(f"teacher {self.name}: its autoencoder made pixels that are not finite (NaN or infinite)")
 
     def denormalised(self, x: Tensor) -> Tensor:
         """Latents as the autoencoder takes them."""
@@ -297,6 +356,8 @@ class PipelineTeacher(Runner):
         identity["sha256"] = self._sha256
         if self.fine_tune:
             identity["fine_tune"] = self.fine_tune
+        if self.overrides:
+            identity["settings"] = self.overrides
         identity |= self.resized
         if self.no_prompt != self.unstated_prompt:
             identity["negative_prompt"] = self.no_prompt
@@ -312,7 +373,27 @@ class PipelineTeacher(Runner):
 
     def student_parts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> dict[str, Any]:
         """The components of a stock pipeline for a student: as many of its experts as the pipeline has slots for."""
-        return {"transformer": experts[0]}
+        return {self.denoiser: experts[0]}
+
+    def student_settings(self, grid: Sequence[float]) -> Settings:
+        """The settings of a student, which needs no guidance and has its own steps."""
+        return replace(self.settings, guidance=1.0, steps=len(grid) - 1, shift=shift_of(grid))
+
+    def as_student(
+        self, student: StudentFile, name: str, folder: Path, overrides: Mapping[str, Any]
+    ) -> PipelineTeacher:
+        """A teacher on the same pipeline, with the settings of the LoRA student in `folder`."""
+        teacher = type(self)(self.pipeline, name, folder, replace(self.student_settings(student.grid), **overrides))
+        teacher.encoder_changes = self.encoder_changes
+        return teacher
+
+    def recall(self, student: StudentFile, folder: Path) -> None:
+        """Take from a stored student what `prove` would find out. That is enough to write the student's files again."""
+
+    def expert_names(self, count: int) -> list[str]:
+        """The folders of a student's experts."""
+        second = "transformer_2" if self.denoiser == "transformer" else "expert_2"
+        return [self.denoiser, second, *(f"expert_{k}" for k in range(3, count + 1))][:count]
 
 
 def check_size(teacher: PipelineTeacher) -> None:

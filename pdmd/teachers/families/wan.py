@@ -181,22 +181,27 @@ class Wan(PipelineTeacher):
         }
 
     def scheduler(self, grid: Sequence[float]) -> Any:
-        """FlowMatchEulerDiscreteScheduler with a shift k' and a terminal: WanPipeline passes it no levels.
+        return stretched_scheduler(grid)
 
-        It shifts u_j = 1 - j (1 - s) / (N - 1), where s = k' / (999 + k') is the shifted 1 / 1000, and stretches the
-        result linearly, so that its last is the terminal; with r = N (1 - s) / (N - 1), 1 - t_j is proportional to
-        (j / N) / (1 - (1 - 1 / k') r j / N). The grid of shift k has 1 - 1 / k in place of (1 - 1 / k') r: k' is the
-        smaller root of 999 (k' - 1) = R k' (999 + k'), R = (1 - 1 / k) (N - 1) / N. Raises UserError where none is
-        real: a shift beyond any in use.
-        """
-        n = len(grid) - 1
-        if n == 1:
-            return FlowMatchEulerDiscreteScheduler(shift=1.0)
-        last = TIMESTEP_SCALE - 1
-        ratio = (1 - 1 / shift_of(grid)) * (n - 1) / n
-        root = (last * (1 - ratio)) ** 2 - 4 * last * ratio
-        if root < 0:
-            raise UserError(f"no scheduler of diffusers gives {n} steps of shift {shift_of(grid):.3g}: lower shift")
-        return FlowMatchEulerDiscreteScheduler(
-            shift=2 * last / (last * (1 - ratio) + math.sqrt(root)), shift_terminal=grid[-2]
-        )
+
+def stretched_scheduler(grid: Sequence[float]) -> Any:
+    """A scheduler for a student's noise levels in a pipeline that passes it no levels, such as Wan's. It has a shift k'
+    and a terminal.
+
+    It shifts u_j = 1 - j (1 - s) / (N - 1), where s = k' / (999 + k') is the shifted 1 / 1000, and stretches the
+    result linearly, so that its last is the terminal; with r = N (1 - s) / (N - 1), 1 - t_j is proportional to
+    (j / N) / (1 - (1 - 1 / k') r j / N). The grid of shift k has 1 - 1 / k in place of (1 - 1 / k') r: k' is the
+    smaller root of 999 (k' - 1) = R k' (999 + k'), R = (1 - 1 / k) (N - 1) / N. Raises UserError where none is
+    real: a shift beyond any in use.
+    """
+    n = len(grid) - 1
+    if n == 1:
+        return FlowMatchEulerDiscreteScheduler(shift=1.0)
+    last = TIMESTEP_SCALE - 1
+    ratio = (1 - 1 / shift_of(grid)) * (n - 1) / n
+    root = (last * (1 - ratio)) ** 2 - 4 * last * ratio
+    if root < 0:
+        raise UserError(f"no scheduler of diffusers gives {n} steps of shift {shift_of(grid):.3g}: lower shift")
+    return FlowMatchEulerDiscreteScheduler(
+        shift=2 * last / (last * (1 - ratio) + math.sqrt(root)), shift_terminal=grid[-2]
+    )

@@ -71,10 +71,10 @@ class WanI2V(Wan):
     first_frames = True
 
     def __init__(self, pipeline: Any, name: str, folder: Path, settings: Settings) -> None:
-        """Raises UserError if the pipeline's parts do not fit together, or if it has an image encoder (Wan2.1)."""
+        """Raises UserError if the pipeline's parts do not fit together."""
         super().__init__(pipeline, name, folder, settings)
-        if pipeline.image_encoder is not None or pipeline.transformer.config.image_dim is not None:
-            raise UserError(f"{folder}: an image-to-video Wan with an image encoder (Wan2.1) is not supported")
+        if pipeline.transformer.config.image_dim is not None:
+            raise UserError(f"{folder}: its transformer needs an image encoder, which model_index.json does not name")
 
     @staticmethod
     def defaults(pipeline: Any) -> Settings:

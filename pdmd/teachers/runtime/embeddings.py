@@ -59,7 +59,7 @@ def on_cpu(rows: Rows) -> Rows:
 
 
 def _in_float32(rows: Rows) -> Rows:
-    return {name: x.float() for name, x in rows.items()}
+    return {name: x.float() if x.is_floating_point() else x for name, x in rows.items()}
 
 
 class Embeddings:
@@ -69,12 +69,15 @@ class Embeddings:
     not depend on the batch.
     """
 
-    def __init__(self, folder: Path, pipeline_folder: Path, encoders: Sequence[str]) -> None:
+    def __init__(
+        self, folder: Path, pipeline_folder: Path, encoders: Sequence[str], others: Sequence[str] = ()
+    ) -> None:
+        """`others` are further parts of the pipeline that the embeddings depend on."""
         self.folder, self.pipeline_folder, self.encoders = folder, pipeline_folder, encoders
         digest = hashlib.sha256(str(VERSION).encode())
-        for encoder in encoders:
+        for encoder in (*encoders, *others):
             for part in encoder, encoder.replace("text_encoder", "tokenizer"):
-                for file in sorted((pipeline_folder / part).glob("*")):
+                for file in sorted(filter(Path.is_file, (pipeline_folder / part).glob("*"))):
                     digest.update(file.name.encode() + bytes.fromhex(cached_sha256(file)))
         self.encoder = digest.hexdigest()
         self.in_memory: dict[Path, Rows] = {}
@@ -144,13 +147,14 @@ class Embeddings:
     def loaded(self, pipeline: Any, device: torch.device) -> Iterator[None]:
         """Load the pipeline's text encoders for this block, and free them afterwards. Raises UserError if an encoder
         cannot be loaded."""
+        absent = {part: getattr(pipeline, part) for part in self.encoders}
         for part in self.encoders:
             setattr(pipeline, part, self.load(part, device))
         try:
             yield
         finally:
             for part in self.encoders:
-                setattr(pipeline, part, None)
+                setattr(pipeline, part, absent[part])
             gc.collect()  # an encoder has reference cycles
             if device.type == "cuda":
                 torch.cuda.empty_cache()
@@ -172,8 +176,8 @@ def _write(path: Path, rows: Rows) -> None:
     """Write an embedding with its checksum. Tensors are stored in bfloat16 if that loses nothing."""
     stored = {}
     for name, x in rows.items():
-        half = x.bfloat16()
-        stored[name] = (half if torch.equal(half.float(), x) else x).contiguous()
+        half = x.bfloat16() if x.is_floating_point() else x
+        stored[name] = (half if torch.equal(half.to(x.dtype), x) else x).contiguous()
     _, checksum = _header_and_checksum(save(stored))
     content = save(stored, {CHECKSUM_KEY: checksum})
     write_bytes(path, content, "choose another folder with --set embeddings=DIR")
@@ -186,8 +190,8 @@ def _header_and_checksum(content: bytes) -> tuple[bytes, str]:
 
 
 def precision(device: torch.device | str) -> torch.dtype:
-    """The dtype of a text encoder on this device. All supported models publish and run their encoders in bfloat16, but
-    that is slow on a CPU."""
+    """The dtype of a text encoder on this device. Large encoders are published and run in bfloat16, but that is slow on
+    a CPU."""
     return torch.float32 if torch.device(device).type == "cpu" else torch.bfloat16
 
 
@@ -204,6 +208,14 @@ def load_encoder(folder: Path, part: str, dtype: torch.dtype) -> nn.Module:
         raise UserError(f"cannot load {folder / part}: {first_line(error)}") from None
     net: nn.Module = encoder.requires_grad_(False).eval()
     return net
+
+
+def empty_encoder(folder: Path, part: str) -> nn.Module:
+    """A pipeline's encoder on the meta device: it has its configuration, but no weights."""
+    model_type = encoder_class(folder / "model_index.json", part)
+    with torch.device("meta"):
+        net: nn.Module = model_type._from_config(model_type.config_class.from_pretrained(folder / part))
+    return net.float().requires_grad_(False).eval()
 
 
 def follow_tokenizer_file(tokenizer: Any, folder: Path) -> None:

@@ -21,7 +21,7 @@ def checkpoint_blocks(net: Any, keep_attention: bool = False) -> None:
     `keep_attention` therefore saves that output instead of recomputing it.
     """
 
-    def run(block: nn.Module, *args: Any) -> Any:
+    def run(block: nn.Module, *args: Any, **kwargs: Any) -> Any:
         layers = layers_of(block).values()
         adapter = next(iter(active_adapters(layers)), None)
 
@@ -31,7 +31,7 @@ def checkpoint_blocks(net: Any, keep_attention: bool = False) -> None:
             keeping, reusing = create_selective_checkpoint_contexts(_keep_self_attention)
             return keeping, _both(switched(layers, adapter), reusing)
 
-        return checkpoint(block, *args, use_reentrant=False, context_fn=contexts)
+        return checkpoint(block, *args, use_reentrant=False, context_fn=contexts, **kwargs)
 
     net.enable_gradient_checkpointing(run)
 

@@ -10,7 +10,7 @@ import copy
 import math
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import torch
@@ -20,17 +20,32 @@ from torch import Tensor, nn
 
 from pdmd.teachers.interface import Lora
 
-#: The change B A of each layer's weight, by the layer's name: A (rank, in) and B (out, rank).
+#: The change B A of each layer's weight, by the layer's name: A (rank, in) and B (out, rank). For a convolution, A is
+#: (rank, in, height, width) and B (out, rank, 1, 1).
 Factors = dict[str, tuple[Tensor, Tensor]]
 
 
 @dataclass
 class FineTune:
-    """What LoRA files changed in a transformer. `factors` has the low-rank changes of linear layers, and `others` the
-    dense differences of parameters, by name."""
+    """What LoRA files changed in a transformer. `factors` has the low-rank changes of layers, and `others` the dense
+    differences of parameters, by name. `encoders` has the low-rank changes of text encoders, by their names."""
 
     factors: Factors
     others: dict[str, Tensor]
+    encoders: dict[str, Factors] = field(default_factory=dict)
+
+
+def product(a: Tensor, b: Tensor) -> Tensor:
+    """The change B A, in the shape of the layer's weight."""
+    return (b.flatten(1) @ a.flatten(1)).reshape(len(b), *a.shape[1:])
+
+
+def add_factors(net: nn.Module, factors: Factors) -> None:
+    """Merge low-rank changes into a text encoder's weights. Each is added in float32."""
+    for path, (a, b) in factors.items():
+        layer = path if hasattr(net, "text_model") else path.removeprefix("text_model.")  # transformers 5 drops it
+        weight = net.get_parameter(f"{layer}.weight")
+        weight.data = (weight.float() + product(a, b).to(weight.device)).to(weight.dtype)
 
 
 class Adapted(nn.Module):
@@ -76,7 +91,7 @@ class Adapted(nn.Module):
 
 
 def adapt(base: nn.Module, lora: Lora, targets: str) -> Adapted:
-    """Add an adapter to the linear layers whose full name matches `targets`, replacing any adapter of the same name.
+    """Add an adapter to the layers whose full name matches `targets`, replacing any adapter of the same name.
 
     The new adapter has no effect yet: B is 0, and A is drawn from the adapter's seed.
     """
@@ -93,7 +108,7 @@ def adapt(base: nn.Module, lora: Lora, targets: str) -> Adapted:
     rng = torch.Generator().manual_seed(lora.seed)
     for a, b in net.parts().values():
         shape = a.weight.shape
-        a.weight.data.copy_(torch.empty(shape).uniform_(-1, 1, generator=rng) / math.sqrt(shape[1]))
+        a.weight.data.copy_(torch.empty(shape).uniform_(-1, 1, generator=rng) / math.sqrt(a.weight[0].numel()))
         b.weight.data.zero_()
     for p in base.parameters():
         p.requires_grad_(id(p) in trained)

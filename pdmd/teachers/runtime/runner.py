@@ -70,7 +70,7 @@ def offloaded(nets: Sequence[nn.Module], device: torch.device, again: bool = Fal
 
 
 class Runner(Teacher):
-    """A teacher whose networks are transformers. It also runs the student and the critic.
+    """A teacher whose networks are diffusers models. It also runs the student and the critic.
 
     The first of the `experts` covers t >= bounds[0], the second covers t between bounds[1] and bounds[0], and so on.
     `weights` has each expert's guidance scale.
@@ -104,7 +104,7 @@ class Runner(Teacher):
 
     def prepare(self, net: Any) -> nn.Module:
         """Set up the attention backend, gradient checkpointing and compilation, and return the network. Raises
-        UserError if the attention backend is not available."""
+        UserError if one of them is not available."""
         if backend := ATTENTION.get(self.compute.attention):
             sharding.keep_dtype(net)
             try:
@@ -116,8 +116,12 @@ class Runner(Teacher):
                     f"attention={self.compute.attention} cannot be used here: {first_line(error)}"
                 ) from None
         if self.compute.checkpointing:
+            if not net._supports_gradient_checkpointing:
+                raise UserError(f"{type(net).__name__} has no gradient checkpointing; add --set checkpointing=false")
             checkpoint_blocks(net, self.compute.keep_attention)
         if self.compute.compile:
+            if not net._repeated_blocks:
+                raise UserError(f"{type(net).__name__} does not name the blocks to compile; leave out compile")
             # Each adapter and phase is a trace of its own; past the limit (8) torch would run uncompiled.
             torch._dynamo.config.recompile_limit = RECOMPILE_LIMIT
             net.compile_repeated_blocks()
@@ -170,8 +174,13 @@ class Runner(Teacher):
                     move(module, CPU)
 
     def run(self, net: nn.Module, x: Any, *args: Any, **kwargs: Any) -> Tensor:
-        """Call a network on the device and return its output in float32. A list of outputs is stacked into one tensor.
-        Conditions, which `encode` leaves on the CPU, are moved to the device first."""
+        """A network's first output in float32. A list of outputs is stacked into one tensor."""
+        output = self.call(net, x, *args, return_dict=False, **kwargs)[0]
+        return (torch.stack(output) if isinstance(output, list) else output).float()
+
+    def call(self, net: nn.Module, *args: Any, **kwargs: Any) -> Any:
+        """Call a network on the device, in the teacher's precision. Conditions, which `encode` leaves on the CPU, are
+        moved to the device first."""
         args, kwargs = tree_map_only(Tensor, lambda cond: cond.to(self.device), (args, kwargs))
         with self.hold(net), ExitStack() as stack:
             if self.compute.dtype != "float32":
@@ -180,8 +189,7 @@ class Runner(Teacher):
                 stack.enter_context(torch.autocast(self.device.type, half, cache_enabled=False))
             if self.compute.offload and torch.is_grad_enabled():
                 stack.enter_context(save_on_cpu(pin_memory=self.device.type == "cuda"))
-            output = net(x, *args, return_dict=False, **kwargs)[0]
-            return (torch.stack(output) if isinstance(output, list) else output).float()
+            return net(*args, **kwargs)
 
     @abstractmethod
     def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Any) -> Tensor:

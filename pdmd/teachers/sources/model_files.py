@@ -125,6 +125,9 @@ class Settings:
     guidance         the guidance scale w: one number, or one for each expert
     steps, shift     the teacher's own sampling steps and time shift; a shift of 0 means the scheduler's
     negative_prompt  the prompt of the unconditional branch of guidance
+    image            whether each prompt comes with an image, for a pipeline that can do both
+    call             further arguments of the pipeline's stock call
+    base             in a folder without a model: the model that these settings are for
     """
 
     domain: str
@@ -136,14 +139,36 @@ class Settings:
     steps: Annotated[int, Range(0, 10**6)]
     shift: Number = 0.0
     negative_prompt: str = ""
+    image: bool | None = None
+    call: dict[str, Any] | None = None
+    base: str | None = None
+
+    @property
+    def stated(self) -> dict[str, Any]:
+        """The settings as the content of a pdmd.json."""
+        return {key: value for key, value in asdict(self).items() if value is not None}
 
 
 def read_settings(folder: Path, settings: Settings) -> Settings:
-    """`settings` with the overrides from the folder's `pdmd.json`. Raises UserError, with the line number, if that file
-    has a mistake, or if a newer pdmd wrote something unknown into it."""
+    """`settings` with the overrides from the folder's `pdmd.json`."""
+    return replace(settings, **read_overrides(folder))
+
+
+def recorded_overrides(student: StudentFile) -> dict[str, Any]:
+    """The settings that a student's teacher had in training, if its own folder does not state them. Raises UserError if
+    they are damaged."""
+    recorded = student.teacher.get("settings") or {}
+    if not isinstance(recorded, dict):
+        raise UserError(f"{STUDENT_FILE} is damaged: its teacher's settings are not a table")
+    return check(Settings, recorded, f"{STUDENT_FILE}, its teacher's settings")
+
+
+def read_overrides(folder: Path) -> dict[str, Any]:
+    """The settings in the folder's `pdmd.json`, if it has one. Raises UserError, with the line number, if that file has
+    a mistake, or if a newer pdmd wrote something unknown into it."""
     path = folder / SETTINGS_FILE
     if not path.is_file():
-        return settings
+        return {}
     try:
         text = decode(path.read_bytes())
         content = parse_json(text)
@@ -158,7 +183,7 @@ def read_settings(folder: Path, settings: Settings) -> Settings:
     except UserError:
         refuse_newer(folder)
         raise
-    return replace(settings, **overrides)
+    return overrides
 
 
 def _line_of(key: str, text: str) -> int:

@@ -7,11 +7,22 @@ import difflib
 import re
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from pdmd.errors import UserError
-from pdmd.io.files import parse_json
+from pdmd.io.files import parse_json, with_home
 from pdmd.teachers.interface import EMBEDDED, UNCONDITIONAL
-from pdmd.teachers.sources.model_files import Settings, StudentFile, has_student, read_settings, read_student
+from pdmd.teachers.sources.kinds import TAKES_IMAGE, is_variance_preserving, length_argument, pipeline_class
+from pdmd.teachers.sources.model_files import (
+    SETTINGS_FILE,
+    Settings,
+    StudentFile,
+    has_student,
+    read_overrides,
+    read_settings,
+    read_student,
+    recorded_overrides,
+)
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED
 
 RUNS = Path("runs")  # where runs go without --out
@@ -62,6 +73,28 @@ def check_planned(name: str) -> None:
         raise UserError(f"{error}; or a published size: {', '.join(PUBLISHED)}") from None
 
 
+def follow_base(name: str) -> tuple[str, dict[str, Any]]:
+    """The model that a name stands for, and the settings that it overrides.
+
+    A folder that holds a pdmd.json but no model stands for that file's `base`: a hub id, a built-in teacher, or a path
+    from that folder. Any other name stands for itself. Raises UserError if the base is missing.
+    """
+    folder = Path(name)
+    if name in EMBEDDED or not (folder / SETTINGS_FILE).is_file() or (folder / "model_index.json").exists():
+        return name, {}
+    overrides = read_overrides(folder)
+    base = overrides.pop("base", None)
+    if not base:
+        raise UserError(
+            f'{folder} has no model_index.json, so its {SETTINGS_FILE} must name a model: {{"base": "owner/name"}}'
+        )
+    if base not in SHIPPED and (folder / with_home(base)).exists():
+        return str(folder / with_home(base)), overrides
+    if base not in SHIPPED and not HUB_ID.fullmatch(base):
+        raise UserError(f"{folder / SETTINGS_FILE}: its base {base} is no hub id, and no path from {folder}")
+    return base, overrides
+
+
 def needs_few_steps(name: str) -> bool:
     """Whether a model or a LoRA file says that it is distilled already: by its name, or in its model_index.json."""
     try:
@@ -78,29 +111,57 @@ def is_unconditional(name: str) -> bool:
 
 
 def makes_only_images(name: str) -> bool:
-    """Whether a teacher belongs to a published family that makes images from prompts."""
-    image_pipelines = [model.blueprint.pipeline for model in PUBLISHED.values() if model.settings.frames == 1]
-    return _pipeline_class(name) in image_pipelines
+    """Whether a teacher makes images from prompts."""
+    pipeline = _pipeline_class(name)
+    for model in PUBLISHED.values():
+        if model.blueprint.pipeline == pipeline:
+            return model.settings.frames == 1
+    kind = pipeline_class(pipeline) if pipeline and pipeline not in UNET_PIPELINES else None
+    return kind is not None and length_argument(kind) is None
+
+
+def predicts_noise(name: str) -> bool:
+    """Whether a teacher with prompts is a variance-preserving model, such as Stable Diffusion, and not a flow. False if
+    its scheduler cannot be read: loading the model will say why."""
+    try:
+        name, _ = follow_base(name)
+        if name in EMBEDDED or name in PUBLISHED or name in HUB_IDS.values():
+            return False
+        if Path(name).is_file():
+            return True
+        scheduler = parse_json(_small_file(name, "scheduler/scheduler_config.json").read_bytes())
+        return is_variance_preserving(parse_json(_small_file(name).read_bytes())["scheduler"][1], scheduler)
+    except (UserError, OSError, ValueError, LookupError, TypeError, AttributeError):
+        return False
 
 
 def _pipeline_class(name: str) -> str:
     """The class of a teacher's pipeline. Only for unknown models is model_index.json read, from the folder or the hub.
     Empty for a built-in teacher, and if the file cannot be read: loading the model will say why."""
-    if name in EMBEDDED:
-        return ""
-    for short_name, model in PUBLISHED.items():
-        if name in (short_name, HUB_IDS.get(short_name)):
-            return model.blueprint.pipeline
-    index = Path(name) / "model_index.json"
     try:
-        if not Path(name).exists():
-            check_name(name)
-            from pdmd.teachers.sources.pipeline_folder import find_index  # it takes a second to import
+        name, _ = follow_base(name)
+        if name in EMBEDDED:
+            return ""
+        for short_name, model in PUBLISHED.items():
+            if name in (short_name, HUB_IDS.get(short_name)):
+                return model.blueprint.pipeline
+        if Path(name).is_file():
+            from pdmd.teachers.sources.single_file import read_checkpoint  # it takes a second to import
 
-            index = find_index(name)
-        return str(parse_json(index.read_bytes())["_class_name"])
+            return read_checkpoint(Path(name)).architecture.pipeline
+        return str(parse_json(_small_file(name).read_bytes())["_class_name"])
     except (UserError, OSError, ValueError, KeyError, TypeError):
         return ""
+
+
+def _small_file(name: str, file: str = "model_index.json") -> Path:
+    """A file of a model's folder, or of a model on the hub. Raises UserError if it cannot be downloaded."""
+    if Path(name).exists():
+        return Path(name) / file
+    check_name(name)
+    from pdmd.teachers.sources.pipeline_folder import fetch_file  # it takes a second to import
+
+    return fetch_file(name, file)
 
 
 def lora_paths(text: str) -> list[str]:
@@ -154,7 +215,12 @@ class ModelSource:
         return str(self.folder.resolve()) if self.name not in EMBEDDED and Path(self.name).exists() else self.name
 
     def whole(self) -> Path:
-        """The model's folder. For a student on the hub, all of its files are downloaded first."""
+        """The model's folder. For a student on the hub, all of its files are downloaded first, and a checkpoint in a
+        single file is converted."""
+        if self.folder.is_file():
+            from pdmd.teachers.sources.single_file import converted
+
+            return converted(self.folder)
         if not self.student or Path(self.name).exists():
             return self.folder
         from pdmd.teachers.sources.pipeline_folder import fetch
@@ -203,8 +269,9 @@ class Outline:
     first_frames: bool
 
 
-def outline(source: ModelSource) -> Outline | None:
-    """What a model generates, read from the small files in its folder. None if the model must be loaded to know."""
+def outline(source: ModelSource, overrides: dict[str, Any] | None = None) -> Outline | None:
+    """What a model generates, read from the small files in its folder and from `overrides` of its settings. None if the
+    model must be loaded to know."""
     name = Path(source.name).name
     if source.is_mixture:
         return Outline(name, domain="mixture", frames=1, first_frames=False)
@@ -212,11 +279,13 @@ def outline(source: ModelSource) -> Outline | None:
         return Outline(name, domain=UNCONDITIONAL, frames=1, first_frames=False)
     try:
         if source.student and source.student.lora:
-            return outline(replace(find_model(source.student.lora.base), name=source.name))
-        settings = read_settings(source.folder, UNKNOWN)
+            base = replace(find_model(source.student.lora.base), name=source.name)
+            return outline(base, recorded_overrides(source.student))
+        settings = replace(read_settings(source.folder, UNKNOWN), **overrides or {})
         pipeline = str(parse_json((source.folder / "model_index.json").read_bytes())["_class_name"])
     except (UserError, OSError, ValueError, KeyError, TypeError, RecursionError):
         return None  # loading the model will report the error
     if UNKNOWN.domain == settings.domain or UNKNOWN.frames == settings.frames:
         return None
-    return Outline(name, settings.domain, settings.frames, first_frames="ImageToVideo" in pipeline)
+    takes_image = bool(TAKES_IMAGE.search(pipeline)) if settings.image is None else settings.image
+    return Outline(name, settings.domain, settings.frames, takes_image)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+from importlib.util import find_spec
 from pathlib import Path
 
 import huggingface_hub
@@ -18,7 +19,7 @@ from huggingface_hub.errors import (
 
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import cached_sha256
-from pdmd.io.files import parse_json, refuse_pointers
+from pdmd.io.files import cache_folder, parse_json, refuse_pointers
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, STUDENT_FILE
 from pdmd.teachers.sources.published import PUBLISHED, Blueprint
 
@@ -33,13 +34,19 @@ HUB_ERRORS: dict[type[Exception], str] = {
     HfHubHTTPError: "cannot be downloaded from the hub: it answered with an error",
 }
 #: The small files of a student, which describe it.
-SMALL_FILES = ["*.json", "*/config.json"]
+STUDENT_FILES = ["*.json", "*/config.json"]
+#: The files of a pipeline that are not weights.
+SMALL_FILES = ["*.json", "*/*.json", "*/*.txt", "*/*.model", "*/*.jinja"]
+#: The cache of checkpoints that were converted from a single file, each in a folder with that file's checksum as name.
+CONVERTED = "converted"
 #: Libraries that parts of a pipeline may come from. diffusers itself imports any module that model_index.json names.
 LIBRARIES = ("diffusers", "transformers")
 #: The folders of a student's experts that the stock pipeline may have no slot for.
 EXPERT = re.compile(r"transformer_2|expert_\d+")
 #: Weights in another precision, as in model.fp16.safetensors or model.fp16-00001-of-00002.safetensors.
 VARIANT = re.compile(r"[^.]+\.([^.]+?)(-\d+-of-\d+)?\.safetensors")
+#: The list of such weights' shards, as in model.safetensors.index.fp16.json or model.safetensors.fp16.index.json.
+VARIANT_INDEX = re.compile(r"[^.]+\.safetensors(?:\.index)?\.(?!index)([^.]+)(?:\.index)?\.json")
 #: The configuration files of a Blueprint, in the order of its fields.
 PARTS = ("transformer/config.json", "vae/config.json", "scheduler/scheduler_config.json", "text_encoder/config.json")
 
@@ -73,7 +80,7 @@ def find_student(spec: str) -> Path | None:
         if absent or _proxy_status(error) == 404 or isinstance(cached, str):
             return None
         raise refusal(spec, error) from None
-    return fetch(spec, SMALL_FILES)
+    return fetch(spec, STUDENT_FILES)
 
 
 def fetch(spec: str, patterns: list[str] | None = None) -> Path:
@@ -93,10 +100,15 @@ def find_index(spec: str | Path) -> Path:
             raise UserError(f"{folder} {HUB_ERRORS[EntryNotFoundError]}")
         refuse_pointers(_weights(folder))
         return folder / "model_index.json"
+    return fetch_file(str(spec), "model_index.json")
+
+
+def fetch_file(spec: str, name: str) -> Path:
+    """Download one file of a model on the hub."""
     try:
-        return Path(huggingface_hub.hf_hub_download(str(spec), "model_index.json"))
+        return Path(huggingface_hub.hf_hub_download(spec, name))
     except tuple(HUB_ERRORS) as error:
-        raise refusal(str(spec), error) from None
+        raise refusal(spec, error) from None
 
 
 def class_name(index: Path) -> str:
@@ -111,9 +123,19 @@ def part_names(index: Path) -> list[str]:
     LIBRARIES, because loading it would run foreign code."""
     parts = {name: entry for name, entry in parse_json(index.read_bytes()).items() if isinstance(entry, list)}
     for part, entry in parts.items():
-        if len(entry) != 2 or entry[0] not in (None, *LIBRARIES):
+        if len(entry) != 2 or not (entry[0] in (None, *LIBRARIES) or _is_pipeline_module(entry[0])):
             raise UserError(f"{index}: its {part} is not a class of {' or '.join(LIBRARIES)}")
     return [part for part, entry in parts.items() if entry[0]]
+
+
+def _is_pipeline_module(name: object) -> bool:
+    """Whether a name is that of a package in diffusers.pipelines, as the library of Stable Diffusion's safety checker
+    is. diffusers looks there first."""
+    spec = find_spec("diffusers")
+    assert spec
+    assert spec.origin
+    is_word = isinstance(name, str) and re.fullmatch(r"[a-z][a-z0-9_]{0,60}", name)
+    return bool(is_word) and (Path(spec.origin).parent / "pipelines" / str(name) / "__init__.py").is_file()
 
 
 def variant(*folders: Path) -> str | None:
@@ -127,7 +149,10 @@ def variant(*folders: Path) -> str | None:
 
 def folder_sha256(folder: Path) -> str:
     """One hash over the weights in a folder. Of a pipeline, only its parts count: repositories such as FLUX.2-klein's
-    hold the same weights once more as a single file, which is not always downloaded."""
+    hold the same weights once more as a single file, which is not always downloaded. A converted checkpoint has the
+    hash of its file, whichever version of diffusers converted it."""
+    if folder.parent.name == CONVERTED and folder.parent == cache_folder(CONVERTED):
+        return folder.name
     index, files = folder / "model_index.json", _weights(folder)
     if index.is_file():
         parts = part_names(index)

@@ -8,10 +8,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
 from pdmd.errors import visible
-from pdmd.flow import shift_of
+from pdmd.flow import shift_of, time_grid
 from pdmd.io.files import parse_json
 from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.families.stock.teacher import StockTeacher
+from pdmd.teachers.sources.licence import LICENCE_NAME, UNKNOWN, stated_licence
 from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.teachers.sources.names import HUB_ID, SHIPPED, STUDENT
 
@@ -22,7 +26,7 @@ PATHS = {"_name_or_path", "name_or_path"}
 
 HEAD = """---
 license: {licence}
-{base}library_name: diffusers
+{licence_name}{base}library_name: diffusers
 pipeline_tag: {tag}
 tags: [few-step, distribution-matching, pdmd{lora}]
 ---
@@ -34,10 +38,9 @@ Distilled with pdmd, by {experts}. Sample without guidance.
 | | |
 |---|---|
 | noise levels | {grid} |
-| time shift | {shift:.4g} |
-| boundaries between experts | {bounds} |
+{shift_row}| boundaries between experts | {bounds} |
 | size | {height} x {width}, {frames} |
-| licence | {licence}, that of the family's published weights |
+| licence | {licence_in_words} |
 {fine_tune}
 """
 PIPELINE = """## Load it
@@ -63,7 +66,7 @@ LORA = """## Load it
 
 {needs}
 
-Whatever the program: {steps} steps by Euler's method, a time shift of {shift:.4g}, a strength of 1, no guidance.
+Whatever the program: {steps} steps by Euler's method, {spacing}, a strength of 1, no guidance.
 {words}
 {programs}
 ### pdmd
@@ -75,9 +78,10 @@ One copy of the base serves all experts:
 
 ### Others
 
-A folder `expert_K_peft` is for PEFT. DiffSynth-Studio reads `expert_K_comfyui.safetensors`, or if it is there,
-`expert_K_diffsynth.safetensors`. The files' metadata has the steps of each expert.
+A folder `expert_K_peft` is for PEFT.{diffsynth} The files' metadata has the steps of each expert.
 """
+DIFFSYNTH = """ DiffSynth-Studio reads `expert_K_comfyui.safetensors`, or if it is there,
+`expert_K_diffsynth.safetensors`."""
 UNCONDITIONAL = """---
 {base}library_name: diffusers
 pipeline_tag: unconditional-image-generation
@@ -117,7 +121,7 @@ ON_HUB = "These LoRA files fit `{}` on the hub, and no other model."
 SHIPPED_BASE = (
     "These LoRA files fit `{}`, which ships with pdmd, and no other model. BASE is the folder `pdmd/sprites/{}`."
 )
-ELSEWHERE = """**These LoRA files need the model that they were trained on**, in a folder called `{}`, here BASE.
+ELSEWHERE = """**These LoRA files need the model that they were trained on**, called `{}`, here BASE.
 Publish it too, or say where it is. To use them with pdmd, write that folder, or its hub id, into `student.json` as
 `base`, and delete `SHA256SUMS`."""
 
@@ -164,6 +168,25 @@ def install(teacher: PipelineTeacher, *packages: str) -> str:
     return " ".join(["pip install transformers accelerate", *packages, *video_packages])
 
 
+def as_arguments(arguments: Mapping[str, Any]) -> str:
+    """Keyword arguments as Python code."""
+    return ", ".join(f"{key}={value!r}" for key, value in arguments.items())
+
+
+def _licence(teacher: PipelineTeacher) -> dict[str, str]:
+    """The licence that a student inherits: for the front matter, and in words."""
+    licence, name = teacher.licence, UNKNOWN
+    if not isinstance(teacher, StockTeacher):
+        words = f"{licence}, that of the family's published weights"
+    elif licence == UNKNOWN:
+        words = "unknown: the base model has no model card that states one. Find out before you publish this student"
+    else:
+        name = stated_licence(teacher.folder, LICENCE_NAME)
+        words = f"{licence if name == UNKNOWN else name}, as the base's model card states"
+    name_line = "" if name == UNKNOWN else f"{LICENCE_NAME}: {name}\n"
+    return {"licence": licence, "licence_name": name_line, "licence_in_words": words}
+
+
 def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: str = "") -> str:
     """A student's model card, as Markdown with front matter.
 
@@ -174,26 +197,29 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
     on_hub, shipped = HUB_ID.fullmatch(name), SHIPPED.get(name)
     n, image, from_image = len(bounds) + 1, teacher.frames == 1, teacher.first_frames
     inputs = "image=IMAGE, prompt=PROMPT" if from_image else "prompt=PROMPT"
-    arguments = ", ".join(f"{key}={value}" for key, value in teacher.stock_arguments.items())
-    call = f"pipe({inputs}, num_inference_steps={len(grid) - 1}, {arguments})"
+    call = f"pipe({inputs}, {as_arguments({'num_inference_steps': len(grid) - 1, **teacher.stock_arguments})})"
+    its_image = "the image to edit" if image else "its first frame"
+    is_shifted = np.allclose(time_grid(len(grid) - 1, shift_of(grid)), grid)
     values = {
-        "licence": teacher.licence,
+        **_licence(teacher),
+        "diffsynth": "" if isinstance(teacher, StockTeacher) else DIFFSYNTH,
+        "shift_row": f"| time shift | {shift_of(grid):.4g} |\n" if is_shifted else "",
+        "spacing": f"a time shift of {shift_of(grid):.4g}" if is_shifted else "the noise levels above",
         "fine_tune": "",
         "base": f'base_model: "{name}"\n' if on_hub else "",  # the hub takes nothing but its own ids
         "needs": (ON_HUB if on_hub else SHIPPED_BASE if shipped else ELSEWHERE).format(name, shipped and shipped.name),
-        "tag": "text-to-image" if image else "image-to-video" if from_image else "text-to-video",
+        "tag": f"{'image' if from_image else 'text'}-to-{'image' if image else 'video'}",
         "images": ", images=[IMAGE]" if from_image else "",
         "lora": ", lora" if kind == "lora" else "",
         "steps": len(grid) - 1,
         "name": name,
         "experts": "one network" if n == 1 else f"{n} experts, each for its own noise levels",
         "grid": ", ".join(f"{t:.6g}" for t in grid),
-        "shift": shift_of(grid),
         "bounds": ", ".join(f"{t:.6g}" for t in bounds) or "none",
         "height": teacher.size[0],
         "width": teacher.size[1],
         "frames": "single images" if image else f"{teacher.frames} frames at {teacher.fps} a second",
-        "words": "FOLDER is this folder, PROMPT your text" + (", IMAGE its first frame." if from_image else "."),
+        "words": "FOLDER is this folder, PROMPT your text" + (f", IMAGE {its_image}." if from_image else "."),
         "saved": "\n    ".join(saved(teacher, call)),
         "pipeline": teacher.pipeline_class.__name__,
         "dtype": teacher.stock_dtype,

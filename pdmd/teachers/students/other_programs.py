@@ -7,11 +7,13 @@ from typing import Any
 
 from pdmd.flow import shift_of
 from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.runtime.lora import FineTune
+from pdmd.teachers.sources.kinds import call_parameters
 from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.teachers.sources.names import HUB_ID, SHIPPED
 from pdmd.teachers.sources.published import PUBLISHED
-from pdmd.teachers.students.model_card import DIFFUSERS, install, saved, stated_name
+from pdmd.teachers.students.model_card import DIFFUSERS, as_arguments, install, saved, stated_name
 
 COMFYUI = """
 ### ComfyUI
@@ -83,46 +85,62 @@ def _one_expert_each(teacher: PipelineTeacher, on: Sequence[int]) -> bool:
 
 def _for_diffusers(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequence[int]) -> str:
     """Lines that sample the student with the stock pipeline."""
-    if not (_one_expert_each(teacher, on) or len(teacher.experts) == 1) or any(
-        tuned.others for tuned in teacher.merged
-    ):
+    has_slots = _one_expert_each(teacher, on) or len(teacher.experts) == 1
+    has_dense_changes = any(tuned.others for tuned in teacher.merged)
+    if has_dense_changes or not has_slots or not hasattr(teacher.pipeline_class, "load_lora_weights"):
         return MERGE
-    kind, steps = teacher.pipeline_class.__name__, len(student.experts)
-    scheduler = teacher.scheduler(student.grid)
-    defaults = type(scheduler)().config
-    scheduler_arguments = {key: x for key, x in scheduler.config.items() if key[0] != "_" and x != defaults[key]}
-    call_arguments = {"num_inference_steps": steps, **teacher.stock_arguments}
-    setup = []
-    if len(teacher.experts) > 1:
-        setup = [f"pipe.register_to_config(boundary_ratio={student.bounds[0]:.6g})"]
-    elif len(on) > 1:
-        call_arguments["callback_on_step_end"] = "next_expert"
-        setup = [
-            f"experts = {[f'expert_{k + 1}' for k in student.experts]}  # of each step",
-            "def next_expert(pipe, step, t, kwargs):",
-            f"    pipe.set_adapters(experts[min(step + 1, {steps - 1})])",
-            "    return kwargs",
-            "pipe.set_adapters(experts[0])",
-        ]
-    for k, transformer in reversed(list(enumerate(on, 1))):
-        where = ", load_into_transformer_2=True" if transformer else ""
-        file = f'weight_name="expert_{k}.safetensors", adapter_name="expert_{k}"'
-        setup.insert(0, f"pipe.load_lora_weights(FOLDER, {file}{where})")
-    base, image = repr(name) if HUB_ID.fullmatch(name) else "BASE", "image=IMAGE, " if teacher.first_frames else ""
+    kind, scheduler = teacher.pipeline_class.__name__, teacher.scheduler(student.grid)
+    base = repr(name) if HUB_ID.fullmatch(name) else "BASE"
+    load = "from_single_file" if name.endswith(".safetensors") else "from_pretrained"
     lines = [
         "import torch",
         f"from diffusers import {type(scheduler).__name__}, {kind}",
-        f"pipe = {kind}.from_pretrained({base}, dtype={teacher.stock_dtype})",
-        f"pipe.scheduler = {type(scheduler).__name__}({_call(scheduler_arguments)})",
-        *setup,
-        'pipe.to("cuda")',
-        *saved(teacher, f"pipe({image}prompt=PROMPT, {_call(call_arguments)})"),
+        f"pipe = {kind}.{load}({base}, dtype={teacher.stock_dtype})",
+        f"pipe.scheduler = {_scheduler_code(teacher, scheduler)}",
     ]
+    if getattr(teacher.pipeline, "guider", None):
+        lines.append("pipe.guider = pipe.guider.new(enabled=False)")
+    for k, transformer in enumerate(on, 1):
+        where = ", load_into_transformer_2=True" if transformer else ""
+        file = f'weight_name="expert_{k}.safetensors", adapter_name="expert_{k}"'
+        lines.append(f"pipe.load_lora_weights(FOLDER, {file}{where})")
+    switching, callback = _switching_code(teacher, student)
+    image = "image=IMAGE, " if teacher.first_frames else ""
+    arguments = as_arguments({"num_inference_steps": len(student.experts), **teacher.stock_arguments})
+    lines += [*switching, 'pipe.to("cuda")', *saved(teacher, f"pipe({image}prompt=PROMPT, {arguments}{callback})")]
     return STOCK.format(DIFFUSERS, install(teacher, "peft"), "\n".join(f"    {line}" for line in lines))
 
 
-def _call(arguments: dict[str, Any]) -> str:
-    return ", ".join(f"{key}={x}" for key, x in arguments.items())
+def _scheduler_code(teacher: PipelineTeacher, scheduler: Any) -> str:
+    """An expression for the student's scheduler. A stock teacher's is in the student's folder."""
+    kind = type(scheduler)
+    if isinstance(teacher, StockTeacher):
+        return f'{kind.__name__}.from_pretrained(FOLDER, subfolder="scheduler")'
+    defaults = kind().config
+    changed = {key: x for key, x in scheduler.config.items() if key[0] != "_" and x != defaults[key]}
+    return f"{kind.__name__}({as_arguments(changed)})"
+
+
+def _switching_code(teacher: PipelineTeacher, student: StudentFile) -> tuple[list[str], str]:
+    """Lines that give each step its expert, and what the pipeline's call needs for that."""
+    if len(teacher.experts) > 1:
+        return [f"pipe.register_to_config(boundary_ratio={student.bounds[0]:.6g})"], ""
+    if student.expert_count == 1:
+        return [], ""
+    experts = [f"expert_{k + 1}" for k in student.experts]
+    if "callback_on_step_end" not in call_parameters(teacher.pipeline_class):
+        return [
+            "import itertools",
+            f"experts = itertools.cycle({experts})  # of each step",
+            f"pipe.{teacher.denoiser}.register_forward_pre_hook(lambda *_: pipe.set_adapters(next(experts)))",
+        ], ""
+    return [
+        f"experts = {experts}  # of each step",
+        "def next_expert(pipe, step, t, kwargs):",
+        f"    pipe.set_adapters(experts[min(step + 1, {len(experts) - 1})])",
+        "    return kwargs",
+        "pipe.set_adapters(experts[0])",
+    ], ", callback_on_step_end=next_expert"
 
 
 def _lightx2v(teacher: PipelineTeacher, student: StudentFile) -> dict[str, Any]:

@@ -10,10 +10,12 @@ import json
 import re
 import shutil
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import asdict, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import diffusers
+import torch
 from safetensors import SafetensorError
 from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
@@ -22,31 +24,24 @@ from pdmd.errors import UserError, first_line
 from pdmd.flow import shift_of
 from pdmd.io.files import parse_json, without_path
 from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.fine_tune import joined, merge_file
 from pdmd.teachers.interface import Lora
-from pdmd.teachers.runtime.lora import Adapted, FineTune, adapt
-from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, LoraFiles, Settings, StudentFile
-from pdmd.teachers.sources.pipeline_folder import has_sha256, part_names
+from pdmd.teachers.runtime.embeddings import load_encoder
+from pdmd.teachers.runtime.lora import Adapted, FineTune, adapt, add_factors, product
+from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, LoraFiles, StudentFile
+from pdmd.teachers.sources.pipeline_folder import VARIANT, VARIANT_INDEX, has_sha256, part_names, variant
 from pdmd.teachers.students.model_card import card, remove_private_path, stated_name
 from pdmd.teachers.students.other_programs import other_programs
 
-#: What diffusers' `load_lora_weights` expects before a transformer's names.
-DIFFUSERS = "transformer."
+#: A tensor in a LoRA file for diffusers: the name of the pipeline's part, and the tensor's name in that part.
+DIFFUSERS_KEY = re.compile(r"(?:(transformer|unet|text_encoder(?:_\d)?)\.)?(.*)", re.DOTALL)
 #: The prefix that DiffSynth-Studio strips from layer names. For all supported families, its names are ComfyUI's.
 DIFFSYNTH = "diffusion_model."
 #: What ComfyUI calls the difference of a layer's weight and bias.
 DIFFERENCES = {"weight": "diff", "bias": "diff_b"}
 #: The suffixes of the files that are copied from a pipeline's parts: configurations, weights and vocabularies.
 COPIED_SUFFIXES = (".json", ".safetensors", ".txt", ".model", ".jinja")
-
-
-def expert_names(count: int) -> list[str]:
-    return ["transformer", "transformer_2", *(f"expert_{k}" for k in range(3, count + 1))][:count]
-
-
-def student_settings(settings: Settings, grid: Sequence[float]) -> Settings:
-    """The teacher's settings changed for its student, which needs no guidance and has its own steps."""
-    return replace(settings, guidance=1.0, steps=len(grid) - 1, shift=shift_of(grid))
 
 
 def save(teacher: PipelineTeacher, experts: Sequence[Any], student: StudentFile, to: Path) -> None:
@@ -56,10 +51,10 @@ def save(teacher: PipelineTeacher, experts: Sequence[Any], student: StudentFile,
         return
     on = [teacher.experts.index(net.base) for net in experts]
     tuned = [teacher.merged[base] if teacher.merged else FineTune({}, {}) for base in on]
-    changes = (
-        FineTune(joined(fine_tune.factors, net.factors()) if fine_tune.factors else net.factors(), fine_tune.others)
-        for fine_tune, net in zip(tuned, experts, strict=True)
-    )
+    changes = []
+    for fine_tune, net in zip(tuned, experts, strict=True):
+        factors = joined(fine_tune.factors, net.factors()) if fine_tune.factors else net.factors()
+        changes.append(replace(fine_tune, factors=factors))
     save_lora(teacher, changes, on, student, to)
 
 
@@ -83,35 +78,69 @@ def save_pipeline(
     their original precision.
     """
     student = _public(student)
+    names = teacher.expert_names(len(experts))
     replaced = {"scheduler": teacher.scheduler(student.grid), **teacher.student_parts(experts, student.bounds)}
-    teacher.pipeline_class(**teacher.pipeline.components | replaced).save_config(to)
-    replaced["scheduler"].save_pretrained(to / "scheduler")
-    _copy_parts(Path(teacher.pipeline.name_or_path), to, replaced)
-    fits_stock_pipeline = len(experts) == sum(replaced.get(name) is not None for name in expert_names(len(experts)))
-    for k, name in enumerate(expert_names(len(experts))):
+    source = Path(teacher.pipeline.name_or_path)
+    _write_index(source, replaced, to)
+    for name, part in replaced.items():
+        if name not in names and hasattr(part, "save_pretrained"):
+            part.save_pretrained(to / name)
+    changed_encoders = {name for name, _ in teacher.encoder_changes}
+    for name in part_names(source / "model_index.json"):
+        if name in changed_encoders:
+            _save_changed_encoder(teacher, source, name, to / name)
+        elif name not in replaced:
+            _copy_part(source / name, to / name)
+    for k, name in enumerate(names):
         save_expert(k, to / name)
     for file in to.glob("*/*config.json"):
         remove_private_path(file)
-    settings = asdict(student_settings(teacher.settings, student.grid))
+    settings = teacher.student_settings(student.grid).stated
     (to / SETTINGS_FILE).write_text(json.dumps(settings, indent=1) + "\n")
     student.write(to)
+    fits_stock_pipeline = all(replaced.get(name) is not None for name in names)
     (to / CARD).write_text(card(teacher, student, "pipeline" if fits_stock_pipeline else "beside"), encoding="utf-8")
 
 
-def _copy_parts(source: Path, to: Path, skip: Collection[str]) -> None:
-    """Copy a pipeline's parts, except those in `skip`, into `to`, and enter them in its model_index.json. Raises
-    UserError if the source folder is gone."""
+def _write_index(source: Path, replaced: Mapping[str, Any], to: Path) -> None:
+    """Write the model_index.json of the pipeline in `source` with some components or options replaced. Raises UserError
+    if the source folder is gone."""
     if not (source / "model_index.json").is_file():
         raise UserError(f"{source} is gone, and the student needs its other parts; restore it, then use --resume")
-    source_index, index = (parse_json((folder / "model_index.json").read_bytes()) for folder in (source, to))
-    for part in part_names(source / "model_index.json"):
-        if part not in skip:
-            (to / part).mkdir()
-            for file in (source / part).iterdir():
-                if file.suffix in COPIED_SUFFIXES:
-                    shutil.copyfile(file, to / part / file.name)
-            index[part] = source_index[part]
-    (to / "model_index.json").write_text(json.dumps(index, indent=2) + "\n")
+    index = parse_json((source / "model_index.json").read_bytes())
+    index.pop("_name_or_path", None)
+    index["_diffusers_version"] = diffusers.__version__
+    for name, value in replaced.items():
+        if hasattr(value, "save_pretrained"):
+            index[name] = ["diffusers", type(value).__name__]
+        else:
+            index[name] = [None, None] if name.startswith("transformer") else value
+    (to / "model_index.json").write_text(json.dumps(index, indent=2, sort_keys=True) + "\n")
+
+
+def _copy_part(source: Path, to: Path) -> None:
+    """Copy a part of a pipeline. Of its weights only those that pdmd loads are copied, and without the name of their
+    variant, such as "fp16": the student's own weights have none, and diffusers takes one variant for all parts."""
+    to.mkdir()
+    loaded = variant(source)
+    for file in source.iterdir():
+        stated = VARIANT.fullmatch(file.name) or VARIANT_INDEX.fullmatch(file.name)
+        if file.suffix not in COPIED_SUFFIXES or (stated and stated[1] != loaded):
+            continue
+        copy = to / (file.name.replace(f".{loaded}", "", 1) if stated else file.name)
+        if VARIANT_INDEX.fullmatch(file.name):
+            copy.write_text(file.read_text().replace(f".{loaded}-", "-"))
+        else:
+            shutil.copyfile(file, copy)
+
+
+def _save_changed_encoder(teacher: PipelineTeacher, source: Path, name: str, to: Path) -> None:
+    """Write a text encoder with the changes of the teacher's own LoRA, in float32."""
+    encoder: Any = load_encoder(source, name, torch.float32)
+    for changed, factors in teacher.encoder_changes:
+        if changed == name:
+            add_factors(encoder, factors)
+    encoder.save_pretrained(to)
 
 
 def save_lora(
@@ -123,9 +152,13 @@ def save_lora(
     strength of 1. `changes` has each expert's change to the published base, and `on` the index of its transformer.
     """
     student = _public(student)
-    formats = [(DIFFUSERS, {}, ""), (teacher.comfyui_prefix, teacher.comfyui_names, "_comfyui")]
-    if teacher.comfyui_prefix != DIFFSYNTH:
-        formats.append((DIFFSYNTH, teacher.comfyui_names, "_diffsynth"))
+    formats = [(f"{teacher.denoiser}.", dict[str, str](), "")]
+    if isinstance(teacher, StockTeacher):  # other programs' names for its layers are not known
+        teacher.scheduler(student.grid).save_pretrained(to / "scheduler")
+    else:
+        formats.append((teacher.comfyui_prefix, teacher.comfyui_names, "_comfyui"))
+        if teacher.comfyui_prefix != DIFFSYNTH:
+            formats.append((DIFFSYNTH, teacher.comfyui_names, "_diffsynth"))
     for k, (change, base) in enumerate(zip(changes, on, strict=True)):
         description = {
             "grid": student.grid,
@@ -133,7 +166,7 @@ def save_lora(
             "boundaries": student.bounds,
             "steps_of_this_expert": [i for i, expert in enumerate(student.experts) if expert == k],
             "base_model": stated_name(student.teacher),
-            "base_transformer": expert_names(len(teacher.experts))[base],
+            "base_transformer": teacher.expert_names(len(teacher.experts))[base],
             "licence": teacher.licence,
             "guidance_scale": teacher.stock_arguments.get("guidance_scale", 1.0),
         }
@@ -141,6 +174,9 @@ def save_lora(
         for prefix, names, suffix in formats:
             tensors = _lora_tensors(change, fold_factors=bool(suffix))
             renamed = {prefix + _renamed(key, names): x.cpu().contiguous() for key, x in tensors.items()}
+            for encoder, factors in change.encoders.items():
+                of_encoder = _lora_tensors(FineTune(factors, {}), fold_factors=False)
+                renamed |= {f"{encoder}.{key}": x.contiguous() for key, x in of_encoder.items()}
             save_file(renamed, to / f"expert_{k + 1}{suffix}.safetensors", metadata=metadata)
     files = [f"expert_{k}.safetensors" for k in range(1, len(on) + 1)]
     student = replace(student, lora=LoraFiles(teacher.spec, files, on))
@@ -162,7 +198,7 @@ def _lora_tensors(change: FineTune, fold_factors: bool) -> dict[str, Tensor]:
         layer, _, part = name.rpartition(".")
         if fold_factors and part == "weight" and layer in factors:
             a, b = factors[layer]
-            x = x.cpu().float() + b.cpu() @ a.cpu()
+            x = x.cpu().float() + product(a.cpu(), b.cpu())
         tensors[f"{layer}.{DIFFERENCES[part]}" if part in DIFFERENCES else f"{name}.diff"] = x
     return tensors
 
@@ -170,13 +206,14 @@ def _lora_tensors(change: FineTune, fold_factors: bool) -> dict[str, Tensor]:
 def read_lora(file: Path, names: Collection[str]) -> FineTune:
     """Read the change that a student's expert_K.safetensors makes. `names` are the transformer's parameter names.
     Raises KeyError if a factor is missing."""
-    tensors = {key.removeprefix(DIFFUSERS): x for key, x in load_file(file).items()}
+    tensors = load_file(file)
     change, parts = FineTune({}, {}), {theirs: ours for ours, theirs in DIFFERENCES.items()}
-    for key, x in tensors.items():
+    for stored, x in tensors.items():
+        network, key = DIFFUSERS_KEY.fullmatch(stored).groups("")  # type: ignore[union-attr]
         layer, _, part = key.rpartition(".")
         if key.endswith(".lora_A.weight"):
-            path = key.removesuffix(".lora_A.weight")
-            change.factors[path] = x, tensors[f"{path}.lora_B.weight"]
+            factors = change.encoders.setdefault(network, {}) if "encoder" in network else change.factors
+            factors[key.removesuffix(".lora_A.weight")] = x, tensors[stored.replace(".lora_A.", ".lora_B.")]
         elif ".lora_" not in key:
             name = f"{layer}.{parts[part]}"
             change.others[name if name in names else layer] = x
@@ -205,18 +242,19 @@ def attach(base: PipelineTeacher, folder: Path, student: StudentFile) -> list[nn
     base.merged = [FineTune({}, {}) for _ in base.experts]
     for k, (name, on) in enumerate(zip(lora.files, lora.on, strict=True)):
         try:
-            tensors = {key.removeprefix(DIFFUSERS): tensor for key, tensor in load_file(folder / name).items()}
-            tensors = {key: x for key, x in tensors.items() if ".lora_" in key}
+            change = read_lora(folder / name, ())
             if not base.merged[on].others:  # all experts on one transformer have the same dense differences
                 base.merged[on] = merge_file(base.experts[on], folder / name, 1.0, with_factors=False)
-            rank = next(iter(tensors.values())).shape[0]
-            paths = {key.rpartition(".lora_")[0] for key in tensors}
-            net = adapt(base.experts[on], Lora(f"expert_{k}", rank, rank, 0), "|".join(map(re.escape, sorted(paths))))
-            if paths != set(net.paths):
+            if k == 0:  # and all experts have the same changes of the text encoders
+                base.change_encoders(change.encoders)
+            rank = len(next(iter(change.factors.values()))[0])
+            layers = "|".join(map(re.escape, sorted(change.factors)))
+            net = adapt(base.experts[on], Lora(f"expert_{k}", rank, rank, 0), layers)
+            if set(change.factors) != set(net.paths):
                 raise ValueError("its layers are not the base's")
             for path, (a, b) in net.parts().items():
-                a.weight.data.copy_(tensors[f"{path}.lora_A.weight"])
-                b.weight.data.copy_(tensors[f"{path}.lora_B.weight"])
+                a.weight.data.copy_(change.factors[path][0])
+                b.weight.data.copy_(change.factors[path][1])
         except (OSError, SafetensorError, KeyError, IndexError, ValueError, RuntimeError, StopIteration) as error:
             raise UserError(f"cannot load {folder / name} on {lora.base}: {first_line(error)}") from None
         experts.append(net.requires_grad_(False).eval())

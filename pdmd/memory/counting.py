@@ -1,0 +1,175 @@
+"""Counts the operations and the activations of a stock teacher, by running its pipeline without weights."""
+
+from __future__ import annotations
+
+import math
+import weakref
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+from torch.nn.functional import scaled_dot_product_attention
+from torch.overrides import TorchFunctionMode
+from torch.utils._python_dispatch import TorchDispatchMode
+from torch.utils._pytree import tree_leaves, tree_map_only
+from torch.utils.flop_counter import flop_registry
+
+from pdmd.teachers.families.stock.survey import Survey, survey
+from pdmd.teachers.families.stock.teacher import StockTeacher
+
+#: A new tensor with up to this many elements gets real values, even if it is asked for on the meta device.
+SMALL = 2**20
+aten = torch.ops.aten
+
+
+@dataclass(frozen=True)
+class Counts:
+    """What one sample takes, in float32.
+
+    linear_flops, attention_flops  the operations of a forward pass of the denoiser
+    saved, block_saved             the bytes that the pass keeps for the backward pass: in all, and in its largest block
+    encoding, decoding             the most bytes of activations while a prompt is encoded, and a sample decoded
+    prompt                         the elements of a recorded prompt
+    """
+
+    survey: Survey
+    linear_flops: float
+    attention_flops: float
+    saved: float
+    block_saved: float
+    encoding: float
+    decoding: float
+    prompt: int
+
+
+class Weightless(TorchDispatchMode):
+    """Runs networks whose weights are on the meta device, and counts their operations and the memory of their results.
+
+    Whatever is computed from a weight has a shape but no values. Tokens, masks and timesteps keep their values, because
+    pipelines branch on them.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.flops = self.attention_flops = self.live = self.peak = 0
+        self._storages: set[int] = set()
+
+    def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        kwargs = dict(kwargs or {})
+        inputs = [x for x in tree_leaves((args, kwargs)) if isinstance(x, Tensor)]
+        if not any(x.is_meta for x in inputs):
+            return self._with_values(func, args, kwargs)
+        if func is aten._local_scalar_dense.default:
+            return 0
+        if func._schema.is_mutable and isinstance(args[0], Tensor) and not args[0].is_meta:
+            return args[0]
+        if func is not aten.index.Tensor or not args[0].is_meta:  # a mask's values decide the shape of what it selects
+            args, kwargs = tree_map_only(Tensor, lambda x: x.to("meta"), (args, kwargs))
+        if "device" in kwargs:
+            kwargs["device"] = torch.device("meta")
+        result = func(*args, **kwargs)
+        if formula := flop_registry.get(func._overloadpacket):
+            self.flops += formula(*args, **kwargs, out_val=result)
+        self._track(result, inputs)
+        return result
+
+    def _with_values(self, func: Any, args: Any, kwargs: dict[str, Any]) -> Any:
+        """An operation on real tensors, or on none. It stays on the CPU if its result is small."""
+        result = func(*args, **kwargs)
+        if isinstance(result, Tensor) and result.is_meta and result.numel() <= SMALL:
+            return func(*args, **kwargs | {"device": torch.device("cpu")})
+        return result
+
+    def _track(self, result: Any, inputs: list[Tensor]) -> None:
+        """Count the memory of new tensors until it is freed."""
+        viewed = {id(x.untyped_storage()) for x in inputs}
+        for x in tree_leaves(result):
+            storage = x.untyped_storage() if isinstance(x, Tensor) else None
+            if storage is not None and id(storage) not in viewed and id(storage) not in self._storages:
+                self._storages.add(id(storage))
+                self.live += storage.nbytes()
+                weakref.finalize(storage, self._free, id(storage), storage.nbytes())
+        self.peak = max(self.peak, self.live)
+
+    def _free(self, storage: int, size: int) -> None:
+        self._storages.remove(storage)
+        self.live -= size
+
+    def peak_of(self, run: Callable[[], object]) -> int:
+        """The most bytes that a function takes at a time."""
+        before = self.peak = self.live
+        run()
+        return self.peak - before
+
+
+class _FusedAttention(torch.autograd.Function):
+    """Keeps what a GPU's fused attention keeps. On the meta device, torch would keep the whole attention matrix."""
+
+    @staticmethod
+    def forward(ctx: Any, query: Tensor, key: Tensor, value: Tensor) -> Tensor:
+        output = query.new_empty(*query.shape[:-1], value.shape[-1])
+        ctx.save_for_backward(query, key, value, output)
+        return output
+
+
+class _CountAttention(TorchFunctionMode):
+    def __init__(self, counter: Weightless) -> None:
+        super().__init__()
+        self.counter = counter
+
+    def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        if func is not scaled_dot_product_attention:
+            return func(*args, **kwargs or {})
+        named = dict(zip(("query", "key", "value"), args, strict=False)) | (kwargs or {})
+        query, key, value = named["query"], named["key"], named["value"]
+        self.counter.attention_flops += (
+            2 * math.prod(query.shape[:-1]) * key.shape[-2] * (key.shape[-1] + value.shape[-1])
+        )
+        return _FusedAttention.apply(query, key, value)
+
+
+@contextmanager
+def weightless() -> Iterator[Weightless]:
+    with Weightless() as counter, _CountAttention(counter):
+        yield counter
+
+
+def count(teacher: StockTeacher) -> Counts:
+    """Count what a sample takes. The teacher's networks are on the meta device. Raises ValueError if its pipeline
+    cannot run without weights."""
+    net: Any = teacher.experts[0]
+    try:
+        with weightless() as counter, torch.no_grad():
+            known = survey(teacher.loop(), teacher.settings, net)
+            loop, example = known.unguided, known.example
+            latent = torch.zeros(1, *loop.latent)
+            encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))
+            decoding = counter.peak_of(lambda: loop.decode(latent, example))
+            forward = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
+    except Exception as error:  # a pipeline can raise any kind of error
+        raise ValueError(f"its pipeline does not run without weights: {error}") from error
+    prompt = sum(x.numel() for x in tree_leaves(example.recordings[loop.name]) if isinstance(x, Tensor))
+    return Counts(known, *forward, encoding, decoding, prompt)
+
+
+def _count_forward(counter: Weightless, net: Any, forward: Callable[[], Tensor]) -> tuple[int, int, int, int]:
+    """The linear and attention operations of a forward pass, and the bytes that it saves: in all, and in its largest
+    block. Blocks are the parts that gradient checkpointing would recompute."""
+    saved_by_block = []
+
+    def run_block(block: nn.Module, *args: Any, **kwargs: Any) -> Any:
+        before = counter.live
+        output = block(*args, **kwargs)
+        saved_by_block.append(counter.live - before)
+        return output
+
+    if net._supports_gradient_checkpointing:
+        net.enable_gradient_checkpointing(run_block)
+    net.requires_grad_(True)
+    counter.flops = counter.attention_flops = 0
+    with torch.enable_grad():
+        saved = counter.peak_of(forward)
+    return counter.flops, counter.attention_flops, saved, max(saved_by_block, default=saved)

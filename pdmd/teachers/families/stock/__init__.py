@@ -1,0 +1,12 @@
+"""Any stock pipeline of diffusers as a teacher: the pipeline's own loop computes the velocity.
+
+teacher.py       the teacher; read it first
+family.py        finds the parts of a pipeline, and refuses those that cannot be teachers
+loop.py          calls the pipeline with a scripted scheduler, to get one velocity or to decode
+noise_levels.py  translates between the pipeline's scheduler and pdmd's flow
+arguments.py     translates pdmd's settings into the arguments of the stock call
+recording.py     records what the pipeline's encoders return, and replays it without them
+conditions.py    a batch of recorded prompts, and its form in the cache
+survey.py        finds out the size of the samples, and how to turn guidance off
+proof.py         checks the teacher against the stock pipeline, step by step
+"""

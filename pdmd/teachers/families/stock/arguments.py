@@ -1,0 +1,138 @@
+"""Translates pdmd's settings into the arguments of a pipeline's stock call."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from typing import Any
+
+from pdmd.errors import UserError, suggest, without_logged_warnings
+from pdmd.io.strict import check
+from pdmd.teachers.sources.kinds import TAKES_IMAGE, call_parameters, length_argument
+from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
+
+Arguments = dict[str, Any]
+
+#: The arguments that can hold the weight of classifier-free guidance. In a pipeline that has both, `guidance_scale` is
+#: an input of a guidance-distilled network, and a student keeps it.
+GUIDANCE_ARGUMENTS = ("true_cfg_scale", "guidance_scale")
+#: Guidance is off at 1 in most pipelines, and at 0 in some.
+GUIDANCE_OFF = (1.0, 0.0)
+#: Arguments that pdmd sets itself.
+RESERVED = re.compile(
+    r"prompt|image|generator|latents|sigmas|timesteps|eta|output_type|return_dict|callback.*|num_\w+_per_prompt"
+)
+#: The frame rate if a pipeline neither takes one nor has one in its example.
+DEFAULT_FPS = 16
+
+
+def default_settings(pipeline: Any) -> Settings:
+    """The defaults of the stock call. Its size and length are 0, because most pipelines decide them only in a call."""
+    kind = type(pipeline)
+    parameters = call_parameters(kind)
+    image = parameters.get("image")
+    return Settings(
+        domain="open",
+        frames=0,
+        fps=_default_fps(kind),
+        height=0,
+        width=0,
+        guidance=_default_guidance(pipeline),
+        steps=default(kind, "num_inference_steps") or 50,
+        image=bool(image and (image.default is image.empty or TAKES_IMAGE.search(kind.__name__))),
+        call={},
+    )
+
+
+def default(kind: Any, name: str | None) -> Any:
+    """The default of an argument of the stock call; None if it has none."""
+    parameter = call_parameters(kind).get(name or "")
+    return None if parameter is None or parameter.default is parameter.empty else parameter.default
+
+
+def _default_fps(kind: Any) -> int:
+    if not length_argument(kind):
+        return 1
+    example = re.search(r"fps=(\d+)", kind.__call__.__doc__ or "")
+    return int(default(kind, "frame_rate") or default(kind, "fps") or (example[1] if example else DEFAULT_FPS))
+
+
+def _default_guidance(pipeline: Any) -> float:
+    if guider := getattr(pipeline, "guider", None):
+        return float(guider.config.get("guidance_scale", 1.0)) if guider.config.get("enabled", True) else 1.0
+    weight = default(type(pipeline), guidance_argument(type(pipeline)))
+    return 1.0 if weight is None else float(weight)
+
+
+def guidance_argument(kind: Any) -> str | None:
+    """The argument that the setting `guidance` stands for; None if the pipeline has none."""
+    parameters = call_parameters(kind)
+    return next((name for name in GUIDANCE_ARGUMENTS if name in parameters), None)
+
+
+def _argument_names(kind: Any) -> dict[str, str]:
+    """The argument for each setting that the pipeline has one for."""
+    names = {
+        "height": "height",
+        "width": "width",
+        "frames": length_argument(kind),
+        "steps": "num_inference_steps",
+        "guidance": guidance_argument(kind),
+        "negative_prompt": "negative_prompt",
+    }
+    parameters = call_parameters(kind)
+    return {setting: name for setting, name in names.items() if name and name in parameters}
+
+
+def with_call_unpacked(kind: Any, overrides: dict[str, Any]) -> dict[str, Any]:
+    """The keys of a pdmd.json, in which arguments of `call` that have a setting of their own are moved to that setting.
+
+    Raises UserError for an argument that the pipeline does not take, that pdmd sets, or that contradicts its setting.
+    """
+    call, parameters = dict(overrides.get("call") or {}), call_parameters(kind)
+    for name in call:
+        if name not in parameters:
+            raise UserError(f"{SETTINGS_FILE}, call: {kind.__name__} takes no {name!r}; {suggest(name, parameters)}")
+        if RESERVED.fullmatch(name):
+            raise UserError(f"{SETTINGS_FILE}, call: pdmd sets {name} itself; remove it")
+    unpacked = dict(overrides)
+    for setting, name in _argument_names(kind).items():
+        if name in call:
+            value = call.pop(name)
+            if overrides.get(setting, value) != value:
+                raise UserError(f"{SETTINGS_FILE}: {setting} and the call's {name} differ; remove one of them")
+            unpacked |= check(Settings, {setting: value}, f"{SETTINGS_FILE}, call")
+    return unpacked | {"call": call}
+
+
+def stock_arguments(kind: Any, settings: Settings) -> Arguments:
+    """The arguments of the stock call with these settings, except for the prompt, its image and the steps."""
+    parameters, arguments = call_parameters(kind), Arguments()
+    for setting, name in _argument_names(kind).items():
+        value = getattr(settings, setting)
+        if setting == "guidance" or (value and setting != "steps"):
+            arguments[name] = value
+    if arguments.get("true_cfg_scale", 1) > 1:  # without a negative prompt, such a pipeline would not guide
+        arguments.setdefault("negative_prompt", " ")
+    if "use_kv_cache" in parameters:  # the cache would be filled in the first step, in which no network runs
+        arguments["use_kv_cache"] = False
+    for name, value in (settings.call or {}).items():
+        takes_tuple = "tuple" in str(parameters[name].annotation).lower()
+        arguments[name] = tuple(value) if takes_tuple and isinstance(value, list) else value
+    return arguments
+
+
+def stock_parts(pipeline: Any, guidance: float) -> dict[str, Any]:
+    """The components that replace the pipeline's own for this guidance: its guider, if it guides with one."""
+    guider = getattr(pipeline, "guider", None)
+    if guider is None:
+        return {}
+    options = {"enabled": False} if guidance == 1 else {"enabled": True, "guidance_scale": guidance}
+    with without_logged_warnings():  # that guiders are experimental
+        return {"guider": guider.new(**options)}
+
+
+def with_guidance(settings: Settings, guidance: float) -> Settings:
+    """The settings with another weight of guidance. Without guidance there is no use for a negative prompt."""
+    negative_prompt = "" if guidance in GUIDANCE_OFF else settings.negative_prompt
+    return replace(settings, guidance=guidance, negative_prompt=negative_prompt)

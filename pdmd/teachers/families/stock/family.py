@@ -1,0 +1,73 @@
+"""Finds the parts of a pipeline that has no family of its own, before anything large is downloaded or loaded."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import UserError
+from pdmd.io.files import parse_json
+from pdmd.teachers.families.stock.teacher import StockTeacher
+from pdmd.teachers.runtime.embeddings import model_class
+from pdmd.teachers.sources.kinds import call_parameters, pipeline_class
+from pdmd.teachers.sources.pipeline_folder import class_name, part_names
+
+#: The names of the parts that denoise.
+DENOISER = re.compile(r"unet|transformer")
+#: A safety checker blackens what it flags, which would distort validation and benchmarks. So pdmd's own samples skip an
+#: optional one. An exported pipeline keeps it.
+SAFETY_CHECKER = "safety_checker"
+
+
+def stock_family(index: Path, spec: str) -> type[StockTeacher]:
+    """The teacher's class for the model `spec`, whose model_index.json is `index`. Raises UserError if that file
+    shows that the pipeline cannot be a teacher."""
+    name, parts, entries = class_name(index), part_names(index), parse_json(index.read_bytes())
+    kind = pipeline_class(name)
+    if kind is None:
+        raise UserError(f"{spec} is a {name}, which is no pipeline of the installed diffusers; try a newer diffusers")
+    denoisers = [part for part in parts if DENOISER.search(part)]
+    if problem := _problem(kind, parts, denoisers):
+        raise UserError(f"{spec}, a {name}, cannot be a teacher: {problem} (docs/pipelines.md)")
+    encoders = [part for part in parts if entries[part][0] == "transformers" and model_class(str(entries[part][1]))]
+    unused = [SAFETY_CHECKER] if SAFETY_CHECKER in parts and SAFETY_CHECKER in kind._optional_components else []
+    others = [part for part in parts if part not in (*denoisers, *encoders, *unused, "scheduler")]
+    members = {
+        "pipeline_class": kind,
+        "denoiser": denoisers[0],
+        "encoders": tuple(encoders),
+        "conditioning_parts": tuple(others),
+        "unused_parts": tuple(unused),
+    }
+    return type(StockTeacher.__name__, (StockTeacher,), members)
+
+
+def _problem(kind: Any, parts: Sequence[str], denoisers: Sequence[str]) -> str:
+    """Why a pipeline with these parts cannot be a teacher; empty if nothing shows that yet."""
+    parameters = call_parameters(kind)
+    if "prompt" not in parameters:
+        return "it takes no prompt"
+    if "strength" in parameters:
+        return "it starts from a noisy copy of an image; distil the text-to-image pipeline of the same model"
+    if any("audio" in part or "vocoder" in part for part in parts):
+        return "it makes sound"
+    if any("controlnet" in part or "adapter" in part for part in parts):
+        return "it has a ControlNet or an adapter; distil its base model"
+    if list(denoisers) not in (["unet"], ["transformer"]):
+        return f"it needs one U-Net or transformer, and has {', '.join(denoisers) or 'none'}"
+    if "scheduler" not in parts or "vae" not in parts:
+        return "it has no scheduler or no autoencoder"
+    return ""
+
+
+def refuse_pickles(folder: Path, parts: Sequence[str]) -> None:
+    """Raises UserError if a part has its weights only as pickles, as old Stable Diffusion models do. pdmd neither
+    identifies nor copies such files."""
+    for part in parts:
+        if any((folder / part).glob("*.bin")) and not any((folder / part).glob("*.safetensors")):
+            raise UserError(
+                f"{folder / part} has its weights only as .bin files; if you trust them, load the pipeline with "
+                "diffusers and write it again with save_pretrained"
+            )

@@ -1,0 +1,237 @@
+"""Calls a stock pipeline with a scripted scheduler, so that its own loop computes a velocity or decodes a latent.
+
+The pipeline runs two steps. In the first, no network runs, and the scheduler answers with our latent. In the second,
+the pipeline packs, conditions and guides that latent as it always does, and what it hands to the scheduler is the model
+output that we want. To decode, the second step is as idle as the first, and the pipeline goes on to its autoencoder.
+"""
+
+from __future__ import annotations
+
+import copy
+import inspect
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import dataclass, field, replace
+from functools import cache
+from itertools import cycle
+from typing import Any, NamedTuple
+
+import numpy as np
+import torch
+from PIL import Image
+from torch import Tensor
+from torch.utils._pytree import tree_leaves, tree_map_only
+
+from pdmd.errors import without_logged_warnings
+from pdmd.teachers.families.stock.conditions import Condition
+from pdmd.teachers.families.stock.noise_levels import NoiseLevels
+from pdmd.teachers.families.stock.recording import Recording, record, replay
+
+#: Takes the place of the pipeline's denoiser: it gets the denoiser's arguments and returns its output.
+Network = Callable[..., Any]
+
+
+class Step(NamedTuple):
+    """What a scheduler's step returns. Pipelines read it by name or by position."""
+
+    prev_sample: Tensor
+    pred_original_sample: Tensor
+
+
+class _Stop(Exception):  # noqa: N818 - no error
+    """Leaves the pipeline's loop."""
+
+
+def _stop(*args: Any, **kwargs: Any) -> None:
+    raise _Stop(*args)
+
+
+class Denoiser:
+    """Looks like `net` to a pipeline, which reads its configuration, but calls go to `network`.
+
+    Its dtype is always float32. A pipeline in bfloat16 would round the timestep 999 to 1000.
+    """
+
+    dtype = torch.float32
+
+    def __init__(self, net: Any, network: Network, device: torch.device) -> None:
+        self._net, self._network, self.device = net, network, device
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        return self._network(*args, **kwargs)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._net, name)
+
+    def cache_context(self, *args: Any, **kwargs: Any) -> AbstractContextManager[None]:
+        """No step reuses the activations of another."""
+        return nullcontext()
+
+
+@dataclass(frozen=True)
+class Loop:
+    """One way to call a pipeline: with guidance or without.
+
+    denoiser   the name of the pipeline's U-Net or transformer
+    dropped    encoders without weights, which stand in for the pipeline's own while a recording is replayed
+    name       the key of this loop's recording in a Condition
+    arguments  the arguments of the stock call, except for the prompt, its image and the steps
+    parts      components that replace the pipeline's own
+    outputs    what the denoiser returns in one step, for each of its calls, on the meta device
+    latent     the shape of the latent that the scheduler gets
+    """
+
+    pipeline: Any
+    denoiser: str
+    levels: NoiseLevels
+    device: torch.device
+    dropped: Mapping[str, Any]
+    name: str = ""
+    arguments: Mapping[str, Any] = field(default_factory=dict)
+    parts: Mapping[str, Any] = field(default_factory=dict)
+    outputs: tuple[Any, ...] = ()
+    latent: tuple[int, ...] = ()
+    #: Copied for each call, because a new scheduler takes longer to make than the loop takes to run.
+    scheduler: Any = None
+
+    @property
+    def passes(self) -> int:
+        """How many samples go through the denoiser in one step: two with classifier-free guidance."""
+        return sum(len(_first_tensors(output)) for output in self.outputs)
+
+    def model_output(self, network: Network, sample: Tensor, t: Tensor, condition: Condition) -> Tensor:
+        """What the pipeline hands to its scheduler for one latent (1, ...) at noise level t (1,). It carries the
+        network's gradient."""
+        idle_network, scheduler = self._idle_network(), self._scripted_scheduler(t)
+        has_sample = False
+
+        def denoise(*args: Any, **kwargs: Any) -> Any:
+            return network(*args, **kwargs) if has_sample else idle_network()
+
+        def step(model_output: Tensor, *args: Any, **kwargs: Any) -> Step:
+            nonlocal has_sample
+            if has_sample:
+                raise _Stop(model_output)
+            has_sample = True
+            return Step(sample, sample)
+
+        scheduler.step = step
+        return self._until_stopped(condition, scheduler, denoise, steps=2)[0]
+
+    def decode(self, sample: Tensor, condition: Condition) -> Tensor:
+        """The pixels (frames, 3, H, W) in [0, 1] that the pipeline makes of its last latent (1, ...)."""
+        scheduler = self._scripted_scheduler(torch.full((1,), 0.5, device=self.device))
+        scheduler.step = lambda *args, **kwargs: Step(sample, sample)
+        pixels = self.run(condition, scheduler, self._idle_network(), steps=2)[0]
+        if isinstance(pixels, np.ndarray):  # a few pipelines return no tensors
+            pixels = torch.from_numpy(pixels).movedim(-1, -3)
+        return pixels.reshape(-1, *pixels.shape[-3:])[:, :3]
+
+    def grid(self, scheduler: Any, steps: int, condition: Condition) -> tuple[float, ...]:
+        """The noise levels at which the pipeline takes this many steps with a scheduler."""
+        scheduler = copy.copy(scheduler)
+        self._until_stopped(condition, scheduler, _stop, steps)
+        return self.levels.grid(scheduler)
+
+    def record(self, prompt: str, image: Image.Image | None) -> Recording:
+        """Run the pipeline with its encoders, up to the first call of its denoiser, and return what they made."""
+        with self._copy(copy.copy(self.scheduler), _stop) as pipeline:
+            recording = record(pipeline)
+            try:
+                self._call(pipeline, prompt, image, steps=2)
+            except _Stop:
+                return recording
+        raise ValueError(f"it never calls its {self.denoiser}")
+
+    def measured(self, network: Network, condition: Condition) -> Loop:
+        """This loop with its `outputs` and `latent`, which one step with a real network shows."""
+        outputs, scheduler = [], copy.copy(self.scheduler)
+
+        def denoise(*args: Any, **kwargs: Any) -> Any:
+            output = network(*args, **kwargs)
+            outputs.append(tree_map_only(Tensor, lambda y: torch.empty(y.shape, device="meta"), output))
+            return output
+
+        scheduler.step = lambda model_output, timestep, sample, *args, **kwargs: _stop(sample)
+        (sample,) = self._until_stopped(condition, scheduler, denoise, steps=2)
+        if len(sample) != 1:
+            raise ValueError(f"its scheduler steps {len(sample)} latents for one prompt")
+        return replace(self, outputs=tuple(outputs), latent=tuple(sample.shape[1:]))
+
+    def run(self, condition: Condition, scheduler: Any, network: Network, steps: int) -> Any:
+        """The pipeline's output for a recorded condition. The encoders do not run."""
+        with self._copy(scheduler, network) as pipeline:
+            vars(pipeline).update(self.dropped)
+            replay(pipeline, condition.recordings[self.name], self.device)
+            return self._call(pipeline, condition.prompt, condition.image, steps)
+
+    def run_with_encoders(
+        self, prompt: str, image: Image.Image | None, scheduler: Any, network: Network, steps: int
+    ) -> None:
+        """Run the pipeline with its own encoders, and do not decode."""
+        with self._copy(scheduler, network) as pipeline:
+            record(pipeline)  # for its conversion to float32
+            self._call(pipeline, prompt, image, steps, output_type="latent")
+
+    def _until_stopped(self, condition: Condition, scheduler: Any, network: Network, steps: int) -> tuple[Any, ...]:
+        """Run the pipeline until the scheduler or the network stops it, and return what it was stopped with."""
+        try:
+            self.run(condition, scheduler, network, steps)
+        except _Stop as stop:
+            return stop.args
+        raise ValueError("it does not take its steps with its scheduler")
+
+    def _scripted_scheduler(self, t: Tensor) -> Any:
+        """A scheduler with two steps, both at noise level t (1,), whatever timesteps the pipeline asks for."""
+        scheduler, timesteps = copy.copy(self.scheduler), self.levels.timesteps(t).repeat(2)
+
+        # Pipelines look for these parameters in the signature.
+        def set_timesteps(*args: Any, timesteps: Any = None, sigmas: Any = None, **kwargs: Any) -> None: ...
+
+        scheduler.set_timesteps, scheduler.timesteps = set_timesteps, timesteps
+        scheduler.sigmas = torch.cat([t, t, torch.zeros_like(t)])
+        return scheduler
+
+    def _idle_network(self) -> Network:
+        """A network that returns zeros in the shapes of the denoiser's outputs."""
+        outputs = cycle(self.outputs)
+
+        def idle(*args: Any, **kwargs: Any) -> Any:
+            return tree_map_only(Tensor, lambda y: torch.zeros(y.shape, device=self.device), next(outputs))
+
+        return idle
+
+    @contextmanager
+    def _copy(self, scheduler: Any, network: Network) -> Iterator[Any]:
+        """A shallow copy of the pipeline with this scheduler and network. It shows no bars and logs no warnings, which
+        would repeat for every velocity."""
+        pipeline: Any = object.__new__(_on_device(self.pipeline.__class__, self.device))
+        denoiser = Denoiser(getattr(self.pipeline, self.denoiser), network, self.device)
+        attributes = vars(pipeline)  # setattr would also change the configuration, which the copy shares
+        attributes.update(vars(self.pipeline))
+        attributes.update({name: copy.copy(part) for name, part in self.parts.items()})
+        attributes.update({self.denoiser: denoiser, "scheduler": scheduler, "_progress_bar_config": {"disable": True}})
+        try:
+            with without_logged_warnings():
+                yield pipeline
+        finally:
+            attributes.clear()  # its reference cycles would keep tensors alive
+
+    def _call(self, pipeline: Any, prompt: str, image: Image.Image | None, steps: int, output_type: str = "pt") -> Any:
+        call = inspect.unwrap(type(pipeline).__call__)  # without its torch.no_grad
+        inputs = {"prompt": prompt} if image is None else {"prompt": prompt, "image": image}
+        options = {"num_inference_steps": steps, "generator": torch.Generator().manual_seed(0)}
+        return call(pipeline, **inputs, **self.arguments, **options, output_type=output_type)
+
+
+def _first_tensors(output: Any) -> list[Tensor]:
+    """A denoiser's prediction for each sample of its batch. The batch may be a tensor or a list."""
+    prediction = output if isinstance(output, Tensor) else output[0]
+    return tree_leaves(prediction) if isinstance(prediction, list) else list(prediction)
+
+
+@cache
+def _on_device(kind: type, device: torch.device) -> type:
+    """A pipeline class that computes on this device, wherever its components are."""
+    members = {"device": device, "_execution_device": device, "maybe_free_model_hooks": lambda self: None}
+    return type(kind.__name__, (kind,), members)

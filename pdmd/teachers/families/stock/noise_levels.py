@@ -1,0 +1,154 @@
+"""Translates between a pipeline's scheduler and pdmd's flow (flow.py).
+
+pdmd takes Euler steps. So it replaces the pipeline's scheduler by the first-order scheduler for the same kind of
+network: FlowMatchEulerDiscreteScheduler for a flow model, and DDIMScheduler for a variance-preserving model.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any, Protocol
+
+import numpy as np
+from diffusers import DDIMScheduler, FlowMatchEulerDiscreteScheduler
+from torch import Tensor
+
+from pdmd.errors import UserError
+from pdmd.flow import shift_of
+from pdmd.teachers.families.ddpm_schedule import NOISE, Schedule, radius
+from pdmd.teachers.families.wan import stretched_scheduler
+from pdmd.teachers.sources.kinds import is_variance_preserving
+
+#: Converting predicted noise to x0 multiplies its error by sigma / alpha. A student starts where this ratio is at most
+#: 61. For Stable Diffusion that is the last timestep, 999, as in DMD2. For PixArt it is timestep 899, as in TDM.
+HIGHEST_STUDENT_RATIO = 61.0
+#: The schedulers of students, by name.
+SCHEDULERS = {kind.__name__: kind for kind in (FlowMatchEulerDiscreteScheduler, DDIMScheduler)}
+#: Options with which a scheduler changes the network's prediction. Euler steps on the velocity cannot follow them.
+CLIPPING = ("clip_sample", "thresholding")
+
+
+class NoiseLevels(Protocol):
+    """A `sample` is what the scheduler steps, and x is the same latent in the flow's units. t is a noise level."""
+
+    def scheduler(self, steps: int) -> Any:
+        """A new scheduler for this many Euler steps of the teacher."""
+
+    def student_schedulers(self, grid: Sequence[float]) -> list[Any]:
+        """Schedulers with which a pipeline may sample at a student's noise levels. The last one is the fallback if
+        none of them gives these levels."""
+
+    def grid(self, scheduler: Any) -> tuple[float, ...]:
+        """The noise levels of a scheduler whose timesteps are set, down to 0."""
+
+    def timesteps(self, t: Tensor) -> Tensor:
+        """The scheduler's timesteps (n,) for the noise levels t (n,)."""
+
+    def scale(self, t: Any) -> Any:
+        """x / sample at noise level t."""
+
+    def velocity(self, output: Tensor, x: Tensor, t: Tensor) -> Tensor:
+        """The velocity at x, from the model output that the scheduler gets. t broadcasts against x."""
+
+
+class FlowLevels:
+    """A rectified flow, whose samples and model outputs are pdmd's own x and v."""
+
+    def __init__(self, config: dict[str, Any]) -> None:
+        self.config = config
+
+    def scheduler(self, steps: int) -> Any:
+        return FlowMatchEulerDiscreteScheduler.from_config(self.config)
+
+    def student_schedulers(self, grid: Sequence[float]) -> list[Any]:
+        """Most pipelines pass evenly spaced levels to their scheduler, which shifts them. The others pass none."""
+        schedulers = [FlowMatchEulerDiscreteScheduler(self.config["num_train_timesteps"], shift_of(grid))]
+        with suppress(UserError):  # the shift is too large for it
+            schedulers.append(stretched_scheduler(grid))
+        return [*schedulers, self.scheduler(len(grid) - 1)]
+
+    def grid(self, scheduler: Any) -> tuple[float, ...]:
+        return tuple(scheduler.sigmas.tolist())
+
+    def timesteps(self, t: Tensor) -> Tensor:
+        return t * self.config["num_train_timesteps"]
+
+    def scale(self, t: Any) -> Any:
+        return 1.0
+
+    def velocity(self, output: Tensor, x: Tensor, t: Tensor) -> Tensor:
+        return output
+
+
+class DiffusionLevels:
+    """A variance-preserving model, such as Stable Diffusion. ddpm_schedule.py has the change of units."""
+
+    def __init__(self, signal: np.ndarray, prediction: str) -> None:
+        """`signal` is alpha^2 at each training timestep."""
+        self.betas = (1 - signal / np.concatenate([[1.0], signal[:-1]])).tolist()
+        self.schedule = Schedule.read({"trained_betas": self.betas, "prediction_type": prediction}, side=None)
+
+    def scheduler(self, steps: int) -> Any:
+        return self._ddim(len(self.betas), steps)
+
+    def student_schedulers(self, grid: Sequence[float]) -> list[Any]:
+        """DDIM spaces its timesteps evenly, so only the number of a student's steps counts."""
+        usable = len(self.betas)
+        if self.schedule.prediction == NOISE:
+            highest = HIGHEST_STUDENT_RATIO / (1 + HIGHEST_STUDENT_RATIO)
+            usable = int((self.schedule.levels <= highest).sum())
+        return [self._ddim(usable, len(grid) - 1)]
+
+    def _ddim(self, timesteps: int, steps: int) -> DDIMScheduler:
+        """DDIM on the first `timesteps` training timesteps, starting at the highest. Their number is rounded down to a
+        multiple of `steps`, because otherwise a step of DDIM ends beside the timestep at which the next one starts."""
+        if steps > timesteps:
+            raise UserError(f"{steps} steps are more than the {timesteps} timesteps of the teacher's scheduler")
+        count = timesteps - timesteps % steps
+        return DDIMScheduler(
+            num_train_timesteps=count,
+            trained_betas=self.betas[:count],
+            prediction_type=self.schedule.prediction,
+            timestep_spacing="trailing",
+            clip_sample=False,
+            steps_offset=1,  # it has no effect on trailing timesteps, but Stable Diffusion's pipeline warns without it
+        )
+
+    def grid(self, scheduler: Any) -> tuple[float, ...]:
+        return (*self.schedule.levels[scheduler.timesteps.tolist()].tolist(), 0.0)
+
+    def timesteps(self, t: Tensor) -> Tensor:
+        return self.schedule.timesteps(t)
+
+    def scale(self, t: Any) -> Any:
+        return radius(t)
+
+    def velocity(self, output: Tensor, x: Tensor, t: Tensor) -> Tensor:
+        return self.schedule.velocity(output, x, t)
+
+
+def noise_levels(scheduler: Any, shift: float) -> NoiseLevels:
+    """The noise levels of the network that a scheduler samples. A `shift` other than 0 replaces a flow's time shift.
+
+    Raises ValueError if Euler steps cannot stand in for the scheduler.
+    """
+    name, config = type(scheduler).__name__, dict(scheduler.config)
+    if is_variance_preserving(name, config):
+        clipping = [option for option in CLIPPING if config.get(option)]
+        if clipping and not name.startswith("CogVideoX"):  # its schedulers have the option, but ignore it
+            raise ValueError(f"its scheduler has {clipping[0]}, which a student cannot follow; set it to false")
+        if shift:
+            raise ValueError("it is no flow model, so it has no time shift; leave out shift")
+        return DiffusionLevels(scheduler.alphas_cumprod.double().numpy(), config["prediction_type"])
+    if config.get("invert_sigmas"):
+        raise ValueError("its scheduler has invert_sigmas, so its time runs from noise to data")
+    if name in ("FlowMatchEulerDiscreteScheduler", "FlowMatchHeunDiscreteScheduler"):
+        flow = config | {"stochastic_sampling": False}
+    elif config.get("use_flow_sigmas") and config.get("prediction_type") == "flow_prediction":
+        flow = {"num_train_timesteps": config["num_train_timesteps"], "shift": config["flow_shift"]}
+    else:
+        raise ValueError(f"pdmd does not know the noise levels of its {name}")
+    if shift:
+        flow = {"num_train_timesteps": config["num_train_timesteps"], "shift": shift}
+    return FlowLevels(flow)

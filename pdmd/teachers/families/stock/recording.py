@@ -1,0 +1,96 @@
+"""Records what a pipeline's encoders return for a prompt, and replays it, so that the encoders can be dropped.
+
+What is recorded are the results of the pipeline's methods that run a network, such as `encode_prompt`, or
+`prepare_latents` if it encodes an image. Both functions here change the pipeline that they get, so it must be a copy.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections import Counter
+from collections.abc import Callable
+from functools import cache, partial
+from typing import Any
+
+import torch
+from diffusers import DiffusionPipeline
+from torch import Tensor
+from torch.nn.modules.module import register_module_forward_pre_hook
+from torch.utils._pytree import tree_map_only
+
+#: The results of each recorded method, by the method's name and the number of its call: "encode_prompt/2".
+Recording = dict[str, Any]
+
+
+class _Calls:
+    """Numbers the calls that a pipeline's `__call__` makes to its methods. Their own calls to other methods do not
+    count."""
+
+    def __init__(self) -> None:
+        self.counts: Counter[str] = Counter()
+        self.inside = False
+
+    def intercept(self, pipeline: Any, name: str, handle: Callable[[str, Callable[[], Any]], Any]) -> None:
+        """Route the calls of a method to `handle`, which gets the call's key and a function that makes the call."""
+        method = getattr(pipeline, name)
+
+        def intercepted(*args: Any, **kwargs: Any) -> Any:
+            if self.inside:
+                return method(*args, **kwargs)
+            self.counts[name] += 1
+            self.inside = True
+            try:
+                return handle(f"{name}/{self.counts[name]}", partial(method, *args, **kwargs))
+            finally:
+                self.inside = False
+
+        vars(pipeline)[name] = intercepted
+
+
+def record(pipeline: Any) -> Recording:
+    """A recording that fills as the pipeline runs. Its tensors are on the CPU. The pipeline gets them in float32,
+    whatever the precision of its encoders, and then computes its latents and timesteps in float32 too."""
+    recording = Recording()
+
+    def run_and_record(key: str, call: Callable[[], Any]) -> Any:
+        networks = []
+        with register_module_forward_pre_hook(lambda module, args: networks.append(module)):
+            result = call()
+        if networks:
+            result = tree_map_only(Tensor, in_float32, result)
+            recording[key] = tree_map_only(Tensor, lambda x: x.to("cpu", copy=True), result)
+        return result
+
+    calls = _Calls()
+    for name in _own_methods(pipeline.__class__):
+        calls.intercept(pipeline, name, run_and_record)
+    return recording
+
+
+def replay(pipeline: Any, recording: Recording, device: torch.device) -> None:
+    """Answer the pipeline's recorded calls from the recording. It gets copies, since it may change them in place."""
+
+    def answer(key: str, call: Callable[[], Any]) -> Any:
+        if key not in recording:
+            return call()
+        return tree_map_only(Tensor, lambda x: x.to(device, copy=True), recording[key])
+
+    calls = _Calls()
+    for name in _own_methods(pipeline.__class__):
+        calls.intercept(pipeline, name, answer)
+
+
+def in_float32(x: Tensor) -> Tensor:
+    """Floating-point tensors in float32. Masks and indices stay as they are."""
+    return x.float() if x.is_floating_point() else x
+
+
+@cache
+def _own_methods(kind: type) -> list[str]:
+    """The methods that a pipeline class adds to DiffusionPipeline, except those that load weights."""
+    names = []
+    for name in set(dir(kind)) - set(dir(DiffusionPipeline)):
+        method = getattr(kind, name)
+        if inspect.isfunction(method) and not method.__module__.startswith("diffusers.loaders"):
+            names.append(name)
+    return [name for name in names if name != "__call__"]

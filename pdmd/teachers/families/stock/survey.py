@@ -1,0 +1,120 @@
+"""Finds out what a pipeline does not state: the size of its samples, the shape of its latents, and the weight that
+turns its guidance off. That takes a few passes of its denoiser and one of its decoder."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+import numpy as np
+import torch
+from PIL import Image
+
+from pdmd.teachers.families.stock.arguments import GUIDANCE_OFF, stock_arguments, stock_parts, with_guidance
+from pdmd.teachers.families.stock.conditions import Condition
+from pdmd.teachers.families.stock.loop import Loop, Network
+from pdmd.teachers.sources.kinds import length_argument
+from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
+
+EXAMPLE_PROMPT = "a photo"
+#: The side of the example image if neither the settings nor the pipeline have a size.
+DEFAULT_SIDE = 1024
+#: Latents with more elements are decoded in tiles. This is just above a clip of Wan with 81 frames of 480 x 832.
+UNTILED_ELEMENTS = 2**21
+
+
+@dataclass(frozen=True)
+class Survey:
+    """What a pipeline does with some settings.
+
+    settings          the settings with the size and length that the pipeline makes
+    guided, unguided  its loops. They are the same loop if it has no classifier-free guidance
+    guidance_off      the setting `guidance` of the unguided loop
+    example           a condition for both loops
+    """
+
+    settings: Settings
+    guided: Loop
+    unguided: Loop
+    guidance_off: float
+    example: Condition
+
+    def record(self, prompt: str, image: Image.Image | None) -> Condition:
+        """The condition of a prompt and its image. The pipeline must have its encoders."""
+        return _record([self.guided, self.unguided], prompt, image)
+
+
+def survey(loop: Loop, settings: Settings, network: Network) -> Survey:
+    """Survey the pipeline of a loop, which must have its encoders. `network` runs its denoiser.
+
+    Raises ValueError if the pipeline makes another size than the settings ask for, or if its guidance is always on.
+    """
+    image = example_image(loop.pipeline, settings, seed=0)
+    guided = _calling(loop, "guided", settings)
+    example = _record([guided], EXAMPLE_PROMPT, image)
+    guided = guided.measured(network, example)
+    settings = _with_size(settings, guided, example)
+    guided = _calling(guided, "guided", settings)  # from now on the size is stated, and no longer follows the image
+
+    assert isinstance(settings.guidance, float)
+    unguided, guidance_off = guided, settings.guidance
+    for weight in GUIDANCE_OFF:
+        if unguided.passes > 1:
+            unguided, guidance_off = _calling(loop, "unguided", with_guidance(settings, weight)), weight
+            unguided = unguided.measured(network, _record([unguided], EXAMPLE_PROMPT, image))
+    if unguided.passes > 1:
+        raise ValueError(f"it takes {unguided.passes} passes for a step even without guidance; a student takes one")
+    return Survey(settings, guided, unguided, guidance_off, _record([guided, unguided], EXAMPLE_PROMPT, image))
+
+
+def at_length(known: Survey, frames: int, network: Network) -> Survey:
+    """The survey of a text-to-video pipeline for clips of another length. It needs no encoders. Raises ValueError if
+    the pipeline makes no clips of this length."""
+    length = {str(length_argument(type(known.guided.pipeline))): frames}
+    loops = {}
+    for name, loop in {loop.name: loop for loop in (known.guided, known.unguided)}.items():
+        loops[name] = replace(loop, arguments={**loop.arguments, **length}).measured(network, known.example)
+    guided, unguided = loops[known.guided.name], loops[known.unguided.name]
+    settings = _with_size(replace(known.settings, frames=frames), unguided, known.example)
+    return replace(known, settings=settings, guided=guided, unguided=unguided)
+
+
+def example_image(pipeline: Any, settings: Settings, seed: int) -> Image.Image | None:
+    """Random patches of colour in the size of the samples; None if the prompts have no image."""
+    if not settings.image:
+        return None
+    unet = getattr(pipeline, "unet", None)
+    latent_side = getattr(pipeline, "default_sample_size", None) or (unet and unet.config.sample_size)
+    side = latent_side * pipeline.vae_scale_factor if isinstance(latent_side, int) else DEFAULT_SIDE
+    patches = np.random.default_rng(seed).integers(0, 256, (4, 4, 3), dtype=np.uint8)
+    return Image.fromarray(patches).resize((settings.width or side, settings.height or side), Image.Resampling.NEAREST)
+
+
+def _calling(loop: Loop, name: str, settings: Settings) -> Loop:
+    """The loop that calls the pipeline with these settings."""
+    assert isinstance(settings.guidance, float)
+    arguments, parts = stock_arguments(type(loop.pipeline), settings), stock_parts(loop.pipeline, settings.guidance)
+    return replace(loop, name=name, arguments=arguments, parts=parts)
+
+
+def _record(loops: Sequence[Loop], prompt: str, image: Image.Image | None) -> Condition:
+    by_name = {loop.name: loop for loop in loops}
+    return Condition(prompt, image, {name: loop.record(prompt, image) for name, loop in by_name.items()})
+
+
+def _with_size(settings: Settings, loop: Loop, example: Condition) -> Settings:
+    """The settings with the size and length of the samples that the loop decodes. Raises ValueError if the settings
+    ask for another."""
+    latent = torch.zeros(1, *loop.latent, device=loop.device)
+    if latent.numel() > UNTILED_ELEMENTS and hasattr(loop.pipeline.vae, "enable_tiling"):
+        loop.pipeline.vae.enable_tiling()
+    frames, _, height, width = loop.decode(latent, example).shape
+    size = {"frames": frames, "height": height, "width": width}
+    for key, actual in size.items():
+        asked = getattr(settings, key)
+        if asked not in (0, actual):
+            raise ValueError(
+                f"asked for {key} = {asked}, it makes {actual}; set a value in {SETTINGS_FILE} that it keeps"
+            )
+    return replace(settings, **size)  # type: ignore[arg-type]

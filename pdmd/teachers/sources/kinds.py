@@ -1,0 +1,47 @@
+"""What kind of model a pipeline is, judged by the names of its classes. Recipes depend on that before anything is
+loaded."""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Mapping
+from typing import Any
+
+#: The schedulers of variance-preserving models. They differ in their solver, but not in what the network predicts.
+VARIANCE_PRESERVING = re.compile(
+    r"(DDIM|DDPM|PNDM|CogVideoX(DDIM|DPM)|(LMS|Euler|EulerAncestral|Heun|KDPM2|KDPM2Ancestral)Discrete"
+    r"|DPMSolver(Multistep|Singlestep|SDE)|(DEIS|UniPC)Multistep|SASolver)Scheduler"
+)
+#: Pipelines whose prompts come with an image: for editing, or as the first frame of a clip.
+TAKES_IMAGE = re.compile(r"Edit|Kontext|Pix2Pix|ImageToVideo|Image2Video|I2V")
+#: The arguments of a stock call that can give the length of a clip.
+LENGTH_ARGUMENTS = ("num_frames", "video_length", "frames")
+
+
+def is_variance_preserving(scheduler_name: str, config: Mapping[str, Any]) -> bool:
+    """Whether a scheduler of this class and configuration samples a variance-preserving model, and not a flow."""
+    is_flow = config.get("use_flow_sigmas") or config.get("prediction_type") == "flow_prediction"
+    is_continuous = config.get("timestep_type") == "continuous"
+    return bool(VARIANCE_PRESERVING.fullmatch(scheduler_name)) and not is_flow and not is_continuous
+
+
+def pipeline_class(name: str) -> Any:
+    """The pipeline of diffusers with this name; None if there is none."""
+    import diffusers  # it takes seconds
+
+    kind = getattr(diffusers, name, None)
+    is_pipeline = isinstance(kind, type) and issubclass(kind, diffusers.DiffusionPipeline)
+    return kind if is_pipeline and kind is not diffusers.DiffusionPipeline else None
+
+
+def call_parameters(kind: Any) -> Mapping[str, inspect.Parameter]:
+    """The named parameters of a pipeline class's call."""
+    parameters = inspect.signature(kind.__call__).parameters
+    return {name: p for name, p in parameters.items() if name != "self" and p.kind is not p.VAR_KEYWORD}
+
+
+def length_argument(kind: Any) -> str | None:
+    """The argument that gives the number of frames; None for a pipeline that makes images."""
+    parameters = call_parameters(kind)
+    return next((name for name in LENGTH_ARGUMENTS if name in parameters), None)

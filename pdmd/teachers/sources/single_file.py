@@ -1,0 +1,111 @@
+"""A checkpoint of Stable Diffusion 1.5 or SDXL in a single .safetensors file. It is converted once to a pipeline's
+folder in pdmd's cache, and from then on it is a folder like any other."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from pdmd.errors import UserError, first_line
+from pdmd.io.checksums import cached_sha256
+from pdmd.io.files import cache_folder, refuse_pointers, whole_folder
+from pdmd.teachers.sources.pipeline_folder import CONVERTED, SMALL_FILES, fetch
+
+#: The first layer of a U-Net. It has more than four input channels in a model for inpainting.
+UNET_INPUT = "model.diffusion_model.input_blocks.0.0.weight"
+
+
+@dataclass(frozen=True)
+class Architecture:
+    """A kind of checkpoint. It is known by the `prefix` of its text encoder's weights. A checkpoint holds no
+    configuration and no tokenizer, so these come from the model `configured_by` on the hub."""
+
+    prefix: str
+    pipeline: str
+    configured_by: str
+
+
+ARCHITECTURES = (
+    Architecture("conditioner.embedders.1.", "StableDiffusionXLPipeline", "stabilityai/stable-diffusion-xl-base-1.0"),
+    Architecture(
+        "cond_stage_model.transformer.", "StableDiffusionPipeline", "stable-diffusion-v1-5/stable-diffusion-v1-5"
+    ),
+)
+
+
+@dataclass(frozen=True)
+class Checkpoint:
+    """What a file's header says. `dtype` is the precision that loses nothing, and `scheduler` has the options in which
+    its scheduler differs from the base model's."""
+
+    architecture: Architecture
+    dtype: str
+    scheduler: dict[str, object]
+
+
+def read_checkpoint(file: Path) -> Checkpoint:
+    """Raises UserError unless the file is a whole text-to-image checkpoint of one of the ARCHITECTURES."""
+    from safetensors import SafetensorError, safe_open
+
+    if file.suffix != ".safetensors":
+        raise UserError(f"{file} is no folder and no .safetensors file; convert a .ckpt first, since it can hold code")
+    refuse_pointers([file])
+    try:
+        with safe_open(file, "numpy") as opened:
+            names, metadata = set(opened.keys()), opened.metadata() or {}
+            dtypes = {opened.get_slice(name).get_dtype() for name in names if name.endswith(".weight")}
+            channels = opened.get_slice(UNET_INPUT).get_shape()[1] if UNET_INPUT in names else 0
+    except (OSError, SafetensorError, IndexError) as error:
+        raise UserError(f"cannot read {file}, try to download it again: {first_line(error)}") from None
+    known = [kind for kind in ARCHITECTURES if any(name.startswith(kind.prefix) for name in names)]
+    if channels != 4 or not known or "edm_mean" in names or "edm_vpred.sigma_max" in names:
+        raise UserError(
+            f"{file} is no whole text-to-image checkpoint of Stable Diffusion 1.5 or SDXL; give other models as a "
+            "folder in diffusers' format, and a LoRA as --set teacher_lora=FILE"
+        )
+    # These marks are how kohya's scripts and ComfyUI tell a fine-tune that predicts v. diffusers ignores them.
+    scheduler: dict[str, object] = {}
+    if "v_pred" in names or metadata.get("modelspec.prediction_type") == "v":
+        scheduler["prediction_type"] = "v_prediction"
+    if "ztsnr" in names:
+        scheduler["rescale_betas_zero_snr"] = True
+    dtype = "float16" if dtypes == {"F16"} else "bfloat16" if dtypes == {"BF16"} else "float32"
+    return Checkpoint(known[0], dtype, scheduler)
+
+
+def converted(file: Path) -> Path:
+    """The pipeline's folder for a checkpoint, named by the file's checksum. Raises UserError if the file is no such
+    checkpoint, or if the configuration cannot be downloaded."""
+    checkpoint = read_checkpoint(file)
+    folder = cache_folder(CONVERTED) / cached_sha256(file)
+    if not folder.is_dir():
+        # Another process may finish the same conversion first.
+        with suppress(FileExistsError), whole_folder(folder) as temporary:
+            _convert(file, checkpoint, temporary)
+    return folder
+
+
+def _convert(file: Path, checkpoint: Checkpoint, to: Path) -> None:
+    import diffusers
+    import torch
+
+    kind = checkpoint.architecture
+    try:
+        config = fetch(kind.configured_by, SMALL_FILES)
+    except UserError as error:
+        raise UserError(f"{file} needs the configuration and tokenizer of its base model, but {error}") from None
+    try:
+        pipeline_class = getattr(diffusers, kind.pipeline)
+        pipeline = pipeline_class.from_single_file(
+            str(file), config=str(config), dtype=getattr(torch, checkpoint.dtype)
+        )
+        for name, part in pipeline.components.items():
+            if isinstance(part, torch.nn.Module) and any(p.is_meta for p in part.parameters()):
+                raise ValueError(f"it lacks weights of its {name}")
+        if checkpoint.scheduler:  # SD 1.5's own scheduler cannot rescale its betas
+            options = checkpoint.scheduler | {"clip_sample": False}
+            pipeline.scheduler = diffusers.DDIMScheduler.from_config(pipeline.scheduler.config, **options)
+        pipeline.save_pretrained(to)
+    except Exception as error:  # the libraries raise many kinds of errors for a damaged file
+        raise UserError(f"cannot convert {file} to a {kind.pipeline} in {to.parent}: {first_line(error)}") from None
