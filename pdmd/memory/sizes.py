@@ -183,10 +183,10 @@ def _size_of(source: ModelSource, overrides: Mapping[str, Any]) -> Size:
         return size_in(spec, read_blueprint(spec), overrides)
     teacher = empty_teacher(source, overrides, weights=False)
     assert isinstance(teacher, StockTeacher)
-    return _counted_size(teacher, count(teacher))
+    return counted_size(teacher, count(teacher))
 
 
-def _counted_size(teacher: StockTeacher, counts: Counts) -> Size:
+def counted_size(teacher: StockTeacher, counts: Counts) -> Size:
     """The sizes of a stock teacher, whose network need not be a row of equal blocks. It is described as the transformer
     that has the same activations in its largest block and in all blocks, and the same operations."""
     net, settings = teacher.experts[0], counts.survey.settings

@@ -216,7 +216,9 @@ def _full_experts(teacher: PipelineTeacher, count: int, dtype: torch.dtype) -> l
         net = getattr(teacher.pipeline, name, None)
         if net is None:  # the stock pipeline has no slot for this expert
             try:
-                net = type(getattr(teacher.pipeline, teacher.denoiser)).from_pretrained(teacher.folder / name, dtype=dtype)
+                net = type(getattr(teacher.pipeline, teacher.denoiser)).from_pretrained(
+                    teacher.folder / name, dtype=dtype
+                )
                 check_weights_loaded(net)
             except Exception as error:  # diffusers raises many kinds of errors for a damaged folder
                 raise UserError(f"cannot load expert {teacher.folder / name}: {first_line(error)}") from None

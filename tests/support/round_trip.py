@@ -21,7 +21,7 @@ from PIL import Image
 from torch import Tensor
 
 from pdmd.__main__ import main
-from pdmd.sample import Student, load_model
+from pdmd.sample import Sampler, Student, load_model
 from pdmd.teachers.families.stock.noise_levels import SCHEDULERS
 from tests.support.stock_pipelines import PROMPTS, picture
 
@@ -119,7 +119,7 @@ def run_card(folder: Path, base: Path | str, kind: Any) -> StockSample:
     return sample
 
 
-def difference(student: Student, stock: StockSample) -> float:
+def difference(student: Sampler, stock: StockSample) -> float:
     """How far pdmd's last latent is from the stock pipeline's, from the same noise, as a share of the largest value.
     Asserts that the pixels agree within rounding."""
     cond = student.teacher.encode(PROMPTS[:1], [picture(0)])

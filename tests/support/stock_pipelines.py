@@ -21,7 +21,7 @@ Built = tuple[Any, dict[str, Any]]
 MARKS = ["<pad>", "<unk>", "</s>", "<|vision_start|>", "<|vision_end|>", "<|image_pad|>", "<|video_pad|>"]
 WORDS = "a an the photo red blue green fox boat bird rain night in at on blurry make it".split()
 PROMPTS = ["a blue boat at night", "a green bird on the boat", "make it rain", "a red fox"]
-WIDTH = 16  # of all encoders
+WIDTH = 16  # of the encoders
 TOKEN_IDS = {"vocab_size": len(MARKS) + len(WORDS), "pad_token_id": 0, "bos_token_id": 1, "eos_token_id": 2}
 TWO_HEADS = {"num_attention_heads": 2, "attention_head_dim": 16}
 ROPE_AXES = (4, 6, 6)
@@ -57,9 +57,10 @@ def encoder_sizes(layers: int = 2) -> dict[str, int]:
     return {"hidden_size": WIDTH, "intermediate_size": 24, "num_hidden_layers": layers, "num_attention_heads": 2}
 
 
-def clip_text(projected: bool = False) -> nn.Module:
+def clip_text(projected: bool = False, width: int = WIDTH) -> nn.Module:
     kind = transformers.CLIPTextModelWithProjection if projected else transformers.CLIPTextModel
-    return kind(transformers.CLIPTextConfig(**encoder_sizes(), **TOKEN_IDS, projection_dim=WIDTH))
+    sizes = encoder_sizes() | {"hidden_size": width, "projection_dim": width}
+    return kind(transformers.CLIPTextConfig(**sizes, **TOKEN_IDS))
 
 
 def t5(kind: Any = transformers.T5EncoderModel, width: int = WIDTH) -> nn.Module:
@@ -139,17 +140,15 @@ def sd2() -> Built:
     return diffusers.StableDiffusionPipeline(*parts, None, None, requires_safety_checker=False), IMAGE
 
 
-def sdxl_unet() -> nn.Module:
-    return unet(
-        cross_attention_dim=2 * WIDTH, use_linear_projection=True, addition_embed_type="text_time",
-        addition_time_embed_dim=4, projection_class_embeddings_input_dim=6 * 4 + WIDTH,
-    )  # fmt: skip
-
-
 def sdxl() -> Built:
-    encoders = clip_text(), clip_text(projected=True), tokenizer(), tokenizer()
+    """diffusers tells the two text encoders of a single file apart by their widths."""
+    net = unet(
+        cross_attention_dim=WIDTH + 24, use_linear_projection=True, addition_embed_type="text_time",
+        addition_time_embed_dim=4, projection_class_embeddings_input_dim=6 * 4 + 24,
+    )  # fmt: skip
+    encoders = clip_text(), clip_text(projected=True, width=24), tokenizer(), tokenizer()
     scheduler = diffusers.EulerDiscreteScheduler(**SD_BETAS, timestep_spacing="leading")
-    pipeline = diffusers.StableDiffusionXLPipeline(image_autoencoder(), *encoders, sdxl_unet(), scheduler)
+    pipeline = diffusers.StableDiffusionXLPipeline(image_autoencoder(), *encoders, net, scheduler)
     return pipeline, IMAGE | {"call": {"original_size": [64, 96], "guidance_rescale": 0.7}}
 
 
@@ -259,7 +258,9 @@ def hunyuan_video15() -> Built:
     )  # fmt: skip
     encoder = transformers.Qwen2_5_VLTextModel(qwen_vl_config().text_config)
     guider = diffusers.ClassifierFreeGuidance(guidance_scale=6.0)
-    parts = encoder, tokenizer(), net, vae, shifted_flow(5.0), t5(), tokenizer(), guider
+    chat = tokenizer()
+    chat.chat_template = "a " * 30 + chat.chat_template  # the pipeline crops the 108 tokens of its system prompt
+    parts = encoder, chat, net, vae, shifted_flow(5.0), t5(), tokenizer(), guider
     return diffusers.HunyuanVideo15Pipeline(*parts), {"height": 16, "width": 16, "frames": 3, "steps": 3}
 
 

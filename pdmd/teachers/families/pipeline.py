@@ -345,7 +345,18 @@ class PipelineTeacher(Runner):
         return x * std.view(-1, 1, 1, 1) + mean.view(-1, 1, 1, 1)
 
     def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
-        return Prompts(domain_of(self.domain).training_prompts(n, seed, image, clips=self.frames > 1))
+        """If the prompts need images, only a test world has any: it renders what each prompt describes."""
+        domain = domain_of(self.domain)
+        if not self.first_frames:
+            return Prompts(domain.training_prompts(n, seed, image, clips=self.frames > 1))
+        if domain.renderer is None:
+            images = "first frames" if self.frames > 1 else "images"
+            raise UserError(
+                f"teacher {self.name} trains on prompts with {images}: give --set prompts=FILE.jsonl, "
+                'one {"text": ..., "image": FILE} a line'
+            )
+        pairs = domain.renderer.training_pairs(n, seed, image or self.frames == 1)
+        return Prompts([text for text, _ in pairs], [frame for _, frame in pairs])
 
     @cached_property
     def _sha256(self) -> str:

@@ -16,13 +16,11 @@ from diffusers import WanImageToVideoPipeline
 from PIL import Image
 from torch import Tensor, nn
 
-from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.flow import velocity_from_x0
 from pdmd.io.progress import Update
 from pdmd.teachers.compat import Pictured
 from pdmd.teachers.families.wan import TIMESTEP_SCALE, Wan, settings_of
-from pdmd.teachers.interface import Prompts
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows
 from pdmd.teachers.sources.model_files import Settings
 
@@ -164,14 +162,3 @@ class WanI2V(Wan):
     def with_negative_prompt(self, cond: FirstFrames) -> FirstFrames:
         """The doubled batch for guidance. Both halves keep each sample's first frame."""
         return FirstFrames(super().with_negative_prompt(cond.embeds), cond.given.repeat(2, 1, 1, 1, 1))
-
-    def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
-        """n prompts of a test world, each with a first frame that it describes."""
-        renderer = domain_of(self.domain).renderer
-        if renderer is None:
-            raise UserError(
-                f"teacher {self.name} trains on prompts with first frames: give --set prompts=FILE.jsonl, "
-                'one {"text": ..., "image": FILE} a line'
-            )
-        pairs = renderer.training_pairs(n, seed, image)
-        return Prompts([text for text, _ in pairs], [frame for _, frame in pairs])

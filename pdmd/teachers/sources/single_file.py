@@ -90,22 +90,17 @@ def _convert(file: Path, checkpoint: Checkpoint, to: Path) -> None:
     import diffusers
     import torch
 
-    kind = checkpoint.architecture
+    kind, dtype = checkpoint.architecture, getattr(torch, checkpoint.dtype)
     try:
         config = fetch(kind.configured_by, SMALL_FILES)
     except UserError as error:
         raise UserError(f"{file} needs the configuration and tokenizer of its base model, but {error}") from None
     try:
-        pipeline_class = getattr(diffusers, kind.pipeline)
-        pipeline = pipeline_class.from_single_file(
-            str(file), config=str(config), dtype=getattr(torch, checkpoint.dtype)
-        )
-        for name, part in pipeline.components.items():
-            if isinstance(part, torch.nn.Module) and any(p.is_meta for p in part.parameters()):
-                raise ValueError(f"it lacks weights of its {name}")
+        pipeline = getattr(diffusers, kind.pipeline).from_single_file(str(file), config=str(config), dtype=dtype)
         if checkpoint.scheduler:  # SD 1.5's own scheduler cannot rescale its betas
             options = checkpoint.scheduler | {"clip_sample": False}
             pipeline.scheduler = diffusers.DDIMScheduler.from_config(pipeline.scheduler.config, **options)
         pipeline.save_pretrained(to)
     except Exception as error:  # the libraries raise many kinds of errors for a damaged file
-        raise UserError(f"cannot convert {file} to a {kind.pipeline} in {to.parent}: {first_line(error)}") from None
+        reason = "it lacks some weights" if "meta tensor" in str(error) else first_line(error)
+        raise UserError(f"cannot convert {file} to a {kind.pipeline} in {to.parent}: {reason}") from None

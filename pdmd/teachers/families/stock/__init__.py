@@ -7,6 +7,8 @@ noise_levels.py  translates between the pipeline's scheduler and pdmd's flow
 arguments.py     translates pdmd's settings into the arguments of the stock call
 recording.py     records what the pipeline's encoders return, and replays it without them
 conditions.py    a batch of recorded prompts, and its form in the cache
+prompts.py       encodes prompts through that cache
 survey.py        finds out the size of the samples, and how to turn guidance off
 proof.py         checks the teacher against the stock pipeline, step by step
+refusal.py       the error for a pipeline that fails any of this
 """

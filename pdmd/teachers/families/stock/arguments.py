@@ -95,6 +95,8 @@ def with_call_unpacked(kind: Any, overrides: dict[str, Any]) -> dict[str, Any]:
             raise UserError(f"{SETTINGS_FILE}, call: {kind.__name__} takes no {name!r}; {suggest(name, parameters)}")
         if RESERVED.fullmatch(name):
             raise UserError(f"{SETTINGS_FILE}, call: pdmd sets {name} itself; remove it")
+    if overrides.get("image") and "image" not in parameters:
+        raise UserError(f"{SETTINGS_FILE}: {kind.__name__} takes no image; remove that key")
     unpacked = dict(overrides)
     for setting, name in _argument_names(kind).items():
         if name in call:

@@ -9,6 +9,7 @@ from typing import Any
 
 from pdmd.errors import UserError
 from pdmd.io.files import parse_json
+from pdmd.teachers.families.stock.refusal import refusal
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.runtime.embeddings import model_class
 from pdmd.teachers.sources.kinds import call_parameters, pipeline_class
@@ -30,7 +31,7 @@ def stock_family(index: Path, spec: str) -> type[StockTeacher]:
         raise UserError(f"{spec} is a {name}, which is no pipeline of the installed diffusers; try a newer diffusers")
     denoisers = [part for part in parts if DENOISER.search(part)]
     if problem := _problem(kind, parts, denoisers):
-        raise UserError(f"{spec}, a {name}, cannot be a teacher: {problem} (docs/pipelines.md)")
+        raise refusal(spec, name, problem)
     encoders = [part for part in parts if entries[part][0] == "transformers" and model_class(str(entries[part][1]))]
     unused = [SAFETY_CHECKER] if SAFETY_CHECKER in parts and SAFETY_CHECKER in kind._optional_components else []
     others = [part for part in parts if part not in (*denoisers, *encoders, *unused, "scheduler")]

@@ -56,7 +56,7 @@ class Echo(nn.Module):
         return tree_map_only(Tensor, lambda y: self.weight * y, expected.output)
 
 
-def prove(loop: Loop, velocity: Velocity, prompt: str, image: Image.Image | None, steps: int) -> None:
+def check_steps(loop: Loop, velocity: Velocity, prompt: str, image: Image.Image | None, steps: int) -> None:
     """Check the teacher's `velocity` for a prompt and its image against all steps of the stock pipeline.
 
     Raises ValueError that names the first step which differs, and what differs in it.

@@ -11,7 +11,13 @@ import numpy as np
 import torch
 from PIL import Image
 
-from pdmd.teachers.families.stock.arguments import GUIDANCE_OFF, stock_arguments, stock_parts, with_guidance
+from pdmd.teachers.families.stock.arguments import (
+    GUIDANCE_OFF,
+    guidance_argument,
+    stock_arguments,
+    stock_parts,
+    with_guidance,
+)
 from pdmd.teachers.families.stock.conditions import Condition
 from pdmd.teachers.families.stock.loop import Loop, Network
 from pdmd.teachers.sources.kinds import length_argument
@@ -39,6 +45,16 @@ class Survey:
     unguided: Loop
     guidance_off: float
     example: Condition
+
+    @property
+    def guidance_in_words(self) -> str:
+        """Whether the pipeline is guided, and with what."""
+        weight = f"{guidance_argument(type(self.guided.pipeline)) or 'guidance'}={self.settings.guidance:g}"
+        if self.guided is self.unguided:
+            return f"which has no classifier-free guidance at {weight}"
+        negative_prompt = self.guided.arguments.get("negative_prompt")
+        negative = "its default negative prompt" if negative_prompt is None else f"negative_prompt={negative_prompt!r}"
+        return f"without guidance and with {weight} and {negative}"
 
     def record(self, prompt: str, image: Image.Image | None) -> Condition:
         """The condition of a prompt and its image. The pipeline must have its encoders."""
@@ -115,6 +131,6 @@ def _with_size(settings: Settings, loop: Loop, example: Condition) -> Settings:
         asked = getattr(settings, key)
         if asked not in (0, actual):
             raise ValueError(
-                f"asked for {key} = {asked}, it makes {actual}; set a value in {SETTINGS_FILE} that it keeps"
+                f"asked for {key} = {asked}, it makes {actual}; give a size in {SETTINGS_FILE} that it keeps"
             )
     return replace(settings, **size)  # type: ignore[arg-type]

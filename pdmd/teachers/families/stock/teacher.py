@@ -8,34 +8,32 @@ scheduler gets them.
 from __future__ import annotations
 
 import copy
-import hashlib
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
-import diffusers
 import numpy as np
 import torch
-from PIL import Image
 from torch import Tensor, nn
 from torch.utils._pytree import tree_map_only
 
-from pdmd.errors import UserError, first_line, out_of_memory
+from pdmd.errors import UserError
 from pdmd.flow import shift_of
-from pdmd.io.checksums import json_sha256
 from pdmd.io.files import parse_json
 from pdmd.io.progress import Update
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.families.stock import arguments, proof
-from pdmd.teachers.families.stock.conditions import Condition, Conditions, pack, unpack
+from pdmd.teachers.families.stock import arguments
+from pdmd.teachers.families.stock.conditions import Conditions
 from pdmd.teachers.families.stock.loop import Loop
 from pdmd.teachers.families.stock.noise_levels import SCHEDULERS, DiffusionLevels, noise_levels
+from pdmd.teachers.families.stock.prompts import Images, PromptEncoder
+from pdmd.teachers.families.stock.proof import check_steps
 from pdmd.teachers.families.stock.recording import in_float32
-from pdmd.teachers.families.stock.survey import EXAMPLE_PROMPT, Survey, at_length, example_image, survey
+from pdmd.teachers.families.stock.refusal import refusing
+from pdmd.teachers.families.stock.survey import Survey, at_length, example_image, survey
 from pdmd.teachers.interface import Teacher
 from pdmd.teachers.runtime.embeddings import Rows, empty_encoder
 from pdmd.teachers.runtime.runner import offloaded
@@ -55,6 +53,9 @@ class StockTeacher(PipelineTeacher):
 
     family = "stock"
     stock_dtype = "torch.bfloat16"
+    #: What `prove` sets: the survey at the teacher's own length, and the encoder of prompts for its loops.
+    survey: Survey
+    prompt_encoder: PromptEncoder
 
     def __init__(self, pipeline: Any, name: str, folder: Path, settings: Settings) -> None:
         """Raises UserError if the pipeline's scheduler is of an unknown kind, or if the settings do not fit."""
@@ -66,7 +67,7 @@ class StockTeacher(PipelineTeacher):
         #: The setting `guidance` that turns classifier-free guidance off.
         self.guidance_off = 1.0
         self.first_frames = bool(settings.image)
-        with self._refusing():
+        with refusing(self.name, self.pipeline):
             self.levels = noise_levels(pipeline.scheduler, settings.shift)
 
     # The velocity
@@ -91,7 +92,7 @@ class StockTeacher(PipelineTeacher):
         return tree_map_only(Tensor, in_float32, self.call(net, *args, **kwargs))
 
     def calls_at(self, t: float) -> int:
-        return self.surveys[self.frames].guided.passes
+        return self.survey.guided.passes
 
     def from_noise(self, z: Tensor, t: float) -> Tensor:
         return self.levels.scale(t) * z
@@ -121,20 +122,20 @@ class StockTeacher(PipelineTeacher):
     @torch.no_grad()
     def prove(self) -> None:
         """Survey the pipeline, and check the teacher against it. Raises UserError with the reason if they differ."""
-        self.settings = replace(self.settings, guidance=float(self.weights[0]))
-        with self._refusing(), self.encoders_on_device():
-            self._adopt(survey(self.loop(), self.settings, self._denoise_beside_encoders))
-            own, image = self.surveys[self.frames], example_image(self.pipeline, self.settings, seed=1)
-            cond = self.collate([self._embed(PROOF_PROMPT, image)], [PROOF_PROMPT], [image])
+        settings = replace(self.settings, guidance=float(self.weights[0]))
+        with refusing(self.name, self.pipeline), self.encoders_on_device():
+            self._adopt(survey(self.loop(), settings, self._denoise_beside_encoders))
+
+            prompt, image = PROOF_PROMPT, example_image(self.pipeline, self.settings, seed=1)
+            cond = Conditions([self.prompt_encoder.condition(prompt, image, self.prompt_encoder.embed(prompt, image))])
 
             def guided(net: nn.Module, x: Tensor, t: Tensor) -> Tensor:
                 return self.guided_by(net, self.weights[0], x, t, cond)
 
-            proof.prove(own.guided, guided, PROOF_PROMPT, image, self.steps)
-            proof.prove(own.unguided, partial(self.velocity, cond=cond), PROOF_PROMPT, image, self.steps)
-        self.proof = (
-            f"the teacher reproduces all {self.steps} steps of {self.pipeline_class.__name__}, {self._guidance}"
-        )
+            check_steps(self.survey.guided, guided, prompt, image, self.steps)
+            check_steps(self.survey.unguided, partial(self.velocity, cond=cond), prompt, image, self.steps)
+        kind = self.pipeline_class.__name__
+        self.proof = f"the teacher reproduces all {self.steps} steps of {kind}, {self.survey.guidance_in_words}"
 
     def loop(self) -> Loop:
         """The pipeline's loop, still without arguments."""
@@ -146,14 +147,12 @@ class StockTeacher(PipelineTeacher):
         with offloaded([getattr(self.pipeline, part) for part in self.encoders], self.device):
             return self._denoise(self.experts[0], *args, **kwargs)
 
-    def _adopt(self, own: Survey) -> None:
-        self._use(own.settings)
-        self.surveys, self.guidance_off = {self.frames: own}, own.guidance_off
-        #: The example's tensors. A prompt's entry in the cache leaves out those that it shares with the example.
-        self.example = pack(own.example.recordings, Rows())
-
-    def _use(self, settings: Settings) -> None:
-        self.settings, self.size, self.frames = settings, (settings.height, settings.width), settings.frames
+    def _adopt(self, survey: Survey) -> None:
+        """Take the size and the loops that a survey has found."""
+        self.survey, self.settings, self.guidance_off = survey, survey.settings, survey.guidance_off
+        self.size, self.frames = (self.settings.height, self.settings.width), self.settings.frames
+        self.surveys = {self.frames: survey}
+        self.prompt_encoder = PromptEncoder(self, survey)
 
     def resize(self, like: PipelineTeacher) -> None:
         super().resize(like)
@@ -165,30 +164,6 @@ class StockTeacher(PipelineTeacher):
             raise UserError(f"teacher {self.name}: {self.pipeline_class.__name__} takes no negative prompt")
         super().set_negative_prompt(prompt)
 
-    @property
-    def _guidance(self) -> str:
-        """Whether the teacher is guided, and with what, in words."""
-        own, name = self.surveys[self.frames], arguments.guidance_argument(self.pipeline_class)
-        if own.guided is own.unguided:
-            stated = f" at {name}={self.settings.guidance:g}" if name else ""
-            return f"which has no classifier-free guidance{stated}"
-        negative_prompt = own.guided.arguments.get("negative_prompt")
-        negative = "its default negative prompt" if negative_prompt is None else f"negative_prompt={negative_prompt!r}"
-        return f"without guidance and with {name or 'guidance'}={self.settings.guidance:g} and {negative}"
-
-    @contextmanager
-    def _refusing(self) -> Iterator[None]:
-        """Turn an error in this block into a refusal of the teacher. A pipeline can raise any kind of error."""
-        try:
-            yield
-        except Exception as error:
-            if isinstance(error, UserError) or out_of_memory(error):
-                raise
-            kind = self.pipeline_class.__name__
-            raise UserError(
-                f"{self.name}, a {kind}, cannot be a teacher: {first_line(error)} (docs/pipelines.md)"
-            ) from error
-
     # Shapes and noise levels
 
     def shape(self, frames: int) -> tuple[int, ...]:
@@ -196,9 +171,9 @@ class StockTeacher(PipelineTeacher):
             if self.first_frames or not length_argument(self.pipeline_class):
                 makes = "single images" if self.frames == 1 else f"clips of {self.frames} frames"
                 raise UserError(f"frames {frames}: teacher {self.name} makes {makes}")
-            with self._refusing(), torch.no_grad():
+            with refusing(self.name, self.pipeline), torch.no_grad():
                 network = partial(self._denoise, self.experts[0])
-                self.surveys[frames] = at_length(self.surveys[self.frames], frames, network)
+                self.surveys[frames] = at_length(self.survey, frames, network)
         return self.surveys[frames].guided.latent
 
     def _survey_of(self, x: Tensor) -> Survey:
@@ -213,9 +188,8 @@ class StockTeacher(PipelineTeacher):
         return self._grid_with(self.levels.scheduler(steps), steps)
 
     def _grid_with(self, scheduler: Any, steps: int) -> tuple[float, ...]:
-        own = self.surveys[self.frames]
-        with self._refusing(), torch.no_grad():
-            return own.unguided.grid(scheduler, steps, own.example)
+        with refusing(self.name, self.pipeline), torch.no_grad():
+            return self.survey.unguided.grid(scheduler, steps, self.survey.example)
 
     @property
     def shift(self) -> float:
@@ -239,72 +213,21 @@ class StockTeacher(PipelineTeacher):
     # Prompts and pixels
 
     @torch.no_grad()
-    def store(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None, progress: Update | None) -> bool:
-        if self.embeddings is None:
-            return False
-        keys = self._cache_keys(prompts, images)
-        self.embeddings.add(keys, partial(self._embed_by_key, keys, prompts, images), self.device, progress)
-        return True
+    def encode(self, prompts: Sequence[str], images: Images = None) -> Conditions:
+        return self.prompt_encoder.encode(prompts, images)
 
     @torch.no_grad()
-    def encode(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None = None) -> Conditions:
-        """Raises UserError if the prompts need images and have none."""
-        keys = self._cache_keys(prompts, images)
-        embed = partial(self._embed_by_key, keys, prompts, images)
+    def store(self, prompts: Sequence[str], images: Images, progress: Update | None) -> bool:
         if self.embeddings is not None:
-            rows = self.embeddings.rows(keys, embed, self.device)
-        else:
-            rows = self.encoded.get(tuple(prompts)) or self.retry_offloaded(lambda: list(embed(keys)))
-        return self.collate(rows, prompts, [self._image(images, i) for i in range(len(prompts))])
+            self.prompt_encoder.store(prompts, images, progress)
+        return self.embeddings is not None
 
     def encode_ahead(self, batches: Iterable[Sequence[str]]) -> None:
         if not self.first_frames:  # the images are not known yet, and the text encoder may read them
             super().encode_ahead(batches)
 
     def embed(self, prompts: list[str]) -> list[Rows]:
-        return [self._embed(prompt, None) for prompt in prompts]
-
-    def _embed(self, prompt: str, image: Image.Image | None) -> Rows:
-        with self._refusing():
-            return pack(self.surveys[self.frames].record(prompt, image).recordings, self.example)
-
-    def _embed_by_key(
-        self, keys: list[str], prompts: Sequence[str], images: Sequence[np.ndarray] | None, missing: list[str]
-    ) -> Iterator[Rows]:
-        """Encode the prompts and images that have the `missing` keys."""
-        index = {key: i for i, key in enumerate(keys)}
-        with self.encoders_on_device():
-            for key in missing:
-                yield self._embed(prompts[index[key]], self._image(images, index[key]))
-
-    def _cache_keys(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None) -> list[str]:
-        if not self.first_frames:
-            return [f"{self._call_sha256} {prompt}" for prompt in prompts]
-        if images is None or len(images) != len(prompts):
-            raise UserError(f"teacher {self.name} needs an image with every prompt")
-        keys = []
-        for prompt, image in zip(prompts, map(np.asarray, images), strict=True):
-            keys.append(f"{self._call_sha256} {image.shape} {hashlib.sha256(image.tobytes()).hexdigest()} {prompt}")
-        return keys
-
-    @cached_property
-    def _call_sha256(self) -> str:
-        """A hash of all that a recording depends on, besides the prompt, its image, and the encoders' files."""
-        own = self.surveys[self.frames]
-        options = {key: value for key, value in self.pipeline.config.items() if not key.startswith("_")}
-        network = {key: value for key, value in getattr(self.pipeline, self.denoiser).config.items() if not key.startswith("_")}
-        calls = [[loop.name, loop.arguments] for loop in (own.guided, own.unguided)]
-        plain_options = {key: value for key, value in options.items() if not isinstance(value, tuple | list)}
-        source = [diffusers.__version__, self.pipeline_class.__name__, plain_options, network, EXAMPLE_PROMPT]
-        return json_sha256([*source, calls, self.size, self._encoder_changes_sha256], sort_keys=True)
-
-    @property
-    def _encoder_changes_sha256(self) -> str:
-        digest = hashlib.sha256()
-        for name, factors in self.encoder_changes:
-            for path, (a, b) in sorted(factors.items()):
-                digest.update(f"{name} {path}".encode() + a.numpy().tobytes() + b.numpy().tobytes())
-        return digest.hexdigest()
+        return [self.prompt_encoder.embed(prompt, None) for prompt in prompts]
 
     @property
     def tunable_encoders(self) -> dict[str, nn.Module]:
@@ -322,32 +245,17 @@ class StockTeacher(PipelineTeacher):
 
     @cached_property
     def length(self) -> int:
-        stated = (self.settings.call or {}).get("max_sequence_length")
-        return (
-            stated or arguments.default(self.pipeline_class, "max_sequence_length") or self.tokenizer.model_max_length
-        )
+        default = arguments.default(self.pipeline_class, "max_sequence_length") or self.tokenizer.model_max_length
+        return (self.settings.call or {}).get("max_sequence_length", default)
 
     def too_long(self, prompts: Sequence[str]) -> list[str]:
         return super().too_long(prompts) if self.tokenizer else []
-
-    def _image(self, images: Sequence[np.ndarray] | None, index: int) -> Image.Image | None:
-        """A prompt's image. It is resized if the pipeline would otherwise make a sample of the image's size."""
-        if images is None or not self.first_frames:
-            return None
-        image = Image.fromarray(np.asarray(images[index]))
-        return image if "height" in call_parameters(self.pipeline_class) else image.resize(self.size[::-1])
-
-    def collate(
-        self, rows: Sequence[Rows], prompts: Sequence[str] = (), images: Sequence[Image.Image | None] = ()
-    ) -> Conditions:
-        inputs = zip(prompts, images, rows, strict=True)
-        return Conditions([Condition(prompt, image, unpack(row, self.example)) for prompt, image, row in inputs])
 
     def decode(self, x: Tensor) -> np.ndarray:
         """Raises UserError if the prompts have images, because the pipeline may put these into its samples."""
         if self.first_frames:
             raise UserError(f"teacher {self.name} decodes latents only with their conditions: call `pixels`")
-        return self.pixels(x, Conditions([self.surveys[self.frames].example] * len(x)))
+        return self.pixels(x, Conditions([self.survey.example] * len(x)))
 
     @torch.no_grad()
     def pixels(self, x: Tensor, cond: Conditions) -> np.ndarray:

@@ -1,0 +1,102 @@
+"""Encodes a stock teacher's prompts and their images, through the disk cache if the teacher has one."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Sequence
+from functools import partial
+
+import diffusers
+import numpy as np
+from PIL import Image
+
+from pdmd.errors import UserError
+from pdmd.io.checksums import json_sha256
+from pdmd.io.progress import Update
+from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.families.stock.conditions import Condition, Conditions, pack, unpack
+from pdmd.teachers.families.stock.refusal import refusing
+from pdmd.teachers.families.stock.survey import Survey
+from pdmd.teachers.runtime.embeddings import Rows
+from pdmd.teachers.sources.kinds import call_parameters
+
+#: The images of some prompts, uint8 (H, W, 3); None if the prompts have none.
+Images = Sequence[np.ndarray] | None
+
+
+class PromptEncoder:
+    """Makes the conditions for the loops of a survey."""
+
+    def __init__(self, teacher: PipelineTeacher, survey: Survey) -> None:
+        self.teacher, self.survey = teacher, survey
+        #: The example's tensors. A prompt's entry in the cache leaves out those that it shares with the example.
+        self.example = pack(survey.example.recordings, Rows())
+        self.call_sha256 = _call_sha256(teacher, survey)
+
+    def encode(self, prompts: Sequence[str], images: Images) -> Conditions:
+        """Raises UserError if the prompts need images and have none."""
+        teacher, keys = self.teacher, self._keys(prompts, images)
+        embed = partial(self._embed_missing, keys, prompts, images)
+        if teacher.embeddings is not None:
+            embedded = teacher.embeddings.rows(keys, embed, teacher.device)
+        else:
+            embedded = teacher.encoded.get(tuple(prompts)) or teacher.retry_offloaded(lambda: list(embed(keys)))
+        return Conditions([self.condition(prompts[i], self._image(images, i), rows) for i, rows in enumerate(embedded)])
+
+    def store(self, prompts: Sequence[str], images: Images, progress: Update | None) -> None:
+        """Add the missing prompts to the disk cache."""
+        assert self.teacher.embeddings
+        keys = self._keys(prompts, images)
+        embed = partial(self._embed_missing, keys, prompts, images)
+        self.teacher.embeddings.add(keys, embed, self.teacher.device, progress)
+
+    def embed(self, prompt: str, image: Image.Image | None) -> Rows:
+        """What the encoders make of a prompt and its image, as it is cached. They must be on the device."""
+        with refusing(self.teacher.name, self.teacher.pipeline):
+            return pack(self.survey.record(prompt, image).recordings, self.example)
+
+    def condition(self, prompt: str, image: Image.Image | None, embedded: Rows) -> Condition:
+        return Condition(prompt, image, unpack(embedded, self.example))
+
+    def _embed_missing(
+        self, keys: list[str], prompts: Sequence[str], images: Images, missing: list[str]
+    ) -> Iterator[Rows]:
+        """Embed the prompts whose `keys` are `missing`."""
+        index = {key: i for i, key in enumerate(keys)}
+        with self.teacher.encoders_on_device():
+            for key in missing:
+                yield self.embed(prompts[index[key]], self._image(images, index[key]))
+
+    def _keys(self, prompts: Sequence[str], images: Images) -> list[str]:
+        """Each prompt's key in the cache."""
+        if not self.teacher.first_frames:
+            return [f"{self.call_sha256} {prompt}" for prompt in prompts]
+        if images is None or len(images) != len(prompts):
+            raise UserError(f"teacher {self.teacher.name} needs an image with every prompt")
+        keys = []
+        for prompt, image in zip(prompts, map(np.asarray, images), strict=True):
+            keys.append(f"{self.call_sha256} {image.shape} {hashlib.sha256(image.tobytes()).hexdigest()} {prompt}")
+        return keys
+
+    def _image(self, images: Images, index: int) -> Image.Image | None:
+        """A prompt's image. It is resized if the pipeline takes no size, because its sample then has the image's."""
+        if images is None or not self.teacher.first_frames:
+            return None
+        image, (height, width) = Image.fromarray(np.asarray(images[index])), self.teacher.size
+        return image if "height" in call_parameters(self.teacher.pipeline_class) else image.resize((width, height))
+
+
+def _call_sha256(teacher: PipelineTeacher, survey: Survey) -> str:
+    """A hash of all that a recording depends on, besides the prompt, its image, and the files of the encoders."""
+    pipeline = teacher.pipeline
+    options = {key: value for key, value in pipeline.config.items() if key not in pipeline.components}
+    configs = []
+    for config in options, getattr(pipeline, teacher.denoiser).config:
+        configs.append({key: value for key, value in config.items() if not key.startswith("_")})
+    calls = {loop.name: loop.arguments for loop in (survey.guided, survey.unguided)}
+    changes = hashlib.sha256()
+    for encoder, factors in teacher.encoder_changes:
+        for layer, (a, b) in sorted(factors.items()):
+            changes.update(f"{encoder} {layer}".encode() + a.numpy().tobytes() + b.numpy().tobytes())
+    code = [diffusers.__version__, type(pipeline).__name__, survey.example.prompt]
+    return json_sha256([code, configs, calls, teacher.size, changes.hexdigest()], sort_keys=True)
