@@ -62,6 +62,7 @@ TORTURE = [
 ]
 #: What other versions of libraries are tried with: model families, LoRA, media files, metrics.
 VERSIONS = [f"tests/teachers/test_{name}.py" for name in ("families", "ddpm", "lora", "fine_tune", "hub")]
+VERSIONS += ["tests/teachers/stock"]
 VERSIONS += ["tests/export", "tests/distributed", "tests/media", "tests/memory/test_simulated_gpu.py"]
 VERSIONS += [f"tests/benchmark/features/test_{name}.py" for name in ("dino", "lpips", "musiq")]
 VERSIONS += [

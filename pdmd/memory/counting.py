@@ -23,6 +23,10 @@ from pdmd.teachers.families.stock.teacher import StockTeacher
 #: A new tensor with up to this many elements gets real values, even if it is asked for on the meta device.
 SMALL = 2**20
 aten = torch.ops.aten
+#: The result of the first depends on a mask's values, and that of the second shares its input's memory.
+UNCACHED = (aten.index.Tensor, aten._unsafe_view.default)
+#: A tensor's shape, strides and dtype.
+Layout = tuple[torch.Size, tuple[int, ...], torch.dtype]
 
 
 @dataclass(frozen=True)
@@ -56,6 +60,7 @@ class Weightless(TorchDispatchMode):
         super().__init__()
         self.flops = self.attention_flops = self.live = self.peak = 0
         self._storages: set[int] = set()
+        self._layouts: dict[str, Layout] = {}
 
     def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         kwargs = dict(kwargs or {})
@@ -70,7 +75,7 @@ class Weightless(TorchDispatchMode):
             args, kwargs = tree_map_only(Tensor, lambda x: x.to("meta"), (args, kwargs))
         if "device" in kwargs:
             kwargs["device"] = torch.device("meta")
-        result = func(*args, **kwargs)
+        result = self._without_values(func, args, kwargs)
         if formula := flop_registry.get(func._overloadpacket):
             self.flops += formula(*args, **kwargs, out_val=result)
         self._track(result, inputs)
@@ -82,6 +87,18 @@ class Weightless(TorchDispatchMode):
         if isinstance(result, Tensor) and result.is_meta and result.numel() <= SMALL:
             return func(*args, **kwargs | {"device": torch.device("cpu")})
         return result
+
+    def _without_values(self, func: Any, args: Any, kwargs: dict[str, Any]) -> Any:
+        """An operation on the meta device. torch takes a millisecond to work out a result's shape, and a network
+        repeats its blocks, so the layouts of new tensors are cached."""
+        makes_new_tensor = [str(output.type) for output in func._schema.returns] == ["Tensor"]
+        if not makes_new_tensor or func._schema.returns[0].alias_info or func in UNCACHED:
+            return func(*args, **kwargs)
+        key = f"{func} {tree_map_only(Tensor, _layout, (args, kwargs))}"
+        if key not in self._layouts:
+            self._layouts[key] = _layout(func(*args, **kwargs))
+        shape, stride, dtype = self._layouts[key]
+        return torch.empty_strided(shape, stride, dtype=dtype, device="meta")
 
     def _track(self, result: Any, inputs: list[Tensor]) -> None:
         """Count the memory of new tensors until it is freed."""
@@ -103,6 +120,10 @@ class Weightless(TorchDispatchMode):
         before = self.peak = self.live
         run()
         return self.peak - before
+
+
+def _layout(x: Tensor) -> Layout:
+    return x.shape, x.stride(), x.dtype
 
 
 class _FusedAttention(torch.autograd.Function):

@@ -19,7 +19,7 @@ from diffusers import WanPipeline
 
 from pdmd.teachers import Lora
 from pdmd.teachers.load import load_teacher, save_student
-from tests.support import tiny_pipelines
+from tests.support import stock_pipelines, tiny_pipelines
 
 COMMIT = "0123456789" * 4
 
@@ -130,3 +130,14 @@ def test_a_student_is_known_by_its_id(tmp_path, loaded):
     assert base == '["teacher", 6, [4.0, 2.0], 6, [4.0, 2.0], "maker/base", 5120]'
     assert offline == lora
     assert absent.startswith("mirror/none is no folder here, and the hub answered 404: it has no such model")
+
+
+def test_a_stock_pipeline_on_the_hub_takes_settings_from_a_folder(tmp_path, loaded):
+    """The folder holds only a pdmd.json. The second time, the hub is offline."""
+    stock_pipelines.save(stock_pipelines.sd15, tmp_path / "maker" / "sd")
+    (tmp_path / "mine").mkdir()
+    settings = {"base": "maker/sd", "call": {"height": 64, "width": 32, "guidance_scale": 2}}
+    (tmp_path / "mine" / "pdmd.json").write_text(json.dumps(settings))
+    plain, changed, offline = loaded("maker/sd", str(tmp_path / "mine"), str(tmp_path / "mine"))
+    assert plain == '["teacher", 6, 7.5, 6, 7.5, "maker/sd", 1024]'
+    assert changed == offline == '["teacher", 6, 2.0, 6, 2.0, "maker/sd", 2048]'

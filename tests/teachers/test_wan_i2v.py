@@ -81,7 +81,7 @@ def test_what_a_teacher_of_first_frames_does_not_take(folder, tmp_path):
         teacher.shape(1)
     with pytest.raises(UserError, match="4 latent channels, the transformer takes 11 and makes 4, not 12 and 4"):
         load_teacher(str(tiny_pipelines.wan_i2v(tmp_path / "odd", None, image_channels=7)))
-    with pytest.raises(UserError, match="with an image encoder"):
+    with pytest.raises(UserError, match="needs an image encoder"):
         load_teacher(str(tiny_pipelines.wan_i2v(tmp_path / "wan2.1", None, config={"image_dim": 8})))
 
 

@@ -62,7 +62,7 @@ def read_checkpoint(file: Path) -> Checkpoint:
     if channels != 4 or not known or "edm_mean" in names or "edm_vpred.sigma_max" in names:
         raise UserError(
             f"{file} is no whole text-to-image checkpoint of Stable Diffusion 1.5 or SDXL; give other models as a "
-            "folder in diffusers' format, and a LoRA as --set teacher_lora=FILE"
+            "folder in diffusers' format; a LoRA goes into --set teacher_lora=FILE"
         )
     # These marks are how kohya's scripts and ComfyUI tell a fine-tune that predicts v. diffusers ignores them.
     scheduler: dict[str, object] = {}

@@ -115,6 +115,7 @@ def _write_index(source: Path, replaced: Mapping[str, Any], to: Path) -> None:
             index[name] = ["diffusers", type(value).__name__]
         else:
             index[name] = [None, None] if name.startswith("transformer") else value
+    to.mkdir(parents=True, exist_ok=True)
     (to / "model_index.json").write_text(json.dumps(index, indent=2, sort_keys=True) + "\n")
 
 

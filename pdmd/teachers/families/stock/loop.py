@@ -220,8 +220,10 @@ class Loop:
     def _call(self, pipeline: Any, prompt: str, image: Image.Image | None, steps: int, output_type: str = "pt") -> Any:
         call = inspect.unwrap(type(pipeline).__call__)  # without its torch.no_grad
         inputs = {"prompt": prompt} if image is None else {"prompt": prompt, "image": image}
-        options = {"num_inference_steps": steps, "generator": torch.Generator().manual_seed(0)}
-        return call(pipeline, **inputs, **self.arguments, **options, output_type=output_type)
+        rng = torch.Generator(self.device if self.device.type == "cuda" else "cpu").manual_seed(0)
+        return call(
+            pipeline, **inputs, **self.arguments, num_inference_steps=steps, generator=rng, output_type=output_type
+        )
 
 
 def _first_tensors(output: Any) -> list[Tensor]:

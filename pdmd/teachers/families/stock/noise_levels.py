@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from inspect import signature
 from typing import Any, Protocol
 
 import numpy as np
@@ -135,7 +136,8 @@ def noise_levels(scheduler: Any, shift: float) -> NoiseLevels:
     """
     name, config = type(scheduler).__name__, dict(scheduler.config)
     if is_variance_preserving(name, config):
-        clipping = [option for option in CLIPPING if config.get(option)]
+        options = signature(type(scheduler)).parameters
+        clipping = [option for option in CLIPPING if option in options and config[option]]
         if clipping and not name.startswith("CogVideoX"):  # its schedulers have the option, but ignore it
             raise ValueError(f"its scheduler has {clipping[0]}, which a student cannot follow; set it to false")
         if shift:

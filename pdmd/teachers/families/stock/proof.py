@@ -139,4 +139,4 @@ def _same(ours: Any, stock: Any) -> bool:
         return type(ours) is type(stock) and bool(ours == stock)
     if ours.shape != stock.shape:
         return False
-    return bool((ours.float() - stock.float()).norm() <= TOLERANCE * stock.float().norm() + 1e-6)
+    return bool((ours.to(stock.device).float() - stock.float()).norm() <= TOLERANCE * stock.float().norm() + 1e-6)

@@ -34,7 +34,7 @@ from pdmd.teachers.families.stock.proof import check_steps
 from pdmd.teachers.families.stock.recording import in_float32
 from pdmd.teachers.families.stock.refusal import refusing
 from pdmd.teachers.families.stock.survey import Survey, at_length, example_image, survey
-from pdmd.teachers.interface import Teacher
+from pdmd.teachers.interface import Compute, Teacher
 from pdmd.teachers.runtime.embeddings import Rows, empty_encoder
 from pdmd.teachers.runtime.runner import offloaded
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
@@ -112,6 +112,12 @@ class StockTeacher(PipelineTeacher):
         """An encoder without weights, since the pipeline's loop may read its configuration."""
         return empty_encoder(folder, part)
 
+    def run_as(self, compute: Compute) -> None:
+        super().run_as(compute)
+        for name in self.conditioning_parts:
+            if isinstance(part := getattr(self.pipeline, name), nn.Module):
+                part.to(self.device)
+
     def prepare(self, net: Any) -> nn.Module:
         """The pipeline's inputs are float32, which a CPU cannot normalise with weights in bfloat16."""
         for module in net.modules():
@@ -123,7 +129,7 @@ class StockTeacher(PipelineTeacher):
     def prove(self) -> None:
         """Survey the pipeline, and check the teacher against it. Raises UserError with the reason if they differ."""
         settings = replace(self.settings, guidance=float(self.weights[0]))
-        with refusing(self.name, self.pipeline), self.encoders_on_device():
+        with refusing(self.name, self.pipeline), offloaded(self.movable, self.device), self.encoders_on_device():
             self._adopt(survey(self.loop(), settings, self._denoise_beside_encoders))
 
             prompt, image = PROOF_PROMPT, example_image(self.pipeline, self.settings, seed=1)
