@@ -302,11 +302,69 @@ def wan21_i2v() -> Built:
     return pipeline, CLIP
 
 
+# Pipelines that were first built when the teacher was finished
+
+
+def sana() -> Built:
+    net = diffusers.SanaTransformer2DModel(
+        **TWO_HEADS, num_layers=2, in_channels=4, out_channels=4, num_cross_attention_heads=2,
+        cross_attention_head_dim=16, cross_attention_dim=32, caption_channels=WIDTH, sample_size=8,
+    )  # fmt: skip
+    blocks, scales = ("ResBlock",) * 3, ((),) * 3
+    vae = diffusers.AutoencoderDC(
+        latent_channels=4, encoder_block_types=blocks, decoder_block_types=blocks, encoder_qkv_multiscales=scales,
+        encoder_block_out_channels=(8, 8, 8), decoder_block_out_channels=(8, 8, 8), decoder_qkv_multiscales=scales,
+        encoder_layers_per_block=(1, 1, 1), decoder_layers_per_block=(1, 1, 1), scaling_factor=0.4,
+    )  # fmt: skip
+    scheduler = diffusers.DPMSolverMultistepScheduler(
+        prediction_type="flow_prediction", use_flow_sigmas=True, flow_shift=3
+    )
+    pipeline = diffusers.SanaPipeline(tokenizer(), language_model(transformers.Gemma2Model), vae, net, scheduler)
+    return pipeline, {"height": 32, "width": 32, "steps": 6, "call": SHORT_PROMPTS | {"use_resolution_binning": False}}
+
+
+def auraflow() -> Built:
+    net = diffusers.AuraFlowTransformer2DModel(
+        **TWO_HEADS, num_mmdit_layers=1, num_single_dit_layers=1, sample_size=8, joint_attention_dim=WIDTH,
+        caption_projection_dim=32, pos_embed_max_size=16,
+    )  # fmt: skip
+    parts = tokenizer(), t5(transformers.UMT5EncoderModel), image_autoencoder(), net, shifted_flow(1.73)
+    return diffusers.AuraFlowPipeline(*parts), IMAGE | {"call": SHORT_PROMPTS}
+
+
+def chroma() -> Built:
+    net = diffusers.ChromaTransformer2DModel(
+        **TWO_HEADS, num_layers=1, num_single_layers=1, in_channels=16, joint_attention_dim=WIDTH,
+        axes_dims_rope=ROPE_AXES, approximator_num_channels=16, approximator_hidden_dim=16, approximator_layers=1,
+    )  # fmt: skip
+    pipeline = diffusers.ChromaPipeline(shifted_flow(), flux_autoencoder(), t5(), tokenizer(), net)
+    return pipeline, IMAGE | {"call": SHORT_PROMPTS}
+
+
+def instruct_pix2pix() -> Built:
+    """It guides with three passes, and takes no size."""
+    scheduler = diffusers.EulerAncestralDiscreteScheduler(**SD_BETAS)
+    parts = image_autoencoder(), clip_text(), tokenizer(), unet(in_channels=8), scheduler
+    return diffusers.StableDiffusionInstructPix2PixPipeline(*parts, None, None, requires_safety_checker=False), {
+        "height": 64,
+        "width": 80,
+        "steps": 6,
+    }
+
+
+def cogvideox_i2v() -> Built:
+    text_to_video, settings = cogvideox()
+    net = diffusers.CogVideoXTransformer3DModel.from_config(text_to_video.transformer.config, in_channels=8)
+    pipeline = diffusers.CogVideoXImageToVideoPipeline(**text_to_video.components | {"transformer": net})
+    return pipeline, settings | {"frames": 9}
+
+
 BUILDERS: dict[str, Callable[[], Built]] = {
     builder.__name__: builder
     for builder in (
         *(sd15, sd2, sdxl, pixart, cogvideox, sd3, flux1, kontext, qwen_edit, klein_edit),
         *(hunyuan_video, hunyuan_video15, ltx, ltx_i2v, wan21_i2v),
+        *(sana, auraflow, chroma, instruct_pix2pix, cogvideox_i2v),
     )
 }
 
