@@ -210,7 +210,7 @@ def _load(config: Config, resumed_sha256: str = "", folder: Path | None = None, 
     from pdmd.memory.sizes import read_size
     from pdmd.prompt_files.prompt_summary import short_warning
     from pdmd.teachers import check_device
-    from pdmd.teachers.sources.names import needs_few_steps
+    from pdmd.teachers.sources.names import follow_base, needs_few_steps
     from pdmd.train import prepare
     from pdmd.training.schedule import share_of_start
 
@@ -220,7 +220,7 @@ def _load(config: Config, resumed_sha256: str = "", folder: Path | None = None, 
     if config.teacher == "mixture":  # on its tiny networks two threads mostly wait for each other
         torch.set_num_threads(1)
     check_device(config.device)
-    for model in filter(needs_few_steps, (config.teacher, *config.lora_files)):
+    for model in filter(needs_few_steps, (follow_base(config.teacher)[0], *config.lora_files)):
         warn(f"{model} is distilled already and needs few steps; distil its base model instead")
     share = 0.0 if resumed_sha256 else share_of_start(config)
     if share > MAX_TEACHER_IN_EMA:

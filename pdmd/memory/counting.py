@@ -35,6 +35,7 @@ class Counts:
 
     linear_flops, attention_flops  the operations of a forward pass of the denoiser
     saved, block_saved             the bytes that the pass keeps for the backward pass: in all, and in its largest block
+    between_blocks                 the elements of all blocks' outputs, which gradient checkpointing keeps
     encoding, decoding             the most bytes of activations while a prompt is encoded, and a sample decoded
     prompt                         the elements of a recorded prompt
     """
@@ -44,6 +45,7 @@ class Counts:
     attention_flops: float
     saved: float
     block_saved: float
+    between_blocks: int
     encoding: float
     decoding: float
     prompt: int
@@ -176,15 +178,16 @@ def count(teacher: StockTeacher) -> Counts:
     return Counts(known, *forward, encoding, decoding, prompt)
 
 
-def _count_forward(counter: Weightless, net: Any, forward: Callable[[], Tensor]) -> tuple[int, int, int, int]:
-    """The linear and attention operations of a forward pass, and the bytes that it saves: in all, and in its largest
-    block. Blocks are the parts that gradient checkpointing would recompute."""
-    saved_by_block = []
+def _count_forward(counter: Weightless, net: Any, forward: Callable[[], Tensor]) -> tuple[int, int, int, int, int]:
+    """The fields of Counts from `linear_flops` to `between_blocks`. Blocks are the parts of the network that gradient
+    checkpointing would recompute."""
+    saved_by_block, outputs = [], []
 
     def run_block(block: nn.Module, *args: Any, **kwargs: Any) -> Any:
         before = counter.live
         output = block(*args, **kwargs)
         saved_by_block.append(counter.live - before)
+        outputs.extend(x.numel() for x in tree_leaves(output) if isinstance(x, Tensor))
         return output
 
     if net._supports_gradient_checkpointing:
@@ -193,4 +196,4 @@ def _count_forward(counter: Weightless, net: Any, forward: Callable[[], Tensor])
     counter.flops = counter.attention_flops = 0
     with torch.enable_grad():
         saved = counter.peak_of(forward)
-    return counter.flops, counter.attention_flops, saved, max(saved_by_block, default=saved)
+    return counter.flops, counter.attention_flops, saved, max(saved_by_block, default=saved), sum(outputs)

@@ -10,7 +10,7 @@ from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.memory.machine import GB as GB
 from pdmd.memory.passes import passes
-from pdmd.memory.sizes import Size
+from pdmd.memory.sizes import BLOCK_SAVED_BYTES, Size
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.teachers import expert_at
 from pdmd.teachers.runtime.embeddings import IN_MEMORY
@@ -24,8 +24,6 @@ OPTIMIZER_TEMPORARIES = {True: 4, False: 10}
 #: A block's activations and temporaries during its backward pass, in bytes a token: the factors of the hidden size and
 #: of the feed-forward size. tests/memory/test_simulated_gpu.py checks them.
 BLOCK_BACKWARD_BYTES = {"bfloat16": (58, 6), "float32": (84, 14)}
-#: The same factors for the saved activations of every other block, without gradient checkpointing. Simulated on Wan2.1.
-BLOCK_SAVED_BYTES = {"bfloat16": (46, 4), "float32": (60, 8)}
 #: The extra bytes for each token and channel if each token has its own noise level.
 LEVEL_BYTES = 68
 #: A block's temporaries without gradient, in bytes a token: the factors of the hidden and the feed-forward size.

@@ -34,8 +34,9 @@ DECODER_BYTES = {"AutoencoderKLWan": 213, "AutoencoderKLQwenImage": 72}
 DECODER_BYTES_DEFAULT, DECODER_BYTES_PATCHED = 24, 90
 #: The memory for encoding a first frame, as a share of that for decoding: with grey frames after it, or by itself.
 ENCODER_SHARE, ENCODER_SHARE_ONE_FRAME = 0.7, 0.085
-#: The bytes that a float32 transformer block saves for its backward pass, for each token and channel (estimate.py).
-SAVED_BYTES_PER_ELEMENT = 92
+#: The activations that a block saves for its backward pass, in bytes a token: the factors of the hidden size and of the
+#: feed-forward size. Simulated on Wan2.1.
+BLOCK_SAVED_BYTES = {"bfloat16": (46, 4), "float32": (60, 8)}
 #: Layers that only a prompt's tokens pass, by a part of their names.
 PROMPT_LAYERS = re.compile(r"\b(add_|to_add_|txt_|ff_context|context_refiner)")
 
@@ -188,12 +189,14 @@ def _size_of(source: ModelSource, overrides: Mapping[str, Any]) -> Size:
 
 def counted_size(teacher: StockTeacher, counts: Counts) -> Size:
     """The sizes of a stock teacher, whose network need not be a row of equal blocks. It is described as the transformer
-    that has the same activations in its largest block and in all blocks, and the same operations."""
+    that has the same operations, and the same activations: in its largest block, in all blocks, and between them."""
     net, settings = teacher.experts[0], counts.survey.settings
     blocks = max(1, round(counts.saved / counts.block_saved))
-    block_elements = counts.block_saved / SAVED_BYTES_PER_ELEMENT  # tokens times width
-    tokens = max(1, round(counts.attention_flops / (4 * block_elements * blocks)))
-    width = max(1, round(block_elements / tokens))
+    block_output = max(1.0, counts.between_blocks / blocks)  # tokens times width
+    tokens = max(1, round(counts.attention_flops / (4 * block_output * blocks)))
+    width = max(1, round(block_output / tokens))
+    bytes_per_width, bytes_per_feed = BLOCK_SAVED_BYTES["float32"]
+    feed = max(0, round((counts.block_saved / tokens - bytes_per_width * width) / bytes_per_feed))
     adapted = [layer.weight for name, layer in net.named_modules() if re.fullmatch(teacher.adapted_layers, name)]
     return Size(
         bounds=(),
@@ -203,7 +206,7 @@ def counted_size(teacher: StockTeacher, counts: Counts) -> Size:
         block=max(map(count_parameters, blocks_of(net) or [net])),
         blocks=blocks,
         width=width,
-        feed=4 * width,
+        feed=feed,
         tokens=tokens,
         latent=math.prod(counts.survey.guided.latent),
         prompt=counts.prompt,

@@ -6,6 +6,7 @@ from PIL import Image
 
 from pdmd.sample import Guided, load_model
 from pdmd.teachers.load import load_teacher
+from pdmd.teachers.students import other_programs
 from tests.support.round_trip import card_code, difference, pdmd, round_trip, run_card, train, watched
 from tests.support.stock_pipelines import BUILDERS, PROMPTS, picture
 
@@ -44,8 +45,10 @@ def test_full_fine_tuning_makes_a_stock_pipeline(stock, tmp_path, name):
     assert difference(student, run_card(run / "student", stock(name), student.teacher.pipeline_class)) < 1e-4
 
 
-@pytest.mark.parametrize("name", ["sd15", "ltx"])
-def test_two_experts_take_turns_in_the_stock_pipeline(stock, tmp_path, name):
+@pytest.mark.parametrize(("name", "has_callback"), [("ltx", True), ("sd15", False)])
+def test_two_experts_take_turns_in_the_stock_pipeline(stock, tmp_path, monkeypatch, name, has_callback):
+    if not has_callback:  # as SDXL's pipeline for editing
+        monkeypatch.setattr(other_programs, "call_parameters", lambda kind: {})
     run = train(stock(name), tmp_path / "run", method="phased")
     student = load_model(str(run))
     assert len(student.experts) == 2

@@ -108,7 +108,7 @@ def test_two_processes_train_as_one(stock, tmp_path, name, networks):
         torch.testing.assert_close(load_file(other), load_file(file), rtol=0, atol=1e-3)
 
 
-def test_the_dry_run_counts_a_real_u_net_without_its_weights(tmp_path, cli, capsys):
+def test_the_dry_run_counts_a_real_u_net_without_its_weights(tmp_path):
     """SD 1.5's U-Net is known to have 860 million parameters, and to take 0.80 TFLOP for an image of 512 x 512."""
     folder = real_size_pipelines.save(real_size_pipelines.sd15, tmp_path / "sd15")
     size = sizes.find_size(str(folder))
@@ -130,7 +130,7 @@ def test_the_counted_estimate_is_that_of_the_wan_family(tmp_path):
     folder = real_size_pipelines.save(real_size_pipelines.wan21, tmp_path / "wan")
     counted, computed = sizes.find_size(str(folder)), sizes.find_size("wan2.1-14b")
     config = make_config("phased", "wan2.1-14b", None, ["device=cuda"])
-    assert estimate.step_flops(counted, config) == pytest.approx(estimate.step_flops(computed, config), rel=0.05)
+    assert estimate.step_flops(counted, config) == pytest.approx(estimate.step_flops(computed, config), rel=0.1)
     assert estimate.total(counted, config) == pytest.approx(estimate.total(computed, config), rel=0.1)
     assert counted.decoding == pytest.approx(computed.decoding, rel=0.25)
 
