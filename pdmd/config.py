@@ -299,16 +299,19 @@ def resolved(config: Config) -> Config:
     return replace(config, dtype=config.compute.dtype)
 
 
-def resume_changes(overrides: Sequence[str]) -> dict[str, Any]:
-    """The `key=value` overrides of a resumed run. Raises UserError for a setting that is not in ON_RESUME."""
-    changes = check(Config, dict(map(_parse_override, overrides)), "--set")
-    fixed = [key for key in changes if key not in ON_RESUME]
-    if fixed:
-        raise UserError(
-            f"--resume takes the run's own settings, and {fixed[0]} cannot change; for other settings, start a new run "
-            "with --set start_from=RUN (docs/train.md)"
-        )
-    return changes
+def stated_settings(
+    method: str | None, teacher: str | None, recipe: Path | None, overrides: Sequence[str]
+) -> dict[str, Any]:
+    """The settings that a command states: by its options, and in the file or the recipe that it names. Raises UserError
+    for an unknown key, and for a value of the wrong type or range."""
+    named = {key: value for key, value in (("method", method), ("teacher", teacher)) if value is not None}
+    options = named | check(Config, dict(map(_parse_override, overrides)), "--set")
+    if recipe is None:
+        return options
+    layers = find_recipe(recipe, options.get("teacher"))
+    config = make_config(method, teacher, recipe, overrides)
+    keys = for_method(layers.stated or layers.base, config.method, str(recipe))
+    return {key: getattr(config, key) for key in keys} | options
 
 
 def check_files(config: Config) -> None:
@@ -346,8 +349,6 @@ def _parse_override(text: str) -> tuple[str, Any]:
         parsed = parse_toml(f"v = {value}")["v"]
     except ValueError:
         parsed = value if is_text else _python_value(value)
-    if not is_text and isinstance(parsed, float) and parsed.is_integer() and "e" in value.lower():
-        return key, int(parsed)  # 1e3 may be a number of steps, and float settings accept integers too
     return key, parsed
 
 

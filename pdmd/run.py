@@ -35,6 +35,7 @@ from pdmd.media import contact_sheet, write_png
 from pdmd.recipes.compat import with_missing_settings
 from pdmd.teachers import EMBEDDED
 from pdmd.teachers.compat import earlier_settings
+from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_files import STUDENT_FILE, has_student
 from pdmd.teachers.sources.names import HUB_ID, RUNS, STUDENT, relocated
 from pdmd.teachers.sources.pipeline_folder import has_sha256
@@ -101,7 +102,7 @@ class Run:
         if self.begun_with:
             self._check_same(now, teacher.get("path"))
             return self._differences(now)
-        self.content["made_of"] = now
+        self.content["made_of"] = now | {"with_configuration": True}
         self._write_content()
         return []
 
@@ -111,6 +112,8 @@ class Run:
         stated = begun["teacher"].get("sha256") if isinstance(begun.get("teacher"), dict) else None
         if path and stated != teacher.get("sha256") and has_sha256(Path(path), stated):
             teacher = teacher | {"sha256": stated}  # earlier versions hashed the same weights in another way
+        if not begun.get("with_configuration"):  # earlier versions did not identify a teacher's configuration
+            teacher = {key: value for key, value in teacher.items() if key != CONFIGURATION}
         for what, value in ("teacher", teacher), ("prompts", now["prompts"]):
             if begun.get(what) != value:
                 raise UserError(

@@ -59,9 +59,9 @@ def prepare(
 ) -> Task:
     """Load the teacher and encode the prompts. Writes no run folder. Raises UserError for bad input.
 
-    `warn` gets warnings about the prompts. For a resumed run, `resumed_sha256` is the checksum of the prompts that it
-    began with. A run that is `checkpointed` no longer loads its `start_from`. With `tuning_log`, the fastest
-    `attention` and `compile` are measured and used, and the timings are logged there.
+    `warn` gets warnings about the teacher and the prompts. For a resumed run, `resumed_sha256` is the checksum of the
+    prompts that it began with. A run that is `checkpointed` no longer loads its `start_from`. With `tuning_log`, the
+    fastest `attention` and `compile` are measured and used, and the timings are logged there.
     """
     processes.check_shares(config.batch, config.context, processes.world_size())
     with processes.main_process_first():
@@ -70,6 +70,9 @@ def prepare(
         teacher.shape(teacher.frames)  # raises UserError if the family makes no clips of this length
         config = on_teachers_grid(config, teacher)
         teacher.check_student(config.plan().grid, lora="lora" in (config.student, config.fake))
+        if warn:
+            for difference in teacher.differences():
+                warn(difference)
         start = states.start_weights(teacher, config) if config.start_from and not checkpointed else []
         batches = Batches(teacher, config, warn, resumed_sha256)
     if config.context > 1:

@@ -86,14 +86,14 @@ class Lpips(Network):
             raise ValueError(f"LPIPS needs at least {MIN_IMAGE_SIDE} pixels a side, the images are {width}x{height}")
         with NETWORK_LOCK:
             x = torch.from_numpy(images).to(self.device).permute(0, 3, 1, 2).float() / 127.5 - 1
-            total = torch.zeros(len(x), len(x), dtype=torch.float64, device=self.device)
+            total = torch.zeros(len(x), len(x), dtype=torch.float64)  # on the CPU, because MPS has no float64
             h = self.net.scaling_layer(x)
             for k, head in enumerate(self.net.lins, start=1):
                 layer = getattr(self.net.net, f"slice{k}")
                 h = torch.cat([layer(image) for image in h.split(1)])  # one image at a time, to save memory
                 y = lpips.normalize_tensor(h)
                 for i in range(len(y) - 1):
-                    scores = head((y[i] - y[i + 1 :]) ** 2).mean((1, 2, 3)).double()
+                    scores = head((y[i] - y[i + 1 :]) ** 2).mean((1, 2, 3)).cpu().double()
                     total[i, i + 1 :] += scores
                     total[i + 1 :, i] += scores
-            return total.cpu().numpy()
+            return total.numpy()

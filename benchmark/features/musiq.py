@@ -132,7 +132,7 @@ class Musiq(Network):
             pixels = torch.from_numpy(check_images(np.stack(batch))).permute(0, 3, 1, 2)
             with NETWORK_LOCK:
                 scores.append(self.scores(shrunk(pixels.to(self.device).float()) / 127.5 - 1))
-        mean = float(torch.cat(scores).double().mean()) / 100
+        mean = float(torch.cat(scores).cpu().double().mean()) / 100
         if not math.isfinite(mean):
             raise ValueError(f"MUSIQ's score is {mean}")
         return mean

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import io
 import zipfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -17,6 +17,7 @@ from pdmd.io.checksums import json_sha256
 from pdmd.io.files import cache_folder, read_cached, without_path, write_cached
 from pdmd.io.progress import Update
 from pdmd.media import path_inside, read_video
+from pdmd.teachers.interface import CONFIGURATION
 
 from ..features.dino import PREPROCESSING, Dinov2
 from ..media.timed import speed_of, timing
@@ -30,6 +31,8 @@ if TYPE_CHECKING:
 SHOWN = 64
 #: Generated images are cached in files of this many, so an interrupted benchmark resumes where it stopped.
 CHUNK = 16
+#: Images whose values differ by less than this on average are the same, except for rounding.
+ROUNDING = 2.0
 
 
 @dataclass(frozen=True)
@@ -74,13 +77,28 @@ def generated_and_timed(
 
 def _cached_or_new(model: Model, seeds: range, encoder: Dinov2, batch_size: int) -> tuple[np.ndarray, np.ndarray]:
     """The images for these seeds and their embeddings."""
-    key = json_sha256([without_path(model.identity), list(seeds), encoder.digest, PREPROCESSING], sort_keys=True)
-    path = cache_folder("samples") / f"{key}.npz"
-    if cached := _read(path):
+    path = _cache_file(model.identity, seeds, encoder)
+    if cached := _read(path) or _cached_earlier(model, seeds, encoder):
         return cached
     pixels, embeddings = _generate(model, seeds, encoder, batch_size)
     _write(path, pixels, embeddings)
     return pixels, embeddings
+
+
+def _cache_file(identity: Mapping[str, Any], seeds: range, encoder: Dinov2) -> Path:
+    key = json_sha256([without_path(identity), list(seeds), encoder.digest, PREPROCESSING], sort_keys=True)
+    return cache_folder("samples") / f"{key}.npz"
+
+
+def _cached_earlier(model: Model, seeds: range, encoder: Dinov2) -> tuple[np.ndarray, np.ndarray] | None:
+    """What an earlier version has cached, which did not identify a teacher's configuration. It counts if the model
+    still makes the first of these images."""
+    identity = {key: value for key, value in model.identity.items() if key != CONFIGURATION}
+    cached = _read(_cache_file(identity, seeds, encoder)) if identity != model.identity else None
+    if cached is None:
+        return None
+    first, now = cached[0][0].astype(int), model.generate([""], seeds[:1])[0, 0]
+    return cached if first.shape == now.shape and np.abs(first - now).mean() < ROUNDING else None
 
 
 def _generate(model: Model, seeds: range, encoder: Dinov2, batch_size: int) -> tuple[np.ndarray, np.ndarray]:

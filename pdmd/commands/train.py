@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from pdmd.teachers import Teacher
     from pdmd.train import Task
 
-#: The EMA starts as the teacher's weights. A run warns if their share would still be larger than this at the end.
+#: The EMA starts as the initial weights. A run warns if their share would still be larger than this at the end.
 MAX_TEACHER_IN_EMA = 0.1
 
 
@@ -57,7 +57,9 @@ def train(
     resume: Annotated[
         bool,
         typer.Option(
-            "--resume", help="Resume the run in --out. To train a finished run longer, add --set generator_steps=N."
+            "--resume",
+            help="Resume the run in --out, or start it if there is none yet. To train a finished run longer, add --set "
+            "generator_steps=N.",
         ),
     ] = False,
     dry_run: Annotated[
@@ -93,12 +95,11 @@ def train(
         if resume:
             if out is None:
                 raise UserError("--resume needs --out, the folder of the run to resume")
-            if method or recipe:
-                raise UserError("--resume takes the run's own settings; leave out --method and --recipe")
-            if not (out / "config.json").is_file():
+            if (out / "config.json").is_file():
+                _resume(out, method, teacher, recipe, overrides)
+                return
+            if not (method or teacher or recipe):  # such a command describes no new run, so --out is probably mistyped
                 raise UserError(f"{out} is not a run folder: it has no config.json")
-            _resume(out, teacher, overrides)
-            return
         from pdmd.config import make_config, method_reason
         from pdmd.io.files import as_json, check_new, check_place, json_output
         from pdmd.teachers.sources.names import RUNS, check_name, check_planned
@@ -178,11 +179,14 @@ def _begin(config: Config, out: Path | None, recipe: Path | None) -> None:
     _train(run, task, False, find_recipe(recipe, config.teacher).name, recipe)
 
 
-def _resume(folder: Path, teacher: str | None, overrides: Sequence[str]) -> None:
-    """Train an interrupted run to its end, or a finished run further. `teacher` is where its teacher is now."""
-    from pdmd.config import resume_changes
+def _resume(
+    folder: Path, method: str | None, teacher: str | None, recipe: Path | None, overrides: Sequence[str]
+) -> None:
+    """Train an interrupted run to its end, or a finished run further. The other arguments may repeat the command that
+    began it, and `teacher` may say where its teacher is now."""
+    from pdmd.config import stated_settings
 
-    changes = ({"teacher": teacher} if teacher else {}) | resume_changes(overrides)
+    stated = stated_settings(method, teacher, recipe, overrides)
     print(visible(f"loading {folder}"))
     from pdmd.run import Run
     from pdmd.teachers.sources.model_files import has_student
@@ -190,7 +194,7 @@ def _resume(folder: Path, teacher: str | None, overrides: Sequence[str]) -> None
     from pdmd.training.resume import amended
 
     with contextlib.closing(Run.reopen(folder)) as run:
-        config = amended(run, changes)
+        config = amended(run, stated)
         if has_student(run.student) and config.generator_steps == run.config.generator_steps:
             print(visible(f"{folder} is finished: its student is {run.student}"))
             print(f"to train it further, add --set generator_steps=N with N above {config.generator_steps}")
@@ -220,13 +224,15 @@ def _load(config: Config, resumed_sha256: str = "", folder: Path | None = None, 
     if config.teacher == "mixture":  # on its tiny networks two threads mostly wait for each other
         torch.set_num_threads(1)
     check_device(config.device)
+    processes.check_own_device(config.device)
     for model in filter(needs_few_steps, (follow_base(config.teacher)[0], *config.lora_files)):
         warn(f"{model} is distilled already and needs few steps; distil its base model instead")
     share = 0.0 if resumed_sha256 else share_of_start(config)
     if share > MAX_TEACHER_IN_EMA:
+        initial = "those of start_from" if config.start_from else "the teacher's"
         warn(
-            f"the run is short for ema={config.plan().ema:g}: {share:.0%} of the exported weights would be the "
-            "teacher's; add --set ema=0, or train more steps"
+            f"the run is short for ema={config.plan().ema:g}: {share:.0%} of the exported weights would be "
+            f"{initial}; add --set ema=0, or train more steps"
         )
     size = read_size(config.teacher)
     memory_warning = size and advice.check(size, config)
@@ -255,7 +261,7 @@ def _load(config: Config, resumed_sha256: str = "", folder: Path | None = None, 
         print(visible(task.teacher.proof))
     if task.config.grid:
         levels = ", ".join(f"{t:.3f}" for t in task.config.grid[:-1])
-        print(f"the teacher's scheduler puts the student's steps at t = {levels}; shift has no effect")
+        print(f"the teacher's scheduler puts the student's steps at t = {levels}, whatever shift says")
     if size:
         task.teacher.roomy = advice.fits_all_experts(size, config)
     return task

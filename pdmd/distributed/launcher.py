@@ -25,7 +25,7 @@ POLL_SECONDS = 0.1
 def launch(arguments: Sequence[str], count: int) -> int:
     """Run `pdmd ARGUMENTS` in `count` processes with torchrun's environment variables, and return the exit code."""
     shared = {"WORLD_SIZE": count, "LOCAL_WORLD_SIZE": count, "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": _free_port()}
-    threads = {"OMP_NUM_THREADS": str(max(1, (os.cpu_count() or 1) // count))}
+    threads = {"OMP_NUM_THREADS": str(max(1, _usable_cores() // count))}
     workers: list[subprocess.Popen[bytes]] = []
     interrupted = False
 
@@ -47,6 +47,11 @@ def launch(arguments: Sequence[str], count: int) -> int:
         return INTERRUPTED
     reported = [code for code in codes if code > 0]  # a process that was killed has a negative code
     return reported[0] if reported else 2 * any(codes)
+
+
+def _usable_cores() -> int:
+    """The cores that this job may use, which on a cluster are fewer than the machine has."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def _wait(workers: Sequence[subprocess.Popen[bytes]]) -> list[int]:

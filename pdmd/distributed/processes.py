@@ -75,6 +75,17 @@ def own_gpu(count: int) -> int:
     return index if count > 1 else 0
 
 
+def check_own_device(device: str) -> None:
+    """Raises UserError if the processes on this machine would share a GPU."""
+    local = int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
+    if local == 1 or not device.startswith("cuda"):
+        return
+    if device != "cuda":
+        raise UserError(f"all {local} processes would share {device}; with --device cuda, each takes a GPU of its own")
+    if torch.cuda.device_count() < local:
+        raise UserError(f"{local} processes would share {torch.cuda.device_count()} GPU(s); start one for each GPU")
+
+
 def _warn_still_waiting() -> None:
     variables = ", ".join(f"{name}={os.environ.get(name)}" for name in ("WORLD_SIZE", "RANK", "MASTER_ADDR"))
     line = f"waiting for the other processes of this run ({variables}); to run without them, unset WORLD_SIZE"

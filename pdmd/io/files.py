@@ -328,12 +328,13 @@ def decode(content: bytes) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-def parse_json(text: str | bytes) -> Any:
+def parse_json(text: str | bytes, allow_infinity: bool = False) -> Any:
     """Parse JSON. Raises ValueError also for NaN, infinity, lone surrogates, numbers with thousands of digits and
-    brackets nested too deep, which Python's parser accepts or crashes on."""
+    brackets nested too deep, which Python's parser accepts or crashes on. `allow_infinity` is for the configurations of
+    diffusers, which writes -Infinity into those of some schedulers."""
     try:
         content = json.loads(text if isinstance(text, str) else decode(text))
-        json.dumps(content, ensure_ascii=False, allow_nan=False).encode()
+        json.dumps(content, ensure_ascii=False, allow_nan=allow_infinity).encode()
     except RecursionError:
         raise ValueError("its brackets are nested too deep") from None
     return content

@@ -84,6 +84,8 @@ def _checked(value: Any, kind: Any, key: str, where: str) -> Any:
         if value not in get_args(kind):
             raise UserError(f"{where}: {key} = {_short(value)}; {suggest(str(value), get_args(kind))}")
         return value
+    if kind is int and type(value) is float and value.is_integer():  # as other programs write them: 42.0, 1e3
+        value = int(value)
     if type(value) not in _parsed_types(kind):
         raise UserError(f"{where}: {key} = {_short(value)} is not {TYPE_NAMES[_parsed_types(kind)[0]]}")
     if is_dataclass(kind):

@@ -163,11 +163,19 @@ def host_memory(size: Size, config: Config, processes: int = 1) -> dict[str, flo
     device_activations = step_memory(size, config, processes)[ACTIVATIONS]
     return {
         "offloaded networks": single * (offloaded * expert + trained),
+        "the weights of start_from": start_bytes(size, config),
         "offloaded activations": all_activations - device_activations,
         "copies of swapped experts": single * (offloaded > 0) * resident * expert,
         "embeddings": min(IN_MEMORY, 4 * size.prompt * count_prompts(config)) + 4 * size.prompt * config.batch,
         "a validation clip": CLIP_BYTES_PER_PIXEL * size.pixels if config.probe_every else 0.0,
     }
+
+
+def start_bytes(size: Size, config: Config) -> int:
+    """Bytes of host memory that `start_from` takes until the first step: each expert's weights in float32, and those
+    that are being read."""
+    experts = 1 + max(config.plan().experts)
+    return 4 * (experts + 1) * trained_parameters(size, config)["student"] if config.start_from else 0
 
 
 def bytes_per_weight(config: Config) -> int:

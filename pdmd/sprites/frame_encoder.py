@@ -70,10 +70,10 @@ class Encoder(nn.Module):
     def distances(self, x: Tensor) -> Tensor:
         """Pairwise distances, float64 (n, n), as in LPIPS: the weighted squared difference of `layers`, averaged over
         positions and summed over layers."""
-        total = torch.zeros(len(x), len(x), dtype=torch.float64, device=x.device)
+        total = torch.zeros(len(x), len(x), dtype=torch.float64)  # on the CPU, because MPS has no float64
         layers = self.layers(x)
         for y, w in zip(layers, self.weights.split([y.shape[1] for y in layers]), strict=True):
-            y = (y * w.sqrt()[:, None]).flatten(1).double() / y.shape[2] ** 0.5
+            y = (y * w.sqrt()[:, None]).flatten(1).cpu().double() / y.shape[2] ** 0.5
             total += torch.cdist(y, y, compute_mode="donot_use_mm_for_euclid_dist") ** 2
         return total
 

@@ -21,6 +21,8 @@ if TYPE_CHECKING:  # commands refuse bad input before they load torch
 EMBEDDED = ("sprites", "sprites-i2v", "mixture")
 #: The `domain` of teachers that make images without a prompt.
 UNCONDITIONAL = "unconditional"
+#: The key in a teacher's identity for the hash of its configuration files. Runs and caches of earlier versions lack it.
+CONFIGURATION = "configuration"
 #: The guidance scale w: one number, or one for each of the teacher's experts.
 Guidance = float | Sequence[float]
 Dtype = Literal["float32", "bfloat16"]
@@ -184,6 +186,10 @@ class Teacher(Protocol):
         """Check the loaded teacher against the program that it stands for. Raises UserError if they differ."""
         return
 
+    def differences(self) -> list[str]:
+        """Warnings about what the teacher does otherwise than its own pipeline, where that changes its samples much."""
+        return []
+
     @property
     @abstractmethod
     def shift(self) -> float: ...
@@ -295,6 +301,10 @@ class Teacher(Protocol):
 
     def hold(self, net: nn.Module) -> AbstractContextManager[None]:
         """Keep an offloaded network on the device inside this block. Otherwise it is moved for each call."""
+        return nullcontext()
+
+    def copies_on_cpu(self) -> AbstractContextManager[None]:
+        """Inside this block, `network` makes its full copies in host memory."""
         return nullcontext()
 
     def hold_at(self, t: float) -> AbstractContextManager[None]:

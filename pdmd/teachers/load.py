@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import check_student
-from pdmd.teachers.interface import Compute, Guidance, Teacher
+from pdmd.teachers.interface import CONFIGURATION, Compute, Guidance, Teacher
 from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.teachers.sources.names import ModelSource, find_model
 
@@ -101,7 +101,10 @@ def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[n
         teacher, experts = load_pipeline.load_experts(source, compute)
     teacher.prove()
     identity = {"kind": "student", "path": str(source.whole()), "sha256": folder_sha256(source.whole())}
-    return teacher, experts, teacher.identity() | identity
+    of_teacher = teacher.identity()
+    if source.is_unconditional:
+        of_teacher.pop(CONFIGURATION, None)  # a student's files cannot change, because they have checksums
+    return teacher, experts, of_teacher | identity
 
 
 def save_student(

@@ -43,7 +43,9 @@ from pdmd.teachers.sources.model_files import (
 )
 from pdmd.teachers.sources.names import SHIPPED, ModelSource, find_model, follow_base
 from pdmd.teachers.sources.pipeline_folder import (
+    HUB_ERRORS,
     SMALL_FILES,
+    cached_folder,
     class_name,
     fetch,
     fetch_file,
@@ -101,10 +103,21 @@ def locate(source: ModelSource, overrides: Mapping[str, Any], weights: bool = Tr
     hide_bars()
     if not folder.exists():
         with loading(spec, family):
-            folder = Path(family.pipeline_class.download(spec)) if weights else fetch(spec, SMALL_FILES)
+            folder = _download(spec, family) if weights else fetch(spec, SMALL_FILES)
         with suppress(UserError):  # it has the licence
             fetch_file(spec, CARD)
     return PipelineFiles(folder, family, {**stated, **overrides})
+
+
+def _download(spec: str, family: type[PipelineTeacher]) -> Path:
+    """The folder of a pipeline on the hub, with the files that diffusers loads."""
+    try:
+        return Path(family.pipeline_class.download(spec))
+    except (OSError, *HUB_ERRORS):
+        folder = cached_folder(spec)
+        if folder is None or not any(folder.glob("*/*.safetensors")):
+            raise
+        return folder
 
 
 @contextmanager

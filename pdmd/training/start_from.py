@@ -33,7 +33,8 @@ def start_from(spec: str, teacher: Teacher, experts: Sequence[nn.Module], levels
             _from_files(lora_paths(spec), teacher, experts)
             return
         source = find_model(spec)
-        check_student(source.whole())
+        if source.student:
+            check_student(source.whole())
         for net, level in zip(experts, levels, strict=True):
             _from_model(source, teacher, net, level)
     except (OSError, SafetensorError, ValueError, KeyError, RuntimeError) as error:
@@ -55,7 +56,7 @@ def _from_model(source: ModelSource, teacher: Teacher, net: nn.Module, level: fl
     expert = expert_at(level, student.bounds if student else teacher.bounds)
     if isinstance(teacher, mixture.Mixture) and student and source.is_mixture:
         net.load_state_dict(mixture.load_experts(source)[1][expert].state_dict())
-    elif isinstance(teacher, ddpm.Ddpm) and student and source.is_unconditional:
+    elif isinstance(teacher, ddpm.Ddpm) and source.is_unconditional:
         net.load_state_dict(ddpm_students.trained_weights(teacher, source, expert))
     elif not isinstance(teacher, PipelineTeacher) or source.is_mixture or source.is_unconditional:
         raise ValueError("it is not a student of such a teacher")

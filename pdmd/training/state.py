@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 
 import torch
@@ -82,10 +83,12 @@ def begin(teacher: Teacher, config: Config, stage: int = 0, step: int = 0, start
 
 
 def start_weights(teacher: Teacher, config: Config) -> list[StateDict]:
-    """The weights that `start_from` gives each expert. Raises UserError if that student does not fit."""
+    """The weights that `start_from` gives each expert. They are put together in host memory, because the teacher
+    is not sharded yet. Raises UserError if that student does not fit."""
     from pdmd.training.start_from import start_from  # loads diffusers
 
-    experts = first_experts(teacher, config)
+    with teacher.copies_on_cpu() if config.student == "full" else nullcontext():
+        experts = first_experts(teacher, config)
     start_from(config.start_from, teacher, experts, [config.plan().level(k) for k in range(len(experts))])
     weights = []
     for net in experts:

@@ -7,8 +7,8 @@ variant counts only if its output and its gradient agree with plain torch.
 from __future__ import annotations
 
 import copy
+import re
 import time
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -26,6 +26,8 @@ TOLERANCE = {"float32": 1e-3, "bfloat16": 3e-2}
 #: Plain torch is tested best, so another variant has to be this much faster to be chosen.
 MIN_SPEEDUP = 1.05
 REPEATS = 3
+#: The weights that make the queries of self-attention, alone or together with keys and values.
+QUERIES = re.compile(r"(attn1?|attention)\.to_q(kv_mlp_proj)?\.weight")
 
 
 @dataclass(frozen=True)
@@ -46,7 +48,7 @@ def trials(teacher: Runner, cond: Cond) -> list[Trial]:
     sample."""
     plain = teacher.compute
     block, args, kwargs = _block_and_inputs(teacher, cond)
-    backends = ["torch", *ATTENTION] if teacher.device.type == "cuda" else ["torch"]
+    backends = ["torch", *teacher.attention_backends] if teacher.device.type == "cuda" else ["torch"]
     reference, seconds = _timed(_prepared(block, plain), args, kwargs, plain)
     outcomes = [Trial(plain, seconds)]
     for attention in backends:
@@ -120,19 +122,23 @@ def _prepared(block: nn.Module, compute: Compute) -> nn.Module:
     return block
 
 
-def _timed(block: Callable[..., Any], args: Any, kwargs: Any, compute: Compute) -> tuple[list[Tensor], float]:
-    """The block's outputs and the gradient of its first input, and the best time of a forward and a backward pass."""
+def _timed(block: nn.Module, args: Any, kwargs: Any, compute: Compute) -> tuple[list[Tensor], float]:
+    """The block's outputs, the gradients of its first input and of its queries' weights, and the best time of a forward
+    and a backward pass. The residual path dominates the first two, so only the last shows a wrong gradient through
+    attention."""
     seconds = []
+    queries = [p.requires_grad_() for name, p in block.named_parameters() if QUERIES.search(name)]
     for _ in range(1 + REPEATS):  # the first pass compiles
         fresh_args, fresh_kwargs = tree_map_only(Tensor, Tensor.detach, (args, kwargs))
         hidden = next(x for x in tree_leaves((fresh_args, fresh_kwargs)) if isinstance(x, Tensor)).requires_grad_()
         start = time.perf_counter()
         with torch.autocast(hidden.device.type, torch.bfloat16, enabled=compute.dtype == "bfloat16"):
             outputs = [x.float() for x in tree_leaves(block(*fresh_args, **fresh_kwargs))]
-        (gradient,) = torch.autograd.grad(sum(x.pow(2).sum() for x in outputs), hidden)
-        float(gradient.sum())  # reading a value waits for a GPU
+        loss = sum(x.pow(2).sum() for x in outputs)
+        gradients = torch.autograd.grad(loss, [hidden, *queries], materialize_grads=True)
+        float(gradients[0].sum())  # reading a value waits for a GPU
         seconds.append(time.perf_counter() - start)
-    return [*(x.detach() for x in outputs), gradient.float()], min(seconds[1:])
+    return [*(x.detach() for x in outputs), *(x.float() for x in gradients)], min(seconds[1:])
 
 
 def _agrees(x: Tensor, exact: Tensor, compute: Compute) -> bool:

@@ -26,13 +26,19 @@ COMMIT = "0123456789" * 4
 
 class Hub(BaseHTTPRequestHandler):
     """What huggingface_hub asks for: a repository's commit, the list of its files, and a file. Repositories are folders
-    of `root`. For those of "mirror" it answers without the hub's own headers."""
+    of `root`. For those of "mirror" it answers without the hub's own headers, and while a file `status` exists, it
+    answers everything with that status."""
 
     def __init__(self, root: Path, *args: object) -> None:
         self.root = root
         super().__init__(*args)
 
     def do_GET(self) -> None:
+        if (self.root / "status").exists():  # a bad minute
+            self.send_response(int((self.root / "status").read_text()))
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+            return
         words = self.path.partition("?")[0].strip("/").split("/")
         api = words[0] == "api"
         folder = self.root.joinpath(*words[2 * api : 2 * api + 2])
@@ -141,3 +147,12 @@ def test_a_stock_pipeline_on_the_hub_takes_settings_from_a_folder(tmp_path, load
     plain, changed, offline = loaded("maker/sd", str(tmp_path / "mine"), str(tmp_path / "mine"))
     assert plain == '["teacher", 6, 7.5, 6, 7.5, "maker/sd", 1024]'
     assert changed == offline == '["teacher", 6, 2.0, 6, 2.0, "maker/sd", 2048]'
+
+
+def test_a_model_in_the_cache_loads_whatever_the_hub_answers(tmp_path, loaded):
+    tiny_pipelines.wan(tmp_path / "maker" / "wan")
+    (fresh,) = loaded("maker/wan")
+    assert fresh.startswith('["teacher"')
+    for status in "404", "403":
+        (tmp_path / "status").write_text(status)
+        assert loaded("maker/wan") == [fresh]

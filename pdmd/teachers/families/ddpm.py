@@ -7,24 +7,26 @@ students.
 from __future__ import annotations
 
 import copy
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import cached_property
+from inspect import signature
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import torch
-from diffusers import UNet2DModel
+from diffusers import DDPMScheduler, UNet2DModel
 from torch import Tensor, nn
 
 from pdmd.distributed import processes
 from pdmd.errors import UserError, first_line
-from pdmd.flow import time_grid
+from pdmd.flow import euler, time_grid
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.files import parse_json, refuse_pointers
 from pdmd.teachers.families.ddpm_schedule import Schedule, radius
-from pdmd.teachers.interface import UNCONDITIONAL, Compute, Lora, Prompts, Teacher, check_device
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.interface import CONFIGURATION, UNCONDITIONAL, Compute, Lora, Prompts, Teacher, check_device
+from pdmd.teachers.sources.names import ModelSource, network_class
 from pdmd.teachers.sources.pipeline_folder import fetch, variant
 
 #: The most steps that a student can have. Its time embedding is rewritten for its scheduler, which requires the
@@ -32,6 +34,16 @@ from pdmd.teachers.sources.pipeline_folder import fetch, variant
 MAX_STEPS = 16
 WEIGHTS = "diffusion_pytorch_model*"
 SCHEDULER = "scheduler_config.json"
+#: The options of a scheduler that define its noise levels, and those with which it clips the network's x0.
+SCHEDULE_OPTIONS = (
+    "num_train_timesteps", "beta_start", "beta_end", "beta_schedule", "trained_betas", "rescale_betas_zero_snr",
+)  # fmt: skip
+CLIPPING_OPTIONS = ("clip_sample", "thresholding")
+#: The teacher needs its scheduler's clipping if more than this share of its values lies beyond OUT_OF_RANGE without.
+#: That is tried on two images with CLIPPING_STEPS steps.
+MAX_BURNT, OUT_OF_RANGE, CLIPPING_STEPS = 0.05, 1.1, 8
+#: The configuration of google/ddpm-cifar10-32. It is left out of identities, so that its shipped samples still match.
+UNSTATED_CONFIGURATION = "2216937b285c6d65a3edcdeb4aa23fd8b00b65bb92ed65ac9adeac9c341f376b"
 
 
 class Ddpm(Teacher):
@@ -79,6 +91,29 @@ class Ddpm(Teacher):
     def from_noise(self, z: Tensor, t: float) -> Tensor:
         return radius(t) * z
 
+    def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
+        """The wanted noise levels, unless a short schedule ends below the second. They are then scaled down to it."""
+        if self.schedule.is_short and wanted[1] >= self.schedule.top:
+            return (wanted[0], *(self.schedule.top * t for t in wanted[1:]))
+        return tuple(wanted)
+
+    def differences(self) -> list[str]:
+        """A warning if the pipeline's scheduler clips, and the teacher's images are burnt without that."""
+        config = scheduler_config(self.folder)
+        clipping = [option for option in CLIPPING_OPTIONS if config.get(option)]
+        if not clipping:
+            return []
+        x = torch.randn(2, *self.shape(1), generator=torch.Generator().manual_seed(0)).to(self.device)
+        for t, s in pairwise(self.grid(CLIPPING_STEPS)):
+            x = euler(x, self.guided(x, x.new_full((len(x),), t), None), t, s)
+        burnt = float((x.abs() > OUT_OF_RANGE).float().mean())
+        if burnt <= MAX_BURNT:
+            return []
+        return [
+            f"the scheduler of {self.name} has {clipping[0]}, which a student cannot follow, and without it "
+            f"{burnt:.0%} of the teacher's values are burnt; its student would be too, so train the teacher for longer"
+        ]
+
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
         if lora:
             raise UserError(f"teacher {self.name} is a U-Net and takes no LoRA: leave student and fake at full")
@@ -116,13 +151,33 @@ class Ddpm(Teacher):
         return Prompts([""])
 
     def identity(self) -> dict[str, Any]:
-        return {"kind": "teacher", "family": "ddpm", "path": str(self.folder), "sha256": self._sha256}
+        identity = {"kind": "teacher", "family": "ddpm", "path": str(self.folder), "sha256": self._sha256}
+        if self._configuration != UNSTATED_CONFIGURATION:
+            identity[CONFIGURATION] = self._configuration
+        return identity
+
+    @cached_property
+    def _configuration(self) -> str:
+        """A hash of the options of the U-Net and of its schedule. Defaults are left out, because a newer diffusers
+        has more of them."""
+        schedule = {key: value for key, value in scheduler_config(self.folder).items() if key in SCHEDULE_OPTIONS}
+        options = [_changed_options(UNet2DModel, self.unet.config), _changed_options(DDPMScheduler, schedule)]
+        return json_sha256(options, sort_keys=True)
 
     @cached_property
     def _sha256(self) -> str:
         """One hash over the weights and the schedule. Levels are rounded because CPUs differ in their last digits."""
         weights = [cached_sha256(file) for file in weight_files(part_folder(self.folder, "unet"))]
         return json_sha256([weights, self.schedule.prediction, self.schedule.levels[::100].round(3).tolist()])
+
+
+def _changed_options(kind: Any, config: Mapping[str, Any]) -> dict[str, Any]:
+    """The options in a configuration that differ from the defaults of its class."""
+    changed = {}
+    for name, parameter in signature(kind).parameters.items():
+        if json_sha256(config.get(name, parameter.default)) != json_sha256(parameter.default):  # lists equal tuples
+            changed[name] = config[name]
+    return changed
 
 
 def image_size(config: Any) -> tuple[int, int]:
@@ -132,7 +187,10 @@ def image_size(config: Any) -> tuple[int, int]:
 
 
 def part_folder(folder: Path, part: str) -> Path:
-    """The folder of a pipeline's part. Early pipelines, google/ddpm-cifar10-32 among them, have no subfolders."""
+    """The folder of a pipeline's part. Early pipelines, google/ddpm-cifar10-32 among them, have no subfolders. In a
+    checkpoint of diffusers' training script, the U-Net that counts is the EMA."""
+    if part == "unet" and (folder / "unet_ema").is_dir() and not (folder / "model_index.json").exists():
+        return folder / "unet_ema"
     return folder / part if (folder / part).is_dir() else folder
 
 
@@ -150,10 +208,13 @@ def check_compute(name: str, compute: Compute) -> None:
 
 def check_unet(config: Any, where: object) -> None:
     """Raises UserError unless the U-Net makes grey or RGB images of a stated size from noise and a timestep alone."""
+    multiple = 2 ** (len(config.block_out_channels) - 1)
     if config.sample_size is None:
         problem = "states no sample_size; add the side of its images to its config.json"
     elif config.in_channels not in (1, 3) or config.out_channels != config.in_channels:
         problem = f"takes {config.in_channels} channels and returns {config.out_channels}; pdmd needs 1 or 3 for both"
+    elif any(side % multiple for side in image_size(config)):
+        problem = f"cannot halve its sample_size {config.sample_size}; set a multiple of {multiple} in its config.json"
     elif config.num_class_embeds or config.class_embed_type:
         problem = "takes class labels; pdmd distils U-Nets without conditions"
     elif config.time_embedding_type != "positional":
@@ -163,15 +224,27 @@ def check_unet(config: Any, where: object) -> None:
     raise UserError(f"the U-Net of {where} {problem}")
 
 
+def check_class(folder: Path) -> None:
+    """Raises UserError if the network in a folder is of another class than UNet2DModel."""
+    name = network_class(folder)
+    if name not in ("", UNet2DModel.__name__):
+        kind = "takes conditions, such as text" if "Condition" in name else "is no U-Net of images"
+        raise UserError(f"the {name} in {folder} {kind}; without prompts, pdmd distils only a UNet2DModel")
+
+
 def read_unet(folder: Path) -> Any:
     """The U-Net in a folder, in float32. Raises UserError if its files are missing or damaged."""
     files = weight_files(folder)
     if not files:
         raise UserError(f"{folder} has no weights of a U-Net (diffusion_pytorch_model.safetensors): download it again")
     refuse_pointers(files)
+    check_class(folder)
     try:
         unet, loading_info = UNet2DModel.from_pretrained(
-            folder, variant=variant(folder), use_safetensors=files[0].suffix != ".bin", output_loading_info=True
+            folder,
+            variant=variant(folder, suffix=files[0].suffix),
+            use_safetensors=files[0].suffix != ".bin",
+            output_loading_info=True,
         )
         if loading_info["missing_keys"]:
             raise ValueError(f"it has no {min(loading_info['missing_keys'])}")
@@ -181,13 +254,27 @@ def read_unet(folder: Path) -> Any:
     return unet.eval().requires_grad_(False)
 
 
+def scheduler_file(folder: Path) -> Path:
+    """The scheduler's configuration of a pipeline. diffusers' training script writes none into its checkpoints, so for
+    a folder that is no pipeline it may lie one or two folders up."""
+    above = [] if (folder / "model_index.json").exists() else folder.absolute().parents[:2]
+    files = [part_folder(place, "scheduler") / SCHEDULER for place in (folder, *above)]
+    if above and not any(file.is_file() for file in files):
+        raise UserError(f"{folder} holds a U-Net without its scheduler; save that there with its save_pretrained")
+    return next((file for file in files if file.is_file()), files[0])
+
+
+def scheduler_config(folder: Path) -> dict[str, Any]:
+    return dict(parse_json(scheduler_file(folder).read_bytes(), allow_infinity=True))
+
+
 def read_schedule(folder: Path, side: int | None) -> Schedule:
     """The noise schedule of the pipeline in a folder. `side` is the longer side of a teacher's images, and None for a
     student. Raises UserError if the schedule cannot be read."""
-    path = part_folder(folder, "scheduler") / SCHEDULER
+    path = scheduler_file(folder)
     try:
-        return Schedule.read(parse_json(path.read_bytes()), side)
-    except (OSError, ValueError, TypeError, RuntimeError, UserError) as error:
+        return Schedule.read(scheduler_config(folder), side)
+    except (OSError, ValueError, TypeError, RuntimeError, ImportError, UserError) as error:
         raise UserError(f"cannot read {path}: {first_line(error)}") from None
 
 
@@ -209,6 +296,7 @@ def blank(spec: str, compute: Compute) -> Ddpm:
     UserError if they cannot be read."""
     check_compute(spec, compute)
     folder = Path(spec) if Path(spec).exists() else fetch(spec, ["*.json"])
+    check_class(part_folder(folder, "unet"))
     try:
         with torch.random.fork_rng(devices=()):
             unet = UNet2DModel.from_config(UNet2DModel.load_config(part_folder(folder, "unet")))

@@ -11,12 +11,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+import diffusers
 import numpy as np
 import torch
-from diffusers import DDIMScheduler, DDPMScheduler
+from diffusers import DDIMScheduler
 from torch import Tensor
 
-from pdmd.errors import check_known
+from pdmd.errors import UserError, check_known
+from pdmd.teachers.sources.kinds import is_variance_preserving
 
 #: What a network can predict, in diffusers' names.
 NOISE, SAMPLE, VELOCITY = PREDICTIONS = ("epsilon", "sample", "v_prediction")
@@ -29,6 +31,8 @@ HIGHEST_RATIO = 24.0
 SIDE = 32
 #: A timestep this close to an integer is rounded to it, because noise levels are only float32.
 ROUNDING = 0.01
+#: A schedule is short if it ends below this noise level. Stable Diffusion's ends at 0.936.
+SHORT = 0.93
 #: The approximate number of training timesteps in a student's scheduler.
 TIMESTEPS = 1000
 
@@ -50,15 +54,22 @@ class Schedule:
     prediction: str
     top: float
 
+    @property
+    def is_short(self) -> bool:
+        """Whether the schedule ends while much of the image is left, as DDPM's betas do with fewer timesteps."""
+        return bool(self.levels[-1] < SHORT)
+
     @staticmethod
     def read(config: Mapping[str, Any], side: int | None) -> Schedule:
         """The schedule in a scheduler's configuration. `side` is the longer side of the images; it is None for a
         student, which has learned the highest noise level of its scheduler.
 
-        Raises UserError for an unknown kind of prediction."""
-        scheduler = DDPMScheduler.from_config(dict(config))
-        prediction = scheduler.config.prediction_type
+        Raises UserError for an unknown kind of prediction, and for a scheduler of another kind of model."""
+        name, prediction = str(config.get("_class_name", "DDPMScheduler")), config.get("prediction_type", NOISE)
         check_known(f"the scheduler's prediction_type {prediction!r} is not supported", prediction, PREDICTIONS)
+        if not is_variance_preserving(name, config):
+            raise UserError(f"this {name} has other noise levels than DDPM; pdmd distils U-Nets that DDPM can sample")
+        scheduler = getattr(diffusers, name).from_config(dict(config))
         signal = scheduler.alphas_cumprod.double().numpy()
         alpha, sigma = np.sqrt(signal), np.sqrt(1 - signal)
         levels = sigma / (alpha + sigma)
@@ -72,7 +83,7 @@ class Schedule:
 
     def timesteps(self, t: Tensor) -> Tensor:
         """The network's timesteps (n,) for the noise levels t (n,). They need not be integers."""
-        levels = t.detach().double().clamp(max=self.top).cpu().numpy()
+        levels = t.detach().cpu().double().clamp(max=self.top).numpy()
         exact = np.interp(levels, self.levels, np.arange(len(self.levels)))
         rounded = exact.round()
         timesteps = np.where(abs(exact - rounded) < ROUNDING, rounded, exact)

@@ -80,6 +80,8 @@ class Runner(Teacher):
     bounds: list[float]
     weights: list[float]
     adapted_layers: ClassVar[str]
+    #: The attention backends that the tuner tries. flash3 takes no mask, which batches of unequal prompts need.
+    attention_backends: ClassVar[tuple[str, ...]] = ("cudnn",)
     compute = Compute()
     device = CPU
 
@@ -148,6 +150,9 @@ class Runner(Teacher):
         for net in dict.fromkeys(stay):
             if place(net) != self.device:
                 move(net, self.device)
+
+    def copies_on_cpu(self) -> AbstractContextManager[None]:
+        return offloaded(self.movable, self.device)
 
     def hold_at(self, t: float) -> AbstractContextManager[None]:
         return self.hold(self.owner(t))

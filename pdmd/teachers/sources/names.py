@@ -129,7 +129,7 @@ def predicts_noise(name: str) -> bool:
             return False
         if Path(name).is_file():
             return True
-        scheduler = parse_json(_small_file(name, "scheduler/scheduler_config.json").read_bytes())
+        scheduler = parse_json(_small_file(name, "scheduler/scheduler_config.json").read_bytes(), allow_infinity=True)
         return is_variance_preserving(parse_json(_small_file(name).read_bytes())["scheduler"][1], scheduler)
     except (UserError, OSError, ValueError, LookupError, TypeError, AttributeError):
         return False
@@ -149,9 +149,26 @@ def _pipeline_class(name: str) -> str:
             from pdmd.teachers.sources.single_file import read_checkpoint  # it takes a second to import
 
             return read_checkpoint(Path(name)).architecture.pipeline
+        if _is_lone_unet(Path(name)):
+            return UNET_PIPELINES[0]
         return str(parse_json(_small_file(name).read_bytes())["_class_name"])
     except (UserError, OSError, ValueError, KeyError, TypeError):
         return ""
+
+
+def network_class(folder: Path) -> str:
+    """The class of the diffusers network in a folder; empty if it holds none."""
+    try:
+        return str(parse_json((folder / "config.json").read_bytes())["_class_name"])
+    except (OSError, ValueError, KeyError, TypeError):
+        return ""
+
+
+def _is_lone_unet(folder: Path) -> bool:
+    """Whether a folder holds an unconditional U-Net without its pipeline, as diffusers' training script leaves it in
+    checkpoint-500 and in checkpoint-500/unet_ema."""
+    has_unet = "UNet2DModel" in (network_class(folder), network_class(folder / "unet"))
+    return has_unet and not (folder / "model_index.json").exists()
 
 
 def _small_file(name: str, file: str = "model_index.json") -> Path:
@@ -242,7 +259,10 @@ def find_model(name: str) -> ModelSource:
 
         folder = find_student(name)
         return ModelSource(name, folder, read_student(folder)) if folder else ModelSource(name, path)
-    is_run = (path / "config.json").is_file() and not (path / "model_index.json").exists()  # early pipelines have both
+    if path.parent.name == "checkpoints" and (path.parent.parent / "metrics.jsonl").is_file():
+        raise UserError(f"{path} is a checkpoint, which only --resume reads; name its run, {path.parent.parent}")
+    is_model = (path / "model_index.json").exists() or network_class(path)
+    is_run = (path / "config.json").is_file() and not is_model
     folder = path / STUDENT if is_run else path
     if has_student(folder):
         return ModelSource(name, folder, _with_base_found(read_student(folder), folder))

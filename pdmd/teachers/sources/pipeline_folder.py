@@ -18,7 +18,7 @@ from huggingface_hub.errors import (
 )
 
 from pdmd.errors import UserError, first_line
-from pdmd.io.checksums import cached_sha256
+from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.files import cache_folder, parse_json, refuse_pointers
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, STUDENT_FILE
 from pdmd.teachers.sources.published import PUBLISHED, Blueprint
@@ -76,8 +76,9 @@ def find_student(spec: str) -> Path | None:
         huggingface_hub.hf_hub_download(spec, STUDENT_FILE)
     except tuple(HUB_ERRORS) as error:
         absent = isinstance(error, EntryNotFoundError) and not isinstance(error, LocalEntryNotFoundError)
-        cached = huggingface_hub.try_to_load_from_cache(spec, "model_index.json")
-        if absent or _proxy_status(error) == 404 or isinstance(cached, str):
+        if cached := _cached(spec, STUDENT_FILE):
+            return cached.parent
+        if absent or _proxy_status(error) == 404 or _cached(spec, "model_index.json"):
             return None
         raise refusal(spec, error) from None
     return fetch(spec, STUDENT_FILES)
@@ -88,6 +89,8 @@ def fetch(spec: str, patterns: list[str] | None = None) -> Path:
     try:
         return Path(huggingface_hub.snapshot_download(spec, allow_patterns=patterns))
     except tuple(HUB_ERRORS) as error:
+        if folder := cached_folder(spec):
+            return folder
         raise refusal(spec, error) from None
 
 
@@ -108,7 +111,25 @@ def fetch_file(spec: str, name: str) -> Path:
     try:
         return Path(huggingface_hub.hf_hub_download(spec, name))
     except tuple(HUB_ERRORS) as error:
+        if cached := _cached(spec, name):
+            return cached
         raise refusal(spec, error) from None
+
+
+def cached_folder(spec: str) -> Path | None:
+    """The folder of a model in the hub's cache, which serves whenever the hub gives no usable answer. It may lack
+    files: loading the model then says which."""
+    cached = _cached(spec, "model_index.json") or _cached(spec, STUDENT_FILE)
+    return cached and cached.parent
+
+
+def _cached(spec: str, name: str) -> Path | None:
+    """A model's file in the hub's cache; None if it is not there."""
+    try:
+        file = huggingface_hub.try_to_load_from_cache(spec, name)
+    except HFValidationError:
+        return None
+    return Path(file) if isinstance(file, str) else None
 
 
 def class_name(index: Path) -> str:
@@ -138,20 +159,35 @@ def _is_pipeline_module(name: object) -> bool:
     return bool(is_word) and (Path(spec.origin).parent / "pipelines" / str(name) / "__init__.py").is_file()
 
 
-def variant(*folders: Path) -> str | None:
+def variant(*folders: Path, suffix: str = ".safetensors") -> str | None:
     """The weight variant to load, such as "fp16", if one of these folders has only variant weights; else None."""
     for folder in folders:
-        names = [VARIANT.fullmatch(file.name) for file in sorted(folder.glob("*.safetensors"))]
+        names = [VARIANT.fullmatch(f"{file.stem}.safetensors") for file in sorted(folder.glob(f"*{suffix}"))]
         if names and names[0] and all(names):
             return names[0][1]
     return None
+
+
+def configuration_sha256(folder: Path) -> str:
+    """One hash over the options in the configuration files of a pipeline's parts."""
+    options = {}
+    for file in sorted(folder.glob("*/*config.json")):
+        content = parse_json(file.read_bytes(), allow_infinity=True)
+        stated = {key: value for key, value in content.items() if not key.startswith("_") and "version" not in key}
+        options[f"{file.parent.name}/{file.name}"] = stated
+    return json_sha256(options, sort_keys=True)
+
+
+def is_converted(folder: Path) -> bool:
+    """Whether a folder is that of a checkpoint which was converted from a single file."""
+    return folder.parent.name == CONVERTED and folder.parent == cache_folder(CONVERTED)
 
 
 def folder_sha256(folder: Path) -> str:
     """One hash over the weights in a folder. Of a pipeline, only its parts count: repositories such as FLUX.2-klein's
     hold the same weights once more as a single file, which is not always downloaded. A converted checkpoint has the
     hash of its file, whichever version of diffusers converted it."""
-    if folder.parent.name == CONVERTED and folder.parent == cache_folder(CONVERTED):
+    if is_converted(folder):
         return folder.name
     index, files = folder / "model_index.json", _weights(folder)
     if index.is_file():
@@ -185,7 +221,7 @@ def read_blueprint(spec: str) -> Blueprint:
     try:
         model_index = parse_json(index.read_bytes())
         folder = Path(spec) if Path(spec).exists() else fetch(spec, list(PARTS))
-        parts = (parse_json((folder / name).read_bytes()) for name in PARTS)
+        parts = (parse_json((folder / name).read_bytes(), allow_infinity=True) for name in PARTS)
         options = {name: value for name, value in model_index.items() if name[0] != "_" and not isinstance(value, list)}
         configs = list(map(dict, parts))
         configs[-1]["_class_name"] = model_index["text_encoder"][1]

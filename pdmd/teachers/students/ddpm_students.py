@@ -14,11 +14,12 @@ from pathlib import Path
 from typing import Any
 
 import diffusers
+import numpy as np
 import torch
 from torch import Tensor, nn
 
 from pdmd.io.files import without_path
-from pdmd.teachers.families.ddpm import Ddpm, check_compute, read_schedule, read_unet
+from pdmd.teachers.families.ddpm import Ddpm, check_compute, load, read_schedule, read_unet
 from pdmd.teachers.families.ddpm_schedule import Schedule
 from pdmd.teachers.interface import Compute
 from pdmd.teachers.sources.model_files import CARD, StudentFile
@@ -78,9 +79,21 @@ def load_experts(source: ModelSource, compute: Compute) -> tuple[Ddpm, list[nn.M
 
 
 def trained_weights(teacher: Ddpm, source: ModelSource, expert: int) -> dict[str, Tensor]:
-    """The weights of one of a student's experts as they were in training, with the teacher's timesteps."""
-    assert source.student
+    """The weights of one of a student's experts as they were in training, with the teacher's timesteps; or those of
+    another teacher. Raises ValueError if the teacher would misread what they predict."""
+    if not source.student:
+        other = load(source, Compute())
+        _check_prediction(other.schedule, teacher)
+        if not np.array_equal(other.schedule.levels.round(3), teacher.schedule.levels.round(3)):
+            raise ValueError("it has another noise schedule")
+        return dict(other.unet.state_dict())
     folder, levels = source.whole(), torch.tensor(source.student.grid[:-1])
+    _check_prediction(read_schedule(folder, None), teacher)
     unet = read_unet(folder / expert_names(source.student.expert_count)[expert])
     retime(unet, read_schedule(folder, None).timesteps(levels), teacher.schedule.timesteps(levels))
     return dict(unet.state_dict())
+
+
+def _check_prediction(schedule: Schedule, teacher: Ddpm) -> None:
+    if schedule.prediction != teacher.schedule.prediction:
+        raise ValueError(f"its network predicts {schedule.prediction}, the teacher's {teacher.schedule.prediction}")

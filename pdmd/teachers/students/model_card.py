@@ -147,7 +147,7 @@ def stated_name(teacher: Mapping[str, Any]) -> str:
 
 def remove_private_path(config: Path) -> None:
     """Remove the private path that a part was loaded from out of its configuration file."""
-    content = parse_json(config.read_bytes())
+    content = parse_json(config.read_bytes(), allow_infinity=True)
     if PATHS & content.keys():
         public = {key: value for key, value in content.items() if key not in PATHS}
         config.write_text(json.dumps(public, indent=2) + "\n")

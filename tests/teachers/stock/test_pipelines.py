@@ -4,6 +4,8 @@ import pytest
 import torch
 from PIL import Image
 
+from pdmd.config import make_config
+from pdmd.recipes import recipe_of
 from pdmd.sample import Guided, load_model
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.students import other_programs
@@ -66,6 +68,15 @@ def test_every_method_trains_on_the_schedulers_noise_levels(stock, tmp_path, met
     timesteps = student.teacher.levels.timesteps(torch.tensor(student.grid[:-1])).tolist()
     assert timesteps == ([999] if method == "dmd" else [999, 749, 499, 249])
     assert student.grid[0] == pytest.approx(0.936, abs=1e-3)
+
+
+@pytest.mark.parametrize("name", BUILDERS)
+def test_a_pipeline_gets_the_recipe_and_the_method_of_its_kind(stock, name):
+    """PixArt's scheduler has -Infinity in its configuration."""
+    is_flow = name not in {"sd15", "sd2", "sdxl", "pixart", "cogvideox", "instruct_pix2pix", "cogvideox_i2v"}
+    makes_clips = any(word in name for word in ("video", "ltx", "wan"))
+    assert recipe_of(str(stock(name))) == ("default" if is_flow else "stable-diffusion")
+    assert make_config(teacher=str(stock(name))).method == ("phased" if makes_clips else "trajectory")
 
 
 def test_a_student_of_pixart_starts_below_its_last_timestep(stock):

@@ -1,0 +1,131 @@
+"""What clusters and laptops need: one command for a requeued job, a GPU for each process, and no float64."""
+
+import json
+
+import numpy as np
+import pytest
+import torch
+from torch import Tensor
+from torch.nn.functional import scaled_dot_product_attention
+from torch.overrides import TorchFunctionMode
+from torch.utils._pytree import tree_leaves
+
+from pdmd import train as trainer
+from pdmd.benchmark.features.sprites import SpritesEncoder
+from pdmd.config import make_config
+from pdmd.distributed import processes
+from pdmd.errors import UserError
+from pdmd.memory import estimate, sizes
+from pdmd.teachers.load import load_teacher
+from pdmd.teachers.runtime import runner
+from pdmd.training import state as states
+from pdmd.training import tuner
+from tests.support import stock_pipelines, tiny_pipelines
+from tests.support.fake_device import WAITING, FakeDevice
+
+JOB = "train", "--resume", "--method=sgts", "--teacher=mixture", "--set=lr=1e-3", "--set=batch=8", "--out=run"
+
+
+@pytest.mark.parametrize("recipe", [(), ("--recipe=mixture-paper",), ("--recipe=mine.toml",)])
+def test_the_same_command_starts_a_run_and_continues_it(cli, tmp_path, refused, recipe):
+    (tmp_path / "mine.toml").write_text("fits = 1\ndtype = 'float32'\n")
+    assert cli(*JOB, *recipe, "--set=generator_steps=2") == 0
+    assert cli(*JOB, *recipe, "--set=generator_steps=2") == 0
+    assert cli(*JOB, *recipe, "--set=generator_steps=3") == 0
+    assert json.loads((tmp_path / "run" / "metrics.jsonl").read_text().splitlines()[-1])["step"] == 3
+    assert "has lr = 0.001, and lr cannot change" in refused(*JOB, *recipe, "--set=lr=2e-3")
+    assert "method cannot change" in refused(*JOB, "--method=dmd")
+
+
+def test_a_recipe_that_really_differs_is_refused(cli, tmp_path, refused):
+    (tmp_path / "mine.toml").write_text("fits = 1\ngenerator_steps = 2\n")
+    assert cli(*JOB, "--recipe=mine.toml") == 0
+    (tmp_path / "mine.toml").write_text("fits = 2\ngenerator_steps = 2\n")
+    assert "fits cannot change" in refused(*JOB, "--recipe=mine.toml")
+
+
+def test_whole_numbers_may_be_written_as_other_programs_write_them(tmp_path):
+    (tmp_path / "mine.toml").write_text("batch = 8.0\n")
+    config = make_config(None, "mixture", tmp_path / "mine.toml", ["seed=42.0", "generator_steps=1e3", "phases=2.0"])
+    values = config.batch, config.seed, config.generator_steps, config.phases
+    assert [(type(value), value) for value in values] == [(int, 8), (int, 42), (int, 1000), (int, 2)]
+
+
+@pytest.mark.parametrize(
+    ("device", "gpus", "reason"), [("cuda", 1, "would share 1 GPU"), ("cuda:1", 4, "share cuda:1")]
+)
+def test_processes_that_would_share_a_gpu_are_refused(monkeypatch, device, gpus, reason):
+    monkeypatch.setenv("LOCAL_WORLD_SIZE", "2")
+    monkeypatch.setattr(torch.cuda, "device_count", lambda: gpus)
+    with pytest.raises(UserError, match=reason):
+        processes.check_own_device(device)
+
+
+def test_start_from_copies_full_networks_off_the_device(wan_folder, monkeypatch):
+    """The teacher is not sharded yet, so each GPU would hold all experts in float32."""
+    config = make_config("phased", str(wan_folder), None, ["student=full", f"start_from={wan_folder}"])
+    teacher, places, plain = load_teacher(str(wan_folder)), [], runner.plain
+    copy, fake = plain(teacher.experts[0]), FakeDevice(monkeypatch)
+    monkeypatch.setattr(runner, "plain", lambda net: places.append(fake.place(net)) or copy)
+    assert len(states.start_weights(teacher, config)) == 2
+    assert places == [WAITING, WAITING]
+    size = sizes.find_size(str(wan_folder))
+    assert estimate.host_memory(size, config)["the weights of start_from"] == 3 * 4 * size.parameters
+
+
+class AttentionWithoutGradient(TorchFunctionMode):
+    def __torch_function__(self, func, types, args=(), kwargs=None):
+        output = func(*args, **kwargs or {})
+        return output.detach() if func is scaled_dot_product_attention else output
+
+
+@pytest.mark.parametrize("name", ["wan2.1", "qwen-image", "z-image", "flux2-klein"])
+def test_the_tuner_notices_a_kernel_without_a_gradient(tiny, monkeypatch, name):
+    def badly_compiled(call):
+        def run(*args, **kwargs):
+            with AttentionWithoutGradient():
+                return call(*args, **kwargs)
+
+        return run
+
+    monkeypatch.setattr(torch, "compile", badly_compiled)
+    teacher = load_teacher(str(tiny(name)))
+    assert tuner.trials(teacher, teacher.encode(["a cross"]))[1].problem == "its results differ"
+    assert ("flash3" in teacher.attention_backends) == (name == "wan2.1")
+
+
+class WithoutFloat64(TorchFunctionMode):
+    """Refuses float64 as MPS does. A tensor counts as on the device unless it comes straight from `.cpu()`."""
+
+    def __torch_function__(self, func, types, args=(), kwargs=None):
+        kwargs = kwargs or {}
+        output = func(*args, **kwargs)
+        if func is Tensor.cpu:
+            output = output.clone()
+            output.on_host = True
+        elif isinstance(output, Tensor) and output.dtype == torch.float64:
+            inputs = [x for x in tree_leaves((args, kwargs)) if isinstance(x, Tensor)]
+            from_host = all(x.dtype == torch.float64 or hasattr(x, "on_host") for x in inputs)
+            assert from_host, f"{func.__name__} makes float64"
+            assert kwargs.get("device") is None, f"{func.__name__} makes float64 on the device"
+        return output
+
+
+@pytest.mark.parametrize("kind", ["unconditional", "wan", "sd2"])
+def test_a_training_step_makes_no_float64(tmp_path, kind):
+    builders = {
+        "unconditional": tiny_pipelines.unconditional,
+        "wan": tiny_pipelines.wan,
+        "sd2": lambda folder: stock_pipelines.save(stock_pipelines.sd2, folder),
+    }
+    settings = [*tiny_pipelines.EXACT, "batch=1", "prompt_count=2", "warm_start=0", "pool=0"]
+    task = trainer.prepare(make_config("phased", str(builders[kind](tmp_path / kind)), None, settings))
+    state = states.begin(task.teacher, task.config)
+    with WithoutFloat64():
+        assert np.isfinite(trainer.train_step(task, state, 0)["gradient"])
+
+
+def test_the_distances_of_the_built_in_encoder_make_no_float64_on_the_device():
+    encoder, images = SpritesEncoder(), np.random.default_rng(0).integers(0, 256, (3, 64, 64, 3), dtype=np.uint8)
+    with WithoutFloat64():
+        assert encoder.distances(images).shape == (3, 3)
