@@ -181,7 +181,7 @@ def count(teacher: StockTeacher) -> Counts:
 def _count_forward(counter: Weightless, net: Any, forward: Callable[[], Tensor]) -> tuple[int, int, int, int, int]:
     """The fields of Counts from `linear_flops` to `between_blocks`. Blocks are the parts of the network that gradient
     checkpointing would recompute."""
-    saved_by_block, outputs = [], []
+    saved_by_block, outputs = list[int](), list[int]()
 
     def run_block(block: nn.Module, *args: Any, **kwargs: Any) -> Any:
         before = counter.live

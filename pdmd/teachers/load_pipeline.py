@@ -43,7 +43,6 @@ from pdmd.teachers.sources.model_files import (
 )
 from pdmd.teachers.sources.names import SHIPPED, ModelSource, find_model, follow_base
 from pdmd.teachers.sources.pipeline_folder import (
-    HUB_ERRORS,
     SMALL_FILES,
     cached_folder,
     class_name,
@@ -113,7 +112,7 @@ def _download(spec: str, family: type[PipelineTeacher]) -> Path:
     """The folder of a pipeline on the hub, with the files that diffusers loads."""
     try:
         return Path(family.pipeline_class.download(spec))
-    except (OSError, *HUB_ERRORS):
+    except Exception:  # diffusers passes on the hub's errors in many kinds
         folder = cached_folder(spec)
         if folder is None or not any(folder.glob("*/*.safetensors")):
             raise
