@@ -16,6 +16,8 @@ from .features import load
 from .media.folder_files import has_videos, media_files
 from .metrics.sets.pairs import MIN_IMAGES
 from .results.saved import is_result
+from .sets.archives import is_archive
+from .suites import DIVERSITY
 
 if TYPE_CHECKING:
     from .sets.result import SetComparison
@@ -28,34 +30,49 @@ def as_pairs_or_sets(
     same_noise: bool = True,
     ballots: Ballots | None = None,
     needs_pairs: bool = False,
+    as_sets: bool = False,
     **settings: Any,
 ) -> Comparison | SetComparison:
-    """Compare two folders or results prompt by prompt, or as sets if they are folders of images without pairs.
+    """Compare two folders or results prompt by prompt, or as sets: with `as_sets`, if one is an archive, or if they are
+    folders of images without pairs.
 
     Gates, votes and `needs_pairs` rule out the comparison as sets. Raises UserError if the two sides cannot be
     compared, and if a comparison of sets lacks the weights of DINOv2.
     """
-    gates = read_gates(gates_file) if gates_file else None
+    gates, sides = read_gates(gates_file) if gates_file else None, [base, student]
+    if as_sets or any(map(is_archive, sides)):
+        if gates or ballots or needs_pairs:
+            raise UserError("sets have no pairs, which gates, votes and --as pairs need; give two folders of pairs")
+        return _as_sets(sides, None, settings)
     try:
         return compare_sides(base, student, gates, same_noise, ballots, **settings)
     except NoPairsError as refusal:
-        if gates or ballots or needs_pairs or not (_is_set(base) and _is_set(student)):
+        asks_for_images = settings.get("suite") == DIVERSITY.name and not settings.get("clips")
+        count = fewest_images(sides, beside_videos=asks_for_images)
+        if gates or ballots or needs_pairs or not count:
             raise
-        return _as_sets([base, student], refusal, settings)
+        if count < MIN_IMAGES:
+            raise UserError(f"{refusal}; as sets, each folder needs {MIN_IMAGES} images, and one has {count}") from None
+        return _as_sets(sides, refusal, settings)
 
 
-def _is_set(folder: Path) -> bool:
-    """Whether a path is a folder with enough images for a comparison of sets."""
-    return (
-        not is_result(folder) and not has_videos(folder) and len(media_files(folder, images=True).files) >= MIN_IMAGES
-    )
+def fewest_images(sides: list[Path], beside_videos: bool = False) -> int:
+    """The number of images on the smaller side; 0 unless both are folders of images."""
+    if any(is_result(side) or not side.is_dir() or (has_videos(side) and not beside_videos) for side in sides):
+        return 0
+    return min(len(media_files(side, images=True, others=sides).files) for side in sides)
 
 
-def _as_sets(folders: list[Path], refusal: NoPairsError, settings: dict[str, Any]) -> SetComparison:
+def _as_sets(sides: list[Path], refusal: NoPairsError | None, settings: dict[str, Any]) -> SetComparison:
+    """`refusal` is why the sides have no pairs, unless the user asked for sets."""
     from .request import distinct_names
     from .sets.folders import compare_folders
 
+    for side in sides:
+        if not is_archive(side) and (is_result(side) or not side.is_dir()):
+            raise UserError(f"{side} is no set of images; give a folder of images, an .npz or a .zip")
     encoder = load("dinov2", settings.get("weights", {}), settings.get("device", "cpu"), settings.get("fetch", False))
     if encoder is None:
-        raise UserError(f"{refusal}, or add --fetch to compare the folders as sets, with DINOv2 (88 MB)")
-    return compare_folders(folders, distinct_names(folders), encoder, settings.get("quiet", False))
+        advice = "add --fetch to compare the folders as sets, with DINOv2 (88 MB)"
+        raise UserError(f"{refusal}, or {advice}" if refusal else advice)
+    return compare_folders(sides, distinct_names(sides), encoder, settings.get("quiet", False), asked=refusal is None)

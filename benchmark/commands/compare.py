@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from pdmd.errors import UserError, visible
+from pdmd.errors import UserError, check_known, visible
 from pdmd.io.files import as_json, check_place, json_output, named_files, write_text
 
 from ..suites import SUITES
@@ -32,11 +32,18 @@ class Outputs:
 
 
 def compare(
-    baseline: Annotated[Path, typer.Argument(metavar="BASE", help="A folder of videos or images, or a result.")],
+    baseline: Annotated[
+        Path,
+        typer.Argument(metavar="BASE", help="A folder of videos or images, an .npz or .zip of images, or a result."),
+    ],
     new: Annotated[Path, typer.Argument(metavar="STUDENT", help="The same, made by the model that may be worse.")],
     suite: Annotated[
         str | None,
         typer.Option(help=f"{', '.join(SUITES)}.  [motion for videos, diversity for images]"),
+    ] = None,
+    as_: Annotated[
+        str | None,
+        typer.Option("--as", help="pairs, or sets for images that belong to no prompts.  [pairs, if the names allow]"),
     ] = None,
     clips: Annotated[bool, typer.Option("--clips", help="For diversity: the folders have clips, not images.")] = False,
     prompts: Annotated[
@@ -94,10 +101,14 @@ def compare(
     from ..compare.judge.comparison import Comparison
     from ..compare.judge.gates import UNDECIDED
     from ..compare.voting.votes import read_ballots
-    from ..pairs_or_sets import as_pairs_or_sets
+    from ..metrics.sets.pairs import MIN_IMAGES
+    from ..pairs_or_sets import as_pairs_or_sets, fewest_images
 
     if without_fidelity:
         print(f"--without-fidelity {UNNEEDED}", file=sys.stderr)
+    check_known(f"--as {as_}", as_, ("pairs", "sets"))
+    if accept and as_ == "sets":
+        raise UserError("--accept needs the result of pairs; leave out --as sets")
     if accept != (reason is not None):
         raise UserError("--accept and --reason TEXT go together")
     _check_paths([baseline, new], {"--markdown": markdown, "--html": html, "--blind": blind, "--junit": junit}, accept)
@@ -110,12 +121,15 @@ def compare(
             return
         settings: dict[str, Any] = {"suite": suite, "clips": clips, "prompts": prompts, "out": out, "device": device}
         settings |= {"weights": named_files("--weights", weights or []), "fetch": fetch}
-        comparison = as_pairs_or_sets(baseline, new, gates, not other_noise, ballots, bool(blind), **settings)
+        needs_pairs, as_sets = bool(blind) or as_ == "pairs", as_ == "sets"
+        comparison = as_pairs_or_sets(baseline, new, gates, not other_noise, ballots, needs_pairs, as_sets, **settings)
         if not isinstance(comparison, Comparison):
             _write_set_comparison(comparison, outputs, out)
             raise typer.Exit(int(fail_if_undecided))
         _write_answer(comparison, outputs)
         _write_pages(comparison, [baseline, new], outputs, question)
+        if comparison.failed and not as_ and fewest_images([baseline, new]) >= MIN_IMAGES:
+            print("if files of the same name do not show the same prompt, compare the folders with --as sets")
         if comparison.failed or (fail_if_undecided and comparison.verdict == UNDECIDED):
             raise typer.Exit(1)
 
@@ -129,7 +143,7 @@ def _check_paths(sides: list[Path], files: dict[str, Path | None], accept: bool)
         if path:
             check_place(option, path)
     for side in sides:
-        if side.is_file() and side.suffix != ".json":
+        if side.is_file() and side.suffix.lower() not in (".json", ".npz", ".zip"):
             advice = "put the clips of each model into a folder, and name both folders"
             raise UserError(f"{side} is a single file; {advice}")
 

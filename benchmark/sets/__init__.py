@@ -3,7 +3,8 @@
 unconditional  unconditional models against their teacher (pdmd bench)
 ladder         the number of the teacher's steps that a model is as good as
 shipped        the published teacher's sets, which come with pdmd
-folders        two folders whose file names have nothing in common (pdmd compare)
+folders        two folders whose files are not paired (pdmd compare)
+archives       a set in one .npz or .zip
 images         a set's embeddings; generated images are cached
 result         the metrics of a set, with their intervals
 report         the terminal, Markdown, JSON and the page

@@ -1,57 +1,93 @@
-"""Two folders of images that cannot be paired: what can be said of them as sets."""
+"""Two folders or archives of images that are not paired: what can be said of them as sets."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 
 import numpy as np
 
 from pdmd.errors import UserError
 from pdmd.io.progress import add_bar, progress_bars
+from pdmd.media import path_inside, read_video
 
 from ..features.dino import Dinov2
-from ..media.folder_files import media_files
+from ..media.folder_files import has_videos, media_files
 from ..media.matching.file_names import listed
 from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
-from .images import ImageSet, from_files
+from .archives import Batch, Zipped, is_archive, open_archive
+from .images import ImageSet, read_set
 from .result import KERNEL, SetComparison, SetScores, measure
 
 UNPAIRED = (
     "The files were not paired, because their names have nothing in common. No gate judges sets, and nothing here "
     "checks that an image shows its prompt. For a verdict, name the files alike (docs/measure.md)."
 )
+AS_ASKED = "No gate judges sets, and nothing here checks that an image shows its prompt."
+SHARED_SUBJECTS = (
+    "the sets are closer than independent draws can be, so they probably show the same prompts; that hides real "
+    "differences here, so name the files alike and compare them in pairs"
+)
+#: Repeated images are reported if fewer than this share of a set's images differ.
+MIN_DISTINCT = 0.95
 
 
-def compare_folders(folders: Sequence[Path], names: Sequence[str], encoder: Dinov2, quiet: bool) -> SetComparison:
-    """The second folder's images against the first folder's. Raises UserError if a folder has too few images."""
+def compare_folders(
+    folders: Sequence[Path], names: Sequence[str], encoder: Dinov2, quiet: bool, asked: bool = False
+) -> SetComparison:
+    """The images of the second folder or archive against those of the first. `asked` says that the user chose sets.
+    Raises UserError if a side has too few images."""
     rng = np.random.default_rng(0)
-    sets, notes = [], [UNPAIRED]
+    sets, notes, repeats = [], [AS_ASKED if asked else UNPAIRED], []
     with progress_bars(quiet) as bars:
         for folder, name in zip(folders, names, strict=True):
-            files = [str(file) for file in media_files(folder, images=True).files]
-            if len(files) > MAX_IMAGES:
-                notes.append(f"{name} has {len(files):,} images; {MAX_IMAGES:,} of them were drawn at random.")
-            shuffled = [
-                files[i] for i in rng.permutation(len(files))[:MAX_IMAGES]
-            ]  # folders are often sorted by subject
-            images, unread = from_files(folder, name, shuffled, encoder, add_bar(bars, name))
-            if len(images.embeddings) < MIN_IMAGES:
-                raise UserError(f"{folder} has {len(images.embeddings)} readable images; a set needs {MIN_IMAGES}")
-            if unread:
-                notes.append(f"Left out of {name}: {listed(unread, '; ')}")
-            sets.append(images)
+            with _opened(folder, folders) as side:
+                if side.count > MAX_IMAGES:
+                    notes.append(f"{name} has {side.count:,} images; {MAX_IMAGES:,} of them were drawn at random.")
+                shuffled = rng.permutation(side.count)[:MAX_IMAGES].tolist()  # folders are often sorted by subject
+                read = read_set(side.read, shuffled, name, encoder, add_bar(bars, name))
+            count = len(read.images.embeddings)
+            if count < MIN_IMAGES:
+                raise UserError(f"{folder} has {count} readable images; a set needs {MIN_IMAGES}")
+            if left_out := read.unread + (side.left_out if isinstance(side, Folder) else []):
+                notes.append(f"Left out of {name}: {listed(left_out, '; ')}")
+            if read.distinct < MIN_DISTINCT * count:
+                repeats.append(
+                    f"{name} repeats itself: only {read.distinct} of its {count} images differ, which distorts the "
+                    "numbers; did several processes use one seed?"
+                )
+            sets.append(read.images)
     base, student = sets
     row, floor = measure(base.embeddings, student), _by_chance(base, student, rng)
+    shared = [SHARED_SUBJECTS] if row.metrics[KERNEL].high < 0 else []
     return SetComparison(
         title=f"{student.name} against {base.name}, as sets of {len(student.embeddings)} and {len(base.embeddings)} "
         "images that are not paired",
-        summary=in_words(row, floor),
+        summary=in_words(row, floor) + repeats + shared,
         reference=base,
         rows=[row, floor],
         notes=notes,
         details={"encoder": encoder.provenance()},
     )
+
+
+class Folder:
+    """The images of a folder, by the rules for all folders. The `others` may lie inside it, and are left out."""
+
+    def __init__(self, path: Path, others: Sequence[Path]) -> None:
+        files = media_files(path, images=True, others=others)
+        self.path, self.files, self.count = path, files.files, len(files.files)
+        self.left_out = [f"{file} {reason}" for file, reason in files.left_out.items()]
+        if has_videos(path):
+            self.left_out.append("its videos")
+
+    def read(self, index: int) -> np.ndarray:
+        return read_video(path_inside(self.path, str(self.files[index]))).frames[0]
+
+
+def _opened(side: Path, sides: Sequence[Path]) -> AbstractContextManager[Folder | Batch | Zipped]:
+    return open_archive(side) if is_archive(side) else nullcontext(Folder(side, sides))
 
 
 def _by_chance(base: ImageSet, student: ImageSet, rng: np.random.Generator) -> SetScores:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import io
 import zipfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -16,7 +17,6 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import cache_folder, read_cached, without_path, write_cached
 from pdmd.io.progress import Update
-from pdmd.media import path_inside, read_video
 from pdmd.teachers.interface import CONFIGURATION
 
 from ..features.dino import PREPROCESSING, Dinov2
@@ -125,20 +125,35 @@ def _write(path: Path, pixels: np.ndarray, embeddings: np.ndarray) -> None:
         write_cached(path, content.getvalue())
 
 
-def from_files(
-    folder: Path, name: str, files: Sequence[str], encoder: Dinov2, progress: Update
-) -> tuple[ImageSet, list[str]]:
-    """The images in these files of a folder, and one line for each file that could not be read."""
-    embeddings, shown, unread = [], list[np.ndarray](), []
-    for done, file in enumerate(files):
-        progress(done, len(files))
+@dataclass(frozen=True)
+class ReadSet:
+    """A set that was read. `unread` has a line for each image that could not be read, and `distinct` counts the images
+    whose pixels differ."""
+
+    images: ImageSet
+    unread: list[str]
+    distinct: int
+
+
+def read_set(
+    read: Callable[[int], np.ndarray], order: Sequence[int], name: str, encoder: Dinov2, progress: Update
+) -> ReadSet:
+    """The images that `read` gives for these indices, in this order. They are read in the order of their indices."""
+    embeddings, shown, unread, checksums = dict[int, np.ndarray](), dict[int, np.ndarray](), [], set()
+    first = set(order[:SHOWN])
+    for done, index in enumerate(sorted(order)):
+        progress(done, len(order))
         try:
-            image = read_video(path_inside(folder, file)).frames[0]
+            image = read(index)
         except UserError as error:
             unread.append(str(error))
             continue
-        embeddings.append(encoder.embed(image[None])[0])
-        if len(shown) < SHOWN:
-            shown.append(image)
-    progress(len(files), len(files))
-    return ImageSet(name, np.array(embeddings), shown), unread
+        embeddings[index] = encoder.embed(image[None])[0]
+        checksums.add(hashlib.sha256(image.tobytes()).digest())
+        if index in first:
+            shown[index] = image
+    progress(len(order), len(order))
+    in_order = np.array([embeddings[index] for index in order if index in embeddings])
+    return ReadSet(
+        ImageSet(name, in_order, [shown[index] for index in order if index in shown]), unread, len(checksums)
+    )

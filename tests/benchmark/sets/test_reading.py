@@ -1,0 +1,113 @@
+"""Sets are read by the rules for all folders, and from the archives that the tools for FID take."""
+
+import json
+import shutil
+import zipfile
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from pdmd.benchmark.sets import archives
+from pdmd.media import write_png, write_video
+from tests.benchmark.sets.test_sets import encoder  # noqa: F401
+
+pytestmark = pytest.mark.usefixtures("encoder")
+
+
+def images(seed: int, count: int = 24) -> np.ndarray:
+    patches = np.random.default_rng(seed).integers(0, 256, (count, 2, 2, 3), dtype=np.uint8)
+    return patches.repeat(16, 1).repeat(20, 2)
+
+
+def folder(path: Path, pixels: np.ndarray, names: str = "{:02}") -> Path:
+    for i, image in enumerate(pixels):
+        write_png(path / f"{names.format(i)}.png", image)
+    return path
+
+
+@pytest.fixture
+def as_sets(cli, tmp_path):
+    """A function that compares two sides as sets, and returns the JSON."""
+
+    def compare(base: object, student: object) -> dict:
+        assert cli("compare", base, student, "--as=sets", "--json=answer.json") == 0
+        return json.loads((tmp_path / "answer.json").read_text())
+
+    return compare
+
+
+def numbers(answer: dict) -> list:
+    return list(answer["sets"].values())
+
+
+@pytest.mark.parametrize("form", ["npz", "compressed", "channels first", "zip"])
+def test_an_archive_gives_the_numbers_of_its_folder(tmp_path, as_sets, form):
+    pixels, file = images(1), tmp_path / ("student.zip" if form == "zip" else "student.npz")
+    folder(tmp_path / "base", images(0))
+    folder(tmp_path / "student", pixels)
+    if form == "zip":
+        shutil.make_archive(str(tmp_path / "student"), "zip", tmp_path, "student")
+        with zipfile.ZipFile(file, "a") as archive:
+            archive.writestr("__MACOSX/student/._00.png", "no image")
+            archive.writestr("dataset.json", "{}")
+    else:
+        save = np.savez_compressed if form == "compressed" else np.savez
+        save(file, pixels.transpose(0, 3, 1, 2).copy() if form == "channels first" else pixels, np.arange(24))
+    assert numbers(as_sets("base", file)) == numbers(as_sets("base", "student"))
+
+
+@pytest.mark.parametrize(
+    ("array", "reason"),
+    [
+        (images(0) / 255, "holds float64 (24, 32, 40, 3); save the images as one array, uint8"),
+        (np.array([{}] * 24), "holds object"),
+        (images(0, 5), "has 5 readable images"),
+    ],
+)
+def test_an_npz_without_enough_images_is_refused_and_not_unpickled(tmp_path, cli, capfd, array, reason):
+    np.savez(tmp_path / "a.npz", array)
+    assert cli("compare", "a.npz", "a.npz") == 2
+    assert reason in capfd.readouterr().err
+
+
+def test_a_damaged_or_huge_archive_is_refused(tmp_path, refused, monkeypatch):
+    np.savez(tmp_path / "a.npz", images(0))
+    (tmp_path / "cut.npz").write_bytes((tmp_path / "a.npz").read_bytes()[:9000])
+    assert "may be cut short" in refused("compare", "cut.npz", "a.npz")
+    monkeypatch.setattr(archives, "MAX_BYTES", 10**4)
+    assert "too large unpacked" in refused("compare", "a.npz", "cut.npz")
+
+
+def test_a_student_inside_its_base_is_not_part_of_it_and_the_rest_is_named(tmp_path, as_sets):
+    folder(tmp_path / "base", images(0))
+    folder(tmp_path / "base" / "student", images(1, 30))
+    (tmp_path / "base" / "gone.png").symlink_to("nowhere.png")
+    write_video(tmp_path / "base" / "interpolation.mp4", images(2, 4), 8)
+    answer = as_sets("base", "base/student")
+    assert answer["reference"]["n"] == 24
+    assert "gone.png is a link that leads nowhere" in " ".join(answer["notes"])
+    assert "its videos" in " ".join(answer["notes"])
+
+
+def test_repeated_images_are_named(tmp_path, as_sets):
+    folder(tmp_path / "base", np.concatenate([images(0, 3)] * 8))
+    folder(tmp_path / "student", images(1))
+    assert "base repeats itself: only 3 of its 24 images differ" in " ".join(as_sets("base", "student")["summary"])
+
+
+def test_sets_that_show_the_same_subjects_are_said_to(tmp_path, as_sets):
+    folder(tmp_path / "base", images(0, 60))
+    folder(tmp_path / "same", images(0, 60) // 2 * 2)
+    folder(tmp_path / "other", images(1, 60))
+    assert "probably show the same prompts" in " ".join(as_sets("base", "same")["summary"])
+    assert "same prompts" not in " ".join(as_sets("base", "other")["summary"])
+
+
+def test_as_pairs_forbids_sets_and_small_folders_say_what_sets_need(tmp_path, refused):
+    folder(tmp_path / "base", images(0), "apple{}x")
+    folder(tmp_path / "student", images(1), "quince{}x")
+    folder(tmp_path / "few", images(2, 16), "cherry{}x")
+    assert "no prompt or file name is in both" in refused("compare", "base", "student", "--as=pairs")
+    assert "as sets, each folder needs 20 images, and one has 16" in refused("compare", "base", "few")
+    assert "did you mean 'sets'" in refused("compare", "base", "student", "--as=set")
