@@ -170,7 +170,8 @@ def weights(session: nox.Session) -> None:
 def try_versions(session: nox.Session, versions: list[str]) -> None:
     """The tests of what libraries do for pdmd, with these versions of them, and else the newest."""
     session.install("--upgrade", "--upgrade-strategy=eager", *versions, "-e", ".", "pytest", "hypothesis", "jsonschema")
-    session.run("pytest", "-m", "not slow", *(session.posargs or VERSIONS), env=ENV | {"OMP_NUM_THREADS": "1"})
+    chosen = ["-m", "not slow or round_trip", *(session.posargs or VERSIONS)]
+    session.run("pytest", *chosen, env=ENV | {"OMP_NUM_THREADS": "1"})
 
 
 @nox.session

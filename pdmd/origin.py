@@ -13,7 +13,7 @@ from typing import Any
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
-from pdmd.run import read_config
+from pdmd.run_config import read_config
 from pdmd.teachers import EMBEDDED, Compute, Guidance, Teacher
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, recorded_overrides

@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import dataclasses
 import json
-import os
 import shutil
 from importlib.metadata import version
 from pathlib import Path
@@ -27,22 +26,18 @@ import numpy as np
 import torch
 from torch.utils.tensorboard import SummaryWriter
 
-from pdmd.config import Config, from_dict
+from pdmd.config import Config
 from pdmd.distributed import processes
 from pdmd.errors import UserError
 from pdmd.io.files import check_new, claim, parse_json, without_path, write_bytes
 from pdmd.media import contact_sheet, write_png
-from pdmd.recipes.compat import with_missing_settings
-from pdmd.teachers import EMBEDDED
-from pdmd.teachers.compat import earlier_settings
+from pdmd.run_config import VERSION, read_config
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_files import STUDENT_FILE, has_student
-from pdmd.teachers.sources.names import HUB_ID, RUNS, STUDENT, relocated
+from pdmd.teachers.sources.names import RUNS, STUDENT
 from pdmd.teachers.sources.pipeline_folder import has_sha256
-from pdmd.version import __version__, is_newer
+from pdmd.version import __version__
 
-#: The version of run folders; it rises when their layout or meaning changes.
-VERSION = 1
 #: Libraries whose versions a run records, because another version may round differently.
 LIBRARIES = ("torch", "diffusers", "peft", "numpy")
 #: A file in a folder best-STEP, with the gap between the student's validation metrics and the teacher's.
@@ -208,50 +203,6 @@ class Run:
             self._tensorboard = None
         if self._lock is not None:
             self._lock.close()
-
-
-def read_config(folder: Path) -> tuple[Config, dict[str, Any]]:
-    """A run's settings, with paths that work from here, and all that its config.json holds. Raises UserError if the
-    folder holds no run, or if it is damaged or of a newer version."""
-    path = folder / "config.json"
-    try:
-        content = parse_json(path.read_bytes())
-        values, made_by, newer = content["config"], str(content.get("pdmd")), content["version"] > VERSION
-    except OSError:
-        raise UserError(f"{folder} is not a run folder: it has no readable config.json") from None
-    except (ValueError, KeyError, TypeError, AttributeError):
-        raise UserError(f"{path} is damaged; start the run again with another --out") from None
-    try:
-        config = from_dict(with_missing_settings(values), str(path))
-        config = _with_resolved_paths(Path(str(content.get("started_in", ""))), folder, config)
-        earlier = earlier_settings(config.teacher, made_by)
-        unset = {key: value for key, value in earlier.items() if getattr(config, key) is None}
-        config = dataclasses.replace(config, **unset)
-        config.plan()
-    except UserError:
-        if not (newer or is_newer(made_by)):
-            raise
-        newer = True
-    if newer:
-        raise UserError(f"{folder} was made by a newer pdmd; upgrade pdmd")
-    return config, content
-
-
-def _with_resolved_paths(started_in: Path, folder: Path, config: Config) -> Config:
-    """The configuration of the run in `folder`, with paths that work from the current directory. A path that does not
-    exist may be relative to where the run was started, or may have moved with the run."""
-
-    def resolve(typed: str) -> str:
-        if not typed or typed in EMBEDDED or os.path.exists(typed):
-            return typed  # a path that exists from here wins, also in a copy of the run's folder
-        candidate = str(started_in / typed)
-        if os.path.isabs(typed) or not HUB_ID.fullmatch(typed):
-            candidate = relocated(candidate, folder)
-        return candidate if os.path.exists(candidate) else typed
-
-    loras = ",".join(map(resolve, config.lora_files))
-    teacher, prompts, start_from = resolve(config.teacher), resolve(config.prompts), resolve(config.start_from)
-    return dataclasses.replace(config, teacher=teacher, prompts=prompts, start_from=start_from, teacher_lora=loras)
 
 
 def new_folder(config: Config) -> Path:

@@ -185,8 +185,9 @@ def _resume(
     """Train an interrupted run to its end, or a finished run further. The other arguments may repeat the command that
     began it, and `teacher` may say where its teacher is now."""
     from pdmd.config import stated_settings
+    from pdmd.run_config import changed_settings
 
-    stated = stated_settings(method, teacher, recipe, overrides)
+    changes = changed_settings(folder, stated_settings(method, teacher, recipe, overrides))
     print(visible(f"loading {folder}"))
     from pdmd.run import Run
     from pdmd.teachers.sources.model_files import has_student
@@ -194,7 +195,7 @@ def _resume(
     from pdmd.training.resume import amended
 
     with contextlib.closing(Run.reopen(folder)) as run:
-        config = amended(run, stated)
+        config = amended(run, changes)
         if has_student(run.student) and config.generator_steps == run.config.generator_steps:
             print(visible(f"{folder} is finished: its student is {run.student}"))
             print(f"to train it further, add --set generator_steps=N with N above {config.generator_steps}")

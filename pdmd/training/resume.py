@@ -6,28 +6,19 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from pdmd.config import ON_RESUME, Config, check_files, resolved
+from pdmd.config import Config, check_files, resolved
 from pdmd.errors import UserError
 from pdmd.run import Run
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.training.checkpoints import last_step
 
 
-def amended(run: Run, stated: Mapping[str, Any]) -> Config:
-    """The run's settings with those that the command line states. Additional updates go to the last phase.
+def amended(run: Run, changes: Mapping[str, Any]) -> Config:
+    """The run's settings with the `changes` from the command line. Additional updates go to the last phase.
 
-    Raises UserError if a setting differs that may not change, if a file is missing, or if the run cannot be given this
-    length.
+    Raises UserError if a file is missing, or if the run cannot be given this length.
     """
     config = run.config
-    changes = {key: value for key, value in stated.items() if value != getattr(config, key)}
-    if changes.get("dtype") == "auto":  # the run keeps what that has chosen
-        del changes["dtype"]
-    if fixed := [key for key in changes if key not in ON_RESUME]:
-        raise UserError(
-            f"{run.folder} has {fixed[0]} = {getattr(config, fixed[0])}, and {fixed[0]} cannot change; for other "
-            f"settings, start a new run with --set start_from={run.folder} (docs/train.md)"
-        )
     total = changes.get("generator_steps", config.generator_steps)
     if total != config.generator_steps:
         _check_length(run, total)

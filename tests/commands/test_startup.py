@@ -72,7 +72,7 @@ BAD = {
     "train|--set|learning_rate=1": "unknown key 'learning_rate'",
     "train|--recipe|none.toml": "cannot read recipe none.toml",
     "train|--resume|--out|there": "there is not a run folder: it has no config.json",
-    "train|--resume|--out|begun|--method|dmd": "--resume takes the run's own settings",
+    "train|--resume|--out|begun|--method|dmd": "begun has method = phased, and method cannot change",
     "train|--teacher|wan2.1-2b|--dry-run": "or a published size: wan2.1-1.3b",
     "train|--teacher|mixture|--dry-run": "needs no GPU",
     "sample|sprites": "--prompt is missing; say what the sample shows",

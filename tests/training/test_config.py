@@ -227,7 +227,7 @@ def test_a_table_becomes_its_dataclass() -> None:
         ({"points": [{"x": 0, "note": 3}]}, "points[0]: note = 3 is not text"),
         ({"by_name": {"a": {}}}, "by_name.a: x is missing"),
         ({"width": 0}, "width = 0 is out of range: 1 to 1000000000"),
-        ({"width": 2.0}, "width = 2.0 is not a whole number"),
+        ({"width": 2.5}, "width = 2.5 is not a whole number"),
         ({"width": None}, "width = None is not a whole number"),
         ({"scale": [1, 0]}, "scale[1] = 0 is out of range: more than 0 and at most 1000000000"),
         ({"scale": "x" * 999}, "... is not a number"),

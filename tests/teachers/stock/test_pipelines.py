@@ -14,11 +14,14 @@ from tests.support.stock_pipelines import BUILDERS, PROMPTS, picture
 
 #: Their pipelines have no `load_lora_weights`.
 WITHOUT_LORA = {"PixArtSigmaPipeline", "HunyuanVideo15Pipeline"}
-#: The default tests leave out close relatives, and Qwen-Image-Edit, which encodes a megapixel for every prompt.
-SLOW = {"sd2", "qwen_edit", "ltx", "hunyuan_video"}
+#: The default tests take one pipeline of each kind. The weekly runs take them all.
+QUICK = {"sd15", "sdxl", "pixart", "cogvideox", "sd3", "kontext", "hunyuan_video15", "ltx_i2v", "instruct_pix2pix"}
 
 
-@pytest.mark.parametrize("name", [pytest.param(name, marks=[pytest.mark.slow] * (name in SLOW)) for name in BUILDERS])
+@pytest.mark.round_trip
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=[pytest.mark.slow] * (name not in QUICK)) for name in BUILDERS]
+)
 def test_a_pipeline_makes_the_round_trip(stock, tmp_path, name):
     trip = round_trip(stock(name), tmp_path)
     assert trip.resumed

@@ -1,0 +1,81 @@
+"""Reading a run's config.json, and which of its settings a resumed run may change."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from pdmd.config import ON_RESUME, Config, from_dict
+from pdmd.errors import UserError
+from pdmd.io.files import parse_json
+from pdmd.recipes.compat import with_missing_settings
+from pdmd.teachers import EMBEDDED
+from pdmd.teachers.compat import earlier_settings
+from pdmd.teachers.sources.names import HUB_ID, relocated
+from pdmd.version import is_newer
+
+#: The version of run folders; it rises when their layout or meaning changes.
+VERSION = 1
+
+
+def read_config(folder: Path, check_plan: bool = True) -> tuple[Config, dict[str, Any]]:
+    """A run's settings, with paths that work from here, and all that its config.json holds. Raises UserError if the
+    folder holds no run, or if it is damaged or of a newer version. `check_plan` also checks that the settings make a
+    method, which loads torch."""
+    path = folder / "config.json"
+    try:
+        content = parse_json(path.read_bytes())
+        values, made_by, newer = content["config"], str(content.get("pdmd")), content["version"] > VERSION
+    except OSError:
+        raise UserError(f"{folder} is not a run folder: it has no readable config.json") from None
+    except (ValueError, KeyError, TypeError, AttributeError):
+        raise UserError(f"{path} is damaged; start the run again with another --out") from None
+    try:
+        config = from_dict(with_missing_settings(values), str(path))
+        config = _with_resolved_paths(Path(str(content.get("started_in", ""))), folder, config)
+        earlier = earlier_settings(config.teacher, made_by)
+        unset = {key: value for key, value in earlier.items() if getattr(config, key) is None}
+        config = dataclasses.replace(config, **unset)
+        if check_plan:
+            config.plan()
+    except UserError:
+        if not (newer or is_newer(made_by)):
+            raise
+        newer = True
+    if newer:
+        raise UserError(f"{folder} was made by a newer pdmd; upgrade pdmd")
+    return config, content
+
+
+def _with_resolved_paths(started_in: Path, folder: Path, config: Config) -> Config:
+    """The configuration of the run in `folder`, with paths that work from the current directory. A path that does not
+    exist may be relative to where the run was started, or may have moved with the run."""
+
+    def resolve(typed: str) -> str:
+        if not typed or typed in EMBEDDED or os.path.exists(typed):
+            return typed  # a path that exists from here wins, also in a copy of the run's folder
+        candidate = str(started_in / typed)
+        if os.path.isabs(typed) or not HUB_ID.fullmatch(typed):
+            candidate = relocated(candidate, folder)
+        return candidate if os.path.exists(candidate) else typed
+
+    loras = ",".join(map(resolve, config.lora_files))
+    teacher, prompts, start_from = resolve(config.teacher), resolve(config.prompts), resolve(config.start_from)
+    return dataclasses.replace(config, teacher=teacher, prompts=prompts, start_from=start_from, teacher_lora=loras)
+
+
+def changed_settings(folder: Path, stated: Mapping[str, Any]) -> dict[str, Any]:
+    """Those of the `stated` settings that differ from the run's. Raises UserError if one of them may not change."""
+    config, _ = read_config(folder, check_plan=False)
+    changes = {key: value for key, value in stated.items() if value != getattr(config, key)}
+    if changes.get("dtype") == "auto":  # the run keeps what that has chosen
+        del changes["dtype"]
+    if fixed := [key for key in changes if key not in ON_RESUME]:
+        raise UserError(
+            f"{folder} has {fixed[0]} = {getattr(config, fixed[0])}, and {fixed[0]} cannot change; for other "
+            f"settings, start a new run with --set start_from={folder} (docs/train.md)"
+        )
+    return changes
