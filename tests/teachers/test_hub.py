@@ -149,6 +149,7 @@ def test_a_stock_pipeline_on_the_hub_takes_settings_from_a_folder(tmp_path, load
     assert changed == offline == '["teacher", 6, 2.0, 6, 2.0, "maker/sd", 2048]'
 
 
+@pytest.mark.slow
 def test_a_model_in_the_cache_loads_whatever_the_hub_answers(tmp_path, loaded):
     tiny_pipelines.wan(tmp_path / "maker" / "wan")
     (fresh,) = loaded("maker/wan")

@@ -88,7 +88,7 @@ def test_a_run_does_not_resume_with_other_settings_of_its_teacher(changed, tmp_p
     assert "not started with the same teacher" in capfd.readouterr().err
 
 
-@pytest.mark.parametrize(("name", "networks"), [("sdxl", "lora"), ("sd3", "full")])
+@pytest.mark.parametrize(("name", "networks"), [("sdxl", "lora"), pytest.param("sd3", "full", marks=pytest.mark.slow)])
 def test_two_processes_train_as_one(stock, tmp_path, name, networks):
     settings = [
         *SMALL,
@@ -149,6 +149,7 @@ def test_the_diversity_suite_takes_the_images_that_its_prompts_name(stock, tmp_p
     pdmd("sample", run, "--prompt", PROMPTS[2], "--image", prompts.with_name("0.png"), "--out", tmp_path / "edit.png")
 
 
+@pytest.mark.slow
 def test_the_diversity_suite_takes_images_that_another_model_made(stock, tmp_path, cli, capfd):
     edit = "bench", "--suite=diversity", "--model", stock("kontext"), "--limit=2", "--steps=2", "--out=bench"
     assert cli(*edit) == 2
