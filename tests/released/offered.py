@@ -8,6 +8,7 @@ offered.txt holds those of the last release. test_offered.py compares them with 
 from __future__ import annotations
 
 import inspect
+import keyword
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from importlib import import_module
@@ -106,6 +107,8 @@ def command(name: str, parameters: Collection[Any]) -> str:
     for i, p in enumerate(parameters, 1):
         option = p.param_type_name == "option"
         key = max(p.opts, key=len).strip("-").replace("-", "_") if option else f"argument_{i}"
+        if keyword.iskeyword(key):  # such as --as
+            key += "_"
         kind = inspect.Parameter.KEYWORD_ONLY if option else inspect.Parameter.POSITIONAL_ONLY
         default = str(p.default) if isinstance(p.default, Path) else p.default
         stubs.append(inspect.Parameter(key, kind, default=inspect.Parameter.empty if p.required else default))
