@@ -196,8 +196,9 @@ def read_lora(
         tensors = _converted(tensors, convert)
     for stored, x in tensors.items():
         key = WRAPPER.sub("", stored)
-        if kind := next((kind for part, kind in UNSUPPORTED.items() if part in key), None):
-            raise ValueError(f"it is {kind} ({key}), which cannot be merged")
+        for part, kind in UNSUPPORTED.items():
+            if part in key:
+                raise ValueError(f"it is {kind} ({key}), which cannot be merged")
         if not (match := KEY.fullmatch(key, PREFIX.match(key).end())):  # type: ignore[union-attr]
             raise ValueError(f"it has {key}, which pdmd does not know")
         layer, part, bias = match.groups("")
@@ -214,7 +215,8 @@ def read_lora(
             config = parse_json(peft_config.read_bytes())
     config = {re.sub(r"^(transformer|unet)\.", "", name): value for name, value in config.items()}
     for layer, parts in layers.items():  # one layer at a time: all dense changes are as large as the model
-        for part, change in _changes(layer, {name: x.float() for name, x in parts.items()}, config).items():
+        in_float32 = {name: x.float() for name, x in parts.items()}
+        for part, change in _changes(layer, in_float32, config).items():
             yield layer, part, change
 
 

@@ -209,7 +209,8 @@ def _read_pipeline(files: PipelineFiles, dtype: torch.dtype, encoder_dtype: torc
     for name, part in pipeline.components.items():
         if isinstance(part, nn.Module) and name not in given:
             check_weights_loaded(part)
-    for tokenizer in (part.replace("text_encoder", "tokenizer") for part in family.encoders):
+    for encoder in family.encoders:
+        tokenizer = encoder.replace("text_encoder", "tokenizer")
         follow_tokenizer_file(getattr(pipeline, tokenizer, None), folder / tokenizer)
     return pipeline
 

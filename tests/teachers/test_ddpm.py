@@ -108,7 +108,7 @@ def test_every_method_trains_for_the_calls_that_it_states(cli, tmp_path, teacher
         return velocity(self, net, x, t, cond)
 
     monkeypatch.setattr(Ddpm, "velocity", counted)
-    monkeypatch.setattr("pdmd.teachers.families.ddpm.CLIPPING_OPTIONS", ())  # that check's calls are no training
+    monkeypatch.setattr("pdmd.teachers.families.ddpm.CLIPPING_OPTIONS", ())  # count only the calls of training
     assert cli("train", "--teacher", teacher_folder, "--method", method, "--out", "run", *SHORT) == 0
     config = Run.reopen(tmp_path / "run").config
     random = config.plan().interleaved or any(phase.random_stop for phase in config.plan().phases)

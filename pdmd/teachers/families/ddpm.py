@@ -255,8 +255,8 @@ def read_unet(folder: Path) -> Any:
 
 
 def scheduler_file(folder: Path) -> Path:
-    """The scheduler's configuration of a pipeline. diffusers' training script writes none into its checkpoints, so for
-    a folder that is no pipeline it may lie one or two folders up."""
+    """The scheduler's configuration of a pipeline. diffusers' training script writes none into its checkpoints, so
+    a folder without model_index.json is also searched one and two levels up."""
     above = [] if (folder / "model_index.json").exists() else folder.absolute().parents[:2]
     files = [part_folder(place, "scheduler") / SCHEDULER for place in (folder, *above)]
     if above and not any(file.is_file() for file in files):

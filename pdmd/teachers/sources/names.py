@@ -91,7 +91,7 @@ def follow_base(name: str) -> tuple[str, dict[str, Any]]:
     if base not in SHIPPED and (folder / with_home(base)).exists():
         return str(folder / with_home(base)), overrides
     if base not in SHIPPED and not HUB_ID.fullmatch(base):
-        raise UserError(f"{folder / SETTINGS_FILE}: its base {base} is no hub id, and no path from {folder}")
+        raise UserError(f"{folder / SETTINGS_FILE}: its base {base} is neither a hub id nor a path from {folder}")
     return base, overrides
 
 

@@ -49,7 +49,7 @@ def read_checkpoint(file: Path) -> Checkpoint:
     from safetensors import SafetensorError, safe_open
 
     if file.suffix != ".safetensors":
-        raise UserError(f"{file} is no folder and no .safetensors file; convert a .ckpt first, since it can hold code")
+        raise UserError(f"{file} is not a folder or a .safetensors file; convert a .ckpt first: it can hold code")
     refuse_pointers([file])
     try:
         with safe_open(file, "numpy") as opened:

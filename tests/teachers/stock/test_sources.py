@@ -101,7 +101,7 @@ def test_a_checkpoint_with_missing_weights_is_refused(checkpoint, cli, capfd, mi
 
 
 def test_a_folder_with_only_settings_stands_for_its_base(stock, tmp_path):
-    """The student keeps the settings and names the base, so that it needs the folder no longer."""
+    """The student keeps the settings and names the base, so it works without the folder."""
     folder = tmp_path / "small"
     folder.mkdir()
     call = {"guidance_scale": 2.0, "guidance_rescale": 0.5}

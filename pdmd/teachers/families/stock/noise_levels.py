@@ -141,7 +141,7 @@ def noise_levels(scheduler: Any, shift: float) -> NoiseLevels:
         if clipping and not name.startswith("CogVideoX"):  # its schedulers have the option, but ignore it
             raise ValueError(f"its scheduler has {clipping[0]}, which a student cannot follow; set it to false")
         if shift:
-            raise ValueError("it is no flow model, so it has no time shift; leave out shift")
+            raise ValueError("it is not a flow model, so it has no time shift; leave out shift")
         return DiffusionLevels(scheduler.alphas_cumprod.double().numpy(), config["prediction_type"])
     if config.get("invert_sigmas"):
         raise ValueError("its scheduler has invert_sigmas, so its time runs from noise to data")

@@ -89,7 +89,8 @@ def at_length(known: Survey, frames: int, network: Network) -> Survey:
     the pipeline makes no clips of this length."""
     length = {str(length_argument(type(known.guided.pipeline))): frames}
     loops = {}
-    for name, loop in {loop.name: loop for loop in (known.guided, known.unguided)}.items():
+    distinct = {loop.name: loop for loop in (known.guided, known.unguided)}  # one loop if there is no guidance
+    for name, loop in distinct.items():
         loops[name] = replace(loop, arguments={**loop.arguments, **length}).measured(network, known.example)
     guided, unguided = loops[known.guided.name], loops[known.unguided.name]
     settings = _with_size(replace(known.settings, frames=frames), unguided, known.example)
