@@ -246,9 +246,14 @@ def write_result(measured: Result, scored: Scored, reports: bool, folder: Path) 
     for file in embeddings.WORLD, embeddings.DINOV3, embeddings.DINOV2:
         embeddings.save(embeddings_of(scored.items, file), folder / file)
     if reports:
-        saved = with_rows(folder / "result.json", measured)
-        write_text(folder / "report.md", markdown(measured, write_picture(saved, folder), folder))
-        write_text(folder / "report.html", results_page({measured.model: saved}, folder))
+        write_reports(measured, folder)
     else:
         delete_reports(folder)  # they describe an earlier measurement
     result.save(measured, folder / "result.json")
+
+
+def write_reports(measured: Result, folder: Path) -> None:
+    """Write report.md with its picture, and report.html. The result's CSV files must be in the folder already."""
+    saved = with_rows(folder / "result.json", measured)
+    write_text(folder / "report.md", markdown(measured, write_picture(saved, folder), folder))
+    write_text(folder / "report.html", results_page({measured.model: saved}, folder))

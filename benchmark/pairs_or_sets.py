@@ -36,27 +36,29 @@ def as_pairs_or_sets(
     """Compare two folders or results prompt by prompt, or as sets: with `as_sets`, if one is an archive, or if they are
     folders of images without pairs.
 
-    Gates, votes and `needs_pairs` rule out the comparison as sets. Raises UserError if the two sides cannot be
-    compared, and if a comparison of sets lacks the weights of DINOv2.
+    Gates, votes, patterns of names and `needs_pairs` rule out the comparison as sets. Raises UserError if the two sides
+    cannot be compared, and if a comparison of sets lacks the weights of DINOv2.
     """
     gates, sides = read_gates(gates_file) if gates_file else None, [base, student]
+    needs_pairs = bool(needs_pairs or gates or ballots or settings.get("name_patterns"))
     if as_sets or any(map(is_archive, sides)):
-        if gates or ballots or needs_pairs:
-            raise UserError("sets have no pairs, which gates, votes and --as pairs need; give two folders of pairs")
+        if needs_pairs:
+            needing = "gates, votes, --names and --as pairs"
+            raise UserError(f"sets have no pairs, which {needing} need; give two folders of pairs")
         return _as_sets(sides, None, settings)
+    asks_for_images = settings.get("suite") == DIVERSITY.name and not settings.get("clips")
+    count = 0 if needs_pairs else _fewest_images(sides, beside_videos=asks_for_images)
     try:
-        return compare_sides(base, student, gates, same_noise, ballots, **settings)
+        return compare_sides(base, student, gates, same_noise, ballots, most_must_pair=count >= MIN_IMAGES, **settings)
     except NoPairsError as refusal:
-        asks_for_images = settings.get("suite") == DIVERSITY.name and not settings.get("clips")
-        count = fewest_images(sides, beside_videos=asks_for_images)
-        if gates or ballots or needs_pairs or not count:
+        if not count:
             raise
         if count < MIN_IMAGES:
             raise UserError(f"{refusal}; as sets, each folder needs {MIN_IMAGES} images, and one has {count}") from None
         return _as_sets(sides, refusal, settings)
 
 
-def fewest_images(sides: list[Path], beside_videos: bool = False) -> int:
+def _fewest_images(sides: list[Path], beside_videos: bool = False) -> int:
     """The number of images on the smaller side; 0 unless both are folders of images."""
     if any(is_result(side) or not side.is_dir() or (has_videos(side) and not beside_videos) for side in sides):
         return 0

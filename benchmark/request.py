@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import cycle
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -17,6 +18,7 @@ from .features import weights
 from .features.dis import dis_version
 from .media.first_frames import FOLDER, check_model
 from .media.generate import ALONE, BATCH_SIZE, Shard
+from .media.matching.name_pattern import parse_pattern
 from .media.matching.prompts import match
 from .media.sample_folder import Media
 from .results import provenance, result
@@ -40,6 +42,7 @@ class Request:
     media: Sequence[Path] = ()  # folders of media by other tools, which are only read
     domain: str | None = None  # whose prompts `media` shows; None: detected from the files
     prompts: Path | None = None  # a prompt file to use instead of the suite's
+    name_patterns: Sequence[str] = ()  # how the files of `media` are named: one pattern for all, or one for each
     limit: int | None = None  # only the first prompts
     first_frames: Path | None = None  # None: rendered, which works for the built-in world only
     batch_size: int = BATCH_SIZE
@@ -67,6 +70,8 @@ class Request:
         check_number("--limit", self.limit)
         check_number("--batch-size", self.batch_size)
         check_place("--out", self.out, folder=True)
+        if len(self.name_patterns) not in (0, min(1, len(self.media)), len(self.media)):
+            raise UserError("--names says how the files of folders are named: give it once, or once for each folder")
         if self.domain and not self.media:
             raise UserError("--domain describes the prompts of --media; add --media, or leave out --domain")
         if self.first_frames and not self.suite.first_frames and (self.models or self.media):
@@ -83,7 +88,7 @@ class Request:
                 raise UserError(f"{name!r} cannot name a folder under {self.out}; rename the model or folder")
             if self.names.count(name) > 1:
                 raise UserError(f"two models or folders are called {name!r}; their results would overwrite each other")
-            if (suite := _suite_in(self.out / name)) not in (None, self.suite.name):
+            if (suite := suite_in(self.out / name)) not in (None, self.suite.name):
                 raise UserError(f"{self.out / name} holds a result of suite {suite!r}; give another --out")
         for name, measured in zip(self.names, [*(None for _ in self.models), *self.media], strict=True):
             if _is_taken(self.out / name, measured):
@@ -102,10 +107,12 @@ class Request:
     def match_media(self, alone: bool = True) -> list[Media]:
         """The folders of `media`, matched to prompts. Raises UserError if a folder's files cannot be matched."""
         settings = self.suite, self.prompts, self.limit, self.domain
-        return [match(folder, *settings, alone, others=self.media) for folder in self.media]
+        patterns = [parse_pattern(text) if text else None for text in self.name_patterns] or [None]
+        folders = zip(self.media, cycle(patterns))
+        return [match(folder, *settings, alone, self.media, pattern) for folder, pattern in folders]
 
 
-def _suite_in(folder: Path) -> str | None:
+def suite_in(folder: Path) -> str | None:
     """The suite of the result in a folder; None if it holds no readable one."""
     try:
         return result.load(folder / "result.json").suite

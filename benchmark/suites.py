@@ -29,7 +29,7 @@ class Prompt:
     """One line of a prompt file. `number` is its place in the file, from 0; the seeds depend on it.
 
     For image-to-video, `image` describes the first frame (what is seen, not what moves), and `first_frame` is that
-    frame.
+    frame. `file` is the clip or image that a list of captions describes.
     """
 
     id: str
@@ -38,6 +38,7 @@ class Prompt:
     number: int
     image: str | None = None
     first_frame: FirstFrame | None = None
+    file: str = ""
 
 
 @dataclass(frozen=True)
@@ -85,8 +86,11 @@ class Suite:
 
 
 ALL = "all"  # instead of a suite's name
+#: What results call the two benchmarks without prompts: of unconditional models, and of the teacher mixture.
+UNCONDITIONAL, MIXTURE = "unconditional", "mixture"
 NO_PROMPTS = "none"  # instead of a domain: each file is an item of its own
 FIRST_FRAMES = "motion-i2v"  # the suite that `pdmd bench prepare-i2v` makes first frames for
+FILE_COLUMNS = "file_name", "filename", "file", "path", "video", "video_path", "media_path", "image_path"
 PROMPT_VERSION = 2  # of all shipped files, in results; a changed file has another sha256
 
 
@@ -251,7 +255,7 @@ def parse_prompts(content: bytes, name: str, domain: str, version: int) -> Promp
         if id in line_of_id:
             raise UserError(f"{where}: id {id!r} is already on {line_of_id[id]}; ids must differ")
         line_of_id[id] = where.rpartition(", ")[2]
-        prompts.append(Prompt(id, row["text"], tuple(tags), len(prompts), image))
+        prompts.append(Prompt(id, row["text"], tuple(tags), len(prompts), image, file=_described_file(row)))
     return PromptSet(name, domain, version, _sha256(content), tuple(prompts))
 
 
@@ -274,6 +278,11 @@ def _ids(rows: Sequence[Mapping[str, Any]]) -> list[Any]:
         if all(stems) and all(map(_is_valid_id, names)) and len({*names}) == len(names):
             return names
     return [f"p{number:03}" for number in range(1, len(rows) + 1)]
+
+
+def _described_file(row: Mapping[str, Any]) -> str:
+    """The file that a caption belongs to, under any of the names that datasets have for it; empty if there is none."""
+    return next((row[key] for key in FILE_COLUMNS if isinstance(row.get(key), str)), "")
 
 
 def _is_valid_id(text: str) -> bool:

@@ -24,6 +24,8 @@ SAME_LOOK = 0.97  # correlation of thumbnails that show the same
 OTHER_LOOK = 0.9  # correlation of thumbnails below which they may show different things
 VIVID = 55  # `hues` of a film with very strong colours
 STANDS_STILL, STOPS_EARLY = 0.9, 0.2  # shares of a clip after its last change
+#: An artefact of this share of the samples more than in the base needs no statistical test, from this many samples on.
+NEARLY_ALL, MIN_SAMPLES = 0.8, 4
 THUMBNAIL = re.compile("[0-9a-f]{64}")
 NUMBER = re.compile(r"-?\d+(\.\d+)?(e[-+]\d+)?")
 
@@ -282,3 +284,16 @@ def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarr
         name: detected[name] if artefact.sure else detected[name] & ~shows_nothing
         for name, artefact in ARTEFACTS.items()
     }
+
+
+def of_nearly_all(in_base: Mapping[str, np.ndarray], in_student: Mapping[str, np.ndarray]) -> list[str]:
+    """The artefacts that nearly all of the student's samples have, alone or together, and that the base lacks. This
+    counts samples and not prompts, so it does not depend on how the files' names were read."""
+
+    def rise(names: Sequence[str]) -> float:
+        before, after = (np.any([side[name] for name in names], axis=0) for side in (in_base, in_student))
+        return round(float(after.mean() - before.mean()), 9) if len(after) >= MIN_SAMPLES else 0.0
+
+    risen = [name for name in in_student if rise([name]) > 0]
+    alone = [name for name in risen if rise([name]) >= NEARLY_ALL]
+    return alone or (risen if risen and rise(risen) >= NEARLY_ALL else [])

@@ -18,8 +18,10 @@ from ..suites import (
     ALL,
     DIVERSITY,
     FIRST_FRAMES,
+    MIXTURE,
     MOTION,
     SUITES,
+    UNCONDITIONAL,
     Suite,
     for_editing,
     get_suite,
@@ -34,7 +36,7 @@ if TYPE_CHECKING:
     from ..request import Request
 
 #: The options that only make sense with prompts.
-PROMPT_OPTIONS = ("action", "suite", "media", "prompts")
+PROMPT_OPTIONS = ("action", "suite", "media", "names", "prompts")
 #: The options that students of the teacher mixture use.
 MIXTURE_OPTIONS = ("model", "steps", "out", "quiet", "json", "with_teacher")
 #: The options that unconditional models use.
@@ -70,6 +72,13 @@ class Options:
         typer.Option(
             metavar="<path>",
             help="A folder of videos or images from any tool. It is only read; repeatable.  (docs/measure.md)",
+        ),
+    ] = None
+    names: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="PATTERN",
+            help="How the files of --media are named, such as {category}/{prompt}_{seed}; repeatable.  [guessed]",
         ),
     ] = None
     domain: Annotated[
@@ -217,6 +226,8 @@ def _check(options: Options) -> list[Suite]:
         raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out --with-teacher")
     if options.suite == ALL and (prompts or media):
         raise UserError(f"{'--prompts' if prompts else '--media'} belongs to one suite; name it instead of --suite all")
+    if options.names and not media:
+        raise UserError("--names says how the files of --media are named; add --media, or leave out --names")
     if media and (options.steps, options.guidance, options.negative_prompt) != (None, None, None):
         raise UserError("--steps, --guidance, --negative-prompt are for sampling a teacher; --media is already there")
     for option, number in ("--limit", options.limit), ("--batch-size", options.batch_size), ("--steps", options.steps):
@@ -263,6 +274,7 @@ def _requests(options: Options, suites: Sequence[Suite], command: str) -> list[R
     settings |= {
         "models": (),
         "media": options.media or (),
+        "name_patterns": options.names or (),
         "codec": LOSSLESS if options.lossless else CODEC,
         "weights": named_files("--weights", options.weights or []),
         "shard": own_shard(bool(options.model)),
@@ -342,7 +354,7 @@ def _bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> di
 
     _check_without_prompts(options, [source.name for source in sources], "without prompts", UNCONDITIONAL_OPTIONS)
     check_number("--limit", options.limit, MIN_IMAGES, MAX_IMAGES)
-    out, weights = options.out or Path("bench/unconditional"), named_files("--weights", options.weights or [])
+    out, weights = options.out or Path("bench") / UNCONDITIONAL, named_files("--weights", options.weights or [])
     check_place("--out", out, folder=True)
     features.weights.check_paths(weights)
     if (out / "result.json").exists():
@@ -355,31 +367,41 @@ def _bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> di
     compute = compute_in(options.device, options.dtype or faster_dtype(options.device))
     images = options.limit or unconditional.IMAGES
     steps, batch_size = options.steps, options.batch_size
-    comparison = unconditional.bench(sources, encoder, compute, images, steps, batch_size, options.quiet)
+    comparison = unconditional.bench(sources, encoder, compute, out, images, steps, batch_size, options.quiet)
     report.write(comparison, out)
     report.show(comparison)
     print(f"report: {visible(out / 'report.md')} and report.html")
+    print(f"results for pdmd compare: {visible(', '.join(str(out / name) for name in comparison.details['results']))}")
     return report.record(comparison)
 
 
 def _bench_mixtures(options: Options, names: Sequence[str]) -> dict[str, Any]:
     """Print the share of samples in the wrong mode for each student of the teacher mixture, and plot the weights of the
-    modes. Returns the numbers by model name."""
+    modes. Saves a result for each model, and returns the numbers by model name."""
     from pdmd import modes
     from pdmd.sample import load_model
+
+    from ..sets.points import measure_points
+    from ..sets.saving import result_folders, save
 
     _check_without_prompts(options, names, "of the teacher mixture", MIXTURE_OPTIONS)
     models = [load_model(name, None if options.with_teacher else options.steps) for name in names]
     if options.with_teacher and "mixture" not in names:
         models.append(load_model("mixture", options.steps))
-    measured = [(model.name, modes.measure(model)) for model in models]
+    out = options.out or Path("bench") / MIXTURE
+    folders = result_folders([model.name for model in models], out, MIXTURE)
+    measured = []
+    for model, folder in zip(models, folders, strict=True):
+        spread, result = measure_points(model)
+        save(result, folder)
+        measured.append((model.name, spread))
     width = max(len(name) for name, _ in measured)
     for name, spread in measured:
         # Scripts read this line, so it keeps its released word for a mode.
         wrong = f"{modes.total_variation(spread):>5} of the samples are in the wrong group"
         far = f"{spread.spread:.1f} times as far from their group's centre as the teacher's"
         print(f"{visible(name):{width}}  {wrong}; all lie {far}")
-    picture = (options.out or Path("bench/mixture")) / "groups.png"
+    picture = out / "groups.png"
     modes.plot_mode_weights(measured, picture)
     print(f"picture: {visible(picture)}")
     return {name: asdict(spread) for name, spread in measured}

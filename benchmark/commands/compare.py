@@ -45,6 +45,13 @@ def compare(
         str | None,
         typer.Option("--as", help="pairs, or sets for images that belong to no prompts.  [pairs, if the names allow]"),
     ] = None,
+    names: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="PATTERN",
+            help="How the files are named, such as {category}/{prompt}_{seed}; repeatable.  [guessed]",
+        ),
+    ] = None,
     clips: Annotated[bool, typer.Option("--clips", help="For diversity: the folders have clips, not images.")] = False,
     prompts: Annotated[
         Path | None, typer.Option(help="A file of the prompts that both show.  [the suite's, if files are named so]")
@@ -95,20 +102,21 @@ def compare(
 
     The two are compared prompt by prompt. Folders of videos or images are measured first. The exit code is 1 if a gate
     fails, and 2 if the two cannot be compared. Folders of images whose names have nothing in common are compared as
-    sets, without a verdict.
+    sets, which fail only if nearly all of the student's images have a visible artefact.
     """
     from ..compare.gate_files import UNNEEDED
     from ..compare.judge.comparison import Comparison
     from ..compare.judge.gates import UNDECIDED
     from ..compare.voting.votes import read_ballots
-    from ..metrics.sets.pairs import MIN_IMAGES
-    from ..pairs_or_sets import as_pairs_or_sets, fewest_images
+    from ..pairs_or_sets import as_pairs_or_sets
 
     if without_fidelity:
         print(f"--without-fidelity {UNNEEDED}", file=sys.stderr)
     check_known(f"--as {as_}", as_, ("pairs", "sets"))
     if accept and as_ == "sets":
         raise UserError("--accept needs the result of pairs; leave out --as sets")
+    if names and (accept or as_ == "sets"):
+        raise UserError("--names says how to pair the files of two folders; leave it out with --accept and --as sets")
     if accept != (reason is not None):
         raise UserError("--accept and --reason TEXT go together")
     _check_paths([baseline, new], {"--markdown": markdown, "--html": html, "--blind": blind, "--junit": junit}, accept)
@@ -120,16 +128,14 @@ def compare(
             _accept(baseline, new, reason, gates, not other_noise, outputs)
             return
         settings: dict[str, Any] = {"suite": suite, "clips": clips, "prompts": prompts, "out": out, "device": device}
-        settings |= {"weights": named_files("--weights", weights or []), "fetch": fetch}
+        settings |= {"weights": named_files("--weights", weights or []), "fetch": fetch, "name_patterns": names or ()}
         needs_pairs, as_sets = bool(blind) or as_ == "pairs", as_ == "sets"
         comparison = as_pairs_or_sets(baseline, new, gates, not other_noise, ballots, needs_pairs, as_sets, **settings)
         if not isinstance(comparison, Comparison):
             _write_set_comparison(comparison, outputs, out)
-            raise typer.Exit(int(fail_if_undecided))
+            raise typer.Exit(int(fail_if_undecided or bool(comparison.failures)))
         _write_answer(comparison, outputs)
         _write_pages(comparison, [baseline, new], outputs, question)
-        if comparison.failed and not as_ and fewest_images([baseline, new]) >= MIN_IMAGES:
-            print("if files of the same name do not show the same prompt, compare the folders with --as sets")
         if comparison.failed or (fail_if_undecided and comparison.verdict == UNDECIDED):
             raise typer.Exit(1)
 

@@ -21,7 +21,7 @@ from pdmd.io.files import write_whole
 from ..report.history import summary
 from ..results import result
 from ..results.provenance import without_folders
-from ..results.saved import COMPANION_FILES, FIRST_BASELINE, locate, read_saved
+from ..results.saved import COMPANION_FILES, FIRST_BASELINE, SETS_FILE, check_has_samples, locate, read_saved
 from .align.values import align, first_of
 from .gate_files import read_gates
 from .judge.comparison import Comparison
@@ -51,6 +51,9 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
         raise UserError("a new baseline needs a reason: --reason TEXT")
     parsed_gates = read_gates(gates) if gates else None  # outside the try: an invalid file is an error
     target, saved = locate(baseline), read_saved(new)
+    check_has_samples(saved)
+    if (target.parent / SETS_FILE).exists() or (baseline / SETS_FILE).exists():
+        raise UserError(f"{baseline} is a benchmark's own folder; give the baseline a new folder")
     if target.resolve() == saved.path.resolve():
         raise UserError(f"{target} is both the baseline and the new result")
     history: list[Any] = []

@@ -14,7 +14,7 @@ from pdmd.io.files import parse_toml
 from pdmd.io.strict import Positive, Range, read
 
 from .. import stats
-from ..metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS
+from ..metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, spec
 
 #: The margin of the gates on fidelity to the prompt, unless a gates file sets it. Every gates file gets these gates,
 #: because artefacts also raise motion and diversity.
@@ -23,7 +23,6 @@ NOT_WORSE: Final = "not-worse"
 NON_INFERIOR: Final = "non-inferior"
 #: Ends the warning about `without_fidelity`, an option and key that version 0.1.0 required.
 UNNEEDED = "is no longer needed: results without fidelity are compared anyway"
-Between0And1 = Annotated[float, Range(0, 1, without=(0, 1))]
 
 
 @dataclass(frozen=True)
@@ -80,7 +79,7 @@ def default_gates(suite: str) -> Gates:
 class _GateTable:
     """A gate in a file, under its metric's name."""
 
-    margin: Between0And1
+    margin: Positive
     require: Literal["not-worse", "non-inferior"] = NOT_WORSE
     optional: bool = False
 
@@ -106,6 +105,12 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
         print(f"gates {visible(where)}: without_fidelity {UNNEEDED}", file=sys.stderr)
     if not file.gate and file.min_speedup is None:
         raise UserError(f"gates {where}: there is no gate; write [gate.METRIC] and a margin")
+    for name, row in file.gate.items():
+        limit = spec(name).max_margin
+        if row.margin >= limit:
+            raise UserError(
+                f"gates {where}: gate.{name}.margin is {row.margin:g}; give a number between 0 and {limit:g}"
+            )
     companions = [Gate(name, COMPANION_MARGIN, optional=name != "fidelity") for name in PROMPT_FIDELITY_METRICS]
     gates = [gate for gate in companions if gate.metric not in file.gate]
     gates += [Gate(name, **vars(row)) for name, row in file.gate.items()]

@@ -20,7 +20,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from inspect import signature
 from pathlib import Path
@@ -34,6 +34,7 @@ from pdmd.io.files import PART, without_path, write_text
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import CODEC, Codec, as_fraction, codec_record, read_video, write_png, write_video
 from pdmd.teachers import Pictured
+from pdmd.teachers.interface import CONFIGURATION
 
 from ..suites import Prompt, PromptSet, Suite, first_frames_record, prompts_record
 from .manifest import Sample, is_file, line, read_manifest
@@ -94,10 +95,11 @@ class Generation:
             samples += [(prompt, seed) for seed in self.suite.seeds_of(prompt)]
         return samples
 
-    def identity(self, prompt: Prompt, seed: int) -> str:
-        """The hash of everything that determines a sample."""
+    def identity(self, prompt: Prompt, seed: int, without: str = "") -> str:
+        """The hash of everything that determines a sample, perhaps `without` one key of the model's identity."""
+        model = {key: value for key, value in without_path(self.model.identity).items() if key != without}
         inputs = [prompt.id, prompt.text, seed, self.suite.frames, self.batch_size, codec_record(self.codec)]
-        content = [without_path(self.model.identity), float(self.model.fps), *inputs]
+        content = [model, float(self.model.fps), *inputs]
         if prompt.first_frame:
             content.append(prompt.first_frame.sha256)
         return json_sha256(content, sort_keys=True)
@@ -142,6 +144,7 @@ def generate(
         write_text(out / "generation.json", json.dumps(generation.record(), indent=2) + "\n")
         for half_written in (out / "media").glob(PART):
             half_written.unlink()
+        _adopt_earlier_samples(generation, out)
         _gather(out, wanted, lambda sample: is_file(out, sample.file) and digest(out / sample.file) == sample.sha256)
     shard.wait()
     samples = {str(sample.identity): sample for sample in read_manifest(out / "manifest.jsonl")}
@@ -208,6 +211,32 @@ def _call(method: Callable[..., Any], generation: Generation, rows: Sequence[tup
     if images:  # a model that was written for version 0.1.0
         texts = list(map(Pictured, texts, images))
     return method(texts, seeds, generation.suite.frames)
+
+
+def _adopt_earlier_samples(generation: Generation, out: Path) -> None:
+    """Give today's identity to the samples of earlier versions, which did not identify a model's configuration. They
+    count only if they have the size and length that the model makes now."""
+    manifest = out / "manifest.jsonl"
+    if CONFIGURATION not in generation.model.identity or not manifest.is_file():
+        return
+    now_called = {}
+    for prompt, seed in generation.samples():
+        now_called[generation.identity(prompt, seed, without=CONFIGURATION)] = generation.identity(prompt, seed)
+    samples = read_manifest(manifest, torn_tail=True)
+    earlier = [sample for sample in samples if sample.identity in now_called]
+    try:
+        if not earlier or read_video(out / earlier[0].file).frames.shape[:3] != _shape(generation):
+            return
+    except UserError:  # it is made again
+        return
+    adopted = [replace(sample, identity=now_called.get(str(sample.identity), sample.identity)) for sample in samples]
+    write_text(manifest, "".join(map(line, adopted)))
+
+
+def _shape(generation: Generation) -> tuple[int, ...]:
+    """The frames, height and width of the samples of one of pdmd's own models."""
+    model: Any = generation.model
+    return generation.suite.frames or model.frames, *model.teacher.size
 
 
 def _gather(

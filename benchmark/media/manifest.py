@@ -21,6 +21,7 @@ K = TypeVar("K", bound=Hashable)
 
 SHA256 = re.compile("[0-9a-f]{64}")
 MANIFEST, NAME = "manifest", "file name"  # why a sample belongs to its prompt; other reasons are prompts in its name
+PATTERN = "pattern"  # of --names
 PAIRED = "file name, paired with another folder's"  # its id is then the same in both
 NO_SEED = ", without a seed"  # ends the reason if nothing states the seed
 ROWS_TRIED = 20  # to find the folder that a manifest's paths are relative to
@@ -44,6 +45,10 @@ class Sample:
     def only_named(self) -> bool:
         """Whether nothing but the file's name says what it shows."""
         return self.why.removesuffix(NO_SEED) in (NAME, PAIRED)
+
+    @property
+    def by_pattern(self) -> bool:
+        return self.why.removesuffix(NO_SEED) == PATTERN
 
     @property
     def states_seed(self) -> bool:

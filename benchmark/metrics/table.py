@@ -9,6 +9,7 @@ from .common.spec import MetricSpec, bounded
 from .diversity import pictures_alike, prompts_alike, seeds_alike
 from .motion import camera_followed, steadiness
 from .quality import content, dinov3_likeness, imaging_quality, prompt_match, words_right
+from .sets import coverage, frechet_distance, kernel_distance, modes, precision
 from .world import factor_diversity, fidelity, frechet_sprites, sprites_distance, sprites_similarity
 
 METRICS = {
@@ -34,6 +35,13 @@ METRICS = {
     "sprites_distance": sprites_distance.SPEC,
     "factor_diversity": factor_diversity.SPEC,
     "frechet_sprites": frechet_sprites.SPEC,
+    # Of samples without prompts
+    "kernel_distance": kernel_distance.SPEC,
+    "frechet_distance": frechet_distance.SPEC,
+    "precision": precision.SPEC,
+    "coverage": coverage.SPEC,
+    "mode_weights": modes.WEIGHTS,
+    "mode_spread": modes.SPREAD,
 }
 #: What is assumed of a metric in a result by another version of pdmd.
 UNKNOWN_METRIC = MetricSpec("", "higher", "better", "worse", bounded(-math.inf, math.inf))

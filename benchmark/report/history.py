@@ -21,11 +21,10 @@ from ..media.glimpse import evenly
 from ..metrics.table import title
 from ..results import result
 from ..results.result import Metric, Result
-from ..results.saved import read_saved, saved_in
-from ..results.values import values
+from ..results.saved import SavedResult, read_saved, saved_in
 from . import markup
 from .charts import Axis, axis
-from .results_page import PromptGroup, gallery
+from .results_page import PromptGroup, gallery, shown_values
 
 STEP = re.compile(r"\d+(?=\D*$)")  # the last number of a name
 CURVE_DETAILS = "size", "frames", "fps"  # details on which two values of a metric have to agree
@@ -199,9 +198,7 @@ def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None
 def samples(points: Sequence[Point], folder: Path, prompt: str | None) -> dict[str, Any] | None:
     """What the template needs to show a prompt's samples through time; None if they are not on this machine."""
     saved = [(point, read_saved(point.path)) for point in points if point.path]
-    with_media = [
-        (point, entry) for point, entry in saved if entry.items and (entry.home / entry.items[0]["file"]).exists()
-    ]
+    with_media = [(point, entry) for point, entry in saved if _has_media(entry)]
     picked = {
         f"{point.model}, {point.created[:19].replace('T', ' ')}": entry
         for point, entry in evenly(with_media, MAX_SHOWN_RESULTS)
@@ -211,12 +208,17 @@ def samples(points: Sequence[Point], folder: Path, prompt: str | None) -> dict[s
     names = [metric.name for metric in next(iter(picked.values())).result.metrics]
     by_label = {}
     for label, entry in picked.items():
-        by_label[label] = {name: values(entry, name).means for name in names if entry.result.metric(name)}
+        by_label[label] = {name: shown_values(entry, name).means for name in names if entry.result.metric(name)}
     shared = set.intersection(*({*entry.first("id")} for entry in picked.values()))
     key = prompt or max(sorted(shared), key=lambda key: _range(by_label, names, key), default=None)
     if key is None or not any(key in entry.first("id") for entry in picked.values()):
         return None
     return gallery(picked, by_label, folder, [PromptGroup("Samples", [key])])
+
+
+def _has_media(saved: SavedResult) -> bool:
+    file = saved.items[0]["file"] if saved.items else ""
+    return bool(file) and (saved.home / file).exists()
 
 
 def _range(by_label: Mapping[str, Mapping[str, Mapping[str, float]]], names: Sequence[str], key: str) -> float:

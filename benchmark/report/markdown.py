@@ -23,6 +23,7 @@ NOTES = {
     "diversity": "Noise and artefacts also raise diversity, so always read it together with fidelity or prompt_match. "
     "Each prompt counts once, with all its seeds.",
     "camera": "An object that fills much of the frame can be taken for a move of the camera, so look at the clips too.",
+    "unconditional": "The values depend on the number of images, and cannot be compared with published FIDs.",
     "text": "Each prompt counts once, with all its seeds. The network that reads the images errs in a few words.",
     "motion": "Noise and artefacts also count as motion, so always read it together with steadiness, and with fidelity "
     "or prompt_match.",
@@ -104,7 +105,7 @@ def markdown(result: Result, picture: Sequence[str], folder: Path) -> str:
 
 def _below_table(results: Sequence[Result]) -> list[str]:
     """How to read the table of these results, which metrics it lacks, and each model's speed."""
-    lines = [f"Brackets: 95 % confidence intervals over prompts. {note(results[0].suite)}", ""]
+    lines = [f"Brackets: 95 % confidence intervals over {results[0].units}. {note(results[0].suite)}", ""]
     if lacking := not_run(results[0]):
         lines += [escape(lacking), ""]
     speeds = [f"- {escape(f'{result.model}: {result.speed.in_detail()}')}" for result in results if result.speed]
@@ -165,11 +166,14 @@ def facts(result: Result) -> dict[str, str]:
     if first_frames := generation.get("first_frames", {}).get("sha256"):
         prompts = prompts | {"first frames' sha256": first_frames}
     noise = {"True": "; each prompt has its own noise", "False": "; all prompts share their noise"}
-    return {
-        "model": _plain(without_path(generation.get("model", {}))),
+    sampled = {
         "prompts": _plain(prompts),
         "seeds": _plain(suite.get("seeds")) + noise.get(str(suite.get("own_noise")), ""),
         "media": _plain(generation.get("media", {})),
+    }
+    return {
+        "model": _plain(without_path(generation.get("model", {}))),
+        **(sampled if result.has_prompts else {}),
         **({"computed on": _plain(generation["computed"])} if "computed" in generation else {}),
         "measured": f"{origin.get('created')} by {origin.get('command')}",
         "code": f"git {_plain(origin.get('git'))}; {_plain(origin.get('packages'))}; {origin.get('platform')}",

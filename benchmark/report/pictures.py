@@ -27,6 +27,8 @@ Row = tuple[Sequence[np.ndarray], str]  # images, uint8 (h, w, 3), and what they
 def write_picture(saved: SavedResult, out: Path) -> list[str]:
     """Write the picture of a result's report into `out`. Returns the lines of Markdown that show it; none if there is
     nothing to show."""
+    if not saved.result.has_prompts:
+        return []  # the benchmark's own report shows all its models side by side
     name, caption, rows = _prompts(saved) if saved.prompts else _clips(saved)
     if not rows:
         return []

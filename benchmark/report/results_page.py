@@ -16,7 +16,7 @@ from ..artefacts.detectors import ARTEFACTS
 from ..media.glimpse import evenly
 from ..metrics.table import METRICS, spec, title
 from ..results.saved import SavedResult
-from ..results.values import values
+from ..results.values import Values, values
 from . import charts, markup
 from .answer import blank_note, summary
 from .charts import answer
@@ -27,6 +27,7 @@ from .visible_artefacts import artefact_lines, rows_with_artefacts
 
 CLIPS_PER_HEADING = 4  # clips under each heading
 MAX_PROMPTS = 42  # whose images a page shows
+SHOWN_GROUPS = 6  # of samples without prompts
 MAX_SEEDS = 16  # images of one prompt
 
 #: Means by label of the result, metric and prompt id.
@@ -61,7 +62,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Se
     names = sorted(dict.fromkeys(metric.name for metric in metrics), key=lambda name: name != "fidelity")
     by_label, averaged = {}, {}
     for label, entry in saved.items():
-        by_metric = {name: values(entry, name) for name in names}
+        by_metric = {name: shown_values(entry, name) for name in names}
         by_label[label] = {name: by_metric[name].means for name in names}
         averaged[label] = {name: by_metric[name].averaged for name in names}
     texts = {key: text for entry in saved.values() for key, text in entry.first("prompt").items()}
@@ -69,12 +70,19 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Se
     for entry in saved.values():
         for artefact, rows in rows_with_artefacts(entry).items():
             artefacts[artefact] += [row["id"] for row in rows]
-    groups = by_diversity(by_label, texts) if still(saved) else by_motion(by_label, texts, artefacts)
+    if not first.has_prompts:
+        groups = first_samples(next(iter(saved.values())))
+    elif still(saved):
+        groups = by_diversity(by_label, texts)
+    else:
+        groups = by_motion(by_label, texts, artefacts)
     published = list(paper[0].values) if paper else []  # all rows of a suite have the same metrics
     return markup.render(
         "report/results.html.j2",
         title=f"{suite}: {', '.join(results)}",
         suite=suite,
+        has_prompts=first.has_prompts,
+        units=first.units,
         differences=differences,
         summary=summary(first),
         not_run=not_run(first),
@@ -99,6 +107,18 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Se
     )
 
 
+def shown_values(saved: SavedResult, metric: str) -> Values:
+    """A metric's values by prompt. There are none for samples without prompts, because a group's pseudo-value means
+    nothing alone."""
+    return values(saved, metric) if saved.result.has_prompts else Values({}, {}, {}, {}, {})
+
+
+def first_samples(saved: SavedResult) -> list[PromptGroup]:
+    """The first groups of a result without prompts; none if its samples are no images."""
+    ids = [key for key, rows in saved.by_prompt.items() if rows[0]["file"]]
+    return [PromptGroup("The first images of some groups", ids[:SHOWN_GROUPS])] if ids else []
+
+
 def still(saved: Mapping[str, SavedResult]) -> bool:
     """Whether all samples are images."""
     return all(row["frames"] in ("0", "1") for entry in saved.values() for row in entry.items)
@@ -111,7 +131,10 @@ def gallery(
     self-contained."""
     keys = dict.fromkeys(key for group in groups for key in group.ids)
     homes = {label: entry.home for label, entry in saved.items()}
-    samples = {(label, key): entry.by_prompt.get(key, []) for label, entry in saved.items() for key in keys}
+    samples = {}
+    for label, entry in saved.items():
+        for key in keys:
+            samples[label, key] = [row for row in entry.by_prompt.get(key, []) if row["file"]]
     files = [(homes[label], row["file"]) for (label, _), rows in samples.items() for row in rows[:MAX_SEEDS]]
     media = page_media(folder, files)
 

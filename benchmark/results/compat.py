@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
+from pdmd.errors import UserError
+
+from ..metrics.sets.jackknife import GROUPS
 from ..metrics.table import spec
-from ..suites import NO_PROMPTS
+from ..stats import LEVEL
+from ..suites import NO_PROMPTS, UNCONDITIONAL
 
 
 def counted_in_prompts(result: Any) -> Any:
@@ -49,3 +54,45 @@ def add_why_column(items: Iterable[dict[str, str]], model: Mapping[str, Any]) ->
             row["why"] = "prompt" + (NO_SEED if stated_seed(row["file"]) is None else "")
         else:
             row["why"] = MANIFEST
+
+
+def from_sets_file(content: Mapping[str, Any], path: Path) -> dict[str, Any]:
+    """The content of a result.json, for the first model in the sets.json of a version that wrote no results of
+    unconditional models. Raises UserError if the file is incomplete, or is a comparison of two folders."""
+    if "teacher" not in content:
+        raise UserError(f"{path} is a comparison of two sets, and not a model's result")
+    try:
+        models = content["models"] or {"teacher, second draw": content["teacher"]}
+        name, identity = next(iter(models.items()))
+        estimates = dict(content["sets"][name])
+        estimator = f"DINOv2, {estimates.pop('n')} images against the {content['reference']['name']}"
+        if "paired_kernel_distance" in estimates:
+            estimates["kernel_distance"] = estimates.pop("paired_kernel_distance")
+        metrics = [_set_metric(metric, estimate, estimator) for metric, estimate in estimates.items()]
+        speed = content.get("speeds", {}).get(name)
+        provenance = {**content["provenance"], "dinov2": content["encoder"], "speed": speed}
+        generation = {"model": {**identity, "name": name}}
+    except (KeyError, TypeError, AttributeError, ValueError):
+        raise UserError(f"{path} is not complete") from None
+    head = {"schema_version": 1, "suite": UNCONDITIONAL, "model": name, "expected": GROUPS}
+    return head | {
+        "generation": generation,
+        "provenance": provenance,
+        "metrics": metrics,
+        "missing": [],
+        "problems": {},
+    }
+
+
+def _set_metric(name: str, estimate: Mapping[str, float], estimator: str) -> dict[str, Any]:
+    return {
+        "name": name,
+        "value": estimate["value"],
+        "unit": spec(name).unit,
+        "direction": spec(name).direction,
+        "n": GROUPS,
+        "missing": 0,
+        "interval": {"low": estimate["low"], "high": estimate["high"], "level": LEVEL, "method": "jackknife"},
+        "estimator": estimator,
+        "comparable_with_paper": False,
+    }

@@ -15,7 +15,8 @@ from pdmd.io.strict import CountOr0, read
 from .. import stats
 from ..metrics.common.spec import Direction
 from ..speed import SPEED, Speed, read_speed
-from .compat import counted_in_prompts
+from ..suites import MIXTURE, UNCONDITIONAL
+from .compat import counted_in_prompts, from_sets_file
 from .provenance import without_folders
 
 SCHEMA_VERSION = 1
@@ -57,7 +58,8 @@ class Missing:
 @dataclass(frozen=True)
 class Result:
     """One model's result on one suite. `generation` is the content of generation.json, `expected` is the number of
-    prompts, which each metric's n should be.
+    prompts, which each metric's n should be. Samples without prompts are split into groups, which take the prompts'
+    place (sets/saving.py).
 
     Earlier versions refuse a result with a further field. So what is new goes into `provenance`, which says how the
     samples were measured, or into `generation`."""
@@ -71,6 +73,15 @@ class Result:
     metrics: tuple[Metric, ...]
     missing: tuple[Missing, ...]
     problems: Mapping[str, Mapping[str, str]]
+
+    @property
+    def has_prompts(self) -> bool:
+        return self.suite not in (UNCONDITIONAL, MIXTURE)
+
+    @property
+    def units(self) -> str:
+        """The word for what the metrics' n counts."""
+        return "prompts" if self.has_prompts else "groups of samples"
 
     @property
     def speed(self) -> Speed | None:
@@ -128,6 +139,7 @@ def from_json(row: Any, path: Path) -> Result:
     if version > SCHEMA_VERSION:
         raise UserError(f"{path} has schema {version}, this pdmd reads up to {SCHEMA_VERSION}; upgrade pdmd")
     try:
+        row = from_sets_file(row, path) if "sets" in row else row
         return counted_in_prompts(read(Result, row, str(path)))
     except UserError as error:
         raise UserError(f"{error}; run the benchmark again") from None

@@ -23,6 +23,7 @@ from .result import NOT_AVERAGED, Result
 COMPANION_FILES = ("items.csv", "prompts.csv", embeddings.DINOV3, embeddings.DINOV2)
 ITEM_COLUMNS = ("id", "seed", "prompt", "file", "frames", "height", "width", "fps")  # items.csv always has these
 LEADING_COLUMNS = ("id", "prompt", "seed", "file")  # the first columns of a data frame
+SETS_FILE = "sets.json"  # the overview of a benchmark of unconditional models, above the folders of their results
 FIRST_BASELINE = "first"  # the subfolder in which a baseline keeps the first baseline that was accepted
 
 Key = tuple[str, str]  # a sample: the id of its prompt, and its seed; or a whole prompt, without a seed
@@ -118,8 +119,28 @@ def seed_of(row: Mapping[str, str]) -> int:
 
 
 def locate(path: Path) -> Path:
-    """The path of a result.json, from that path or its folder."""
-    return path if path.suffix == ".json" else path / "result.json"
+    """The path of a result.json, from that path or its folder. A benchmark of unconditional models stands for the
+    result of its one model; raises UserError if it has several."""
+    file = path if path.suffix == ".json" else path / "result.json"
+    overview = file.with_name(SETS_FILE)
+    if file != overview and (file == path or file.exists()):
+        return file
+    names = _results_of(overview)
+    if names is None:
+        return file
+    if len(names) > 1:
+        raise UserError(f"{path} has the results of several models; name one, such as {overview.with_name(names[0])}")
+    return overview.parent / names[0] / "result.json" if names else overview
+
+
+def _results_of(overview: Path) -> list[str] | None:
+    """The folders with the results of the models in a sets.json. Empty for the file of an earlier version, which stands
+    for a result itself, and None if there is no such overview."""
+    try:
+        content = parse_json(overview.read_bytes())
+        return [Path(name).name for name in content.get("results", [])] if "teacher" in content else None
+    except (OSError, ValueError, TypeError, AttributeError):
+        return None
 
 
 def is_result(path: Path) -> bool:
@@ -135,19 +156,26 @@ def is_result(path: Path) -> bool:
 
 def saved_in(folder: Path) -> list[Path]:
     """The result.json of a result, or those in a folder at any depth."""
-    if is_result(folder):
+    if not _results_of(folder / SETS_FILE) and is_result(folder):
         return [locate(folder)]
-    return [
-        file
-        for file in sorted(folder.rglob("result.json"))
-        if file.parent.name != FIRST_BASELINE and is_result(file.parent)
-    ]
+    files = [file for file in folder.rglob("result.json") if file.parent.name != FIRST_BASELINE]
+    earlier_sets = [file for file in folder.rglob(SETS_FILE) if _results_of(file) == []]
+    return sorted([file for file in files if is_result(file.parent)] + earlier_sets)
 
 
 def read_saved(path: Path) -> SavedResult:
     """Read a result and the CSV files beside it. Raises UserError if one is missing or damaged."""
     file = locate(path)
     return with_rows(file, result.load(file))
+
+
+def check_has_samples(saved: SavedResult) -> None:
+    """Raises UserError for the sets.json of an earlier version, which has too little for a statistical test."""
+    if saved.path.name == SETS_FILE:
+        raise UserError(
+            f"{saved.path} is from an earlier version, and has only the metrics of whole sets; to compare it, run its "
+            "pdmd bench again, which finds the images in the cache"
+        )
 
 
 def with_rows(file: Path, loaded: Result) -> SavedResult:
@@ -157,6 +185,8 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
     parts += [loaded.provenance.get(part) or {} for part in ("git", "packages")]
     if not all(isinstance(part, Mapping) for part in parts) or not isinstance(parts[4].get("paired", []), list):
         raise UserError(f"{file} is not a complete result; run the benchmark again")
+    if file.name == SETS_FILE:
+        return SavedResult(file, loaded, (), ())
     for name in COMPANION_FILES:
         beside = file.with_name(name)
         pointer = lfs_pointer_problem(beside) if beside.is_file() else None

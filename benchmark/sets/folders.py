@@ -17,12 +17,13 @@ from ..media.folder_files import has_videos, media_files
 from ..media.matching.file_names import listed
 from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
 from .archives import Batch, Zipped, is_archive, open_archive
+from .artefacts import artefacts_of_nearly_all
 from .images import ImageSet, read_set
 from .result import KERNEL, SetComparison, SetScores, measure
 
 UNPAIRED = (
     "The files were not paired, because their names have nothing in common. No gate judges sets, and nothing here "
-    "checks that an image shows its prompt. For a verdict, name the files alike (docs/measure.md)."
+    "checks that an image shows its prompt. For a verdict, use --names, or name the files alike (docs/measure.md)."
 )
 AS_ASKED = "No gate judges sets, and nothing here checks that an image shows its prompt."
 SHARED_SUBJECTS = (
@@ -61,14 +62,16 @@ def compare_folders(
     base, student = sets
     row, floor = measure(base.embeddings, student), _by_chance(base, student, rng)
     shared = [SHARED_SUBJECTS] if row.metrics[KERNEL].high < 0 else []
+    failures = artefacts_of_nearly_all(base.shown, student.shown)
     return SetComparison(
         title=f"{student.name} against {base.name}, as sets of {len(student.embeddings)} and {len(base.embeddings)} "
-        "images that are not paired",
-        summary=in_words(row, floor) + repeats + shared,
+        f"images that are not paired{': FAILED' if failures else ''}",
+        summary=failures + in_words(row, floor) + repeats + shared,
         reference=base,
         rows=[row, floor],
         notes=notes,
         details={"encoder": encoder.provenance()},
+        failures=failures,
     )
 
 

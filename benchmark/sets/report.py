@@ -23,6 +23,7 @@ from ..report import markup
 from ..report.markdown import escape, grid
 from ..report.terminal import print_for_people
 from ..results import provenance
+from ..results.saved import SETS_FILE
 from .images import ImageSet
 from .result import LEGEND, SCHEMA_VERSION, SET_METRICS, SetComparison, SetScores
 
@@ -78,7 +79,7 @@ def record(comparison: SetComparison) -> dict[str, Any]:
         "paired": False,
         "verdict": comparison.verdict,
         "passed": comparison.passed,
-        "failures": [],
+        "failures": list(comparison.failures),
         "summary": [comparison.title, *comparison.summary],
         "notes": list(comparison.notes),
         "reference": {"name": comparison.reference.name, "n": len(comparison.reference.embeddings)},
@@ -89,10 +90,13 @@ def record(comparison: SetComparison) -> dict[str, Any]:
 
 
 def junit(comparison: SetComparison) -> str:
-    """One skipped test, because no gate has judged the sets."""
-    suite = ET.Element("testsuite", name="pdmd compare sets", tests="1", failures="0", errors="0", skipped="1")
+    """One test. Unless it failed, it counts as skipped, because no gate has judged the sets."""
+    failed = bool(comparison.failures)
+    counts = {"tests": "1", "failures": str(int(failed)), "errors": "0", "skipped": str(int(not failed))}
+    suite = ET.Element("testsuite", {"name": "pdmd compare sets", **counts})
     case = ET.SubElement(suite, "testcase", classname="pdmd.sets", name="sets")
-    ET.SubElement(case, "skipped", message=visible("; ".join([comparison.title, *comparison.summary])))
+    message = visible("; ".join([comparison.title, *comparison.summary]))
+    ET.SubElement(case, "failure" if failed else "skipped", message=message)
     return ET.tostring(suite, encoding="utf-8", xml_declaration=True).decode() + "\n"
 
 
@@ -133,4 +137,4 @@ def write(comparison: SetComparison, out: Path) -> None:
     caption = f"The same noise in each column. From the top: {escape('; '.join(images.name for images in rows))}."
     write_text(out / "report.md", f"{markdown(comparison)}\n![samples](samples.png)\n\n{caption}\n")
     write_text(out / "report.html", page(comparison))
-    write_text(out / "sets.json", as_json(record(comparison)))
+    write_text(out / SETS_FILE, as_json(record(comparison)))

@@ -101,7 +101,7 @@ def measure(reference: np.ndarray, images: ImageSet, twins: np.ndarray | None = 
 class SetComparison:
     """Sets against a reference. `summary` has the answer in words, `details` what else belongs into the JSON.
 
-    No gate judges sets, so like a comparison without a measurement it is "undecided"."""
+    No gate judges sets, so the verdict is "undecided", unless there are `failures`: artefacts of nearly all images."""
 
     title: str
     summary: Sequence[str]
@@ -109,8 +109,12 @@ class SetComparison:
     rows: Sequence[SetScores]
     notes: Sequence[str]
     details: dict[str, Any]
-    verdict: str = "undecided"
+    failures: Sequence[str] = ()
     passed: bool = False
+
+    @property
+    def verdict(self) -> str:
+        return "failed" if self.failures else "undecided"
 
     def __str__(self) -> str:
         return "\n".join([self.title, *self.summary])

@@ -23,9 +23,12 @@ from pdmd.teachers.sources.names import ModelSource, find_model
 
 from ..features.dino import Dinov2
 from ..speed import Speed, speedup
+from ..suites import UNCONDITIONAL
 from .images import ImageSet, generated, generated_and_timed
 from .ladder import Ladder, Standing
+from .reference import SECOND_DRAW, Reference
 from .result import SetComparison, SetScores, measure
+from .saving import result_folders, save
 
 EULER_RUNGS, SOLVER_RUNGS = (4, 8, 12, 20), (4, 6, 8, 12)
 #: With this many steps of the predictor-corrector rule the flow has converged: reports/cifar/README.md.
@@ -34,8 +37,6 @@ CONVERGED_STEPS = 24
 SOLVER_SHRINK = 1.25
 #: Images in each set by default.
 IMAGES = 256
-#: The first seed of all sets but the reference, which starts at 0.
-SECOND_DRAW = 1_000_000
 SECOND_NAME = "teacher, second draw"
 
 
@@ -97,18 +98,21 @@ def bench(
     sources: Sequence[ModelSource],
     encoder: Dinov2,
     compute: Compute,
+    out: Path,
     images: int = IMAGES,
     steps: int | None = None,
     batch_size: int = 8,
     quiet: bool = False,
 ) -> SetComparison:
-    """Measure unconditional models against their teacher. With `steps`, the reference is the teacher with that many
-    Euler steps. Raises UserError if a model cannot be loaded."""
+    """Measure unconditional models against their teacher, and save a result for each of them and for the teacher in
+    `out`. With `steps`, the reference is the teacher with that many Euler steps. Raises UserError if a model cannot be
+    loaded."""
     source = teacher_among(sources)
     teacher = load_source(source, steps, compute=compute)
     assert isinstance(teacher, Guided)
     samplers = samplers_of(teacher, converged=steps is None)
     models = _by_name([other for other in sources if other is not source])
+    *folders, teacher_folder = result_folders([*models, teacher.name], out, UNCONDITIONAL)
     sets = _sample_sets(models, teacher, samplers, encoder, images, batch_size, quiet)
 
     # Measure the sets, and place each model on the ladders.
@@ -121,6 +125,13 @@ def bench(
     for key, ladder in ladders.items():
         standings[key] = {row.images.name: ladder.standing(row) for row in rows}
 
+    # Save a result for each model, which can be compared with that of another benchmark.
+    against = Reference(sets.reference, twins, samplers.reference.identity, encoder)
+    for row, name, folder in zip(rows, models, folders, strict=True):
+        save(against.as_result(row, name, sets.identities[name], sets.speeds[name]), folder)
+    teacher_identity = without_path(teacher.identity)
+    save(against.as_result(teacher_rows[teacher], teacher.name, teacher_identity, sets.teacher_speed), teacher_folder)
+
     # Put the result into words.
     summary = []
     for name in models:
@@ -130,7 +141,8 @@ def bench(
     notes = _notes(samplers, models, bool(sets.shipped))
     notes += [f"{name}: {speed.in_detail()}." for name, speed in {**sets.speeds, "teacher": sets.teacher_speed}.items()]
     details = {
-        "teacher": without_path(teacher.identity),
+        "results": [folder.name for folder in folders or [teacher_folder]],
+        "teacher": teacher_identity,
         "reference_sampler": without_path(samplers.reference.identity),
         "models": sets.identities,
         **{key: _as_dicts(places) for key, places in standings.items()},

@@ -40,8 +40,9 @@ def export(
 
     from pdmd.benchmark.report.markdown import table
     from pdmd.benchmark.results.result import load
+    from pdmd.benchmark.results.saved import locate
 
-    results = {path: load(path / "result.json" if path.is_dir() else path) for path in result or []}
+    results = {path: load(locate(path) if path.is_dir() or path.suffix == ".json" else path) for path in result or []}
     for path, measured in results.items():
         check_result(model, path, measured.generation.get("model", {}))
     tables = [table([measured]) for measured in results.values()]

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import BinaryIO, TypeVar, cast
 
 import numpy as np
-from PIL import Image, ImageOps
+from PIL import Image, ImageOps, PngImagePlugin
 
 from pdmd.errors import UserError
 
@@ -29,7 +29,9 @@ MIN_DURATION, DEFAULT_DURATION = 20, 100  # ms; viewers show a frame below the m
 #: How PNG and AVIF state the transfer functions PQ and HLG, within the first HEADER_BYTES.
 HDR = re.compile(rb"cICP.[\x10\x12]|colrnclx..\0[\x10\x12]", re.DOTALL)
 HEADER_BYTES = 2**16
-WARNINGS_LOCK = threading.Lock()  # Python's filter of warnings belongs to all threads
+#: The limit of a PNG's notes or colour profile, unpacked. Pillow's own is 1 MB, which ComfyUI's workflows exceed.
+MAX_NOTE_BYTES = 64 * 2**20
+SETTINGS_LOCK = threading.Lock()  # Python's filter of warnings and Pillow's limits belong to all threads
 
 T = TypeVar("T")
 
@@ -81,7 +83,7 @@ def _image_passes(path: Path, predicate: Callable[[Image.Image], bool]) -> bool:
 def _opened(path: Path) -> Iterator[Image.Image]:
     """An image file. Raises UserError if opening or reading it fails."""
     try:
-        with _without_warnings():
+        with _our_settings():
             opened = Image.open(path, formats=FORMATS)
         with opened as image:
             yield image
@@ -89,22 +91,29 @@ def _opened(path: Path) -> Iterator[Image.Image]:
         raise
     except Image.DecompressionBombError as error:
         raise UserError(f"{path} is refused: {error}") from None
-    except Exception:  # whatever a damaged file makes Pillow raise
+    except Exception as error:  # whatever a damaged file makes Pillow raise
+        if "MAX_TEXT" in str(error):
+            raise UserError(f"{path} has more than {MAX_NOTE_BYTES >> 20} MB of notes; save it without them") from None
         raise UserError(f"{path} is not a readable image of 8 or 16 bits a channel, or it is cut short") from None
 
 
 @contextmanager
-def _without_warnings() -> Iterator[None]:
-    with WARNINGS_LOCK, warnings.catch_warnings():
+def _our_settings() -> Iterator[None]:
+    """Pillow without warnings and with our limit of notes. The program around pdmd keeps its own settings."""
+    with SETTINGS_LOCK, warnings.catch_warnings():
         warnings.simplefilter("ignore")
-        yield
+        limit, PngImagePlugin.MAX_TEXT_CHUNK = PngImagePlugin.MAX_TEXT_CHUNK, MAX_NOTE_BYTES
+        try:
+            yield
+        finally:
+            PngImagePlugin.MAX_TEXT_CHUNK = limit
 
 
 def _map_frames(image: Image.Image, function: Callable[[Image.Image], T]) -> Iterator[T]:
     """Apply `function` to an image, or to each frame of an animation. The fallback picture of an animated PNG is
     skipped."""
     for index in count(int(getattr(image, "default_image", False))) if image.format in ANIMATED else (0,):
-        with _without_warnings():
+        with _our_settings():
             try:
                 image.seek(index)
             except EOFError:

@@ -8,6 +8,7 @@ from pathlib import Path
 from pdmd.prompt_files.caption_folder import folder_rows
 from pdmd.prompt_files.prompt_file import (
     LineFilter,
+    clean_prompts,
     prompt_content,
     raw_rows,
     read_rows,
@@ -31,8 +32,13 @@ def _earlier_rows(path: Path, filter_lines: LineFilter) -> list[Row]:
     return raw_rows(prompt_content(path), str(path), filter_lines, titles=False)
 
 
+def _as_in_second_0_3(path: Path) -> list[Row]:
+    """The second 0.3.0 kept a file's name before its caption, unless a bar separated them."""
+    return clean_prompts(raw_rows(prompt_content(path), str(path), without_notes), str(path), None)
+
+
 def _as_in_0_3(path: Path) -> list[Row]:
-    """0.3.0 kept LoRA tags, odd spaces and empty prompts."""
+    """The first 0.3.0 kept LoRA tags, odd spaces and empty prompts."""
     return without_options(_earlier_rows(path, without_notes), str(path), None)
 
 
@@ -54,4 +60,4 @@ def _all_lines(path: Path) -> list[Row]:
 
 
 #: Today's reader, then the earlier readers from the newest to the oldest.
-READINGS = (read_rows, _as_in_0_3, _as_in_0_2, _with_comments, _all_lines)
+READINGS = (read_rows, _as_in_second_0_3, _as_in_0_3, _as_in_0_2, _with_comments, _all_lines)

@@ -23,6 +23,11 @@ NOTE = re.compile(r"^\s*(?:Negative prompt:|Steps: \d+, )", re.IGNORECASE | re.M
 TAG = re.compile(r"<(?:lora|lyco|hypernet):[^<>]*>", re.IGNORECASE)
 #: `clip.mp4|what it shows`.
 MEDIA = (".mp4", ".mov", ".mkv", ".avi", ".webm", ".gif", ".png", ".jpg", ".jpeg", ".webp")
+#: The same with any separator. Flickr's lists number the captions of an image, as in `image.jpg#0`.
+NAME_AND_CAPTION = re.compile(
+    rf"\"?(?P<name>[^\t|\"]+?(?:{'|'.join(map(re.escape, MEDIA))}))(?:#\d+)?\"?[\s|,;:=]+(?:- )?(?P<caption>.*)",
+    re.IGNORECASE,
+)
 
 
 def split_prompt(text: str) -> tuple[str, str]:

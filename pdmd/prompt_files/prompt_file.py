@@ -11,10 +11,11 @@ from typing import Any
 from pdmd.errors import UserError, first_line
 from pdmd.io.files import decode, parse_json, read_content
 from pdmd.prompt_files.caption_folder import folder_rows
-from pdmd.prompt_files.foreign_prompts import NOTE, split_name, split_prompt, split_tags
+from pdmd.prompt_files.foreign_prompts import NAME_AND_CAPTION, NOTE, split_name, split_prompt, split_tags
 from pdmd.prompt_files.prompt_table import PARQUET, TABLES, TEXT, Row, parquet_rows, table_rows, title_lines
 
 COMMENT = re.compile("#")  # what a comment of a text file begins with
+HEADER = re.compile(r"\w+ ?[\t,;|] ?\w+")  # above a list of file names and captions
 #: The magic bytes of binary files, and the advice for each kind.
 BINARY = {
     b"PK\3\4": "a workbook or an archive: save it as .csv, or unpack it",
@@ -36,7 +37,7 @@ def read_rows(path: Path, log: Log | None = None) -> list[Row]:
     `log` gets a message about what is left out. Raises UserError if there is no prompt or the path cannot be read.
     """
     if path.is_dir():
-        return _clean_prompts(folder_rows(path), str(path), log)
+        return clean_prompts(folder_rows(path), str(path), log)
     return parse_rows(prompt_content(path), str(path), log)
 
 
@@ -59,10 +60,10 @@ def parse_rows(content: bytes, name: str, log: Log | None = None) -> list[Row]:
 
     Raises UserError, naming the file and the line, if there is no prompt or a prompt cannot be read.
     """
-    return _clean_prompts(raw_rows(content, name, without_notes, log), name, log)
+    return clean_prompts(raw_rows(content, name, with_file_names, log), name, log)
 
 
-def _clean_prompts(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
+def clean_prompts(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
     """The rows that have a prompt, with nothing but the prompt in "text". Raises UserError if no row has one."""
     prompts, empty, tagged = [], list[str](), list[str]()
     for where, row in without_options(rows, name, log):
@@ -151,6 +152,22 @@ def without_notes(rows: list[Row], name: str, log: Log | None) -> list[Row]:
     return captions if len(captions) == len(rows) else rows
 
 
+def with_file_names(rows: list[Row], name: str, log: Log | None) -> list[Row]:
+    """The lines of a text file without notes. If all begin with a file's name, except for a header, the rest of each
+    line is its caption."""
+    rows = without_notes(rows, name, log)
+    has_header = len(rows) > 1 and HEADER.fullmatch(rows[0][1]["text"])
+    captions: list[Row] = []
+    for where, row in rows[1:] if has_header else rows:
+        line = NAME_AND_CAPTION.fullmatch(row["text"])
+        if line is None or "file_name" in row:
+            return rows
+        caption = line["caption"]
+        is_quoted = caption.startswith('"') and caption.endswith('"') and '"' not in caption[1:-1]
+        captions.append((where, {"file_name": line["name"], "text": caption[1:-1] if is_quoted else caption}))
+    return captions
+
+
 def _without_matching(rows: list[Row], start: re.Pattern[str], noun: str, name: str, log: Log | None) -> list[Row]:
     """The rows whose text does not begin with the pattern `start`. Raises UserError if no row is left."""
     left_out = [row["text"] for _, row in rows if start.match(row["text"])]
@@ -189,7 +206,7 @@ def _json_values(text: str, name: str, whole: bool) -> Iterator[tuple[str, Any]]
             if is_list:
                 raise UserError(f"{name}: not JSON ({first_line(error)})") from None
         else:
-            rows = content if is_list else [content]
+            rows = content if is_list else _captions_by_name(content) or [content]
             yield from ((f"{name}, prompt {i}", row) for i, row in enumerate(rows, start=1))
             return
     for where, line in _lines(text, name):
@@ -198,6 +215,22 @@ def _json_values(text: str, name: str, whole: bool) -> Iterator[tuple[str, Any]]
         except ValueError as error:
             form = '{"text": "..."}'
             raise UserError(f"{where}: not JSON ({first_line(error)}); write one object per line, {form}") from None
+
+
+def _captions_by_name(content: Any) -> list[Any]:
+    """The rows of an object that has a caption, a list of captions, or an object with a caption under each file's name.
+    Empty if the object is a single prompt."""
+    if not isinstance(content, dict) or any(name in content for name in TEXT):
+        return []
+    rows = []
+    for file, captions in content.items():
+        for caption in captions if isinstance(captions, list) else [captions]:
+            row = {"text": caption} if isinstance(caption, str) else caption
+            if not isinstance(row, dict):
+                return []
+            rows.append({"file_name": file, **row})
+    is_misnamed_prompt = any(isinstance(value, str) and key.isalpha() for key, value in content.items())
+    return [] if is_misnamed_prompt else rows
 
 
 def _with_text(row: Any, where: str) -> dict[str, Any]:

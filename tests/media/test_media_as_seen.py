@@ -264,3 +264,12 @@ def test_an_hdr_picture_is_refused(tmp_path) -> None:
     assert media.read_video(tmp_path / "1.png").frames.shape == (1, 16, 16, 3)
     with pytest.raises(UserError, match="is an HDR picture; save it with standard colours"):
         media.read_video(tmp_path / "16.png")
+
+
+def test_a_png_may_hold_large_notes(tmp_path):
+    """ComfyUI stores its workflow in the file, and Pillow refuses more than 1 MB by default."""
+    notes, pixels = PngImagePlugin.PngInfo(), np.full((8, 8, 3), 77, np.uint8)
+    notes.add_text("workflow", "{}" * 2**20, zip=True)
+    Image.fromarray(pixels).save(tmp_path / "image.png", pnginfo=notes)
+    assert (media.read_video(tmp_path / "image.png").frames[0] == pixels).all()
+    assert PngImagePlugin.MAX_TEXT_CHUNK == 2**20

@@ -294,9 +294,9 @@ def test_what_is_not_a_prompt_is_left_out_and_named(tmp_path, name, content, not
 
 
 def test_a_run_of_the_last_release_finds_its_prompts_again(tmp_path):
-    (tmp_path / "p.txt").write_text("a\u00a0cat <lora:ink:0.8> --ar 16:9\n", encoding="utf-8")
+    (tmp_path / "p.txt").write_text("1.png\ta\u00a0cat <lora:ink:0.8> --ar 16:9\n", encoding="utf-8")
     readings = [read(tmp_path / "p.txt")[0][1]["text"] for read in READINGS]
-    assert readings[:2] == ["a cat", "a\u00a0cat <lora:ink:0.8>"]
+    assert readings[:3] == ["a cat", "1.png a cat", "1.png\ta\u00a0cat <lora:ink:0.8>"]
 
 
 def test_folders_may_have_subfolders_or_lists(tmp_path):

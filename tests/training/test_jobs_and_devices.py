@@ -5,13 +5,10 @@ import json
 import numpy as np
 import pytest
 import torch
-from torch import Tensor
 from torch.nn.functional import scaled_dot_product_attention
 from torch.overrides import TorchFunctionMode
-from torch.utils._pytree import tree_leaves
 
 from pdmd import train as trainer
-from pdmd.benchmark.features.sprites import SpritesEncoder
 from pdmd.config import make_config
 from pdmd.distributed import processes
 from pdmd.errors import UserError
@@ -22,6 +19,7 @@ from pdmd.training import state as states
 from pdmd.training import tuner
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.fake_device import WAITING, FakeDevice
+from tests.support.without_float64 import WithoutFloat64
 
 JOB = "train", "--resume", "--method=sgts", "--teacher=mixture", "--set=lr=1e-3", "--set=batch=8", "--out=run"
 
@@ -94,23 +92,6 @@ def test_the_tuner_notices_a_kernel_without_a_gradient(tiny, monkeypatch, name):
     assert ("flash3" in teacher.attention_backends) == (name == "wan2.1")
 
 
-class WithoutFloat64(TorchFunctionMode):
-    """Refuses float64 as MPS does. A tensor counts as on the device unless it comes straight from `.cpu()`."""
-
-    def __torch_function__(self, func, types, args=(), kwargs=None):
-        kwargs = kwargs or {}
-        output = func(*args, **kwargs)
-        if func is Tensor.cpu:
-            output = output.clone()
-            output.on_host = True
-        elif isinstance(output, Tensor) and output.dtype == torch.float64:
-            inputs = [x for x in tree_leaves((args, kwargs)) if isinstance(x, Tensor)]
-            from_host = all(x.dtype == torch.float64 or hasattr(x, "on_host") for x in inputs)
-            assert from_host, f"{func.__name__} makes float64"
-            assert kwargs.get("device") is None, f"{func.__name__} makes float64 on the device"
-        return output
-
-
 @pytest.mark.parametrize("kind", ["unconditional", "wan", "sd2"])
 def test_a_training_step_makes_no_float64(tmp_path, kind):
     builders = {
@@ -123,9 +104,3 @@ def test_a_training_step_makes_no_float64(tmp_path, kind):
     state = states.begin(task.teacher, task.config)
     with WithoutFloat64():
         assert np.isfinite(trainer.train_step(task, state, 0)["gradient"])
-
-
-def test_the_distances_of_the_built_in_encoder_make_no_float64_on_the_device():
-    encoder, images = SpritesEncoder(), np.random.default_rng(0).integers(0, 256, (3, 64, 64, 3), dtype=np.uint8)
-    with WithoutFloat64():
-        assert encoder.distances(images).shape == (3, 3)

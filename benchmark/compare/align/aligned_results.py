@@ -8,13 +8,17 @@ from functools import cached_property
 from operator import itemgetter
 from typing import TypeVar
 
-from ...artefacts.detectors import Row, Samples
+import numpy as np
+
+from ...artefacts.detectors import Row, Samples, looks
 from ...media.frame_format import format_of
 from ...media.manifest import grouped
 from ...media.matching.pairing import JointTable, without_common_seed
 from ...results.saved import LEADING_COLUMNS, Key, SavedResult, key_of
 
 T = TypeVar("T")
+#: Thumbnails of a pair that correlate less than this show different scenes.
+OTHER_SCENE = 0.5
 
 
 @dataclass(frozen=True)
@@ -81,6 +85,15 @@ class AlignedResults:
         base, student = self.readable
         ids = [key for key in base if key in student and key not in self.other_format]
         return _with_partners(ids, base, student), _with_partners(ids, student, base)
+
+    @property
+    def show_other_scenes(self) -> bool:
+        """Whether most pairs look unrelated, as samples from different noise do."""
+        student = self.samples[1]
+        if not student.rows or not all(row.get("look") for row in (*student.rows, *student.partners)):
+            return False
+        correlations = (student.looks * looks(student.partners)).sum(axis=1)
+        return bool(np.median(correlations) < OTHER_SCENE)
 
     @property
     def copies(self) -> list[str]:

@@ -14,7 +14,7 @@ from ...media.frame_format import FrameFormat, format_of, nearly, same_formats
 from ...media.matching.file_names import compact, words
 from ...media.matching.pairing import joint_table, paired_before
 from ...results.result import Metric, Result
-from ...results.saved import SavedResult
+from ...results.saved import SavedResult, check_has_samples
 from ..pair.checks import check_pairs, formats_of
 from .aligned_results import AlignedResults
 
@@ -61,6 +61,8 @@ def check_comparable(
     seeds may differ too. With `by_prompt`, mixed sizes or frame rates are allowed, because the samples will be compared
     pair by pair. Without it, both results' means must be over samples of the same format.
     """
+    check_has_samples(base)
+    check_has_samples(student)
     formats = formats_of(base), formats_of(student)
     results = with_same_ids(base, student)
     base, student = results.base, results.student

@@ -101,6 +101,10 @@ def _pairing(results: AlignedResults) -> Iterator[str]:
         yield f"{both} pairs of files with the same name were compared, since no prompt is known"
     elif both < max(len(base), len(student), suite):
         yield f"prompts on both sides: {both} (base: {len(base)}, student: {len(student)}, suite: {suite or 'unknown'})"
+    if all(sample.only_named for sample in results.student.samples) and results.show_other_scenes:
+        has_images = all(row["frames"] in ("0", "1") for row in results.student.items)
+        or_sets = ", or compare the images with --as sets" if has_images else ""
+        yield f"most pairs show different scenes; if they are of different prompts, pair them with --names{or_sets}"
     if results.copies and not results.same_files:
         yield f"{len(results.copies)} of the student's files are identical to the base's: {listed(results.copies)}"
     if results.unpaired_seeds:

@@ -1,8 +1,8 @@
 """Counts of visible artefacts. "5 of 20 clips stand still" is a finding, however wide the interval of a mean is.
 
 The base may have artefacts too, so a count fails only if the student has significantly more of them. With few prompts
-nothing is significant; an artefact of most samples is then reported as undecided. artefacts/detectors.py defines the
-artefacts.
+nothing is significant; an artefact of most samples is then reported as undecided, and one of nearly all samples fails.
+artefacts/detectors.py defines the artefacts.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from scipy import special
 
 from pdmd.errors import check_known
 
-from ...artefacts.detectors import ARTEFACTS, Artefact, Samples, find_artefacts
+from ...artefacts.detectors import ARTEFACTS, Artefact, Samples, find_artefacts, of_nearly_all
 from ...media.matching.file_names import listed
 from ...paired_tests import UNDECIDED
 from ..align.aligned_results import AlignedResults
@@ -101,10 +101,14 @@ def count_artefacts(results: AlignedResults, gates: Gates) -> tuple[ArtefactCoun
     detections = _detect(base, student)
     significant = _significant(detections, gates.share * (1 - gates.level))
     allowed = ARTEFACTS if gates.allow is None else gates.allow
+    gated = {name: detected for name, detected in detections.items() if name not in allowed}
+    in_base = {name: detected.in_base for name, detected in gated.items()}
+    pervasive = of_nearly_all(in_base, {name: detected.in_student for name, detected in gated.items()})
     moving = any(row["frames"] != "1" for row in (*base.rows, *student.rows))
     counts = []
     for name, detected in detections.items():
-        if _is_listed(detected):
+        is_proven = name in significant or name in pervasive
+        if _is_listed(detected) or name in pervasive:
             count = ArtefactCount(
                 name=name,
                 what="clips" if moving else "images",
@@ -114,8 +118,8 @@ def count_artefacts(results: AlignedResults, gates: Gates) -> tuple[ArtefactCoun
                 student=int(detected.in_student.sum()),
                 prompts=tuple(dict.fromkeys(student.prompts[detected.in_student].tolist())),
                 p=detected.p,
-                notable=_is_notable(detected, name in significant),
-                status=PASSED if name in allowed else _status(detected, name in significant),
+                notable=_is_notable(detected, is_proven),
+                status=PASSED if name in allowed else _status(detected, is_proven),
             )
             counts.append(count)
     return tuple(counts)

@@ -117,6 +117,15 @@ class Comparison:
     __repr__ = __str__
 
     @property
+    def has_prompts(self) -> bool:
+        return self.results.base.result.has_prompts
+
+    @property
+    def units(self) -> str:
+        """The word for what the two results are paired by."""
+        return self.results.base.result.units
+
+    @property
     def failed(self) -> list[str]:
         """The metrics whose gates failed, and the names of the failed counts, against the current or the first
         baseline."""

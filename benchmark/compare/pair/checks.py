@@ -11,6 +11,8 @@ from ...media.frame_format import FrameFormat, format_of
 from ...media.matching.pairing import UNCOUNTABLE, JointTable, without_common_seed
 from ...results.saved import SavedResult
 
+#: The share of the files that must have a partner, if two folders could also be compared as sets.
+MIN_PAIRED_FILES = 0.2
 #: The size and frame rate of a sample's file; None if it cannot be read.
 Formats = Callable[[str], FrameFormat | None]
 
@@ -23,6 +25,15 @@ def formats_of(saved: SavedResult) -> Formats:
     return dict(zip((row["file"] for row in saved.items), map(format_of, saved.items), strict=True)).get
 
 
+def check_enough_pairs(pairs: JointTable) -> None:
+    """Raises NoPairsError if there are so few pairs that their names probably agree by accident, as two grid.png do."""
+    paired = sum(len(base.samples) for base, _ in pairs.pairs)
+    fewer_files = min(map(len, pairs.sides))
+    if 0 < paired < MIN_PAIRED_FILES * fewer_files:
+        name = visible(pairs.pairs[0][0].samples[0].file)
+        raise NoPairsError(f"not comparable: only {paired} of {fewer_files} files have a partner, such as {name}")
+
+
 def check_pairs(pairs: JointTable, paths: Sequence[Path], formats: Sequence[Formats], same_noise: bool = True) -> None:
     """Raises UserError if two sides have no pair, if no pair has the same size and frame rate, or, with
     `same_noise`, if the seeds of a prompt differ. Formats are read only until one pair matches."""
@@ -31,7 +42,7 @@ def check_pairs(pairs: JointTable, paths: Sequence[Path], formats: Sequence[Form
         first = [" and ".join(unit.id for unit in units[:2]) or "nothing" for units in pairs.alone]
         raise NoPairsError(
             f"not comparable: no prompt or file name is in both; {paths[0]} starts with {visible(first[0])}, "
-            f"{paths[1]} with {visible(first[1])}{why}. Name the files alike (docs/measure.md)"
+            f"{paths[1]} with {visible(first[1])}{why}. Use --names, or name the files alike (docs/measure.md)"
         )
     for key in without_common_seed(*pairs.sides)[:1] if same_noise else ():
         seeds = [sorted(sample.seed for sample in side if sample.id == key) for side in pairs.sides]

@@ -15,7 +15,7 @@ from ...media.sample_folder import Media
 from ...report.terminal import log
 from ...results.saved import SavedResult
 from ...suites import NO_PROMPTS
-from .checks import check_pairs, formats_of
+from .checks import check_enough_pairs, check_pairs, formats_of
 
 if TYPE_CHECKING:
     from ...request import Request
@@ -25,13 +25,15 @@ MIN_PAIRED_SHARE = 0.9
 
 
 def pair_and_check(
-    paths: Sequence[Path], saved: Mapping[Path, SavedResult], request: Request, same_noise: bool
+    paths: Sequence[Path], saved: Mapping[Path, SavedResult], request: Request, same_noise: bool, most_must_pair: bool
 ) -> list[Media]:
     """Pair the files of two `paths`, log how they were paired, and return the media of `request`. Some of the paths may
     be `saved` results. Raises UserError if they cannot be compared."""
     from ...request import distinct_names
 
     pairs, media = pair_folders(paths, saved, request)
+    if most_must_pair:
+        check_enough_pairs(pairs)
     if not request.quiet:
         names = dict(zip(request.media, distinct_names(request.media), strict=True))
         for line in summary(pairs, [names.get(path, path.name) for path in paths]):
@@ -81,6 +83,10 @@ def summary(pairs: JointTable, names: Sequence[str]) -> Iterator[str]:
     yield from pairs.readings
     for units, name, other, others in zip(pairs.alone, names, names[::-1], pairs.alone[::-1], strict=True):
         if units:
-            why = f"{other} calls its files differently" if others else f"{other} lacks them; did it stop early?"
+            why = (
+                f"{other} calls its files differently; see --names"
+                if others
+                else f"{other} lacks them; did it stop early?"
+            )
             files = listed([unit.samples[0].file for unit in units])
             yield f"{len(units)} of {name} without a partner: {files} ({why})"

@@ -17,7 +17,7 @@ from ...media.sample_folder import Media, read_record
 from ...report.terminal import log
 from ...results import result
 from ...results.saved import SavedResult, is_result, locate, read_saved
-from ...suites import get_suite
+from ...suites import MIXTURE, UNCONDITIONAL, get_suite
 from ..gate_files import Gates, check_suite, needed
 from .folders import pair_and_check
 
@@ -42,6 +42,8 @@ def pair(
     suite: str | None = None,
     out: Path | None = None,
     clips: bool = False,
+    name_patterns: Sequence[str] = (),
+    most_must_pair: bool = False,
     **settings: Any,
 ) -> Sides:
     """Pair the files of two folders, or of a folder and a result. The clips of a second result are measured again if
@@ -49,6 +51,7 @@ def pair(
 
     `suite` defaults to the suite of the first result among the paths. Without a result, videos are measured for motion
     and images for diversity. Results will go into out/NAME or bench/SUITE/NAME. `settings` are other fields of Request.
+    With `most_must_pair`, a few pairs among many other files count as none.
 
     Raises UserError if a path is neither a result nor a folder of media, if no files belong together or have the same
     size and frame rate, if the `gates` do not fit, or, with `same_noise`, if the seeds differ.
@@ -56,10 +59,19 @@ def pair(
     folders = {path.resolve(): path for path in paths if not is_result(path)}  # a folder may be named twice
     to_remeasure = {} if folders else _measured_by_other_flow(paths)
     unmeasured = folders | to_remeasure
+    if name_patterns and not folders:
+        raise UserError("--names is for folders that are not measured yet; give it to pdmd bench --media instead")
     if not unmeasured:
         return Sides(paths)
+    if len(name_patterns) == len(paths):  # a result needs none
+        pattern_of = dict(zip((path.resolve() for path in paths), name_patterns, strict=True))
+        name_patterns = [pattern_of[folder] for folder in unmeasured]
 
-    chosen = get_suite(suite or suite_of(paths), clips)
+    suite_name = suite or suite_of(paths)
+    if suite_name in (UNCONDITIONAL, MIXTURE):
+        folder = next(iter(unmeasured.values()))
+        raise UserError(f"{folder} is not a result; a result without prompts needs another from pdmd bench --model")
+    chosen = get_suite(suite_name, clips)
     if not suite and chosen.frames == 1 and any(map(has_numbered_folders, folders)):
         log("numbered images count as single ones; if each folder has the frames of a clip, add --suite motion")
     saved = {path: read_saved(path) for path in paths if path.resolve() not in unmeasured}
@@ -75,11 +87,15 @@ def pair(
         models=(),
         out=results_folder / str(flow) if to_remeasure else results_folder,  # the given result stays as it is
         media=list(unmeasured.values()),
+        name_patterns=name_patterns,
         reports=False,
         needed=_gated_but_unknown(gates, saved),
         **{"flow": flow} | settings,
     )
-    media = pair_and_check(paths, saved, request, same_noise) if len(paths) == 2 and folders else request.match_media()
+    if len(paths) == 2 and folders:
+        media = pair_and_check(paths, saved, request, same_noise, most_must_pair)
+    else:
+        media = request.match_media()
     if flow and (to_remeasure or flow != domain_of(media[0].domain).flow or find("raft", request.weights)):
         log(f"flow is measured by {flow}, as in {locate(next(iter(saved)))}")
     return Sides(paths, dict(zip(unmeasured, media, strict=True)), request)

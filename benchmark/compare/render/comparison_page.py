@@ -17,7 +17,7 @@ from pdmd.io.files import write_text
 from ...metrics.table import spec, title
 from ...report import markup
 from ...report.exhibits import PageMedia
-from ...report.results_page import PromptGroup, each_once, gallery
+from ...report.results_page import PromptGroup, each_once, first_samples, gallery
 from ..judge.comparison import Change, Comparison
 from . import words
 from .next_step import next_step
@@ -34,7 +34,7 @@ def page(comparison: Comparison, folder: Path | None) -> str:
     """The HTML page, to be saved in `folder`. Without a folder, the page links to no clip and can be sent to others."""
     base, student = f"base: {comparison.base.model}", f"student: {comparison.student.model}"
     means: dict[str, dict[str, dict[str, float]]] = {base: {}, student: {}}
-    for change in comparison.changes:
+    for change in comparison.changes if comparison.has_prompts else ():
         means[base][change.metric] = {prompt.id: prompt.base for prompt in change.prompts}
         means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
     margins = {o.metric: o.margin for o in comparison.outcomes}
@@ -72,7 +72,9 @@ def failures_first(comparison: Comparison) -> list[Change]:
 
 def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
     """The first prompts of each artefact that increased, then for each metric those with the greatest losses and the
-    greatest gains; each prompt once."""
+    greatest gains; each prompt once. Samples without prompts are shown from the first on."""
+    if not comparison.has_prompts:
+        return first_samples(comparison.results.student)
     candidates = [(str(count), count.prompts) for count in comparison.faults if count.student > count.base]
     for change in failures_first(comparison):
         name, reason = title(change.metric), spec(change.metric).when_low
@@ -112,7 +114,7 @@ def worst_pair(comparison: Comparison) -> Markup:
     """Both samples of the prompt with the greatest loss, preferring a metric that failed. Empty if nothing was lost
     or the samples are gone."""
     change = next((c for c in failures_first(comparison) if c.prompts and c.prompts[0].loss > 0), None)
-    if change is None:
+    if change is None or not comparison.has_prompts:
         return Markup("")
     worst = change.prompts[0]
     html = Markup("<p>Greatest loss in {}: {}</p>").format(title(change.metric), visible(worst.prompt or worst.id))

@@ -83,7 +83,8 @@ def markdown(comparison: Comparison) -> str:
     gates = _table(words.GATE_HEAD, words.gate_rows(comparison))
     lines += _folded("Gates in numbers", [gates, "", escape(words.gate_legend(comparison))])
     for change in comparison.changes:
-        if rows := _changed_most(change):
+        rows = _changed_most(change)
+        if rows and comparison.has_prompts:
             heading = f"Prompts that changed most: {html.escape(visible(words.with_gate(change.metric)))}"
             lines += _folded(heading, [_table(["id", "prompt", "base", "student"], rows)])
     origins = [f"- {escape(f'{what}: {text}')}" for what, text in words.origins(comparison)]

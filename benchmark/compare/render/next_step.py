@@ -5,18 +5,14 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 
-import numpy as np
-
-from ...artefacts.detectors import looks
 from ...metrics.table import DIS
 from ...paired_tests import MIN_PROMPTS
 from ...speed import SPEED
+from ...suites import UNCONDITIONAL
 from ..judge.comparison import Comparison
 from ..judge.gates import FAILED, UNDECIDED, Outcome
 from .words import advice
 
-#: Thumbnails of a pair that correlate less than this show different scenes.
-OTHER_SCENE = 0.5
 #: The advice never asks for more seeds per prompt or a wider margin than this.
 MAX_SEEDS, MAX_MARGIN = 16, 0.5
 #: What to try, and the metrics and artefacts that call for it.
@@ -38,6 +34,9 @@ REMEDIES = {
     ),
     "training may have been unstable: take an earlier checkpoint, or train with half the lr and fits=5": (
         "blank blocky seamed flicker unsteady steadiness jerky again cut"
+    ),
+    "the student is further from its teacher than the base is: train longer, or take an earlier checkpoint": (
+        "kernel_distance frechet_distance precision coverage mode_weights mode_spread"
     ),
     'make the missing samples, or accept them with allow = ["missing"] in a gates file': "missing",
 }
@@ -63,7 +62,12 @@ def next_step(comparison: Comparison) -> str:
 def _ways_to_decide(comparison: Comparison) -> Iterator[str]:
     """What would turn "undecided" into a verdict, by what the files show. The cheapest way comes first."""
     undecided = [outcome for outcome in comparison.outcomes if outcome.status == UNDECIDED and outcome.needed]
-    if _shows_other_scenes(comparison):
+    if not comparison.has_prompts:
+        if comparison.suite == UNCONDITIONAL:
+            yield f"{advice(comparison)} (pdmd bench --limit, for both models)"
+        yield "widen the margins with --gates FILE"
+        return
+    if comparison.results.show_other_scenes:
         yield "sample both models from the same noise, which needs far fewer prompts (these pairs show other scenes)"
     yield f"{advice(comparison)} (get some with: pdmd prompts {comparison.suite})"
     seeds = _seeds_needed(comparison, undecided) if undecided else ""
@@ -71,15 +75,6 @@ def _ways_to_decide(comparison: Comparison) -> Iterator[str]:
         yield seeds
     if margins := _margins_that_pass(comparison, undecided):
         yield f"accept what is shown so far, with these margins in --gates FILE: {', '.join(margins)}"
-
-
-def _shows_other_scenes(comparison: Comparison) -> bool:
-    """Whether most pairs look unrelated, as samples from different noise do."""
-    student = comparison.results.samples[1]
-    if not student.rows or not all(row.get("look") for row in (*student.rows, *student.partners)):
-        return False
-    correlations = (student.looks * looks(student.partners)).sum(axis=1)
-    return bool(np.median(correlations) < OTHER_SCENE)
 
 
 def _seeds_needed(comparison: Comparison, undecided: Sequence[Outcome]) -> str:

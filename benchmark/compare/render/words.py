@@ -70,13 +70,17 @@ def with_gate(metric: str) -> str:
 
 
 def advice(comparison: Comparison) -> str:
-    """How many prompts will probably decide what is undecided, rounded up to two digits."""
+    """How many prompts, or samples without prompts, will probably decide what is undecided, rounded up to two
+    digits."""
     outcomes = [*comparison.outcomes]
     if first := comparison.first:
         outcomes += [outcome for outcome in first.outcomes if outcome.metric in first.lost]
     n = max((outcome.needed or 0 for outcome in outcomes), default=0)
+    what, base = "prompts", comparison.results.base
+    if not comparison.has_prompts:
+        what, n = "samples", n * len(base.items) // len(base.by_prompt)
     step = 10 ** max(1, len(str(n)) - 2)
-    return f"compare about {-(-n // step) * step} prompts" if n else "compare more prompts"
+    return f"compare about {-(-n // step) * step} {what}" if n else f"compare more {what}"
 
 
 def headline_artefacts(comparison: Comparison) -> list[str]:
@@ -228,7 +232,8 @@ def sensitivity(outcome: Outcome, scale: str) -> str:
 def notes(comparison: Comparison) -> list[str]:
     """The notes that follow the answers: coverage, what was left out, and what could not be judged."""
     judged = {o.metric.removesuffix(DIS) for o in comparison.outcomes if o.status != NOT_MEASURED}
-    unguarded = [] if judged & {*PROMPT_FIDELITY_METRICS, "content"} else [UNGUARDED]
+    is_guarded = judged & {*PROMPT_FIDELITY_METRICS, "content"} or not comparison.has_prompts
+    unguarded = [] if is_guarded else [UNGUARDED]
     underpowered = [f"{title(o.metric)} {sensitivity(o, '')}" for o in comparison.outcomes if o.blind]
     too_few_prompts = [f"too few prompts: {', '.join(underpowered)}"] if underpowered else []
     still = [
@@ -298,18 +303,20 @@ def origins(comparison: Comparison) -> list[tuple[str, str]]:
     for c in comparison.changes:
         if c.interval and c.test:
             p = p_text(c.test.p) if c.test.p < 0.001 else f"= {p_text(c.test.p)}"
-            how = f"{c.unit}; {c.n} prompts; interval {c.interval.method}; p {p}, {c.test.method}"
+            method = c.interval.method.replace("prompts", comparison.units)
+            how = f"{c.unit}; {c.n} {comparison.units}; interval {method}; p {p}, {c.test.method}"
             rows.append((title(c.metric), how))
     return rows
 
 
 def metric_legend(comparison: Comparison) -> str:
-    legend = f"Change: student against base, with its {100 * comparison.level:g} % interval over prompts."
+    legend = f"Change: student against base, with its {100 * comparison.level:g} % interval over {comparison.units}."
     return f"{legend} {RATIO_LEGEND}" if Ratio.name in comparison.scales.values() else legend
 
 
 def gate_legend(comparison: Comparison) -> str:
     return (
         f"Gates: {comparison.gates}. Loss: its one-sided confidence bound, {100 * comparison.level:g} % for all gates "
-        "together. Catches: the smallest true loss that fails the gate 4 times in 5, with this number of prompts."
+        f"together. Catches: the smallest true loss that fails the gate 4 times in 5, with this number of "
+        f"{comparison.units}."
     )

@@ -2,6 +2,7 @@
 
 prompts.py        matches any tool's folder to a suite's prompts
 named_prompts.py  file names that contain the id or the text of a known prompt
+name_pattern.py   file names that follow the pattern of --names
 pairing.py        the table of samples, for one folder or for two together
 name_rule.py      decides whether a number in a file name identifies the prompt, is a seed, or means nothing
 name_columns.py   finds the positions at which a folder's file names have numbers

@@ -24,6 +24,7 @@ Kind = Literal["seed", "time", "id", "process", "counter", "setting", "tag", "pl
 INCIDENTAL = ("process", "id", "time")
 
 PROCESS = re.compile(r"(?:rank|gpu|proc|worker|node) ?\d+")
+SHORT_SEED = re.compile(r"s\d{1,20}")
 TAG = re.compile(r"[^\W\d]+\d+")
 RANDOM_ID = re.compile(r"[0-9a-f]{6,}|[0-9a-z]{8,}")
 #: A shorter name, such as "output" or "IMG", does not read like a prompt.
@@ -131,9 +132,24 @@ def _seed_column(names: Sequence[Name]) -> NameColumn | None:
     if 2 * sum(map(bool, marked)) <= len(names):
         marked = [name.marked_seeds(apart=False) for name in names]
     if not any(marked):
+        marked = _short_seeds(names)
+    if not any(marked):
         return None
     values = [str(seeds[max(seeds)]) if seeds else "" for seeds in marked]
     return NameColumn("seed", "seed", [tuple(seeds) for seeds in marked], values)
+
+
+def _short_seeds(names: Sequence[Name]) -> list[dict[int, int]]:
+    """The seeds in names like p3_s1, by the index of their word. An "s" may also stand for a scene or for steps, so it
+    counts only if every name has one, and if each of several such numbers occurs in several names."""
+    marked = []
+    for name in names:
+        marked.append({i: int(word.text[1:]) for i, word in enumerate(name.words) if SHORT_SEED.fullmatch(word.text)})
+        is_last = bool(marked[-1]) and not any(word.has_digit for word in name.words[max(marked[-1]) + 1 :])
+        if len(marked[-1]) != 1 or not is_last:
+            return []
+    counts = Counter(seed for seeds in marked for seed in seeds.values())
+    return marked if len(counts) > 1 and min(counts.values()) > 1 else []
 
 
 def _other_columns(names: Sequence[Name], seeds: NameColumn | None) -> list[NameColumn]:

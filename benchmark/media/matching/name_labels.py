@@ -66,9 +66,9 @@ def in_words(sides: Sequence[Side], folders: Sequence[Sequence[str]], has_sample
         return doubt
     advice = ""
     if has_samples and not all(side.folder.seeds for side in sides if side.folder.names):
-        advice = "if these files show different prompts, list them in a manifest.jsonl"
+        advice = 'if these files show different prompts, add --names "{prompt}"'
     elif any(map(_could_be_seeds, sides)):
-        advice = "if it is a seed, put _seed before it"
+        advice = f'if it is a seed, add --names "{_with_seed_last(next(filter(_could_be_seeds, sides)))}"'
     return "names: " + "; ".join(filter(None, [*examples.values(), doubt or advice]))
 
 
@@ -92,3 +92,13 @@ def _could_be_seeds(side: Side) -> bool:
     last = [column for column in side.prompt_columns if column.last and column.kind in ("plain", "counter")]
     groups = side.groups(set(last))
     return side.folder.seeds is None and "" not in groups and len(groups) < len(side.groups())
+
+
+def _with_seed_last(side: Side) -> str:
+    """The pattern by which the last number of a folder's names is the seed, such as "{prompt}_{seed}"."""
+    column = [column for column in side.prompt_columns if column.last][-1]
+    row = next(row for row, indices in enumerate(column.indices) if indices)
+    name = side.folder.names[row]
+    start, end = name.words[column.indices[row][-1]].span
+    separator = name.written[:start][-1:]
+    return "{prompt}" + (separator if separator in "-_ ./" else "*") + "{seed}" + "*" * (end < len(name.written))

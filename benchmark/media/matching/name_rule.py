@@ -2,7 +2,7 @@
 
 A number identifies the prompt, unless one of these rules applies, in this order:
 
-1. The word "seed" marks it as a seed.
+1. The word "seed" marks it as a seed, or an "s" does and the prompts share these numbers.
 2. It is the same in all names of a folder, and the other folder does not have it. The same goes for words.
 3. The folders disagree on it: without it, clearly more names have a partner.
 4. The names differ without it, and it looks like a counter, a process, a time or an id.
@@ -56,7 +56,7 @@ def read_names(
     by_order, doubt = False, ""
     if len(sides) == 2:
         _ignore_constants(*sides)
-        by_order = _only_counted(*sides)
+        by_order = _only_counted(*sides) or _counted_from_0_and_1(*sides)
         doubt = "" if by_order else _ignore_disagreeing(*sides)
     if not by_order:
         _ignore_incidental(sides)
@@ -136,6 +136,18 @@ def _only_counted(base: Side, student: Side) -> bool:
     return not (first <= second or second <= first or min(first, key=int) == min(second, key=int))
 
 
+def _counted_from_0_and_1(base: Side, student: Side) -> bool:
+    """Whether both folders number the same count of files without a gap, one from 0 and the other from 1, and nothing
+    else tells the files apart."""
+    starts = set()
+    for side in base, student:
+        varying = [column for column in side.folder.columns if not column.constant]
+        if side.known or len(varying) != 1 or not varying[0].counts_files or len(side.groups(set(varying))) > 1:
+            return False
+        starts.add(min(map(int, varying[0].values)))
+    return starts == {0, 1} and len(base.folder.names) == len(student.folder.names)
+
+
 @dataclass(frozen=True)
 class _Option:
     """Columns that each side could ignore, and how many names the sides then have in `common`. `suspects` counts the
@@ -168,7 +180,7 @@ def _unexplained(side: Side, ignored: Set[NameColumn]) -> str:
         if column in ignored and not column.follows_order and column.kind != "counter":
             row = next(row for row, indices in enumerate(column.indices) if indices)
             number = side.folder.names[row].spelling(column.indices[row][0])
-            return f"unclear: the folders differ in numbers like {number}; if these matter, use a manifest.jsonl"
+            return f"unclear: the folders differ in numbers like {number}; if these matter, say so with --names"
     return ""
 
 
@@ -233,7 +245,7 @@ def _other_pairs(base: Side, student: Side, best: _Option, rival: _Option) -> st
         if other_partners.get(row, partner).isdisjoint(partner):
             name, names = base.folder.names[row], student.folder.names
             first, second = names[min(partner)].written, names[min(other_partners[row])].written
-            return f"unclear: {name.written} is paired with {first}, but {second} fits too; use a manifest.jsonl"
+            return f"unclear: {name.written} is paired with {first}, but {second} fits too; choose with --names"
     return ""
 
 

@@ -2,19 +2,28 @@
 
 Understood are ID, ID_seedN, seedN_ID, ID_N, ID-N, and seedN or N in a folder called ID. The text of the prompt may
 stand in place of the ID, and a long text may be cut. A number before the name, a time, and words that all names share
-do not matter. Each file is looked up by itself, so a folder may mix these forms.
+do not matter. Each file is looked up by itself, so a folder may mix these forms. A list of captions may also state
+each file's name itself.
 """
 
 from __future__ import annotations
 
+import unicodedata
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
+from functools import partial
 from pathlib import PurePosixPath
 
+from pdmd.prompt_files.foreign_prompts import MEDIA
+
 from ...suites import Prompt
+from ..manifest import grouped
 from .file_names import Name, compact, in_file_name, is_number, name_of, words
 from .name_rule import shared_words
 from .text_index import TextIndex
+
+MAX_STATED_DEPTH = 3  # parts of a path that may be needed to tell files apart
 
 
 @dataclass(frozen=True)
@@ -56,11 +65,50 @@ def named_after(files: Sequence[str], prompts: Sequence[Prompt]) -> dict[str, Na
             fitting = _look_up(name, index, added, cut)
             if fitting:
                 named[file] = _by_punctuation(name, fitting)
+    stated = _by_stated_file(files, prompts)
+    named |= {file: Named([prompt], None) for file, prompt in stated.items()}
     ids = {prompt.id: prompt for prompt in prompts}
     for file in files:  # as in nature/007.mp4, where the folder is not the prompt and the number is not a seed
         if file not in named and PurePosixPath(file).stem in ids:
             named[file] = Named([ids[PurePosixPath(file).stem]], None)
     return named
+
+
+def _by_stated_file(files: Sequence[str], prompts: Sequence[Prompt]) -> dict[str, Prompt]:
+    """The files that a list of captions names, each with its first caption. A list may have been written elsewhere, so
+    paths are compared from their end, with as many folders as it takes to tell the files apart."""
+    matched: dict[str, Prompt] = {}
+    stated = [prompt for prompt in prompts if prompt.file]
+    for depth in range(1, MAX_STATED_DEPTH + 1):
+        captions: dict[tuple[str, ...], list[Prompt]] = {}
+        for prompt in stated:
+            captions.setdefault(_path_end(prompt.file, depth), []).append(prompt)
+        for end, same in grouped(files, partial(_path_end, depth=depth)).items():
+            candidates = captions.get(end, [])
+            if len(same) == 1 and len({prompt.file for prompt in candidates}) == 1:
+                matched.setdefault(same[0], candidates[0])
+    return matched
+
+
+def _path_end(file: str, depth: int) -> tuple[str, ...]:
+    """The last parts of a path from any system, without the extension of a video or an image."""
+    path = PurePosixPath(unicodedata.normalize("NFC", file).replace("\\", "/"))
+    name = path.stem if path.suffix.lower() in MEDIA else path.name
+    return (*path.parent.parts, name)[-depth:]
+
+
+def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[str, Prompt]:
+    """The prompt that each of the `texts` is the id or the text of, or the beginning of a long text, by the text's key.
+    A prompt that several keys would get is left out, because their categories tell them apart."""
+    index = _index([{prompt: words(prompt.id) for prompt in prompts}, {p: words(p.text) for p in prompts}], set())
+    named = {}
+    for key, text in texts.items():
+        whole, short = compact(words(key)), compact(words(text))
+        fitting = index.equal_to(whole) or index.equal_to(short) or index.starting_with(short)
+        if len({prompt.text for prompt in fitting}) == 1:
+            named[key] = fitting[0]
+    times = Counter(named.values())
+    return {key: prompt for key, prompt in named.items() if times[prompt] == 1}
 
 
 def stated_seed(file: str) -> int | None:

@@ -1,9 +1,9 @@
 """The table of samples: which file belongs to which prompt and seed, for one folder (`own_table`) or for two together
 (`joint_table`). A result keeps it in items.csv.
 
-The most reliable source is a manifest, then the id or text of a prompt in a file's name (prompts.py), then the name
-alone (name_rule.py). A prompt with its samples is a unit. Two units are paired by the first of WAYS in which they fit
-only each other. Pairing takes linear time in the number of units.
+The most reliable source is a manifest or the user's pattern, then the id or text of a prompt in a file's name
+(prompts.py), then the name alone (name_rule.py). A prompt with its samples is a unit. Two units are paired by the first
+of WAYS in which they fit only each other. Pairing takes linear time in the number of units.
 """
 
 from __future__ import annotations
@@ -94,7 +94,8 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
     partner = dict(pairs.keys())
     paired = {*partner, *partner.values()}
     alone = [unit for unit in base_units if unit not in paired], [unit for unit in student_units if unit not in paired]
-    lines = [*_examples(pairs), "" if reading.by_order else reading.line, _fits_several(*alone)]
+    was_guessed = not reading.by_order and any(sample.only_named for sample in (*base, *student))
+    lines = [*_examples(pairs), reading.line if was_guessed else "", _fits_several(*alone)]
     in_order = [(unit, partner[unit]) for unit in base_units if unit in partner]
     return _joined((base, student), in_order, alone, [line for line in lines if line])
 
@@ -170,7 +171,7 @@ def _units_by_id(samples: Sequence[Sample]) -> dict[str, Unit]:
 
 def _stated_seeds(samples: Sequence[Sample]) -> list[int | None]:
     """The seeds of a known prompt's samples. ComfyUI's running number is not a seed."""
-    counted = all(name_of(sample.file).counted for sample in samples)
+    counted = all(name_of(sample.file).counted and not sample.by_pattern for sample in samples)
     stated = [sample.why == MANIFEST or (sample.states_seed and not counted) for sample in samples]
     return [sample.seed if is_stated else None for sample, is_stated in zip(samples, stated, strict=True)]
 
@@ -182,8 +183,9 @@ def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[st
     keys["id"] = {sample.file if sample.only_named and not label.prompt else "" if sample.only_named else id}
     stated = [] if sample.only_named else [text for text in (id, sample.prompt) if text]
     for depth in range(len(DEPTHS)):
-        keys[NAMES[depth]] = {*label.keys[: depth + 1], *(compact(words(text)) for text in stated)}
-        keys[SHORT_NAMES[depth]] = {*label.short_keys[: depth + 1], *(reading.short_texts[text] for text in stated)}
+        guesses = 0 if sample.by_pattern else depth + 1
+        keys[NAMES[depth]] = {*label.keys[:guesses], *(compact(words(text)) for text in stated)}
+        keys[SHORT_NAMES[depth]] = {*label.short_keys[:guesses], *(reading.short_texts[text] for text in stated)}
     return keys
 
 

@@ -1,12 +1,13 @@
 """Which file belongs to which prompt, in a folder of media made by another tool. The folder is only read.
 
-Four ways are tried, in this order:
+Five ways are tried, in this order:
 
 1. generation.json beside a manifest.jsonl, as `pdmd bench` writes them. They say everything.
 2. manifest.jsonl with id, seed and file of each sample, and optionally the prompt. A row belongs to the suite if its id
    does and the text, if stated, is the same. If no row does, the manifest has prompts of its own.
-3. File names, as named_prompts.py reads them. A name without a seed gets the suite's.
-4. No prompts: each file is an item of its own, or one of several seeds, by its name (pairing.py).
+3. The user's pattern, as name_pattern.py reads it. Its {prompt} may be the id or the text of one of the suite's.
+4. File names, as named_prompts.py reads them. A name without a seed gets the suite's.
+5. No prompts: each file is an item of its own, or one of several seeds, by its name (pairing.py).
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ from ..folder_files import media_files
 from ..manifest import NAME, NO_SEED, Sample, grouped, is_foreign, read_manifest, relative
 from ..sample_folder import Media, read_record
 from .file_names import listed, name_of
-from .named_prompts import named_after
+from .name_pattern import NamePattern, samples_by_pattern
+from .named_prompts import named_after, prompts_named
 from .pairing import own_table
 
 
@@ -49,10 +51,11 @@ def match(
     domain: str | None = None,
     alone: bool = True,
     others: Sequence[Path] = (),
+    pattern: NamePattern | None = None,
 ) -> Media:
     """Match a folder to the first `limit` prompts of a suite for a domain, or of the user's own prompt `file`. `alone`
     is true if the folder is not compared with another one. Files inside the `others`, which are folders that are
-    measured too, are skipped.
+    measured too, are skipped. `pattern` says how the files are named.
 
     `domain` defaults to the domain that most files belong to, by manifest or name, and to "open" in a tie. Raises
     UserError for a folder without media, a damaged manifest, an unknown domain, and a folder that according to its
@@ -60,7 +63,7 @@ def match(
     """
     if not folder.is_dir():
         raise UserError(f"--media {folder}: there is no such folder")
-    matched = _match_folder(folder, suite, file, limit, domain, alone, others)
+    matched = _match_folder(folder, suite, file, limit, domain, alone, others, pattern)
     samples, refused = _once_each(matched.samples)
     if not matched.prompts:  # else they belong to the first prompts already
         first_ids = {*[*dict.fromkeys(sample.id for sample in samples)][:limit]}
@@ -104,6 +107,7 @@ def _match_folder(
     domain: str | None,
     alone: bool,
     others: Sequence[Path],
+    pattern: NamePattern | None,
 ) -> Match:
     """The samples of a folder, by its record, its manifest, or the names of its files."""
     domains = [domain] if domain else sorted(suite.prompt_files, key=lambda name: name != "open")
@@ -119,6 +123,13 @@ def _match_folder(
             record["prompts"] = stated | {"n": min(stated.get("n", 0), limit)}
         return Match(rows, _domain(record), "by its own record", record=record)
     media = media_files(folder, images=suite.frames == 1, others=others)
+    if pattern:
+        matched = _match_pattern(folder, media.files, pattern, sets, limit)
+        if file and not matched.prompts:
+            raise UserError(
+                f"--prompts {file}: it has no prompt {matched.samples[0].id}, which --names finds in {folder}"
+            )
+        return replace(matched, left_out={**media.left_out, **matched.left_out})
     if matched := _largest([match_names(media.files, prompts) for prompts in sets], limit):
         samples = [*_with_seeds(matched, suite)]
         return replace(matched, samples=samples, left_out={**media.left_out, **matched.left_out})
@@ -190,6 +201,28 @@ def _match_rows(rows: Sequence[Sample], sets: Sequence[PromptSet], limit: int | 
     return Match(rows, NO_PROMPTS, "by manifest, without prompts")
 
 
+def _match_pattern(
+    folder: Path, files: Sequence[PurePosixPath], pattern: NamePattern, sets: Sequence[PromptSet], limit: int | None
+) -> Match:
+    """The files that fit a pattern, as samples of the prompt set that most of them name, or else of unknown prompts.
+    Raises UserError unless most files fit."""
+    readings = {str(file): pattern.read(str(file)) for file in files}
+    fitting = {file: reading for file, reading in readings.items() if reading}
+    left_out = {file: "does not fit --names" for file in readings if file not in fitting}
+    if len(left_out) >= len(fitting):
+        counted = f"{len(left_out)} of the {len(files)} files in {folder}"
+        raise UserError(f"--names {pattern.written} does not fit {counted}, such as {next(iter(left_out))}")
+    samples = samples_by_pattern(fitting)
+    matches = []
+    for prompts in sets:
+        known = prompts_named({sample.id: fitting[sample.file].prompt for sample in samples}, prompts.prompts)
+        rows = [replace(row, id=known[row.id].id, prompt=known[row.id].text) for row in samples if row.id in known]
+        unknown = {row.file: f"{prompts.file} has no prompt {row.id}" for row in samples if row.id not in known}
+        if len(rows) > len(unknown):
+            matches.append(Match(rows, prompts.domain, "by --names", prompts, left_out | unknown))
+    return _largest(matches, limit) or Match(samples, NO_PROMPTS, "by --names, without prompts", left_out=left_out)
+
+
 def _largest(matches: Sequence[Match], limit: int | None) -> Match | None:
     """The match with the most samples of the first `limit` prompts, without those of later ones; None if none has
     any."""
@@ -212,12 +245,13 @@ def match_names(files: Sequence[PurePosixPath], prompts: PromptSet) -> Match:
     for file in map(str, files):
         if file not in named:
             left_out[file] = f"not named after a prompt of {prompts.file}"
-        elif len(named[file].prompts) > 1:
+        elif len({prompt.text for prompt in named[file].prompts}) > 1:
             several = ", ".join(prompt.id for prompt in named[file].prompts)
             left_out[file] = f"fits several prompts ({several}); name the files after their ids"
         else:
             prompt, seed = named[file].prompts[0], named[file].seed
-            why = f"prompt {'id' if prompt.id in file else 'text'}" + NO_SEED * (seed is None)
+            has_id = prompt.id in file or PurePosixPath(file).stem in prompt.file
+            why = f"prompt {'id' if has_id else 'text'}" + NO_SEED * (seed is None)
             samples.append(Sample(prompt.id, prompt.text, seed or 0, file, why=why))
     by_id = all(sample.why.startswith("prompt id") for sample in samples)
     return Match(samples, prompts.domain, f"by prompt {'id' if by_id else 'text'}", prompts, left_out)

@@ -37,6 +37,7 @@ class MetricSpec:
                    metric of a result that has these words sorts its pictures
     needs_prompt   whether `of_sample` needs the prompt
     everywhere     whether all suites measure `of_sample`, and not only the suites that name the metric
+    max_margin     a gate's margin must be below this, which catches a percentage that was meant as a share
     version        raise it if you change the metric's numbers, so that cached scores are measured again
 
     A row has at most one of three ways to measure. A metric of seeds or of flow is measured by the suites that name it
@@ -62,6 +63,7 @@ class MetricSpec:
     of_sample: Callable[[SampleView], float] | None = None
     needs_prompt: bool = False
     everywhere: bool = True
+    max_margin: float = 1.0
     version: int = 1
     of_seeds: Callable[[SeedsView], float] | None = None
     of_flow: Callable[[ClipView], FlowMeter] | None = None

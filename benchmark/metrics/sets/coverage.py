@@ -4,9 +4,19 @@ from __future__ import annotations
 
 import numpy as np
 
+from ...stats import t_interval
+from ..common.spec import MetricSpec
 from .pairs import cosine_blocks
 
 NEIGHBOURS = 5  # as Naeem et al. recommend for coverage (arXiv 2002.09797)
+SPEC = MetricSpec(
+    unit="share of the reference",
+    direction="higher",
+    better="more of the teacher's variety",
+    worse="less of the teacher's variety",
+    interval=t_interval,
+    network="dinov2",
+)
 
 
 def neighbourhoods(reference: np.ndarray, neighbours: int) -> np.ndarray:

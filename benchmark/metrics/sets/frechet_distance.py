@@ -4,6 +4,19 @@ from __future__ import annotations
 
 import numpy as np
 
+from ...stats import t_interval
+from ..common.spec import MetricSpec
+
+SPEC = MetricSpec(
+    unit="squared distance",
+    direction="lower",
+    better="closer to the teacher",
+    worse="further from the teacher",
+    interval=t_interval,
+    network="dinov2",
+    title="Fréchet distance",
+)
+
 
 def frechet_distance(reference: np.ndarray, samples: np.ndarray) -> float:
     """The squared Fréchet distance between Gaussians fitted to both sets, as in FID (arXiv 1706.08500). Small sets make

@@ -71,3 +71,11 @@ class Jackknife:
 SMOOTH = Jackknife(left_out=1)
 #: For metrics that count nearest neighbours. Leaving out one group overstates their error by up to a factor of two.
 COUNTING = Jackknife(left_out=8)
+
+
+def pseudo_values(value: float, replicates: np.ndarray) -> np.ndarray:
+    """A value (GROUPS,) for each group, from the replicates that leave out one group each (Tukey 1958).
+
+    Their mean is the metric's `value`, and Student's interval of that mean is the jackknife's interval. So two results
+    can be compared group by group, as others are compared prompt by prompt."""
+    return value + (GROUPS - 1) * (replicates.mean() - replicates)

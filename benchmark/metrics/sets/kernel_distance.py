@@ -4,7 +4,19 @@ from __future__ import annotations
 
 import numpy as np
 
+from ...stats import t_interval
+from ..common.spec import MetricSpec
 from .pairs import cosine_blocks
+
+SPEC = MetricSpec(
+    unit="1000 x squared MMD",
+    direction="lower",
+    better="closer to the teacher",
+    worse="further from the teacher",
+    interval=t_interval,
+    network="dinov2",
+    max_margin=1000,
+)
 
 
 def _kernel_sum(a: np.ndarray, b: np.ndarray) -> float:

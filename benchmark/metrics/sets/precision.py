@@ -4,8 +4,19 @@ from __future__ import annotations
 
 import numpy as np
 
+from ...stats import t_interval
+from ..common.spec import MetricSpec
 from .coverage import NEIGHBOURS, neighbourhoods
 from .pairs import cosine_blocks
+
+SPEC = MetricSpec(
+    unit="share of images",
+    direction="higher",
+    better="more images like the teacher's",
+    worse="fewer images like the teacher's",
+    interval=t_interval,
+    network="dinov2",
+)
 
 
 def precision(reference: np.ndarray, samples: np.ndarray) -> float:

@@ -24,7 +24,7 @@ from pdmd.errors import UserError, first_line
 from pdmd.flow import euler, time_grid
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.files import parse_json, refuse_pointers
-from pdmd.teachers.families.ddpm_schedule import Schedule, radius
+from pdmd.teachers.families.ddpm_schedule import CLIPPING_OPTIONS, Schedule, radius
 from pdmd.teachers.interface import CONFIGURATION, UNCONDITIONAL, Compute, Lora, Prompts, Teacher, check_device
 from pdmd.teachers.sources.names import ModelSource, network_class
 from pdmd.teachers.sources.pipeline_folder import fetch, variant
@@ -34,11 +34,10 @@ from pdmd.teachers.sources.pipeline_folder import fetch, variant
 MAX_STEPS = 16
 WEIGHTS = "diffusion_pytorch_model*"
 SCHEDULER = "scheduler_config.json"
-#: The options of a scheduler that define its noise levels, and those with which it clips the network's x0.
+#: The options of a scheduler that define its noise levels.
 SCHEDULE_OPTIONS = (
     "num_train_timesteps", "beta_start", "beta_end", "beta_schedule", "trained_betas", "rescale_betas_zero_snr",
 )  # fmt: skip
-CLIPPING_OPTIONS = ("clip_sample", "thresholding")
 #: The teacher needs its scheduler's clipping if more than this share of its values lies beyond OUT_OF_RANGE without.
 #: That is tried on two images with CLIPPING_STEPS steps.
 MAX_BURNT, OUT_OF_RANGE, CLIPPING_STEPS = 0.05, 1.1, 8

@@ -20,6 +20,8 @@ from torch import Tensor
 from pdmd.errors import UserError, check_known
 from pdmd.teachers.sources.kinds import is_variance_preserving
 
+#: The options with which a scheduler clips the network's x0. Euler steps on the velocity cannot follow them.
+CLIPPING_OPTIONS = ("clip_sample", "thresholding")
 #: What a network can predict, in diffusers' names.
 NOISE, SAMPLE, VELOCITY = PREDICTIONS = ("epsilon", "sample", "v_prediction")
 #: Converting predicted noise to x0 multiplies its error by sigma / alpha, which is 157 at the last of DDPM's 1000

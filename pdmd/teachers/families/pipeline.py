@@ -20,13 +20,15 @@ from torch.nn.utils.rnn import pad_sequence
 from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.flow import guide, shift_of, time_grid
+from pdmd.io.checksums import json_sha256
 from pdmd.io.progress import Update
-from pdmd.teachers.interface import Compute, Prompts
+from pdmd.teachers.interface import CONFIGURATION, Compute, Prompts
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows, Text, on_cpu
 from pdmd.teachers.runtime.lora import Factors, FineTune, add_factors
 from pdmd.teachers.runtime.runner import Runner, offloaded, place
 from pdmd.teachers.sources.model_files import Settings, StudentFile
-from pdmd.teachers.sources.pipeline_folder import folder_sha256
+from pdmd.teachers.sources.names import SHIPPED
+from pdmd.teachers.sources.pipeline_folder import configuration_sha256, folder_sha256, is_converted
 
 #: Limits on the pixels that are decoded in one batch. Over all frames, the limit is one clip of 81 frames of 480 x 832.
 #: Over one frame of each clip, it is one image of 1024 x 1024, since an autoencoder works on a few frames of every clip
@@ -362,6 +364,12 @@ class PipelineTeacher(Runner):
     def _sha256(self) -> str:
         return folder_sha256(self.folder)
 
+    @cached_property
+    def _configuration(self) -> str:
+        """A hash of the options of the pipeline's parts. It is empty for a converted checkpoint, whose files differ
+        with the version of diffusers that converted it."""
+        return "" if is_converted(self.folder) else configuration_sha256(self.folder)
+
     def identity(self) -> dict[str, Any]:
         identity: dict[str, Any] = {"kind": "teacher", "family": self.family, "path": str(self.folder)}
         identity["sha256"] = self._sha256
@@ -369,6 +377,8 @@ class PipelineTeacher(Runner):
             identity["fine_tune"] = self.fine_tune
         if self.overrides:
             identity["settings"] = self.overrides
+        if self.folder not in SHIPPED.values():  # these never change
+            identity[CONFIGURATION] = json_sha256([self._configuration, *self.size, self.frames])
         identity |= self.resized
         if self.no_prompt != self.unstated_prompt:
             identity["negative_prompt"] = self.no_prompt

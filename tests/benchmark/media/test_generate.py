@@ -13,11 +13,12 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.media.generate import Generation, Shard, generate
-from pdmd.benchmark.media.manifest import Sample, read_manifest
+from pdmd.benchmark.media.manifest import Sample, line, read_manifest
 from pdmd.benchmark.suites import PromptSet, get_suite, load_prompts
 from pdmd.errors import UserError
 from pdmd.media import CODEC, LOSSLESS, Codec, read_video
 from pdmd.sample import Model, load_model
+from pdmd.teachers.interface import CONFIGURATION
 from tests.support.fake_device import WAITING, FakeDevice
 from tests.support.tiny_pipelines import wan
 
@@ -194,3 +195,30 @@ def test_a_folder_that_cannot_be_written_is_one_clear_line(prompts, renderer, tm
     with pytest.raises(UserError, match="cannot write"):
         generate(Generation(SUITE, prompts, renderer), tmp_path / "file" / "out")
     assert not renderer.asked
+
+
+def test_samples_are_made_again_for_another_configuration_but_not_after_an_upgrade(prompts, tmp_path) -> None:
+    folder, out = wan(tmp_path / "wan"), tmp_path / "out"
+
+    def generation() -> Generation:
+        return Generation(SUITE, replace(prompts, prompts=prompts.prompts[:1]), load_model(str(folder), 1), 1)
+
+    def write_as_an_earlier_version() -> None:
+        identity = generation().identity(*generation().samples()[0], without=CONFIGURATION)
+        (sample,) = read_manifest(out / "manifest.jsonl")
+        (out / "manifest.jsonl").write_text(line(replace(sample, identity=identity)))
+
+    (first,) = generate(generation(), out)
+    written = (out / first.file).stat().st_mtime_ns
+    write_as_an_earlier_version()
+    assert generate(generation(), out) == [first]
+    assert (out / first.file).stat().st_mtime_ns == written
+
+    config = folder / "transformer" / "config.json"
+    config.write_text(json.dumps(json.loads(config.read_text()) | {"eps": 0.5}))
+    assert generate(generation(), out)[0].sha256 != first.sha256
+
+    write_as_an_earlier_version()
+    settings = json.loads((folder / "pdmd.json").read_text())
+    (folder / "pdmd.json").write_text(json.dumps(settings | {"height": 2 * settings["height"]}))
+    assert read_video(out / generate(generation(), out)[0].file).frames.shape[1] == 2 * settings["height"]

@@ -198,3 +198,22 @@ def test_sets_do_not_get_past_gates_and_need_weights(refused, tmp_path):
     (tmp_path / "gates.toml").write_text('suite = "diversity"\n[gate.pictures_alike]\nmargin = 0.1\n')
     assert refused("compare", "base", "other", "--gates", "gates.toml").endswith("alike (docs/measure.md)")
     assert "add --fetch to compare the folders as sets" in refused("compare", "base", "other")
+
+
+def test_one_name_in_common_does_not_make_pairs(tmp_path, encoder):
+    for seed, (side, word) in enumerate([("base", "apple"), ("student", "quince")]):
+        folder_of(tmp_path / side, word, 20, seed)
+        write_png(tmp_path / side / "grid.png", np.zeros((32, 32, 3), np.uint8))
+    assert "as sets of 21 and 21" in str(pdmd.compare(tmp_path / "base", tmp_path / "student", out=tmp_path / "out"))
+
+
+def test_a_set_fails_if_nearly_all_its_images_have_an_artefact(cli, tmp_path, encoder):
+    folder_of(tmp_path / "base", "apple", 20, 1)
+    folder_of(tmp_path / "dark", "quince", 20, 2)
+    for path in (tmp_path / "dark").iterdir():
+        cv2.imwrite(str(path), cv2.imread(str(path)) // 4)
+    assert cli("compare", "base", "dark", "--json", "a.json", "--junit", "a.xml") == 1
+    answer = json.loads((tmp_path / "a.json").read_text())
+    assert answer["verdict"] == "failed"
+    assert [line.partition(":")[0] for line in answer["failures"]] == ["blank", "dim"]
+    assert ET.parse(tmp_path / "a.xml").find(".//failure") is not None

@@ -17,7 +17,7 @@ from torch import Tensor
 
 from pdmd.errors import UserError
 from pdmd.flow import shift_of
-from pdmd.teachers.families.ddpm_schedule import NOISE, Schedule, radius
+from pdmd.teachers.families.ddpm_schedule import CLIPPING_OPTIONS, NOISE, Schedule, radius
 from pdmd.teachers.families.wan import stretched_scheduler
 from pdmd.teachers.sources.kinds import is_variance_preserving
 
@@ -26,8 +26,6 @@ from pdmd.teachers.sources.kinds import is_variance_preserving
 HIGHEST_STUDENT_RATIO = 61.0
 #: The schedulers of students, by name.
 SCHEDULERS = {kind.__name__: kind for kind in (FlowMatchEulerDiscreteScheduler, DDIMScheduler)}
-#: Options with which a scheduler changes the network's prediction. Euler steps on the velocity cannot follow them.
-CLIPPING = ("clip_sample", "thresholding")
 
 
 class NoiseLevels(Protocol):
@@ -137,7 +135,7 @@ def noise_levels(scheduler: Any, shift: float) -> NoiseLevels:
     name, config = type(scheduler).__name__, dict(scheduler.config)
     if is_variance_preserving(name, config):
         options = signature(type(scheduler)).parameters
-        clipping = [option for option in CLIPPING if option in options and config[option]]
+        clipping = [option for option in CLIPPING_OPTIONS if option in options and config[option]]
         if clipping and not name.startswith("CogVideoX"):  # its schedulers have the option, but ignore it
             raise ValueError(f"its scheduler has {clipping[0]}, which a student cannot follow; set it to false")
         if shift:

@@ -34,13 +34,12 @@ from pdmd.teachers.families.stock.proof import check_steps
 from pdmd.teachers.families.stock.recording import in_float32
 from pdmd.teachers.families.stock.refusal import refusing
 from pdmd.teachers.families.stock.survey import Survey, at_length, example_image, survey
-from pdmd.teachers.interface import CONFIGURATION, Compute, Teacher
+from pdmd.teachers.interface import Compute, Teacher
 from pdmd.teachers.runtime.embeddings import Rows, empty_encoder
 from pdmd.teachers.runtime.runner import offloaded
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.licence import stated_licence
 from pdmd.teachers.sources.model_files import Settings, StudentFile
-from pdmd.teachers.sources.pipeline_folder import configuration_sha256, is_converted
 
 PROOF_PROMPT = "a red fox in the rain"
 #: Layers that get no LoRA adapters, by a part of their names: those that modulate the normalisation of a block.
@@ -305,14 +304,7 @@ class StockTeacher(PipelineTeacher):
         return super().student_parts(experts, bounds) | arguments.stock_parts(self.pipeline, self.guidance_off)
 
     def identity(self) -> dict[str, Any]:
-        identity = super().identity() | {"settings": self.settings.stated, "guidance_off": self.guidance_off}
-        if not is_converted(self.folder):  # its files differ with the version of diffusers that converted it
-            identity[CONFIGURATION] = self._configuration
-        return identity
-
-    @cached_property
-    def _configuration(self) -> str:
-        return configuration_sha256(self.folder)
+        return super().identity() | {"settings": self.settings.stated, "guidance_off": self.guidance_off}
 
     def as_student(
         self, student: StudentFile, name: str, folder: Path, overrides: Mapping[str, Any]

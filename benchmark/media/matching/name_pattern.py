@@ -1,0 +1,151 @@
+"""Patterns by which users say how their files are named, so that nothing has to be guessed.
+
+    {category}/{prompt}_{seed}      spatial/0012_3.mp4 is seed 3 of the prompt spatial/12
+    rank*_{prompt}                  * stands for anything that does not count
+    {prompt+1}                      0000.mp4 is the prompt 1, for a tool that counts from 0
+
+A pattern describes the end of a file's path. Letter case and the file's extension do not matter.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+
+from pdmd.errors import UserError, suggest
+
+from ..manifest import NO_SEED, PATTERN, Sample
+from .file_names import MAX_DIGITS, is_number
+
+PROMPT, CATEGORY, SEED = FIELDS = "prompt", "category", "seed"
+#: Other words that people use for a field.
+SYNONYMS = {"id": PROMPT, "index": PROMPT, "name": PROMPT, "sample": SEED}
+#: A field with its shift and a format as in Python's f-strings, such as {prompt+1:04d}; or a part that does not count.
+PLACEHOLDER = re.compile(r"\{(?P<name>[^{}:+-]*)(?P<shift>[+-]\d{1,9})?(?P<format>:[^{}]*)?\}|\*+")
+EXTENSION = re.compile(r"\.(?:[a-z][a-z0-9]{1,3}|\*|\{ext\})$", re.IGNORECASE)
+#: Each placeholder multiplies the ways in which a name may fit, so their number is limited.
+MAX_PLACEHOLDERS = 8
+EXAMPLE = '"{category}/{prompt}_{seed}"'
+
+
+@dataclass(frozen=True)
+class Field:
+    """A placeholder: what it stands for (nothing for *), the number that is added to it, and whether it is a number."""
+
+    role: str
+    shift: int = 0
+    is_number: bool = False
+
+    def ends(self, name: str, start: int) -> Sequence[int]:
+        """Where the field may end if it begins at `start`, the most likely place first. A prompt takes as much as it
+        can, because its text may contain the separators."""
+        longest = re.compile(rf"\d{{0,{MAX_DIGITS}}}" if self.is_number else "[^/]*").match(name, start)
+        assert longest  # it may be empty
+        shortest_first = range(start + bool(self.role), longest.end() + 1)
+        return shortest_first[::-1] if self.is_number or self.role == PROMPT else shortest_first
+
+
+@dataclass(frozen=True)
+class PatternMatch:
+    """What a file's name says. `folders` are those above the pattern. `prompt` is empty if the pattern has none."""
+
+    folders: str
+    categories: tuple[str, ...]
+    prompt: str
+    seed: int | None
+
+
+@dataclass(frozen=True)
+class NamePattern:
+    """A pattern as it was `written`, and its `parts`: literal texts and fields."""
+
+    written: str
+    parts: tuple[str | Field, ...]
+
+    def read(self, file: str) -> PatternMatch | None:
+        """What a path in its folder says; None if it does not fit."""
+        path = PurePosixPath(file)
+        depth = 1 + sum(part.count("/") for part in self.parts if isinstance(part, str))
+        for last in path.stem, path.name:  # a folder of frames has no extension
+            names = [*path.parent.parts, last]
+            texts = _split(self.parts, "/".join(names[-depth:]))
+            if texts is not None:
+                return self._as_match("/".join(names[:-depth]), texts)
+        return None
+
+    def _as_match(self, folders: str, texts: Sequence[str]) -> PatternMatch:
+        values: dict[str, list[str]] = {role: [] for role in FIELDS}
+        for part, text in zip(self.parts, texts, strict=True):
+            if isinstance(part, Field) and part.role:
+                values[part.role].append(str(int(text) + part.shift) if is_number(text) else text)
+        seed = int(values[SEED][0]) if values[SEED] else None
+        return PatternMatch(folders, tuple(values[CATEGORY]), "_".join(values[PROMPT]), seed)
+
+
+def parse_pattern(written: str) -> NamePattern:
+    """Raises UserError for an unknown field, and for a pattern that cannot tell prompts apart."""
+    text = EXTENSION.sub("", written.replace("\\", "/")).removeprefix("./")
+    parts: list[str | Field] = []
+    position = 0
+    for placeholder in PLACEHOLDER.finditer(text):
+        parts += [text[position : placeholder.start()], _field(placeholder, written)]
+        position = placeholder.end()
+    parts.append(text[position:])
+    roles = [part.role for part in parts if isinstance(part, Field)]
+    if any(isinstance(part, str) and {"{", "}"} & set(part) for part in parts):
+        raise UserError(f"--names {written}: a brace has no partner; write it like {EXAMPLE}")
+    if not {PROMPT, CATEGORY} & set(roles) or roles.count(SEED) > 1 or len(roles) > MAX_PLACEHOLDERS:
+        limits = f"{{prompt}}, at most one {{seed}}, and at most {MAX_PLACEHOLDERS} placeholders"
+        raise UserError(f"--names {written}: a pattern needs {limits}, as in {EXAMPLE}")
+    return NamePattern(written, tuple(part for part in parts if part))
+
+
+def _field(placeholder: re.Match[str], written: str) -> Field:
+    name = (placeholder["name"] or "").strip().lower()
+    role = SYNONYMS.get(name, name)
+    if role and role not in FIELDS:
+        advice = f"{suggest(name, FIELDS)}; write * for a part that does not count"
+        raise UserError(f"--names {written}: there is no field {{{name}}}; {advice}")
+    has_number_format = bool(re.fullmatch(r":(?:0\d+d?|\d*d)", placeholder["format"] or ""))
+    return Field(role, int(placeholder["shift"] or 0), role == SEED or bool(placeholder["shift"]) or has_number_format)
+
+
+def _split(parts: Sequence[str | Field], name: str) -> list[str] | None:
+    """The text of each part in a name; None if the name does not fit. Dead ends are remembered, so unlike a regular
+    expression this takes no exponential time."""
+    dead_ends: set[tuple[int, int]] = set()
+
+    def from_part(index: int, start: int) -> list[str] | None:
+        if index == len(parts):
+            return [] if start == len(name) else None
+        if (index, start) in dead_ends:
+            return None
+        part = parts[index]
+        if isinstance(part, Field):
+            ends = part.ends(name, start)
+        else:
+            ends = [start + len(part)] if name[start : start + len(part)].lower() == part.lower() else []
+        for end in ends:
+            rest = from_part(index + 1, end)
+            if rest is not None:
+                return [name[start:end], *rest]
+        dead_ends.add((index, start))
+        return None
+
+    return from_part(0, 0)
+
+
+def samples_by_pattern(matches: dict[str, PatternMatch]) -> list[Sample]:
+    """The files as samples, whose ids are their categories and prompts. Folders above the pattern count as categories,
+    unless all files are in the same one. If the pattern has no seed, the files of a prompt are numbered."""
+    folders_differ = len({match.folders for match in matches.values()}) > 1
+    samples, counts = [], Counter[str]()
+    for file, match in matches.items():
+        id = "/".join(filter(None, [match.folders * folders_differ, *match.categories, match.prompt]))
+        seed, why = (counts[id], PATTERN + NO_SEED) if match.seed is None else (match.seed, PATTERN)
+        samples.append(Sample(id, "", seed, file, why=why))
+        counts[id] += 1
+    return samples

@@ -1,0 +1,25 @@
+"""How well points match the modes of the teacher `mixture`. `Mixture.measure` has the formulas.
+
+mode_weights  the total variation between the modes' shares of the points and their true weights
+mode_spread   by how much the points' standard deviation around their modes differs from the true one, as a share of it
+"""
+
+from __future__ import annotations
+
+from ...stats import t_interval
+from ..common.spec import MetricSpec
+
+WEIGHTS = MetricSpec(
+    unit="total variation",
+    direction="lower",
+    better="closer to the true weights",
+    worse="further from the true weights",
+    interval=t_interval,
+)
+SPREAD = MetricSpec(
+    unit="relative error",
+    direction="lower",
+    better="closer to the true spread",
+    worse="further from the true spread",
+    interval=t_interval,
+)

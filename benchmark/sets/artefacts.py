@@ -1,0 +1,33 @@
+"""Visible artefacts in a set of images. Without pairs, each image is held against a typical image of the base."""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Sequence
+
+import numpy as np
+
+from ..artefacts.clip_statistics import image_statistics
+from ..artefacts.detectors import ARTEFACTS, Row, Samples, find_artefacts, of_nearly_all
+
+
+def _statistics(image: np.ndarray, number: int) -> Row:
+    """The statistics of an image, uint8 (H, W, 3), as items.csv would have them."""
+    return {"id": str(number)} | {name: str(value) for name, value in image_statistics(image).items()}
+
+
+def artefacts_of_nearly_all(base: Sequence[np.ndarray], student: Sequence[np.ndarray]) -> list[str]:
+    """A line for each artefact that nearly all of the student's images have, and that the base's images lack."""
+    base_rows = [_statistics(image, number) for number, image in enumerate(base)]
+    student_rows = [_statistics(image, number) for number, image in enumerate(student)]
+    typical = {"id": ""}
+    for name in base_rows[0].keys() - {"id", "look"}:
+        typical[name] = str(round(statistics.median(float(row[name]) for row in base_rows), 4))
+    in_base = find_artefacts(Samples(base_rows, [typical] * len(base_rows)), student=False)
+    in_student = find_artefacts(Samples(student_rows, [typical] * len(student_rows)))
+    lines = []
+    for name in of_nearly_all(in_base, in_student):
+        says = "look like another image of their set" if name == "twin" else ARTEFACTS[name].says
+        counted = f"{in_student[name].sum()} of {len(student)} checked images"
+        lines.append(f"{name}: {counted} {says} (base: {in_base[name].sum()} of {len(base)}): FAILED")
+    return lines

@@ -1,0 +1,42 @@
+"""The result of a model of the teacher `mixture`, whose samples are points."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+
+import numpy as np
+import torch
+
+from pdmd import modes
+from pdmd.io.checksums import json_sha256
+from pdmd.io.files import without_path
+from pdmd.sample import Model
+from pdmd.teachers.families.mixture import Modes
+
+from ..metrics.sets.jackknife import GROUPS, SMOOTH, pseudo_values
+from ..suites import MIXTURE
+from .saving import GroupedMetric, MeasuredSet
+
+
+def measure_points(model: Model) -> tuple[Modes, MeasuredSet]:
+    """How the model's samples spread over the modes, and the same as a result. Raises UserError if the model has
+    another teacher, or if a sample is not finite."""
+    mixture, points = modes.mixture_samples(model)
+    spread = mixture.measure(points)
+    groups = torch.arange(len(points)) % GROUPS
+    without_one_group = [_metrics(mixture.measure(points[groups != group])) for group in range(GROUPS)]
+    estimator = f"{len(points)} points against the mixture {json_sha256(asdict(mixture))[:12]}"
+    metrics = {}
+    for metric, value in _metrics(spread).items():
+        replicates = np.array([values[metric] for values in without_one_group])
+        estimate = SMOOTH.interval(value, replicates, low=0)
+        metrics[metric] = GroupedMetric(estimate, pseudo_values(value, replicates), estimator)
+    columns = {}
+    for axis, coordinates in enumerate(points.T.tolist()):
+        columns[f"x{axis}"] = [f"{coordinate:.6g}" for coordinate in coordinates]
+    identity, seeds = without_path(model.identity), range(len(points))
+    return spread, MeasuredSet(MIXTURE, model.name, identity, seeds, metrics, columns=columns)
+
+
+def _metrics(spread: Modes) -> dict[str, float]:
+    return {"mode_weights": spread.weights_tv, "mode_spread": abs(spread.spread - 1)}

@@ -1,0 +1,131 @@
+"""Saves a model's samples without prompts as an ordinary result, so that compare, report and history work on it.
+
+The jackknife's groups take the place of prompts. items.csv has a row for each sample, and prompts.csv has each metric's
+pseudo-value for each group.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from pdmd.errors import UserError
+from pdmd.io.csv_file import spreadsheet_text
+from pdmd.io.files import claim, readable_name, write_text
+from pdmd.media import write_png
+
+from ..measuring import write_reports
+from ..media.manifest import MANIFEST
+from ..metrics.sets.jackknife import GROUPS, Estimate
+from ..metrics.table import spec
+from ..request import suite_in
+from ..results import provenance, result
+from ..results.result import Metric, Result
+from ..results.saved import ITEM_COLUMNS
+from ..stats import LEVEL, Interval
+
+
+@dataclass(frozen=True)
+class GroupedMetric:
+    """A metric of a whole set, with its `pseudo_values` (GROUPS,). Two results can be compared only if their
+    `estimator` is the same, so it has to name everything that the value depends on, except for the model."""
+
+    estimate: Estimate
+    pseudo_values: np.ndarray
+    estimator: str
+
+
+@dataclass(frozen=True)
+class MeasuredSet:
+    """One model's samples for these `seeds`. `images` are the first of them, uint8 (H, W, 3), and `columns` have a
+    value for each. `provenance` adds to what every result records."""
+
+    suite: str
+    name: str
+    identity: Mapping[str, Any]
+    seeds: range
+    metrics: Mapping[str, GroupedMetric]
+    images: Sequence[np.ndarray] = ()
+    columns: Mapping[str, Sequence[object]] = field(default_factory=dict)
+    provenance: Mapping[str, Any] = field(default_factory=dict)
+
+
+def result_folders(names: Sequence[str], out: Path, suite: str) -> list[Path]:
+    """A folder of its own in `out` for each model. Raises UserError if one holds the result of another suite."""
+    folders: list[Path] = []
+    for name in names:
+        stem = re.sub(r"[/\\:]+", "-", readable_name(name)).strip(".-") or "model"
+        candidates = (out / (f"{stem}-{number}" if number > 1 else stem) for number in count(1))
+        folders.append(next(folder for folder in candidates if folder not in folders))
+        if (other_suite := suite_in(folders[-1])) not in (None, suite):
+            raise UserError(f"{folders[-1]} holds a result of suite {other_suite!r}; give another --out")
+    return folders
+
+
+def save(measured: MeasuredSet, folder: Path) -> None:
+    """Write the result with its reports into a folder. Raises UserError if another process works there."""
+    with claim(folder):
+        files = _write_images(measured, folder)
+        write_text(folder / "items.csv", _items_csv(measured, files))
+        write_text(folder / "prompts.csv", _groups_csv(measured.metrics))
+        saved = _as_result(measured)
+        write_reports(saved, folder)
+        result.save(saved, folder / "result.json")
+
+
+def _as_result(measured: MeasuredSet) -> Result:
+    metrics = []
+    for name, grouped in measured.metrics.items():
+        estimate, row = grouped.estimate, spec(name)
+        interval = Interval(estimate.low, estimate.high, LEVEL, "jackknife")
+        metrics.append(
+            Metric(name, estimate.value, row.unit, row.direction, GROUPS, 0, interval, grouped.estimator, False)
+        )
+    return Result(
+        schema_version=result.SCHEMA_VERSION,
+        suite=measured.suite,
+        model=measured.name,
+        generation={"model": {**measured.identity, "name": measured.name}},
+        provenance=provenance.record() | dict(measured.provenance),
+        expected=GROUPS,
+        metrics=tuple(metrics),
+        missing=(),
+        problems={},
+    )
+
+
+def _group_id(index: int) -> str:
+    """The id of a sample's group, by the sample's position in the set."""
+    return f"group-{index % GROUPS + 1:02}"
+
+
+def _write_images(measured: MeasuredSet, folder: Path) -> list[str]:
+    """Write the images, and return their paths in the folder."""
+    files = []
+    for seed, image in zip(measured.seeds, measured.images, strict=False):
+        files.append(f"media/{seed}.png")
+        write_png(folder / files[-1], image)
+    return files
+
+
+def _items_csv(measured: MeasuredSet, files: Sequence[str]) -> str:
+    height, width = measured.images[0].shape[:2] if len(measured.images) else ("", "")
+    rows: list[list[object]] = [[*ITEM_COLUMNS, "why", *measured.columns]]
+    for index, seed in enumerate(measured.seeds):
+        file = files[index] if index < len(files) else ""
+        own_columns = [column[index] for column in measured.columns.values()]
+        rows.append([_group_id(index), seed, "", file, 1, height, width, "", MANIFEST, *own_columns])
+    return spreadsheet_text(rows)
+
+
+def _groups_csv(metrics: Mapping[str, GroupedMetric]) -> str:
+    rows: list[list[object]] = [["id", *metrics]]
+    for group in range(GROUPS):
+        rows.append([_group_id(group), *(float(metric.pseudo_values[group]) for metric in metrics.values())])
+    return spreadsheet_text(rows)

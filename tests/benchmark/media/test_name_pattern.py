@@ -1,0 +1,119 @@
+"""Users can say how their files are named. However names are read, an artefact of nearly all samples fails."""
+
+from __future__ import annotations
+
+import json
+
+import numpy as np
+import pytest
+
+import pdmd
+from pdmd.benchmark.media.matching.name_pattern import parse_pattern, samples_by_pattern
+from pdmd.benchmark.media.matching.prompts import match
+from pdmd.benchmark.suites import MOTION
+from pdmd.errors import UserError
+from tests.benchmark.compare.test_compare_folders import clips
+from tests.benchmark.media.test_pairing import files, paired
+
+
+def read(pattern: str, *names: str) -> list[tuple[str, int]]:
+    matches = {name: parse_pattern(pattern).read(name) for name in names}
+    return [(sample.id, sample.seed) for sample in samples_by_pattern(matches)]
+
+
+@pytest.mark.parametrize(
+    ("pattern", "name", "expected"),
+    [
+        ("{category}/{prompt}_{seed}", "spatial/0012_3.mp4", ("spatial/12", 3)),
+        ("{prompt}_{seed}.png", "2_dogs_on_1_sofa_42.PNG", ("2_dogs_on_1_sofa", 42)),
+        ("rank*_{prompt}", "run/Rank3_a_red_fox.webp", ("a_red_fox", 0)),
+        ("{seed}-{id:04d}*", "7-0031final.mp4", ("31", 7)),
+        ("{prompt+1}", "0000.mp4", ("1", 0)),
+        ("{prompt}\\{seed}", "a cat (v1.5)/9.png", ("a cat (v1.5)", 9)),
+    ],
+)
+def test_a_pattern_gives_the_prompt_and_the_seed(pattern, name, expected):
+    assert read(pattern, name) == [expected]
+
+
+def test_folders_above_a_pattern_tell_prompts_apart_and_files_without_seeds_are_numbered():
+    assert read("{prompt}-*", "a/1-x.png", "a/1-y.png", "b/1-x.png") == [("a/1", 0), ("a/1", 1), ("b/1", 0)]
+
+
+@pytest.mark.parametrize("pattern", ["{promt}", "{prompt", "{seed}", "{prompt}{seed}{seed}", "{prompt}" + "*_" * 9])
+def test_a_bad_pattern_is_refused(pattern):
+    with pytest.raises(UserError, match="--names"):
+        parse_pattern(pattern)
+
+
+def test_a_name_that_fits_in_countless_ways_but_for_its_end_is_rejected_at_once():
+    assert parse_pattern("{prompt}_*_*_*_*_*_*_*!").read("_" * 240 + ".png") is None
+
+
+def test_a_pattern_finds_the_prompts_of_a_suite(tmp_path):
+    folder = clips(tmp_path / "clips", 1, ["x7-m001-5", "x8-m002-5", "notes"])
+    media = match(folder, MOTION, pattern=parse_pattern("*-{prompt}-{seed}"))
+    assert [(sample.id, sample.seed, bool(sample.prompt)) for sample in media.samples] == [
+        ("m001", 5, True),
+        ("m002", 5, True),
+    ]
+    assert media.left_out == {"notes.mp4": "does not fit --names"}
+
+
+def test_each_folder_may_have_its_own_pattern(cli, tmp_path, refused):
+    clips(tmp_path / "base", 6, [f"{kind}_{number:04}" for kind in ("walk", "jump") for number in (1, 2, 3)])
+    clips(tmp_path / "student", 6, [f"{number} of {kind}" for kind in ("walk", "jump") for number in (0, 1, 2)])
+    patterns = "--names={category}_{prompt}", "--names={prompt+1} of {category}"
+    assert cli("compare", "base", "student", *patterns, "--json", "answer.json") == 0
+    answer = json.loads((tmp_path / "answer.json").read_text())
+    assert answer["same_files"]
+    assert answer["changes"][0]["n"] == 6
+    assert "such as 0 of jump.mp4" in refused("compare", "base", "student", patterns[0])
+    assert "once for each folder" in refused("compare", "base", "student", *patterns, patterns[0])
+
+
+def test_clips_that_all_stand_still_fail_although_their_categories_are_taken_for_prompts(tmp_path):
+    names = [f"{kind}_{number}" for kind in ("walk", "jump") for number in (1, 2, 3)]
+    comparison = pdmd.compare(clips(tmp_path / "a", 6, names), clips(tmp_path / "b", 0, names), out=tmp_path / "out")
+    assert comparison.changes[0].n == 2
+    assert "still" in comparison.failed
+    assert any('--names "{prompt}"' in note for note in comparison.notes)
+
+
+def test_numbers_after_an_s_are_seeds_only_if_the_prompts_share_them():
+    names = [f"p{prompt}_s{seed}.png" for prompt in range(3) for seed in (4, 7)]
+    assert [(sample.id, sample.seed) for sample in paired(names, names).sides[0][:2]] == [("p0", 4), ("p0", 7)]
+    assert len(paired(["cat_s4.png", "dog_s4.png"], ["cat_s50.png", "dog_s50.png"]).pairs) == 2
+
+
+def test_folders_that_count_from_0_and_from_1_are_paired_in_their_order():
+    base, student = ([f"{number:04}.mp4" for number in np.arange(12) + first] for first in (1, 0))
+    assert files(paired(base, student)) == list(zip(base, student, strict=True))
+
+
+CAPTIONS = {"a dog.mp4": "A dog runs, then sits.", "b/7.mp4": "Two boats.", "c/7.mp4": "Two boats."}
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("tabs.txt", "".join(f"{file}#0\t{caption}\n{file}#1\tAnother.\n" for file, caption in CAPTIONS.items())),
+        ("commas.txt", "video,caption\n" + "".join(f'{file},"{caption}"\n' for file, caption in CAPTIONS.items())),
+        ("plain.json", json.dumps(CAPTIONS)),
+        ("nested.json", json.dumps({f"D:/data/{file[:-4]}": {"caption": text} for file, text in CAPTIONS.items()})),
+        ("paths.json", json.dumps([{"path": f"/data/{file}", "cap": [text]} for file, text in CAPTIONS.items()])),
+    ],
+)
+def test_a_list_of_captions_names_its_files(tmp_path, name, text):
+    for file in CAPTIONS:
+        (tmp_path / "clips" / file).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "clips" / file).write_bytes(file.encode())
+    (tmp_path / name).write_text(text)
+    media = match(tmp_path / "clips", MOTION, tmp_path / name)
+    assert {sample.file: sample.prompt for sample in media.samples} == CAPTIONS
+
+
+def test_a_prompt_may_stand_twice_in_a_list(tmp_path):
+    (tmp_path / "prompts.txt").write_text("a castle\na dog\na castle\n")
+    media = match(clips(tmp_path / "clips", 1, ["a castle", "a dog"]), MOTION, tmp_path / "prompts.txt")
+    assert [sample.id for sample in media.samples] == ["p001", "p002"]
