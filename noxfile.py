@@ -2,7 +2,8 @@
 
 pip install nox
 nox -s demo             distil the built-in teacher with Phased DMD, measure the student against it, write the reports
-nox -s tests            the tests, without the minutes-long ones; `nox -s tests -- -k flow` passes on to pytest
+nox -s tests            the quick tests; `nox -s tests -- -k flow` passes on to pytest
+nox -s long             those of ten seconds to a minute or two, which CI runs in a job of their own
 nox -s faults           those of kills, damaged files and simulated GPUs, which CI runs at night
 nox -s slow             the minutes-long ones
 nox -s weights          download the makers' weights for the paper's four metrics, and test the metrics with them
@@ -40,6 +41,10 @@ nox.options.reuse_venv = "yes"
 
 #: No test downloads weights; one that tries is a defect and fails at once instead of hanging.
 ENV = {"HF_HUB_OFFLINE": "1"}
+#: Some containers forbid Python to cache bytecode. Every process would then compile torch again.
+KEEP_BYTECODE = {"PYTHONDONTWRITEBYTECODE": ""}
+#: The options that spread tests over the cores. A process takes up to 4.5 GB.
+ALL_CORES = ["--numprocesses", "auto", "--maxprocesses", "4", "--dist", "worksteal"]
 #: What a comparison is written as, and its file's ending.
 REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
 
@@ -75,10 +80,12 @@ def install(session: nox.Session, extra: str = "[dev]") -> None:
     """The package, editable, with an extra, in the tested set of versions.
 
     Editable, because pytest and mypy then see the files in the checkout; benchmark/ and prompts/ still
-    import as pdmd.benchmark and pdmd.prompts, as they do from the wheel (tests/released/test_package.py).
+    import as pdmd.benchmark and pdmd.prompts, as they do from the wheel (tests/released/test_package.py). Compiling all
+    modules would take longer than installing them, so Python compiles those that it imports.
     """
+    session.env.update(KEEP_BYTECODE)
     session.log("installing the tested set of versions: minutes the first time, seconds later")
-    session.install("-c", "constraints.txt", "-e", f".{extra}")
+    session.install("--no-compile", "-c", "constraints.txt", "-e", f".{extra}")
 
 
 def own_torch() -> tuple[Path, str] | None:
@@ -130,14 +137,19 @@ def run_tests(session: nox.Session, which: str) -> None:
     install(session)
     install_vbench(session)
     fetch_weights(session)
-    cores = ["--numprocesses", "auto", "--maxprocesses", "4", "--dist", "worksteal"]  # a process takes up to 4.5 GB
-    session.run("pytest", "-m", which, *cores, *session.posargs, env=ENV | {"OMP_NUM_THREADS": "1"})
+    session.run("pytest", "-m", which, *ALL_CORES, *session.posargs, env=ENV | {"OMP_NUM_THREADS": "1"})
 
 
 @nox.session
 def tests(session: nox.Session) -> None:
-    """The tests, without those marked slow or fault."""
-    run_tests(session, "not slow and not fault")
+    """The tests, without those marked long, slow or fault."""
+    run_tests(session, "not long and not slow and not fault")
+
+
+@nox.session
+def long(session: nox.Session) -> None:
+    """The tests marked long: whole runs, exports and several processes."""
+    run_tests(session, "long and not slow and not fault")
 
 
 @nox.session
@@ -169,9 +181,12 @@ def weights(session: nox.Session) -> None:
 
 def try_versions(session: nox.Session, versions: list[str]) -> None:
     """The tests of what libraries do for pdmd, with these versions of them, and else the newest."""
-    session.install("--upgrade", "--upgrade-strategy=eager", *versions, "-e", ".", "pytest", "hypothesis", "jsonschema")
-    chosen = ["-m", "not slow or round_trip", *(session.posargs or VERSIONS)]
-    session.run("pytest", *chosen, env=ENV | {"OMP_NUM_THREADS": "1"})
+    session.env.update(KEEP_BYTECODE)
+    tools = "pytest", "pytest-xdist", "hypothesis", "jsonschema"
+    session.install("--no-compile", "--upgrade", "--upgrade-strategy=eager", *versions, "-e", ".", *tools)
+    session.run(
+        "pytest", "-m", "not slow", *ALL_CORES, *(session.posargs or VERSIONS), env=ENV | {"OMP_NUM_THREADS": "1"}
+    )
 
 
 @nox.session

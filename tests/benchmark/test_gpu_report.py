@@ -56,6 +56,7 @@ def test_all_parts_together_take_less_than_nine_minutes():
     assert ends[-1] < 9 * 60
 
 
+@pytest.mark.long
 def test_a_part_that_fails_does_not_cost_the_next_one(tmp_path, monkeypatch):
     monkeypatch.setattr(command, "PARTS", {"losses": ("Hangs", 0, ""), "device": ("What the GPU reaches", 150, "")})
     monkeypatch.setattr("sys.argv", ["gpu", "--device=cpu", "--tiny", f"--out={tmp_path}"])

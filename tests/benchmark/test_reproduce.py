@@ -184,6 +184,7 @@ def table_rows(page: Path) -> list[str]:
     "table",
     ["target", "table3", "power", *(pytest.param(name, marks=pytest.mark.slow) for name in ("table2", "modes"))],
 )
+@pytest.mark.long
 def test_the_committed_results_give_the_committed_page(table, tmp_path, cli) -> None:
     shutil.copytree(PAPER / "results", tmp_path / "out" / "results")
     assert cli("reproduce", table, "--out", "out", "--runs", "runs") == 0
@@ -207,6 +208,7 @@ def tiny(tmp_path_factory) -> list[object]:
     return [*arguments, *(f"--set={setting}" for setting in settings)]
 
 
+@pytest.mark.long
 def test_a_table_from_the_command_to_the_page(tiny, tmp_path, monkeypatch, cli, capsys) -> None:
     """Its students are trained once; their results stand for them on another machine, unless they were changed."""
     command, out = ["reproduce", "target", *tiny, "--out", "out"], tmp_path / "out"

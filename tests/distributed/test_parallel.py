@@ -162,6 +162,7 @@ def same_student(a: Path, b: Path) -> None:
     torch.testing.assert_close(x, y, rtol=0, atol=1e-4)
 
 
+@pytest.mark.long
 def test_two_processes_log_the_losses_of_one_and_write_its_student(folder, two_processes):
     same_losses(folder / "two-mixture", folder / "one-mixture")
     same_student(folder / "two-mixture", folder / "one-mixture")
@@ -363,6 +364,7 @@ def test_a_process_warns_while_it_waits(monkeypatch, capfd) -> None:
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs process groups")
+@pytest.mark.long
 def test_ctrl_c_with_several_processes_saves_and_exits_with_130(tmp_path):
     """torchrun would end with a traceback and exit code 1."""
     run = tmp_path / "run"

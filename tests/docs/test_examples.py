@@ -27,6 +27,7 @@ def without_numbers(text: str) -> str:
 
 
 @pytest.mark.parametrize("path", EXAMPLES.glob("*.ipynb"), ids=lambda path: path.stem)
+@pytest.mark.long
 def test_a_notebook_prints_what_its_committed_output_says(path, tmp_path, monkeypatch):
     """Run as one program, in this process: a kernel of its own would import torch again."""
     monkeypatch.chdir(tmp_path)
@@ -53,11 +54,13 @@ def test_a_notebooks_links_lead_to_files(path):
     assert [link for link in links if not (EXAMPLES / link).exists()] == []
 
 
+@pytest.mark.long
 def test_the_clips_that_readme_compares(tmp_path):
     comparison = pdmd.compare(EXAMPLES / "base", EXAMPLES / "student", out=tmp_path, quiet=True)
     assert f"`{comparison.summary[0]}`" in (EXAMPLES.parent / "README.md").read_text()
 
 
+@pytest.mark.long
 def test_the_one_file_shows_that_phases_keep_the_modes():
     """README quotes its answer, whose digits depend on the processor."""
     done = subprocess.run([sys.executable, EXAMPLES / "phased_dmd.py"], capture_output=True, text=True, check=True)

@@ -286,6 +286,7 @@ class Watched(TorchDispatchMode):
 
 
 @pytest.mark.parametrize(("form", "kind"), [("diffusers", "lora"), ("diffusers", "full"), ("lora", "lora")])
+@pytest.mark.long
 def test_a_large_student_is_exported_in_little_memory(wan_folder, tmp_path, monkeypatch, capfd, form, kind):
     """Tensors that are alive at the same time take what is stated before, and less than one expert."""
     monkeypatch.setattr("pdmd.export.pipeline.MAX_SHARD_BYTES", 12_000)
@@ -322,6 +323,7 @@ def test_a_student_keeps_the_precision_of_its_teachers_other_parts(wan_folder, t
         pipeline_students._write_index(Path(loaded.pipeline.name_or_path), {}, run)
 
 
+@pytest.mark.long
 def test_what_is_exported_trains(student, tmp_path, cli):
     """Out and in as a teacher, by the command line. A finished run can be a teacher, too."""
     out = tmp_path / "out"
@@ -335,6 +337,7 @@ def test_what_is_exported_trains(student, tmp_path, cli):
 
 
 @pytest.mark.parametrize(("name", "kind", "form"), [("wan2.2", "lora", "lora"), ("wan2.1", "full", "diffusers")])
+@pytest.mark.long
 def test_four_phases_come_back_and_teach(student, tmp_path, name, kind, form):
     """More experts than the stock pipeline has places for: the same latents, and as a teacher each for its levels."""
     run = student(name, 4, kind)

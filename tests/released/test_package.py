@@ -131,6 +131,7 @@ def test_wheel_stands_before_the_checkout(installed: Path, tmp_path: Path) -> No
         assert Path(file).is_relative_to(prefix), f"{file} is not of the wheel"
 
 
+@pytest.mark.long
 def test_a_short_training_from_another_folder(installed: Path, tmp_path: Path) -> None:
     settings = ["--set", "generator_steps=4", "--set", "probe_every=0"]
     run(installed / "pdmd", "train", "--teacher", "mixture", *settings, "--out", "X", cwd=tmp_path)

@@ -124,6 +124,7 @@ TRAINED = [
 
 
 @pytest.mark.parametrize(("name", "method", "overrides"), TRAINED, ids=lambda value: "".join(value))
+@pytest.mark.long
 def test_a_family_trains_samples_exports_and_reloads(tiny, tmp_path, name, method, overrides):
     """Clips and, in turn, single frames."""
     steps = 4 if overrides else 2

@@ -177,6 +177,7 @@ def test_names_of_peft_and_diffsynth_are_read(wan_folder, tmp_path):
     torch.testing.assert_close(merged(tmp_path / "adapter_model.safetensors"), 2 * usual)
 
 
+@pytest.mark.long
 def test_a_student_of_a_fine_tune_fits_the_published_base(tiny, tmp_path):
     """It trains, resumes only with the same file, and its own files hold both changes: the fine-tune may be gone."""
     folder = tiny("wan2.2")

@@ -116,6 +116,7 @@ def loaded(tmp_path) -> Iterator[Callable[..., list[str]]]:
         server.shutdown()
 
 
+@pytest.mark.long
 def test_a_student_is_known_by_its_id(tmp_path, loaded):
     """A fully fine-tuned student, and LoRA files whose base is on the hub, too, with its weights in several files."""
     whole, base = tiny_pipelines.wan_two(tmp_path / "whole"), tmp_path / "maker" / "base"
@@ -138,6 +139,7 @@ def test_a_student_is_known_by_its_id(tmp_path, loaded):
     assert absent.startswith("mirror/none is no folder here, and the hub answered 404: it has no such model")
 
 
+@pytest.mark.long
 def test_a_stock_pipeline_on_the_hub_takes_settings_from_a_folder(tmp_path, loaded):
     """The folder holds only a pdmd.json. The second time, the hub is offline."""
     stock_pipelines.save(stock_pipelines.sd15, tmp_path / "maker" / "sd")

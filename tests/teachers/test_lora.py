@@ -53,6 +53,7 @@ def gradients(teacher, expert: nn.Module, fake: nn.Module) -> dict[str, dict[str
 @pytest.mark.parametrize(
     ("name", "checkpointing"), [("wan2.1", False), *((name, True) for name in tiny_pipelines.FAMILIES)]
 )
+@pytest.mark.long
 def test_gradients_are_those_of_three_separate_networks(tiny, name, checkpointing, monkeypatch):
     """Teacher, student and critic as full copies with W + s B A: by the chain rule dB = s dW A^T and dA = s B^T dW."""
     monkeypatch.setattr("pdmd.trainees.CLIP", torch.inf)
@@ -171,6 +172,7 @@ def test_the_mixture_refuses_adapters():
         states.begin(load_teacher("mixture"), config)
 
 
+@pytest.mark.long
 def test_narrow_transformers_get_a_higher_learning_rate_than_wide_ones():
     def rates(*settings: str) -> tuple[float, float]:
         config = make_config(None, "sprites", Path("default"), ("dtype=float32", *settings))

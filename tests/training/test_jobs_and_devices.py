@@ -25,6 +25,7 @@ JOB = "train", "--resume", "--method=sgts", "--teacher=mixture", "--set=lr=1e-3"
 
 
 @pytest.mark.parametrize("recipe", [(), ("--recipe=mixture-paper",), ("--recipe=mine.toml",)])
+@pytest.mark.long
 def test_the_same_command_starts_a_run_and_continues_it(cli, tmp_path, refused, recipe):
     (tmp_path / "mine.toml").write_text("fits = 1\ndtype = 'float32'\n")
     assert cli(*JOB, *recipe, "--set=generator_steps=2") == 0

@@ -34,6 +34,7 @@ def latents(folder) -> torch.Tensor:
 
 
 @pytest.mark.parametrize("method", ["phased", "stepwise", "trajectory"])
+@pytest.mark.long
 def test_a_finished_run_with_more_updates_is_the_longer_run_bit_for_bit(cli, tmp_path, method):
     """The first phase keeps its length, and the EMA continues from where it was."""
     options = *MIXTURE, "--method", method
@@ -46,6 +47,7 @@ def test_a_finished_run_with_more_updates_is_the_longer_run_bit_for_bit(cli, tmp
     assert weights(tmp_path / "run/student-000008") == first
 
 
+@pytest.mark.long
 def test_changes_that_a_run_cannot_take_leave_it_as_it_is(cli, refused, tmp_path):
     assert cli(*MIXTURE, "--set=generator_steps=4", "--out", "run") == 0
     resume, settings = ("train", "--resume", "--out", "run"), (tmp_path / "run/config.json").read_text()
@@ -57,6 +59,7 @@ def test_changes_that_a_run_cannot_take_leave_it_as_it_is(cli, refused, tmp_path
     assert (tmp_path / "run/config.json").read_text() == settings
 
 
+@pytest.mark.long
 def test_a_moved_project_is_sampled_and_continues(cli, tmp_path, wan_folder):
     shutil.copytree(wan_folder, tmp_path / "old/models/wan")
     assert cli("train", "--teacher", tmp_path / "old/models/wan", "--out", "old/runs/a", *TINY_OPTIONS) == 0
@@ -73,6 +76,7 @@ def test_a_moved_project_is_sampled_and_continues(cli, tmp_path, wan_folder):
     ("first", "second", "fine_tuned"),
     [("lora", "lora", False), ("lora", "full", False), ("full", "full", False), ("lora", "lora", True)],
 )
+@pytest.mark.long
 def test_a_new_run_starts_from_a_student(cli, tmp_path, wan_folder, first, second, fine_tuned):
     options = ["train", "--teacher", wan_folder, *TINY_OPTIONS]
     if fine_tuned:  # the student's files hold the fine-tune, which must not count twice
@@ -88,6 +92,7 @@ def test_a_new_run_starts_from_a_student(cli, tmp_path, wan_folder, first, secon
     assert not torch.allclose(latents(tmp_path / "untrained"), latents(tmp_path / "first"), atol=1e-3)
 
 
+@pytest.mark.long
 def test_a_new_run_starts_from_lora_files_of_other_programs(cli, refused, tmp_path, wan_folder):
     options = "train", "--teacher", wan_folder, *TINY_OPTIONS
     assert cli(*options, "--set=lr=1e-2", "--out", "first") == 0
@@ -99,6 +104,7 @@ def test_a_new_run_starts_from_lora_files_of_other_programs(cli, refused, tmp_pa
     assert "other layers" in refused(*options, "--student=full", "--set=start_from=sprites")
 
 
+@pytest.mark.long
 def test_a_long_run_that_hardly_learns_stops_and_can_continue(cli, tmp_path, wan_folder, monkeypatch, capfd):
     monkeypatch.setattr("pdmd.training.validation.FIRST_CHECK", 1)
     monkeypatch.setattr("pdmd.training.validation.STUCK_SECONDS", 0)
@@ -117,6 +123,7 @@ def test_several_tasks_of_srun_are_sent_to_torchrun(refused, monkeypatch):
     assert "torchrun" in refused("train", "--teacher", "mixture")
 
 
+@pytest.mark.long
 def test_a_run_saves_when_its_terminal_is_closed(tmp_path):
     """A real terminal: once it is closed, writing to it fails."""
     terminal, device = pty.openpty()

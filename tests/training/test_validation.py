@@ -115,6 +115,7 @@ def test_samples_that_ignore_their_prompts_are_seen_without_a_judge():
     assert not sound.ignores_prompts(sound)
 
 
+@pytest.mark.long
 def test_the_best_student_is_chosen_by_more_prompts_than_the_validation_set_has(monkeypatch):
     """A student that knows only the four validation prompts looks good on them."""
     task = prepare(make_config("stepwise", "sprites", None, ("prompt_count=64",)))
@@ -133,6 +134,7 @@ def test_the_best_student_is_chosen_by_more_prompts_than_the_validation_set_has(
     assert narrow.gap(reference) > sound.gap(reference) + 0.5
 
 
+@pytest.mark.long
 def test_a_run_that_hardly_learns_says_so_after_its_first_steps(tmp_path, monkeypatch):
     monkeypatch.setattr(ValidationSet, "_teacher_metrics", lambda *_: TEACHER)
     monkeypatch.setattr("pdmd.training.validation_set.SEEDS", 1)

@@ -132,6 +132,7 @@ def test_experts_share_it_if_they_start_as_the_same_network_of_the_teacher(tiny,
 
 
 @pytest.mark.parametrize("killed_in_step", [4, 5])
+@pytest.mark.long
 def test_a_run_that_is_killed_in_it_or_just_after_it_resumes_to_the_same_weights(cli, tmp_path, killed_in_step):
     options = *WARM, "--set=generator_steps=10", "--set=phase_steps=[2]"
     assert cli(*options, "--out", "whole") == 0
@@ -142,6 +143,7 @@ def test_a_run_that_is_killed_in_it_or_just_after_it_resumes_to_the_same_weights
 
 
 @pytest.mark.parametrize(("phase_steps", "first_length"), [(0, 4), (0, 6), (3, 7)])
+@pytest.mark.long
 def test_more_updates_go_to_the_last_phase_even_if_it_had_none(cli, tmp_path, phase_steps, first_length):
     options = *WARM, f"--set=phase_steps=[{phase_steps}]"
     assert cli(*options, "--set=generator_steps=10", "--out", "long") == 0

@@ -188,6 +188,7 @@ def test_clips_that_stand_still_are_counted_and_named(tmp_path) -> None:
     assert count_artefacts(with_same_ids(older, new), gates) == ()
 
 
+@pytest.mark.long
 def test_noise_does_not_count_as_motion(tmp_path) -> None:
     """Film grain is all that moves more in one student. The other one has half of the motion."""
     rng = np.random.default_rng(0)

@@ -138,6 +138,7 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
     assert page.strip().startswith(answer)
 
 
+@pytest.mark.long
 def test_a_student_that_has_left_its_run_finds_its_teacher_or_says_what_is_missing(run, cli, refused) -> None:
     home = run.parent
     assert cli("export", "run", "shared") == 0
@@ -165,6 +166,7 @@ def test_a_teacher_that_has_changed_is_refused(run, refused) -> None:
     assert "--with-teacher needs a student" in refused("bench", "--model", "base", "--with-teacher")
 
 
+@pytest.mark.long
 def test_time_is_a_gate_only_if_a_gates_file_asks(run, cli, capfd) -> None:
     home = run.parent
     assert cli("bench", "--model", "run", "--with-teacher", "--steps", 2, "--limit", 2, "--quiet") == 0

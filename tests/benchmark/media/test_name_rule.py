@@ -64,6 +64,7 @@ def outcome(trial: Trial, table: JointTable) -> str:
     return "said" if table.readings or any(table.alone) else "wrong"
 
 
+@pytest.mark.long
 def test_pairs_are_right_or_the_answer_says_what_is_unclear() -> None:
     outcomes: dict[str, list[tuple[int, str]]] = {"right": [], "said": [], "wrong": []}
     for number in range(TRIALS):

@@ -59,6 +59,7 @@ def draw(path: Path, text: str) -> None:
     image.save(path)
 
 
+@pytest.mark.long
 def test_images_of_words_of_nothing_and_of_other_scripts(tmp_path) -> None:
     texts = {"a": 'A sign: "Fresh bread"', "b": 'A sign: "Exit"', "c": 'A sign: "Хлеб"', "d": "A sign"}
     rows = [json.dumps({"id": key, "text": text}) for key, text in texts.items()]

@@ -210,6 +210,7 @@ def test_a_clip_that_is_too_short_for_a_metric_is_read_and_measured_once(tmp_pat
 
 
 @pytest.mark.parametrize("suite", BEFORE)
+@pytest.mark.long
 def test_any_folder_has_right_numbers_whatever_was_measured_before(suite, tmp_path, monkeypatch) -> None:
     ending = ".mp4" if suite == "motion" else ".png"
     pool, refused = samples(tmp_path / "pool", ending), []

@@ -143,6 +143,7 @@ def test_bench_measures_a_student_beside_the_ladder_and_caches_its_samples(cli, 
     assert json.loads((tmp_path / "bench/unconditional/sets.json").read_text())["sets"] == first["sets"]
 
 
+@pytest.mark.long
 def test_by_default_the_reference_has_converged_and_the_answer_names_both_ladders(cli, tmp_path, encoder):
     teacher = unconditional(tmp_path / "teacher", "v_prediction")
     for name, updates in ("first", 1), ("second", 2):

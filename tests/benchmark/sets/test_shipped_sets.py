@@ -63,6 +63,7 @@ def test_a_damaged_set_is_named(model):
 
 
 @pytest.mark.skipif(not (DINOV2 and isinstance(PUBLISHED, str)), reason=f"{TEACHER} or DINOv2 is not in the cache")
+@pytest.mark.long
 def test_the_published_model_makes_the_last_embedding_of_every_shipped_set_again():
     teacher, encoder = load_teacher(PUBLISHED.rpartition("/")[0]), Dinov2(DINOV2)
     for name, (sampler, first_seed) in sets_of(teacher).items():

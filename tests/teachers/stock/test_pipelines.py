@@ -14,13 +14,12 @@ from tests.support.stock_pipelines import BUILDERS, PROMPTS, picture
 
 #: Their pipelines have no `load_lora_weights`.
 WITHOUT_LORA = {"PixArtSigmaPipeline", "HunyuanVideo15Pipeline"}
-#: The default tests take one pipeline of each kind. The weekly runs take them all.
-QUICK = {"sd15", "sdxl", "pixart", "cogvideox", "sd3", "kontext", "hunyuan_video15", "ltx_i2v", "instruct_pix2pix"}
+#: The default tests take these pipelines, and `nox -s long` takes the others.
+QUICK = {"sd15", "cogvideox", "kontext"}
 
 
-@pytest.mark.round_trip
 @pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=[pytest.mark.slow] * (name not in QUICK)) for name in BUILDERS]
+    "name", [pytest.param(name, marks=[pytest.mark.long] * (name not in QUICK)) for name in BUILDERS]
 )
 def test_a_pipeline_makes_the_round_trip(stock, tmp_path, name):
     trip = round_trip(stock(name), tmp_path)
@@ -44,6 +43,7 @@ def test_the_guided_teacher_samples_as_its_pipeline_does(stock, name):
 
 
 @pytest.mark.parametrize("name", ["sd15", "flux1"])
+@pytest.mark.long
 def test_full_fine_tuning_makes_a_stock_pipeline(stock, tmp_path, name):
     run = train(stock(name), tmp_path / "run", "student=full", "lr=1e-3", method="trajectory")
     student = load_model(str(run))
@@ -51,6 +51,7 @@ def test_full_fine_tuning_makes_a_stock_pipeline(stock, tmp_path, name):
 
 
 @pytest.mark.parametrize(("name", "has_callback"), [("ltx", True), ("sd15", False)])
+@pytest.mark.long
 def test_two_experts_take_turns_in_the_stock_pipeline(stock, tmp_path, monkeypatch, name, has_callback):
     if not has_callback:  # as SDXL's pipeline for editing
         monkeypatch.setattr(other_programs, "call_parameters", lambda kind: {})
@@ -65,6 +66,7 @@ def test_two_experts_take_turns_in_the_stock_pipeline(stock, tmp_path, monkeypat
 
 
 @pytest.mark.parametrize("method", ["dmd", "few-step", "stepwise", "sgts", "tdm", "path"])
+@pytest.mark.long
 def test_every_method_trains_on_the_schedulers_noise_levels(stock, tmp_path, method):
     """Stable Diffusion starts at timestep 999, which is t = 0.936. DMD2's student has the same timesteps."""
     student = load_model(str(train(stock("sd15"), tmp_path / "run", "dtype=float32", method=method)))
@@ -89,6 +91,7 @@ def test_a_student_of_pixart_starts_below_its_last_timestep(stock):
     assert teacher.levels.timesteps(torch.tensor(grid[:-1])).tolist() == [899, 674, 449, 224]
 
 
+@pytest.mark.long
 def test_steps_that_do_not_divide_the_timesteps_are_exported_exactly(stock, tmp_path):
     """DDIM's own three steps would go from 999 to 666, and from 666 to 333 in place of 332."""
     run = train(stock("sd2"), tmp_path / "run", "steps=3", "dtype=float32", method="trajectory")
@@ -96,6 +99,7 @@ def test_steps_that_do_not_divide_the_timesteps_are_exported_exactly(stock, tmp_
     assert difference(student, run_card(run / "student", stock("sd2"), student.teacher.pipeline_class)) < 1e-4
 
 
+@pytest.mark.long
 def test_a_student_is_a_teacher_again(stock, tmp_path):
     first = train(stock("flux1"), tmp_path / "first", method="trajectory")
     as_teacher, student = Guided(load_teacher(str(first))), load_model(str(first))

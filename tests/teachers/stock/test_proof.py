@@ -144,5 +144,6 @@ def test_what_cannot_be_a_teacher_is_refused_before_the_start(changed, refused, 
         ("kontext", "seed=0", "trains on prompts with images: give --set prompts"),
     ],
 )
+@pytest.mark.long
 def test_what_a_teacher_cannot_do_is_refused_before_the_start(stock, refused, name, setting, reason):
     assert reason in refused("train", "--teacher", stock(name), "--out", "run", "--set", setting)

@@ -71,6 +71,7 @@ def test_a_recording_keeps_its_structure_and_types():
 
 
 @pytest.mark.parametrize("name", ["sd15", "ltx_i2v"])
+@pytest.mark.long
 def test_validation_samples_the_teacher_and_the_student(stock, tmp_path, name):
     """The tiny safety checker flags everything, so SD's samples would be black if it ran."""
     run = train(stock(name), tmp_path / "run", "probe_every=1", "dtype=float32", method="phased")
@@ -80,6 +81,7 @@ def test_validation_samples_the_teacher_and_the_student(stock, tmp_path, name):
     assert list((run / "previews").iterdir())
 
 
+@pytest.mark.long
 def test_a_run_does_not_resume_with_other_settings_of_its_teacher(changed, tmp_path, cli, capfd):
     folder = changed("sd2")
     run = train(folder, tmp_path / "run", method="trajectory")
@@ -89,6 +91,7 @@ def test_a_run_does_not_resume_with_other_settings_of_its_teacher(changed, tmp_p
 
 
 @pytest.mark.parametrize(("name", "networks"), [("sdxl", "lora"), pytest.param("sd3", "full", marks=pytest.mark.slow)])
+@pytest.mark.long
 def test_two_processes_train_as_one(stock, tmp_path, name, networks):
     settings = [
         *SMALL,
@@ -108,6 +111,7 @@ def test_two_processes_train_as_one(stock, tmp_path, name, networks):
         torch.testing.assert_close(load_file(other), load_file(file), rtol=0, atol=1e-3)
 
 
+@pytest.mark.long
 def test_the_dry_run_counts_a_real_u_net_without_its_weights(tmp_path):
     """SD 1.5's U-Net is known to have 860 million parameters, and to take 0.80 TFLOP for an image of 512 x 512."""
     folder = real_size_pipelines.save(real_size_pipelines.sd15, tmp_path / "sd15")
@@ -139,6 +143,7 @@ def first_frames_of(result: Path) -> dict:
     return json.loads((result / "generation.json").read_text())["first_frames"]
 
 
+@pytest.mark.long
 def test_the_diversity_suite_takes_the_images_that_its_prompts_name(stock, tmp_path):
     run, prompts = train(stock("kontext"), tmp_path / "run"), write_prompts(tmp_path / "edits")
     out = tmp_path / "bench"

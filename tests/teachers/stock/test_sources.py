@@ -59,6 +59,7 @@ def test_a_single_file_is_its_pipeline(stock, checkpoint, name):
     assert (config.method, config.lr) == ("trajectory", 5e-5)
 
 
+@pytest.mark.long
 def test_a_single_file_makes_the_round_trip(stock, checkpoint, tmp_path, monkeypatch):
     file, from_single_file = checkpoint("sd15"), StableDiffusionPipeline.from_single_file
     with_tiny_config = lambda file, **options: from_single_file(file, **options | {"config": str(stock("sd15"))})  # noqa: E731
@@ -100,6 +101,7 @@ def test_a_checkpoint_with_missing_weights_is_refused(checkpoint, cli, capfd, mi
 # Folders
 
 
+@pytest.mark.long
 def test_a_folder_with_only_settings_stands_for_its_base(stock, tmp_path):
     """The student keeps the settings and names the base, so it works without the folder."""
     folder = tmp_path / "small"
@@ -123,6 +125,7 @@ def test_a_family_takes_such_settings_too(wan_folder, tmp_path):
     assert (student.teacher.family, student.frames) == ("wan", 1)
 
 
+@pytest.mark.long
 def test_weights_of_only_one_variant_are_exported_without_it(stock, tmp_path):
     """People download only the fp16 files of Stable Diffusion, and diffusers takes one variant for all parts."""
     StableDiffusionPipeline.from_pretrained(stock("sd15")).save_pretrained(
@@ -205,6 +208,7 @@ def kohya_flux_lora(pipeline, file: Path) -> Path:
 
 
 @pytest.mark.parametrize(("name", "write"), [("sd15", kohya_lora), ("sdxl", kohya_lora), ("flux1", kohya_flux_lora)])
+@pytest.mark.long
 def test_a_kohya_lora_changes_the_teacher_as_diffusers_would(stock, tmp_path, name, write):
     pipeline = CLASSES[name].from_pretrained(stock(name))
     file = write(pipeline, tmp_path / "mine.safetensors")
@@ -220,6 +224,7 @@ def test_a_kohya_lora_changes_the_teacher_as_diffusers_would(stock, tmp_path, na
     assert_same(latents(load_teacher(str(stock(name)), lora=[str(file)], embeddings=tmp_path / "cache")), expected)
 
 
+@pytest.mark.long
 def test_a_students_files_include_the_kohya_lora(stock, tmp_path):
     """Also its changes of the text encoder, so that they fit the published base."""
     file = kohya_lora(StableDiffusionPipeline.from_pretrained(stock("sd15")), tmp_path / "mine.safetensors")
