@@ -184,9 +184,8 @@ def try_versions(session: nox.Session, versions: list[str]) -> None:
     session.env.update(KEEP_BYTECODE)
     tools = "pytest", "pytest-xdist", "hypothesis", "jsonschema"
     session.install("--no-compile", "--upgrade", "--upgrade-strategy=eager", *versions, "-e", ".", *tools)
-    session.run(
-        "pytest", "-m", "not slow", *ALL_CORES, *(session.posargs or VERSIONS), env=ENV | {"OMP_NUM_THREADS": "1"}
-    )
+    chosen = ["-m", "not slow", *(session.posargs or VERSIONS)]
+    session.run("pytest", *ALL_CORES, *chosen, env=ENV | {"OMP_NUM_THREADS": "1"})
 
 
 @nox.session

@@ -54,7 +54,8 @@ def as_pairs_or_sets(
         if not count:
             raise
         if count < MIN_IMAGES:
-            raise UserError(f"{refusal}; as sets, each folder needs {MIN_IMAGES} images, and one has {count}") from None
+            too_few = f"as sets, each folder needs {MIN_IMAGES} images, and the smaller has {count}"
+            raise UserError(f"{refusal}; {too_few}") from None
         return _as_sets(sides, refusal, settings)
 
 
@@ -72,7 +73,7 @@ def _as_sets(sides: list[Path], refusal: NoPairsError | None, settings: dict[str
 
     for side in sides:
         if not is_archive(side) and (is_result(side) or not side.is_dir()):
-            raise UserError(f"{side} is no set of images; give a folder of images, an .npz or a .zip")
+            raise UserError(f"{side} is not a set of images; give a folder of images, an .npz or a .zip")
     encoder = load("dinov2", settings.get("weights", {}), settings.get("device", "cpu"), settings.get("fetch", False))
     if encoder is None:
         advice = "add --fetch to compare the folders as sets, with DINOv2 (88 MB)"

@@ -344,6 +344,8 @@ def _parse_override(text: str) -> tuple[str, Any]:
     key, equals, value = (part.strip() for part in text.partition("="))
     if not equals:
         raise UserError(f"--set {text!r}: expected key=value")
+    if value == "None" and getattr(Config, key, None) in ("", ()):  # a script's way to leave it unset
+        return key, [] if getattr(Config, key) == () else ""
     is_text = key not in Config.__annotations__ or Config.__annotations__[key].startswith("str")
     try:
         parsed = parse_toml(f"v = {value}")["v"]
@@ -353,7 +355,10 @@ def _parse_override(text: str) -> tuple[str, Any]:
 
 
 def _python_value(text: str) -> Any:
-    """True, False, None, or a number such as .5 or 05; else the text itself."""
+    """True, False, None, a number such as .5 or 05, or a list or tuple of these; else the text itself."""
+    if text[:1] + text[-1:] in ("()", "[]"):
+        items = [item.strip() for item in text[1:-1].split(",")]
+        return [_python_value(item) for item in items if item]
     if text in PYTHON_WORDS:
         return PYTHON_WORDS[text]
     for number in int, float:

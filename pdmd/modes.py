@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from shlex import quote
 
 import numpy as np
 import torch
@@ -111,7 +112,7 @@ def next_commands(run: Path, method: str, recipe: Path | None) -> list[str]:
     """The commands that compare a finished run with SGTS, or a run of SGTS with Phased DMD. The other run is trained
     first with the same recipe, unless it exists."""
     other_method = "phased" if method == "sgts" else "sgts"
-    other_run, recipe_option = run.parent / other_method, f" --recipe {recipe}" if recipe else ""
-    train = f"pdmd train --teacher mixture --method {other_method}{recipe_option} --out {other_run}"
-    bench = f"pdmd bench --model {run} --model {other_run}"
+    other_run, recipe_option = run.parent / other_method, f" --recipe {quote(str(recipe))}" if recipe else ""
+    train = f"pdmd train --teacher mixture --method {other_method}{recipe_option} --out {quote(str(other_run))}"
+    bench = f"pdmd bench --model {quote(str(run))} --model {quote(str(other_run))}"
     return [bench] if has_student(other_run / STUDENT) else [train, bench]

@@ -133,7 +133,8 @@ class Options:
     )
     device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu"
     dtype: Annotated[
-        str | None, typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
+        str | None,
+        typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32, if there are prompts]"),
     ] = None
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress bars.")] = False
     json: Annotated[Path | None, typer.Option(help="Write the numbers as JSON to this file; - is standard output.")] = (

@@ -102,7 +102,7 @@ def compare(
 
     The two are compared prompt by prompt. Folders of videos or images are measured first. The exit code is 1 if a gate
     fails, and 2 if the two cannot be compared. Folders of images whose names have nothing in common are compared as
-    sets, which fail only if nearly all of the student's images have a visible artefact.
+    sets, which fail only for damaged files, or for an artefact in nearly all of the student's images.
     """
     from ..compare.gate_files import UNNEEDED
     from ..compare.judge.comparison import Comparison

@@ -114,7 +114,7 @@ def shown_values(saved: SavedResult, metric: str) -> Values:
 
 
 def first_samples(saved: SavedResult) -> list[PromptGroup]:
-    """The first groups of a result without prompts; none if its samples are no images."""
+    """The first groups of a result without prompts; none if its samples are not images."""
     ids = [key for key, rows in saved.by_prompt.items() if rows[0]["file"]]
     return [PromptGroup("The first images of some groups", ids[:SHOWN_GROUPS])] if ids else []
 

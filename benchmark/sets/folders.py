@@ -14,6 +14,7 @@ from pdmd.media import path_inside, read_video
 
 from ..features.dino import Dinov2
 from ..media.folder_files import has_videos, media_files
+from ..media.manifest import MAX_DAMAGED_SHARE
 from ..media.matching.file_names import listed
 from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
 from .archives import Batch, Zipped, is_archive, open_archive
@@ -40,7 +41,7 @@ def compare_folders(
     """The images of the second folder or archive against those of the first. `asked` says that the user chose sets.
     Raises UserError if a side has too few images."""
     rng = np.random.default_rng(0)
-    sets, notes, repeats = [], [AS_ASKED if asked else UNPAIRED], []
+    sets, notes, repeats, failures = [], [AS_ASKED if asked else UNPAIRED], [], []
     with progress_bars(quiet) as bars:
         for folder, name in zip(folders, names, strict=True):
             with _opened(folder, folders) as side:
@@ -53,6 +54,9 @@ def compare_folders(
                 raise UserError(f"{folder} has {count} readable images; a set needs {MIN_IMAGES}")
             if left_out := read.unread + (side.left_out if isinstance(side, Folder) else []):
                 notes.append(f"Left out of {name}: {listed(left_out, '; ')}")
+            if len(read.unread) > MAX_DAMAGED_SHARE * len(shuffled):
+                counted = f"{len(read.unread)} of {len(shuffled)} images of {name}"
+                failures.append(f"missing: {counted} cannot be read: FAILED")
             if read.distinct < MIN_DISTINCT * count:
                 repeats.append(
                     f"{name} repeats itself: only {read.distinct} of its {count} images differ, which distorts the "
@@ -62,11 +66,11 @@ def compare_folders(
     base, student = sets
     row, floor = measure(base.embeddings, student), _by_chance(base, student, rng)
     shared = [SHARED_SUBJECTS] if row.metrics[KERNEL].high < 0 else []
-    failures = artefacts_of_nearly_all(base.shown, student.shown)
+    failures += artefacts_of_nearly_all(base.shown, student.shown)
     return SetComparison(
         title=f"{student.name} against {base.name}, as sets of {len(student.embeddings)} and {len(base.embeddings)} "
         f"images that are not paired{': FAILED' if failures else ''}",
-        summary=failures + in_words(row, floor) + repeats + shared,
+        summary=failures + shared + repeats + in_words(row, floor),
         reference=base,
         rows=[row, floor],
         notes=notes,

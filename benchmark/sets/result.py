@@ -101,7 +101,8 @@ def measure(reference: np.ndarray, images: ImageSet, twins: np.ndarray | None = 
 class SetComparison:
     """Sets against a reference. `summary` has the answer in words, `details` what else belongs into the JSON.
 
-    No gate judges sets, so the verdict is "undecided", unless there are `failures`: artefacts of nearly all images."""
+    No gate judges sets, so the verdict is "undecided", unless there are `failures`: damaged files, or artefacts of
+    nearly all images."""
 
     title: str
     summary: Sequence[str]

@@ -48,11 +48,20 @@ def test_a_short_schedule_gets_steps_that_it_has(model, cli, tmp_path, timesteps
     assert torch.allclose((latents(student) / 2 + 0.5).clamp(0, 1), expected, atol=1e-4)
 
 
-@pytest.mark.parametrize(("clips", "spread", "warns"), [(True, 3.0, True), (True, 0.3, False), (False, 3.0, False)])
-def test_a_run_warns_if_the_teacher_needs_its_clipping(model, cli, capsys, monkeypatch, clips, spread, warns):
+@pytest.mark.parametrize(
+    ("options", "spread", "warns"),
+    [
+        ({"clip_sample": True}, 3.0, True),
+        ({"clip_sample": True}, 0.8, False),
+        ({"clip_sample": True, "clip_sample_range": 0.5}, 0.8, True),
+        ({"clip_sample": False}, 3.0, False),
+        ({"clip_sample": True, "_class_name": "EulerDiscreteScheduler"}, 3.0, False),
+    ],
+)
+def test_a_run_warns_if_the_teacher_needs_its_clipping(model, cli, capsys, monkeypatch, options, spread, warns):
     """The stand-in teacher goes straight to images of this spread."""
     monkeypatch.setattr(Ddpm, "guided", lambda self, x, t, cond: (x - spread * x.sign()) / t.view(-1, 1, 1, 1))
-    change(model / "scheduler" / "scheduler_config.json", clip_sample=clips)
+    change(model / "scheduler" / "scheduler_config.json", **options)
     assert cli("train", "--teacher", model, "--out", "run", *SHORT) == 0
     assert ("has clip_sample" in capsys.readouterr().out) == warns
 

@@ -293,7 +293,7 @@ def edited(folder: Path, to: Path, name: str = "model_index.json", **values: obj
 
 INDEX, OWN = "model_index.json", "pdmd.json"
 BAD = {
-    "family": ("wan2.1", INDEX, {"_class_name": "OwnPipeline"}, "OwnPipeline, which is no pipeline of the installed"),
+    "family": ("wan2.1", INDEX, {"_class_name": "OwnPipeline"}, "OwnPipeline, which the installed diffusers does not"),
     "no class": ("wan2.1", INDEX, {"_class_name": None}, "names no pipeline class"),
     "no boundary": ("wan2.2", INDEX, {"boundary_ratio": None}, "together with boundary_ratio"),
     "setting": ("wan2.1", OWN, {"hight": 32}, "unknown key 'hight'; did you mean 'height'"),

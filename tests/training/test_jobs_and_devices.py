@@ -43,6 +43,11 @@ def test_a_recipe_that_really_differs_is_refused(cli, tmp_path, refused):
     assert "fits cannot change" in refused(*JOB, "--recipe=mine.toml")
 
 
+def test_values_may_be_written_as_python_writes_them():
+    config = make_config("phased", "mixture", None, ["start_from=None", "phase_steps=(2,)", "grid=None"])
+    assert (config.start_from, config.phase_steps, config.grid) == ("", (2,), ())
+
+
 def test_whole_numbers_may_be_written_as_other_programs_write_them(tmp_path):
     (tmp_path / "mine.toml").write_text("batch = 8.0\n")
     config = make_config(None, "mixture", tmp_path / "mine.toml", ["seed=42.0", "generator_steps=1e3", "phases=2.0"])

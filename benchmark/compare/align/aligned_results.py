@@ -87,6 +87,16 @@ class AlignedResults:
         return _with_partners(ids, base, student), _with_partners(ids, student, base)
 
     @property
+    def pairing_advice(self) -> str:
+        """The options to type if the files were paired by their names alone, and most pairs look unrelated; else
+        empty."""
+        if not (all(sample.only_named for sample in self.student.samples) and self.show_other_scenes):
+            return ""
+        has_images = all(row["frames"] in ("0", "1") for row in self.student.items)
+        or_sets = ", or compare the images with --as sets" if has_images else ""
+        return f"most pairs show different scenes; if they are of different prompts, pair them with --names{or_sets}"
+
+    @property
     def show_other_scenes(self) -> bool:
         """Whether most pairs look unrelated, as samples from different noise do."""
         student = self.samples[1]

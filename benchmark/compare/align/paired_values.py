@@ -21,6 +21,7 @@ import numpy as np
 from pdmd.errors import UserError
 
 from ...artefacts.detectors import Row, Samples
+from ...media.manifest import MAX_DAMAGED_SHARE
 from ...media.matching.file_names import listed
 from ...metrics.diversity.pictures_alike import nearest
 from ...metrics.diversity.prompts_alike import prompts_alike
@@ -45,7 +46,6 @@ from .aligned_results import AlignedResults
 
 ROUNDING = 1e-4  # tolerance for a mean that is computed twice
 MIN_CONTENT_PROMPTS = 3  # the metrics on content compare prompts with each other
-MAX_DAMAGED_SHARE = 0.05  # of another tool's samples; if more are damaged, a gate fails
 
 
 def can_compare(saved: SavedResult, metric: str) -> bool:

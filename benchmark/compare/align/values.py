@@ -14,6 +14,7 @@ from pdmd.errors import UserError
 
 from ...media.frame_format import nearly
 from ...media.matching.file_names import listed
+from ...media.matching.pairing import IN_ORDER
 from ...paired_tests import PairedValues
 from ...results.saved import FIRST_BASELINE, SavedResult, locate, read_saved
 from ...results.values import corrected_for_blank
@@ -98,13 +99,12 @@ def _pairing(results: AlignedResults) -> Iterator[str]:
     suite = results.base.result.generation.get("prompts", {}).get("n") or 0
     both = len(base & student)
     if results.student.result.generation.get("model", {}).get("domain") == NO_PROMPTS:
-        yield f"{both} pairs of files with the same name were compared, since no prompt is known"
+        how = "" if any(IN_ORDER in reading for reading in results.pairs.readings) else " with the same name"
+        yield f"{both} pairs of files{how} were compared, since no prompt is known"
     elif both < max(len(base), len(student), suite):
         yield f"prompts on both sides: {both} (base: {len(base)}, student: {len(student)}, suite: {suite or 'unknown'})"
-    if all(sample.only_named for sample in results.student.samples) and results.show_other_scenes:
-        has_images = all(row["frames"] in ("0", "1") for row in results.student.items)
-        or_sets = ", or compare the images with --as sets" if has_images else ""
-        yield f"most pairs show different scenes; if they are of different prompts, pair them with --names{or_sets}"
+    if results.pairing_advice:
+        yield results.pairing_advice
     if results.copies and not results.same_files:
         yield f"{len(results.copies)} of the student's files are identical to the base's: {listed(results.copies)}"
     if results.unpaired_seeds:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from ...media.manifest import MAX_DAMAGED_SHARE
 from ..align.aligned_results import AlignedResults
-from ..align.paired_values import MAX_DAMAGED_SHARE
 from ..gate_files import Gates
 from .artefact_counts import MISSING, ArtefactCount, chance
 from .gates import FAILED, PASSED

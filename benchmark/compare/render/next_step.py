@@ -52,6 +52,8 @@ def next_step(comparison: Comparison) -> str:
     unjudged = {outcome.metric for outcome in comparison.outcomes if outcome.bound is None}
     if comparison.failed == [SPEED]:
         return "time both in one run, with pdmd bench --with-teacher on an idle device; or lower min_speedup"
+    if {"content", "stranger"} & set(comparison.failed) and comparison.results.pairing_advice:
+        return comparison.results.pairing_advice
     for name in *artefacts, *(metric for metric in comparison.failed if metric not in unjudged):
         for remedy, symptoms in REMEDIES.items():
             if name.removesuffix(DIS) in symptoms.split():

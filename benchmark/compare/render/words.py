@@ -235,7 +235,8 @@ def notes(comparison: Comparison) -> list[str]:
     is_guarded = judged & {*PROMPT_FIDELITY_METRICS, "content"} or not comparison.has_prompts
     unguarded = [] if is_guarded else [UNGUARDED]
     underpowered = [f"{title(o.metric)} {sensitivity(o, '')}" for o in comparison.outcomes if o.blind]
-    too_few_prompts = [f"too few prompts: {', '.join(underpowered)}"] if underpowered else []
+    what = "prompts" if comparison.has_prompts else "samples"
+    too_few_prompts = [f"too few {what}: {', '.join(underpowered)}"] if underpowered else []
     still = [
         f"{title(c.metric)} over all {c.n} prompts: {with_interval(c.change, c.interval, c.scale)}; still ones count "
         f"as {FLOW_FLOOR} pixels a frame"

@@ -12,7 +12,7 @@ Five ways are tried, in this order:
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -69,7 +69,7 @@ def match(
         first_ids = {*[*dict.fromkeys(sample.id for sample in samples)][:limit]}
         samples = [sample for sample in samples if sample.id in first_ids]
     present = {sample.id for sample in samples}
-    expected_ids = [prompt.id for prompt in matched.prompts.prompts] if matched.prompts else []
+    expected_ids = _expected_ids(matched.prompts, present) if matched.prompts else []
     prompts = len(expected_ids) or max(len(present), matched.record.get("prompts", {}).get("n", 0))
     lacking = [key for key in expected_ids if key not in present]
     record = _record(folder, suite, matched)
@@ -87,6 +87,13 @@ def match(
         left_out=matched.left_out,
         lacking=f"{len(lacking)} of {prompts} have no sample: {listed(lacking)}" if lacking else "",
     )
+
+
+def _expected_ids(prompts: PromptSet, present: Set[str]) -> list[str]:
+    """The prompts that should have a sample. A list may repeat a prompt, or have several captions for one file; then a
+    sample for one of them is enough."""
+    covered = {prompt.file or prompt.text for prompt in prompts.prompts if prompt.id in present}
+    return [p.id for p in prompts.prompts if p.id in present or (p.file or p.text) not in covered]
 
 
 def how_matched(media: Media) -> str:

@@ -14,6 +14,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
+import diffusers
 import numpy as np
 import torch
 from diffusers import DDPMScheduler, UNet2DModel
@@ -38,8 +39,8 @@ SCHEDULER = "scheduler_config.json"
 SCHEDULE_OPTIONS = (
     "num_train_timesteps", "beta_start", "beta_end", "beta_schedule", "trained_betas", "rescale_betas_zero_snr",
 )  # fmt: skip
-#: The teacher needs its scheduler's clipping if more than this share of its values lies beyond OUT_OF_RANGE without.
-#: That is tried on two images with CLIPPING_STEPS steps.
+#: The teacher needs its scheduler's clipping if more than this share of its values is OUT_OF_RANGE times beyond the
+#: limit without. That is tried on two images with CLIPPING_STEPS steps.
 MAX_BURNT, OUT_OF_RANGE, CLIPPING_STEPS = 0.05, 1.1, 8
 #: The configuration of google/ddpm-cifar10-32. It is left out of identities, so that its shipped samples still match.
 UNSTATED_CONFIGURATION = "2216937b285c6d65a3edcdeb4aa23fd8b00b65bb92ed65ac9adeac9c341f376b"
@@ -97,19 +98,21 @@ class Ddpm(Teacher):
         return tuple(wanted)
 
     def differences(self) -> list[str]:
-        """A warning if the pipeline's scheduler clips, and the teacher's images are burnt without that."""
+        """A warning if the pipeline's scheduler clips, and the teacher's images leave its range without that."""
         config = scheduler_config(self.folder)
-        clipping = [option for option in CLIPPING_OPTIONS if config.get(option)]
+        known = signature(getattr(diffusers, config.get("_class_name", "DDPMScheduler"))).parameters
+        clipping = [option for option in CLIPPING_OPTIONS if config.get(option) and option in known]
         if not clipping:
             return []
+        limit = 1.0 if "thresholding" in clipping else min(1.0, config.get("clip_sample_range", 1.0))
         x = torch.randn(2, *self.shape(1), generator=torch.Generator().manual_seed(0)).to(self.device)
         for t, s in pairwise(self.grid(CLIPPING_STEPS)):
             x = euler(x, self.guided(x, x.new_full((len(x),), t), None), t, s)
-        burnt = float((x.abs() > OUT_OF_RANGE).float().mean())
+        burnt = float((x.abs() > OUT_OF_RANGE * limit).float().mean())
         if burnt <= MAX_BURNT:
             return []
         return [
-            f"the scheduler of {self.name} has {clipping[0]}, which a student cannot follow, and without it "
+            f"the scheduler of {self.name} has {clipping[-1]}, which a student cannot follow, and without it "
             f"{burnt:.0%} of the teacher's values are burnt; its student would be too, so train the teacher for longer"
         ]
 

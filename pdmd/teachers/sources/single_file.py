@@ -61,7 +61,7 @@ def read_checkpoint(file: Path) -> Checkpoint:
     known = [kind for kind in ARCHITECTURES if any(name.startswith(kind.prefix) for name in names)]
     if channels != 4 or not known or "edm_mean" in names or "edm_vpred.sigma_max" in names:
         raise UserError(
-            f"{file} is no whole text-to-image checkpoint of Stable Diffusion 1.5 or SDXL; give other models as a "
+            f"{file} is not a whole text-to-image checkpoint of Stable Diffusion 1.5 or SDXL; give other models as a "
             "folder in diffusers' format; a LoRA goes into --set teacher_lora=FILE"
         )
     # These marks are how kohya's scripts and ComfyUI tell a fine-tune that predicts v. diffusers ignores them.
@@ -75,8 +75,8 @@ def read_checkpoint(file: Path) -> Checkpoint:
 
 
 def converted(file: Path) -> Path:
-    """The pipeline's folder for a checkpoint, named by the file's checksum. Raises UserError if the file is no such
-    checkpoint, or if the configuration cannot be downloaded."""
+    """The pipeline's folder for a checkpoint, named by the file's checksum. Raises UserError if the file is not such
+    a checkpoint, or if the configuration cannot be downloaded."""
     checkpoint = read_checkpoint(file)
     folder = cache_folder(CONVERTED) / cached_sha256(file)
     if not folder.is_dir():

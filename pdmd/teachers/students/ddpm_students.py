@@ -85,7 +85,7 @@ def trained_weights(teacher: Ddpm, source: ModelSource, expert: int) -> dict[str
         other = load(source, Compute())
         _check_prediction(other.schedule, teacher)
         if not np.array_equal(other.schedule.levels.round(3), teacher.schedule.levels.round(3)):
-            raise ValueError("it has another noise schedule")
+            raise ValueError("it has another noise schedule; start from a model with the teacher's betas")
         return dict(other.unet.state_dict())
     folder, levels = source.whole(), torch.tensor(source.student.grid[:-1])
     _check_prediction(read_schedule(folder, None), teacher)

@@ -117,3 +117,4 @@ def test_a_prompt_may_stand_twice_in_a_list(tmp_path):
     (tmp_path / "prompts.txt").write_text("a castle\na dog\na castle\n")
     media = match(clips(tmp_path / "clips", 1, ["a castle", "a dog"]), MOTION, tmp_path / "prompts.txt")
     assert [sample.id for sample in media.samples] == ["p001", "p002"]
+    assert not media.lacking

@@ -109,5 +109,5 @@ def test_as_pairs_forbids_sets_and_small_folders_say_what_sets_need(tmp_path, re
     folder(tmp_path / "student", images(1), "quince{}x")
     folder(tmp_path / "few", images(2, 16), "cherry{}x")
     assert "no prompt or file name is in both" in refused("compare", "base", "student", "--as=pairs")
-    assert "as sets, each folder needs 20 images, and one has 16" in refused("compare", "base", "few")
+    assert "as sets, each folder needs 20 images, and the smaller has 16" in refused("compare", "base", "few")
     assert "did you mean 'sets'" in refused("compare", "base", "student", "--as=set")

@@ -208,6 +208,15 @@ def test_one_name_in_common_does_not_make_pairs(tmp_path, encoder):
     assert "as sets of 21 and 21" in str(pdmd.compare(tmp_path / "base", tmp_path / "student", out=tmp_path / "out"))
 
 
+def test_a_set_fails_if_many_of_its_files_are_damaged(tmp_path, encoder):
+    folder_of(tmp_path / "base", "apple", 20, 1)
+    folder_of(tmp_path / "cut", "quince", 24, 2)
+    for path in sorted((tmp_path / "cut").iterdir())[:4]:
+        path.write_bytes(path.read_bytes()[:60])
+    comparison = pdmd.compare(tmp_path / "base", tmp_path / "cut", out=tmp_path / "out")
+    assert comparison.failures == ["missing: 4 of 24 images of cut cannot be read: FAILED"]
+
+
 def test_a_set_fails_if_nearly_all_its_images_have_an_artefact(cli, tmp_path, encoder):
     folder_of(tmp_path / "base", "apple", 20, 1)
     folder_of(tmp_path / "dark", "quince", 20, 2)

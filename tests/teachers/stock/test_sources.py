@@ -81,7 +81,7 @@ def test_a_fine_tune_that_predicts_v_is_known_by_its_marks(checkpoint):
     ("name", "tensors", "reason"),
     [
         ("lora.safetensors", {"lora_unet_mid.alpha": torch.ones(())}, "a LoRA goes into --set teacher_lora=FILE"),
-        ("unet.safetensors", {single_file.UNET_INPUT: torch.ones(8, 4, 3, 3)}, "no whole text-to-image checkpoint"),
+        ("unet.safetensors", {single_file.UNET_INPUT: torch.ones(8, 4, 3, 3)}, "not a whole text-to-image checkpoint"),
         ("old.ckpt", {"x": torch.ones(1)}, "convert a .ckpt first"),
     ],
 )

@@ -28,7 +28,7 @@ def stock_family(index: Path, spec: str) -> type[StockTeacher]:
     name, parts, entries = class_name(index), part_names(index), parse_json(index.read_bytes())
     kind = pipeline_class(name)
     if kind is None:
-        raise UserError(f"{spec} is a {name}, which is no pipeline of the installed diffusers; try a newer diffusers")
+        raise UserError(f"{spec} is a {name}, which the installed diffusers does not have; try a newer diffusers")
     denoisers = [part for part in parts if DENOISER.search(part)]
     if problem := _problem(kind, parts, denoisers):
         raise refusal(spec, name, problem)

@@ -80,14 +80,8 @@ def check_steps(loop: Loop, velocity: Velocity, prompt: str, image: Image.Image 
         t, s = loop.levels.grid(scheduler)[taken : taken + 2]
         try:
             _check_start(sample, results.pop() if results else None)
-            _check_step(
-                velocity,
-                Echo(calls, loop.device),
-                loop.levels.scale(t) * sample,
-                loop.levels.scale(s) * stepped[0],
-                t,
-                s,
-            )
+            x_t, x_s = loop.levels.scale(t) * sample, loop.levels.scale(s) * stepped[0]
+            _check_step(velocity, Echo(calls, loop.device), x_t, x_s, t, s)
         except ValueError as error:
             raise ValueError(f"in step {taken + 1} of {steps}, {error}") from None
         results.append(stepped[0].clone())
