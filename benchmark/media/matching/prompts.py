@@ -131,12 +131,11 @@ def _match_folder(
         return Match(rows, _domain(record), "by its own record", record=record)
     media = media_files(folder, images=suite.frames == 1, others=others)
     if pattern:
-        matched = _match_pattern(folder, media.files, pattern, sets, limit)
-        if file and not matched.prompts:
-            raise UserError(
-                f"--prompts {file}: it has no prompt {matched.samples[0].id}, which --names finds in {folder}"
-            )
-        return replace(matched, left_out={**media.left_out, **matched.left_out})
+        by_pattern = _match_pattern(folder, media.files, pattern, sets, limit)
+        if file and not by_pattern.prompts:
+            unknown = by_pattern.samples[0].id
+            raise UserError(f"--prompts {file}: it has no prompt {unknown}, which --names finds in {folder}")
+        return replace(by_pattern, left_out={**media.left_out, **by_pattern.left_out})
     if matched := _largest([match_names(media.files, prompts) for prompts in sets], limit):
         samples = [*_with_seeds(matched, suite)]
         return replace(matched, samples=samples, left_out={**media.left_out, **matched.left_out})
