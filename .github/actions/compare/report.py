@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 MAX_COMMENT_LENGTH = 60_000  # characters of a comment; GitHub takes 65,536
+WITHOUT_PROMPTS = "unconditional", "mixture"  # suites
 PER_PAGE = 100
 TIMEOUT = 30  # seconds
 RETRY_DELAYS = 0, 2  # seconds before the first and the second try
@@ -36,7 +37,9 @@ def main() -> int:
         lines = failed = errors[-1:] or ["pdmd compare ended without an answer; see the job's log"]
         text = f"## {name}: no comparison\n\n    {lines[0]}\n"
     if page := os.environ.get("PAGE"):
-        text += f"\n[The prompts that changed most, side by side]({page})\n"
+        has_prompts = comparison.get("paired", True) and comparison.get("suite") not in WITHOUT_PROMPTS
+        title = "The prompts that changed most, side by side" if has_prompts else "The comparison as a page"
+        text += f"\n[{title}]({page})\n"
     verdict = comparison.get("verdict", "failed" if code else "passed")  # version 0.2.0 does not state it
     passed = str(verdict == "passed").lower()
     write("GITHUB_OUTPUT", f"passed={passed}\nverdict={verdict}\nsummary={' '.join(lines[0].split())}\n")
