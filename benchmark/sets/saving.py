@@ -24,6 +24,7 @@ from ..measuring import write_reports
 from ..media.manifest import MANIFEST
 from ..metrics.sets.jackknife import GROUPS, Estimate
 from ..metrics.table import spec
+from ..report.terminal import log
 from ..request import suite_in
 from ..results import provenance, result
 from ..results.result import Metric, Result
@@ -69,8 +70,8 @@ def result_folders(names: Sequence[str], out: Path, suite: str) -> list[Path]:
 
 
 def save(measured: MeasuredSet, folder: Path) -> None:
-    """Write the result with its reports into a folder. Raises UserError if another process works there."""
-    with claim(folder):
+    """Write the result with its reports into a folder. If another process works there, wait for it."""
+    with claim(folder, log):
         files = _write_images(measured, folder)
         write_text(folder / "items.csv", _items_csv(measured, files))
         write_text(folder / "prompts.csv", _groups_csv(measured.metrics))

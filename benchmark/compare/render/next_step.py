@@ -35,7 +35,7 @@ REMEDIES = {
     "training may have been unstable: take an earlier checkpoint, or train with half the lr and fits=5": (
         "blank blocky seamed flicker unsteady steadiness jerky again cut"
     ),
-    "the student is further from its teacher than the base is: train longer, or take an earlier checkpoint": (
+    "the student is further from its teacher than the base is: train longer, or take another checkpoint": (
         "kernel_distance frechet_distance precision coverage mode_weights mode_spread"
     ),
     'make the missing samples, or accept them with allow = ["missing"] in a gates file': "missing",
