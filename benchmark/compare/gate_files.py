@@ -79,7 +79,7 @@ def default_gates(suite: str) -> Gates:
 class _GateTable:
     """A gate in a file, under its metric's name."""
 
-    margin: Positive
+    margin: float
     require: Literal["not-worse", "non-inferior"] = NOT_WORSE
     optional: bool = False
 
@@ -106,11 +106,9 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
     if not file.gate and file.min_speedup is None:
         raise UserError(f"gates {where}: there is no gate; write [gate.METRIC] and a margin")
     for name, row in file.gate.items():
-        limit = spec(name).max_margin
-        if row.margin >= limit:
-            raise UserError(
-                f"gates {where}: gate.{name}.margin is {row.margin:g}; give a number between 0 and {limit:g}"
-            )
+        allowed = Range(0, spec(name).max_margin, without=(0, spec(name).max_margin))
+        if row.margin not in allowed:
+            raise UserError(f"gates {where}, gate.{name}: margin = {row.margin:g} is out of range: {allowed}")
     companions = [Gate(name, COMPANION_MARGIN, optional=name != "fidelity") for name in PROMPT_FIDELITY_METRICS]
     gates = [gate for gate in companions if gate.metric not in file.gate]
     gates += [Gate(name, **vars(row)) for name, row in file.gate.items()]

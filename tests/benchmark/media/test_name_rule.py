@@ -79,8 +79,12 @@ def test_pairs_are_right_or_the_answer_says_what_is_unclear() -> None:
     ("base", "student", "line"),
     [
         ("rank{half}_{i:04}", "rank{third}_{i:04}", "in rank0_0000.png, rank0 does not count, 0000 tells the prompt"),
-        ("{noun}-{half}", "{noun}-{half}", "in cat-0.png, 0 is the seed; if these files show different prompts, list"),
-        ("clip_{i}", "clip_{i}", "in clip_0.png, 0 tells the prompt; if it is a seed, put _seed before it"),
+        (
+            "{noun}-{half}",
+            "{noun}-{half}",
+            "in cat-0.png, 0 is the seed; if these files show different prompts, add --names",
+        ),
+        ("clip_{i}", "clip_{i}", 'in clip_0.png, 0 tells the prompt; if it is a seed, add --names "{prompt}_{seed}"'),
     ],
 )
 def test_one_line_says_how_names_were_read(base: str, student: str, line: str) -> None:

@@ -116,7 +116,7 @@ def test_a_pipeline_that_cuts_the_gradient_is_caught(stock, monkeypatch):
     [
         ("model_index.json", {"_class_name": "StableDiffusionImg2ImgPipeline"}, "starts from a noisy copy of an image"),
         ("model_index.json", {"_class_name": "StableVideoDiffusionPipeline"}, "it takes no prompt"),
-        ("model_index.json", {"_class_name": "NextYearsPipeline"}, "no pipeline of the installed diffusers"),
+        ("model_index.json", {"_class_name": "NextYearsPipeline"}, "the installed diffusers does not have"),
         ("model_index.json", {"unet_2": ["diffusers", "UNet2DConditionModel"]}, "has unet, unet_2"),
         ("model_index.json", {"scheduler": ["diffusers", "LCMScheduler"]}, "noise levels of its LCMScheduler"),
         ("scheduler/scheduler_config.json", {"thresholding": True}, "has thresholding"),
