@@ -229,6 +229,7 @@ def _captions_by_name(content: Any) -> list[Any]:
             if not isinstance(row, dict):
                 return []
             rows.append({"file_name": file, **row})
+    # A key that is a plain word, as in {"description": "a cat"}, is not a file's name.
     is_misnamed_prompt = any(isinstance(value, str) and key.isalpha() for key, value in content.items())
     return [] if is_misnamed_prompt else rows
 

@@ -83,10 +83,6 @@ def summary(pairs: JointTable, names: Sequence[str]) -> Iterator[str]:
     yield from pairs.readings
     for units, name, other, others in zip(pairs.alone, names, names[::-1], pairs.alone[::-1], strict=True):
         if units:
-            why = (
-                f"{other} calls its files differently; see --names"
-                if others
-                else f"{other} lacks them; did it stop early?"
-            )
+            why = "calls its files differently; see --names" if others else "lacks them; did it stop early?"
             files = listed([unit.samples[0].file for unit in units])
-            yield f"{len(units)} of {name} without a partner: {files} ({why})"
+            yield f"{len(units)} of {name} without a partner: {files} ({other} {why})"

@@ -65,9 +65,10 @@ def named_after(files: Sequence[str], prompts: Sequence[Prompt]) -> dict[str, Na
             fitting = _look_up(name, index, added, cut)
             if fitting:
                 named[file] = _by_punctuation(name, fitting)
-    stated = _by_stated_file(files, prompts)
-    named |= {file: Named([prompt], None) for file, prompt in stated.items()}
     ids = {prompt.id: prompt for prompt in prompts}
+    for file, prompt in _by_stated_file(files, prompts).items():
+        if PurePosixPath(file).stem not in ids:  # a list may also name the images that its clips start from
+            named[file] = Named([prompt], None)
     for file in files:  # as in nature/007.mp4, where the folder is not the prompt and the number is not a seed
         if file not in named and PurePosixPath(file).stem in ids:
             named[file] = Named([ids[PurePosixPath(file).stem]], None)
@@ -100,7 +101,9 @@ def _path_end(file: str, depth: int) -> tuple[str, ...]:
 def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[str, Prompt]:
     """The prompt that each of the `texts` is the id or the text of, or the beginning of a long text, by the text's key.
     A prompt that several keys would get is left out, because their categories tell them apart."""
-    index = _index([{prompt: words(prompt.id) for prompt in prompts}, {p: words(p.text) for p in prompts}], set())
+    by_id = {prompt: words(prompt.id) for prompt in prompts}
+    by_text = {prompt: words(prompt.text) for prompt in prompts}
+    index = _index([by_id, by_text], set())
     named = {}
     for key, text in texts.items():
         whole, short = compact(words(key)), compact(words(text))

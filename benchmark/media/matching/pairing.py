@@ -183,7 +183,7 @@ def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[st
     keys["id"] = {sample.file if sample.only_named and not label.prompt else "" if sample.only_named else id}
     stated = [] if sample.only_named else [text for text in (id, sample.prompt) if text]
     for depth in range(len(DEPTHS)):
-        guesses = 0 if sample.by_pattern else depth + 1
+        guesses = 0 if sample.by_pattern else depth + 1  # a pattern rules out what pdmd makes of the name
         keys[NAMES[depth]] = {*label.keys[:guesses], *(compact(words(text)) for text in stated)}
         keys[SHORT_NAMES[depth]] = {*label.short_keys[:guesses], *(reading.short_texts[text] for text in stated)}
     return keys
