@@ -58,4 +58,4 @@ class Reference:
         row = SET_METRICS[metric]
         if row.jackknife == SMOOTH:
             return scores.replicates[metric]
-        return SMOOTH.replicates(row.formula, self.images.embeddings, scores.images.embeddings)
+        return row.replicates(SMOOTH, self.images.embeddings, scores.images.embeddings)

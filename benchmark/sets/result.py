@@ -9,11 +9,11 @@ from typing import Any
 
 import numpy as np
 
-from ..metrics.sets.coverage import coverage
+from ..metrics.sets.coverage import coverage, coverage_replicates
 from ..metrics.sets.frechet_distance import frechet_distance
-from ..metrics.sets.jackknife import COUNTING, SMOOTH, Estimate, Jackknife, SetMetric
-from ..metrics.sets.kernel_distance import kernel_distance, paired_kernel_distance
-from ..metrics.sets.precision import precision
+from ..metrics.sets.jackknife import COUNTING, SMOOTH, Estimate, Jackknife, Replicates, SetMetric
+from ..metrics.sets.kernel_distance import kernel_distance, kernel_distance_replicates, paired_kernel_distance
+from ..metrics.sets.precision import precision, precision_replicates
 from .images import ImageSet
 
 SCHEMA_VERSION = 1
@@ -23,22 +23,28 @@ KERNEL, PAIRED_KERNEL = "kernel_distance", "paired_kernel_distance"
 @dataclass(frozen=True)
 class SetMetricSpec:
     """A metric of sets: its name for people, its formula, and the format of its values. A `share` lies between 0 and 1;
-    any other metric is at least `low`."""
+    any other metric is at least `low`. `in_one_pass` is a faster way to its replicates."""
 
     title: str
     formula: SetMetric
     style: str
     low: float = -math.inf
     share: bool = False
+    in_one_pass: Replicates | None = None
 
     @property
     def jackknife(self) -> Jackknife:
         return COUNTING if self.share else SMOOTH
 
+    def replicates(self, jackknife: Jackknife, reference: np.ndarray, samples: np.ndarray) -> np.ndarray:
+        if self.in_one_pass:
+            return self.in_one_pass(reference, samples, jackknife.kept_groups())
+        return jackknife.replicates(self.formula, reference, samples)
+
     def estimate(self, reference: np.ndarray, samples: np.ndarray) -> tuple[Estimate, np.ndarray]:
         """The metric with its interval, and its jackknife replicates."""
         value = self.formula(reference, samples)
-        replicates = self.jackknife.replicates(self.formula, reference, samples)
+        replicates = self.replicates(self.jackknife, reference, samples)
         if self.share:
             return self.jackknife.share_interval(value, replicates, min(len(reference), len(samples))), replicates
         return self.jackknife.interval(value, replicates, self.low), replicates
@@ -46,10 +52,10 @@ class SetMetricSpec:
 
 SET_METRICS = {
     PAIRED_KERNEL: SetMetricSpec("kernel distance", paired_kernel_distance, ".1f"),
-    KERNEL: SetMetricSpec("kernel distance", kernel_distance, ".0f"),
+    KERNEL: SetMetricSpec("kernel distance", kernel_distance, ".0f", in_one_pass=kernel_distance_replicates),
     "frechet_distance": SetMetricSpec("Fréchet distance", frechet_distance, ".3f", low=0),
-    "precision": SetMetricSpec("precision", precision, ".2f", share=True),
-    "coverage": SetMetricSpec("coverage", coverage, ".2f", share=True),
+    "precision": SetMetricSpec("precision", precision, ".2f", share=True, in_one_pass=precision_replicates),
+    "coverage": SetMetricSpec("coverage", coverage, ".2f", share=True, in_one_pass=coverage_replicates),
 }
 LEGEND = (
     "In DINOv2's embeddings, with 95 % intervals. Lower distances are better. Precision is the share of images that "

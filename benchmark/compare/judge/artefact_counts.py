@@ -101,9 +101,9 @@ def count_artefacts(results: AlignedResults, gates: Gates) -> tuple[ArtefactCoun
     detections = _detect(base, student)
     significant = _significant(detections, gates.share * (1 - gates.level))
     allowed = ARTEFACTS if gates.allow is None else gates.allow
-    gated = {name: detected for name, detected in detections.items() if name not in allowed}
-    in_base = {name: detected.in_base for name, detected in gated.items()}
-    pervasive = of_nearly_all(in_base, {name: detected.in_student for name, detected in gated.items()})
+    pervasive = []
+    for name, detected in detections.items():  # one by one, because the sign tests judge the rarer artefacts
+        pervasive += of_nearly_all({name: detected.in_base}, {name: detected.in_student})
     moving = any(row["frames"] != "1" for row in (*base.rows, *student.rows))
     counts = []
     for name, detected in detections.items():

@@ -6,9 +6,11 @@ import numpy as np
 
 from ...stats import t_interval
 from ..common.spec import MetricSpec
+from .jackknife import GROUPS, kept_rows
 from .pairs import cosine_blocks
 
 NEIGHBOURS = 5  # as Naeem et al. recommend for coverage (arXiv 2002.09797)
+TIE = 1e-6  # the cosines of copies differ by less
 SPEC = MetricSpec(
     unit="share of the reference",
     direction="higher",
@@ -28,7 +30,7 @@ def neighbourhoods(reference: np.ndarray, neighbours: int) -> np.ndarray:
 def covered(reference: np.ndarray, samples: np.ndarray, neighbours: int = NEIGHBOURS) -> np.ndarray:
     """For each row of the reference, whether a sample lies in its neighbourhood, bool (n,)."""
     nearest = np.concatenate([block.max(1) for block in cosine_blocks(reference, samples)])
-    return nearest >= neighbourhoods(reference, neighbours) - 1e-6  # copies tie, up to rounding
+    return nearest >= neighbourhoods(reference, neighbours) - TIE
 
 
 def coverage(reference: np.ndarray, samples: np.ndarray) -> float:
@@ -40,3 +42,36 @@ def expected_coverage(references: int, samples: int, neighbours: int) -> float:
     """The coverage to expect if both sets are independent draws of one distribution (Naeem et al., lemma 2)."""
     ranks = np.arange(1, neighbours + 1)
     return float(1 - np.prod((references - ranks) / (references + samples - ranks)))
+
+
+def coverage_replicates(reference: np.ndarray, samples: np.ndarray, kept_groups: np.ndarray) -> np.ndarray:
+    """`coverage` for each choice of groups, from one pass over all pairs."""
+    nearest = _nearest_in_groups(reference, samples, 1)[..., 0]
+    values = []
+    for is_kept, edges in zip(kept_groups, neighbourhood_replicates(reference, kept_groups), strict=True):
+        is_covered = nearest[:, is_kept].max(1) >= edges - TIE
+        values.append(is_covered.sum() / np.isfinite(edges).sum())
+    return np.array(values)
+
+
+def neighbourhood_replicates(reference: np.ndarray, kept_groups: np.ndarray) -> np.ndarray:
+    """`neighbourhoods` for each choice of groups (replicates, n). It is infinite for rows that are left out."""
+    rank = -NEIGHBOURS - 1  # the nearest row is the row itself
+    nearest = _nearest_in_groups(reference, reference, -rank)
+    edges = []
+    for is_kept in kept_groups:
+        edges.append(np.partition(nearest[:, is_kept].reshape(len(reference), -1), rank, axis=1)[:, rank])
+    return np.where(kept_rows(kept_groups, len(reference)), edges, np.inf)
+
+
+def _nearest_in_groups(a: np.ndarray, b: np.ndarray, count: int) -> np.ndarray:
+    """The `count` largest cosines of each row of `a` with each group of `b`, (len(a), GROUPS, count). A smaller group
+    is filled with minus infinity."""
+    blocks = []
+    for cosines in cosine_blocks(a, b):
+        nearest = np.full((len(cosines), GROUPS, count), -np.inf, cosines.dtype)
+        for group in range(GROUPS):
+            largest = np.sort(cosines[:, group::GROUPS], axis=1)[:, -count:]
+            nearest[:, group, : largest.shape[1]] = largest
+        blocks.append(nearest)
+    return np.concatenate(blocks)

@@ -15,6 +15,9 @@ GROUPS = 20  # of the jackknife
 SUBSETS = 40  # random choices of groups, where the jackknife leaves out several
 QUANTILE = float(special.stdtrit(GROUPS - 1, (1 + LEVEL) / 2))
 SetMetric = Callable[[np.ndarray, np.ndarray], float]
+#: A metric's replicates (replicates,) from both sets and the groups that each replicate keeps. Metrics of all pairs
+#: have one, because computing the pairs again for each replicate would take minutes for large sets.
+Replicates = Callable[[np.ndarray, np.ndarray, np.ndarray], np.ndarray]
 
 
 @dataclass(frozen=True)
@@ -79,3 +82,8 @@ def pseudo_values(value: float, replicates: np.ndarray) -> np.ndarray:
     Their mean is the metric's `value`, and Student's interval of that mean is the jackknife's interval. So two results
     can be compared group by group, as others are compared prompt by prompt."""
     return value + (GROUPS - 1) * (replicates.mean() - replicates)
+
+
+def kept_rows(kept_groups: np.ndarray, rows: int) -> np.ndarray:
+    """Which rows of a set each replicate keeps: bool (replicates, rows)."""
+    return kept_groups[:, np.arange(rows) % GROUPS]

@@ -6,6 +6,7 @@ import numpy as np
 
 from ...stats import t_interval
 from ..common.spec import MetricSpec
+from .jackknife import GROUPS, kept_rows
 from .pairs import cosine_blocks
 
 SPEC = MetricSpec(
@@ -48,3 +49,24 @@ def paired_kernel_distance(twins: np.ndarray, samples: np.ndarray) -> float:
     between_twins = ((1 + (twins * samples).sum(1, dtype=np.float64)) ** 3).sum()
     across = float(_kernel_sum(twins, samples) - between_twins) / (len(samples) * (len(samples) - 1))
     return 1000 * (_kernel_mean_within(twins) + _kernel_mean_within(samples) - 2 * across)
+
+
+def kernel_distance_replicates(reference: np.ndarray, samples: np.ndarray, kept_groups: np.ndarray) -> np.ndarray:
+    """`kernel_distance` for each choice of groups, from one pass over all pairs."""
+
+    def kernel_sums(a: np.ndarray, b: np.ndarray) -> np.ndarray:
+        by_group_of_b = []
+        for cosines in cosine_blocks(a, b):
+            base = 1 + cosines
+            kernel = base * base * base
+            by_group_of_b.append(np.stack([kernel[:, g::GROUPS].sum(1, dtype=np.float64) for g in range(GROUPS)], 1))
+        by_row_of_a = kept_groups @ np.concatenate(by_group_of_b).T
+        return (by_row_of_a * kept_rows(kept_groups, len(a))).sum(1)
+
+    def means_within(a: np.ndarray) -> np.ndarray:
+        is_kept = kept_rows(kept_groups, len(a))
+        diagonal, counts = is_kept @ (1 + (a * a).sum(1, dtype=np.float64)) ** 3, is_kept.sum(1)
+        return (kernel_sums(a, a) - diagonal) / (counts * (counts - 1))
+
+    pairs = kept_rows(kept_groups, len(reference)).sum(1) * kept_rows(kept_groups, len(samples)).sum(1)
+    return 1000 * (means_within(reference) + means_within(samples) - 2 * kernel_sums(reference, samples) / pairs)

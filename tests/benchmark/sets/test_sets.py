@@ -15,6 +15,7 @@ import pdmd
 from pdmd.benchmark import features, pairs_or_sets
 from pdmd.benchmark.metrics.sets.coverage import coverage, expected_coverage
 from pdmd.benchmark.metrics.sets.frechet_distance import frechet_distance
+from pdmd.benchmark.metrics.sets.jackknife import COUNTING, SMOOTH
 from pdmd.benchmark.metrics.sets.kernel_distance import kernel_distance
 from pdmd.benchmark.metrics.sets.precision import precision
 from pdmd.benchmark.sets.images import ImageSet
@@ -65,6 +66,17 @@ def test_distances_equal_their_textbook_formulas(monkeypatch):
     cov_a, cov_b = np.cov(a.T), np.cov(b.T)
     frechet = ((a.mean(0) - b.mean(0)) ** 2).sum() + np.trace(cov_a + cov_b - 2 * sqrtm(cov_a @ cov_b).real)
     assert frechet_distance(a, b) == pytest.approx(frechet)
+
+
+@pytest.mark.parametrize("metric", [KERNEL, "coverage", "precision"])
+@pytest.mark.parametrize("sizes", [(20, 27), (173, 150)])
+def test_replicates_from_one_pass_are_those_of_the_formula(monkeypatch, metric, sizes):
+    monkeypatch.setattr("pdmd.benchmark.metrics.sets.pairs.ROWS_PER_BLOCK", 64)  # several blocks
+    row, reference, samples = SET_METRICS[metric], draw(sizes[0], 0), draw(sizes[1], 1, groups=7)
+    samples[:3] = reference[0]  # copies tie
+    for jackknife in SMOOTH, COUNTING:
+        expected = jackknife.replicates(row.formula, reference, samples)
+        assert row.replicates(jackknife, reference, samples) == pytest.approx(expected)
 
 
 def test_lost_groups_lower_coverage_and_strange_samples_lower_precision():
