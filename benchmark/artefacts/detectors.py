@@ -291,7 +291,8 @@ def of_nearly_all(in_base: Mapping[str, np.ndarray], in_student: Mapping[str, np
     counts samples and not prompts, so it does not depend on how the files' names were read."""
 
     def rise(names: Sequence[str]) -> float:
-        before, after = (np.any([side[name] for name in names], axis=0) for side in (in_base, in_student))
+        before = np.any([in_base[name] for name in names], axis=0)
+        after = np.any([in_student[name] for name in names], axis=0)
         return round(float(after.mean() - before.mean()), 9) if len(after) >= MIN_SAMPLES else 0.0
 
     risen = [name for name in in_student if rise([name]) > 0]

@@ -372,7 +372,8 @@ def _bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> di
     report.write(comparison, out)
     report.show(comparison)
     print(f"report: {visible(out / 'report.md')} and report.html")
-    print(f"results for pdmd compare: {visible(', '.join(str(out / name) for name in comparison.details['results']))}")
+    folders = [str(out / name) for name in comparison.details["results"]]
+    print(f"results for pdmd compare: {visible(', '.join(folders))}")
     return report.record(comparison)
 
 
