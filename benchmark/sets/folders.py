@@ -21,6 +21,7 @@ from .archives import Batch, Zipped, is_archive, open_archive
 from .artefacts import artefacts_of_nearly_all
 from .images import ImageSet, read_set
 from .result import KERNEL, SetComparison, SetScores, measure
+from .shared_subjects import share_subjects
 
 UNPAIRED = (
     "The files were not paired, because their names have nothing in common. No gate judges sets, and nothing here "
@@ -65,7 +66,8 @@ def compare_folders(
             sets.append(read.images)
     base, student = sets
     row, floor = measure(base.embeddings, student), _by_chance(base, student, rng)
-    shared = [SHARED_SUBJECTS] if row.metrics[KERNEL].high < 0 else []
+    too_close = row.metrics[KERNEL].high < 0 or share_subjects(base.embeddings, student.embeddings, rng)
+    shared = [SHARED_SUBJECTS] if too_close else []
     failures += artefacts_of_nearly_all(base.shown, student.shown)
     return SetComparison(
         title=f"{student.name} against {base.name}, as sets of {len(student.embeddings)} and {len(base.embeddings)} "

@@ -9,6 +9,8 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.sets import archives
+from pdmd.benchmark.sets.artefacts import artefacts_of_nearly_all
+from pdmd.benchmark.sets.shared_subjects import share_subjects
 from pdmd.media import write_png, write_video
 from tests.benchmark.sets.test_sets import encoder  # noqa: F401
 
@@ -102,6 +104,28 @@ def test_sets_that_show_the_same_subjects_are_said_to(tmp_path, as_sets):
     folder(tmp_path / "other", images(1, 60))
     assert "probably show the same prompts" in " ".join(as_sets("base", "same")["summary"])
     assert "same prompts" not in " ".join(as_sets("base", "other")["summary"])
+
+
+def test_shared_subjects_are_found_in_small_sets_and_not_in_independent_ones():
+    rng = np.random.default_rng(0)
+
+    def embeddings(subjects: np.ndarray) -> np.ndarray:
+        vectors = subjects + rng.normal(size=subjects.shape)
+        return vectors / np.linalg.norm(vectors, axis=1, keepdims=True)
+
+    for _ in range(10):
+        subjects, others = rng.normal(size=(20, 128)), rng.normal(size=(50, 128))
+        assert share_subjects(embeddings(subjects), embeddings(subjects[::-1]), rng)
+        assert not share_subjects(embeddings(subjects), embeddings(others), rng)
+
+
+def test_a_set_fails_for_an_artefact_only_if_the_base_lacks_it():
+    rng = np.random.default_rng(0)
+    clean = list(images(0, 20))
+    noisy = list((images(1, 20) + rng.normal(0, 8, (20, 32, 40, 3))).clip(0, 255).astype(np.uint8))
+    (line,) = artefacts_of_nearly_all(clean, noisy)
+    assert line.startswith("noisy: 20 of 20")
+    assert not artefacts_of_nearly_all(clean[:17] + noisy[:3], noisy)
 
 
 def test_as_pairs_forbids_sets_and_small_folders_say_what_sets_need(tmp_path, refused):
