@@ -142,13 +142,13 @@ def _seed_column(names: Sequence[Name]) -> NameColumn | None:
 def _short_seeds(names: Sequence[Name]) -> list[dict[int, int]]:
     """The seeds in names like p3_s1, by the index of their word. An "s" may also stand for a scene or for steps, so it
     counts only if every name has one, and if each of several such numbers occurs in several names."""
-    marked = []
+    marked, counts = [], Counter[int]()
     for name in names:
-        marked.append({i: int(word.text[1:]) for i, word in enumerate(name.words) if SHORT_SEED.fullmatch(word.text)})
-        is_last = bool(marked[-1]) and not any(word.has_digit for word in name.words[max(marked[-1]) + 1 :])
-        if len(marked[-1]) != 1 or not is_last:
+        seeds = {i: int(word.text[1:]) for i, word in enumerate(name.words) if SHORT_SEED.fullmatch(word.text)}
+        if len(seeds) != 1 or any(word.has_digit for word in name.words[max(seeds) + 1 :]):
             return []
-    counts = Counter(seed for seeds in marked for seed in seeds.values())
+        marked.append(seeds)
+        counts.update(seeds.values())
     return marked if len(counts) > 1 and min(counts.values()) > 1 else []
 
 

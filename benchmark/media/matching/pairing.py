@@ -30,6 +30,7 @@ WITHOUT_ADDED, CUT, IN_ORDER = (
     "the beginning of a name that was cut",
     "their order, since their numbers only count them",
 )
+WITHOUT_FOLDERS = "name without the folders that only one side has"
 UNCOUNTABLE = "the numbers of the files only count them, so they do not say which ones one side lacks"
 
 
@@ -86,7 +87,7 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
     base_units = _units(base, reading.labels[0], reading)
     student_units = _units(student, reading.labels[1], reading)
     if not reading.by_order:
-        pairs = _pair_by_keys(base_units, student_units)
+        pairs = _pair_by_keys(base_units, student_units) or _pair_without_folders(base_units, student_units)
     elif len(base_units) == len(student_units):
         pairs = dict.fromkeys(zip(_in_order(base_units), _in_order(student_units), strict=True), IN_ORDER)
     else:
@@ -212,6 +213,24 @@ def _pair_by_keys(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, s
                 if paired.isdisjoint(pair) and partners[pair[0]] == partners[pair[1]] == 1:
                     pairs[pair] = mention
                     paired.update(pair)
+    return pairs
+
+
+def _pair_without_folders(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, str]:
+    """Pairs for names that were read by a pattern, if only one side sorts its files into folders. A prompt that is in
+    several folders gets no partner."""
+    by_pattern = all(unit.samples[0].by_pattern for unit in (*base, *student))
+    if not by_pattern or any("/" in unit.id for unit in base) == any("/" in unit.id for unit in student):
+        return {}
+
+    def prompt_of(unit: Unit) -> str:
+        return compact(words(unit.id.rpartition("/")[2]))
+
+    pairs, student_units = {}, grouped(student, prompt_of)
+    for prompt, units in grouped(base, prompt_of).items():
+        partners = student_units.get(prompt, [])
+        if len(units) == len(partners) == 1:
+            pairs[units[0], partners[0]] = WITHOUT_FOLDERS
     return pairs
 
 

@@ -9,6 +9,7 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.media.matching.name_pattern import parse_pattern, samples_by_pattern
+from pdmd.benchmark.media.matching.pairing import joint_table
 from pdmd.benchmark.media.matching.prompts import match
 from pdmd.benchmark.suites import MOTION
 from pdmd.errors import UserError
@@ -70,6 +71,19 @@ def test_each_folder_may_have_its_own_pattern(cli, tmp_path, refused):
     assert answer["changes"][0]["n"] == 6
     assert "such as 0 of jump.mp4" in refused("compare", "base", "student", patterns[0])
     assert "once for each folder" in refused("compare", "base", "student", *patterns, patterns[0])
+
+
+def test_a_pattern_pairs_files_in_folders_with_a_flat_folder_unless_the_prompt_is_in_several():
+    def paired_ids(*sides: list[str]) -> list[tuple[str, str]]:
+        pattern, tables = parse_pattern("{prompt}-{seed}"), []
+        for names in sides:
+            tables.append(samples_by_pattern({f"{name}.png": pattern.read(f"{name}.png") for name in names}))
+        return [(base.id, student.id) for base, student in joint_table(*tables).pairs]
+
+    in_folders, flat = ["a/cat-0", "a/cat-1", "b/dog-0", "a/fox-0", "b/fox-0"], ["Cat-0", "dog-0", "fox-0"]
+    assert paired_ids(in_folders, flat) == [("a/cat", "Cat"), ("b/dog", "dog")]
+    assert paired_ids(flat, in_folders) == [("Cat", "a/cat"), ("dog", "b/dog")]
+    assert paired_ids(in_folders, ["c/cat-0", "d/dog-0"]) == []
 
 
 def test_clips_that_all_stand_still_fail_although_their_categories_are_taken_for_prompts(tmp_path):
