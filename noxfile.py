@@ -80,8 +80,8 @@ def install(session: nox.Session, extra: str = "[dev]") -> None:
     """The package, editable, with an extra, in the tested set of versions.
 
     Editable, because pytest and mypy then see the files in the checkout; benchmark/ and prompts/ still
-    import as pdmd.benchmark and pdmd.prompts, as they do from the wheel (tests/released/test_package.py). Compiling all
-    modules would take longer than installing them, so Python compiles those that it imports.
+    import as pdmd.benchmark and pdmd.prompts, as they do from the wheel (tests/released/test_package.py). pip compiles
+    no bytecode: that would take longer than the installation, and most modules are never imported.
     """
     session.env.update(KEEP_BYTECODE)
     session.log("installing the tested set of versions: minutes the first time, seconds later")

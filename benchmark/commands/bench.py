@@ -5,11 +5,9 @@ from __future__ import annotations
 import inspect
 import sys
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, fields, replace
+from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
-
-import typer
+from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, check_known, check_number, nearest, visible
 from pdmd.io.files import as_json, json_output, named_files, parse_json
@@ -18,128 +16,22 @@ from ..suites import (
     ALL,
     DIVERSITY,
     FIRST_FRAMES,
-    MIXTURE,
     MOTION,
     SUITES,
-    UNCONDITIONAL,
     Suite,
     for_editing,
     get_suite,
     load_prompts,
     suites_for,
 )
+from .bench_options import Options
+from .bench_without_prompts import bench_mixtures, bench_unconditional
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
     from pdmd.teachers.sources.names import ModelSource
 
     from ..request import Request
-
-#: The options that only make sense with prompts.
-PROMPT_OPTIONS = ("action", "suite", "media", "names", "prompts")
-#: The options that students of the teacher mixture use.
-MIXTURE_OPTIONS = ("model", "steps", "out", "quiet", "json", "with_teacher")
-#: The options that unconditional models use.
-UNCONDITIONAL_OPTIONS = (*MIXTURE_OPTIONS, "limit", "batch_size", "weights", "fetch", "device", "dtype")
-
-
-@dataclass(frozen=True)
-class Options:
-    """The arguments and options of the command line."""
-
-    action: Annotated[
-        str | None,
-        typer.Argument(
-            metavar="[prepare-i2v]", help="Only make first frames for the motion-i2v suite.", show_default=False
-        ),
-    ] = None
-    suite: Annotated[
-        str | None,
-        typer.Option(help=f"{', '.join(SUITES)}, or all that fit the model.  [motion]"),
-    ] = None
-    model: Annotated[
-        list[str] | None,
-        typer.Option(metavar="<str>", help="A run, a student's folder or a teacher; repeatable.  [the newest run]"),
-    ] = None
-    with_teacher: Annotated[
-        bool,
-        typer.Option(
-            "--with-teacher", help="Measure the student's own teacher too, with the same fine-tune, guidance and size."
-        ),
-    ] = False
-    media: Annotated[
-        list[Path] | None,
-        typer.Option(
-            metavar="<path>",
-            help="A folder of videos or images from any tool. It is only read; repeatable.  (docs/measure.md)",
-        ),
-    ] = None
-    names: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="PATTERN",
-            help="How the files of --media are named, such as {category}/{prompt}_{seed}; repeatable.  [guessed]",
-        ),
-    ] = None
-    domain: Annotated[
-        str | None, typer.Option(help="The prompts that --media shows: open or sprites.  [its manifest's, else open]")
-    ] = None
-    out: Annotated[
-        Path | None, typer.Option(help="The folder for results; --suite all adds one per suite.  [bench/SUITE]")
-    ] = None
-    weights: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="NAME=PATH",
-            help="raft, dinov2, dinov3, lpips_trunk, musiq or qwen_vl; repeatable.  [libraries' caches]",
-        ),
-    ] = None
-    fetch: Annotated[
-        bool, typer.Option("--fetch", help="Download missing weights. Their names and sizes are printed first.")
-    ] = False
-    prompts: Annotated[
-        Path | None, typer.Option(help="A file of prompts to use instead of the suite's: text, JSON or a table.")
-    ] = None
-    first_frames: Annotated[
-        Path | None,
-        typer.Option(
-            help="For motion-i2v, and for a model that edits: a folder from prepare-i2v, or with files ID.png.  "
-            "[rendered for sprites]"
-        ),
-    ] = None
-    limit: Annotated[
-        int | None,
-        typer.Option(metavar="N", help="Use only the first N prompts; without prompts, N images.  [all; 256]"),
-    ] = None
-    dynamic_degree: Annotated[
-        str, typer.Option(help="pdmd, or vbench: VBench's own code, slower, installed separately.")
-    ] = "pdmd"
-    flow: Annotated[
-        str | None, typer.Option(help="dis-1 or dis-2, which need no weights.  [RAFT if its weights are there]")
-    ] = None
-    steps: Annotated[int | None, typer.Option(help="A teacher's sampling steps; without prompts, the reference's.")] = (
-        None
-    )
-    guidance: Annotated[float | None, typer.Option(help="A teacher's guidance weight w.")] = None
-    negative_prompt: Annotated[
-        str | None, typer.Option(help="A teacher's negative prompt.  [the family's default]")
-    ] = None
-    batch_size: Annotated[
-        int, typer.Option(help="Samples generated at once. Another size changes their last digits.")
-    ] = 8
-    clips: Annotated[bool, typer.Option("--clips", help="For diversity: generate clips instead of images.")] = False
-    lossless: Annotated[bool, typer.Option("--lossless", help="Write videos without loss: FFV1 instead of H.264.")] = (
-        False
-    )
-    device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu"
-    dtype: Annotated[
-        str | None,
-        typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32, if there are prompts]"),
-    ] = None
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress bars.")] = False
-    json: Annotated[Path | None, typer.Option(help="Write the numbers as JSON to this file; - is standard output.")] = (
-        None
-    )
 
 
 def bench(**arguments: Any) -> None:
@@ -183,9 +75,9 @@ def _bench(options: Options) -> dict[str, Any]:
     if options.with_teacher and not any(source.student for source in sources):
         raise UserError("--with-teacher needs a student: name a run or a student's folder with --model")
     if mixtures := [source.name for source in sources if source.is_mixture]:
-        return _bench_mixtures(options, mixtures)
+        return bench_mixtures(options, mixtures)
     if unconditional := [source for source in sources if source.is_unconditional]:
-        return _bench_unconditional(options, unconditional)
+        return bench_unconditional(options, unconditional)
     requests = _requests(options, suites, command)  # refuses bad input before a model is loaded, which can take minutes
     if names and not options.quiet:
         print(f"loading {visible(', '.join(names))}")  # it takes a while
@@ -329,81 +221,3 @@ def _prepare_i2v(model: Model, request: Request, out: Path) -> None:
     with progress_bars(request.quiet or request.shard.rank > 0) as bars:
         frames = prepare(generation, out, add_bar(bars, f"{model.name}: first frames"), request.shard)
     print(f"{len(frames)} first frames: {visible(out / 'manifest.jsonl')}")
-
-
-def _check_without_prompts(options: Options, names: Sequence[str], kind: str, used: Sequence[str]) -> None:
-    """Check the options for a `kind` of model that takes no prompts. Raises UserError if other models are named too, or
-    options that need prompts. Prints a note about options that are set but not `used`."""
-    if len(names) < len(options.model or []):
-        raise UserError(f"{names[0]} is {kind}: leave out all other models")
-    changed = [field.name for field in fields(Options) if getattr(options, field.name) != field.default]
-    flags = {name: options.action if name == "action" else f"--{name.replace('_', '-')}" for name in changed}
-    if refused := [str(flags[name]) for name in changed if name in PROMPT_OPTIONS]:
-        raise UserError(f"{names[0]} is {kind}: leave out {', '.join(refused)}")
-    if unused := [str(flags[name]) for name in changed if name not in used]:
-        print(f"note: models {kind} have no use for {', '.join(unused)}", file=sys.stderr)
-
-
-def _bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> dict[str, Any]:
-    """Compare unconditional models with their teacher, print the answer and write the reports. Returns the numbers."""
-    from pdmd.io.files import check_place
-    from pdmd.teachers import compute_in, faster_dtype
-
-    from .. import features
-    from ..media.generate import own_shard
-    from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
-
-    _check_without_prompts(options, [source.name for source in sources], "without prompts", UNCONDITIONAL_OPTIONS)
-    check_number("--limit", options.limit, MIN_IMAGES, MAX_IMAGES)
-    out, weights = options.out or Path("bench") / UNCONDITIONAL, named_files("--weights", options.weights or [])
-    check_place("--out", out, folder=True)
-    features.weights.check_paths(weights)
-    if (out / "result.json").exists():
-        raise UserError(f"{out} holds the result of a suite; give another --out")
-    if own_shard().rank > 0:
-        return {}
-    from ..sets import report, unconditional
-
-    encoder = features.load("dinov2", weights, options.device, fetch=True)  # nothing can be measured without it
-    compute = compute_in(options.device, options.dtype or faster_dtype(options.device))
-    images = options.limit or unconditional.IMAGES
-    steps, batch_size = options.steps, options.batch_size
-    comparison = unconditional.bench(sources, encoder, compute, out, images, steps, batch_size, options.quiet)
-    report.write(comparison, out)
-    report.show(comparison)
-    print(f"report: {visible(out / 'report.md')} and report.html")
-    folders = [str(out / name) for name in comparison.details["results"]]
-    print(f"results for pdmd compare: {visible(', '.join(folders))}")
-    return report.record(comparison)
-
-
-def _bench_mixtures(options: Options, names: Sequence[str]) -> dict[str, Any]:
-    """Print the share of samples in the wrong mode for each student of the teacher mixture, and plot the weights of the
-    modes. Saves a result for each model, and returns the numbers by model name."""
-    from pdmd import modes
-    from pdmd.sample import load_model
-
-    from ..sets.points import measure_points
-    from ..sets.saving import result_folders, save
-
-    _check_without_prompts(options, names, "of the teacher mixture", MIXTURE_OPTIONS)
-    models = [load_model(name, None if options.with_teacher else options.steps) for name in names]
-    if options.with_teacher and "mixture" not in names:
-        models.append(load_model("mixture", options.steps))
-    out = options.out or Path("bench") / MIXTURE
-    folders = result_folders([model.name for model in models], out, MIXTURE)
-    measured = []
-    for model, folder in zip(models, folders, strict=True):
-        spread, result = measure_points(model)
-        save(result, folder)
-        measured.append((model.name, spread))
-    width = max(len(name) for name, _ in measured)
-    for name, spread in measured:
-        # Scripts read this line, so it keeps its released word for a mode.
-        wrong = f"{modes.total_variation(spread):>5} of the samples are in the wrong group"
-        far = f"{spread.spread:.1f} times as far from their group's centre as the teacher's"
-        print(f"{visible(name):{width}}  {wrong}; all lie {far}")
-    picture = out / "groups.png"
-    modes.plot_mode_weights(measured, picture)
-    print(f"picture: {visible(picture)}")
-    return {name: asdict(spread) for name, spread in measured}

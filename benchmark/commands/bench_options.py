@@ -1,0 +1,110 @@
+"""The options of `pdmd bench`, with their help."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from ..suites import SUITES
+
+
+@dataclass(frozen=True)
+class Options:
+    """The arguments and options of the command line."""
+
+    action: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="[prepare-i2v]", help="Only make first frames for the motion-i2v suite.", show_default=False
+        ),
+    ] = None
+    suite: Annotated[
+        str | None,
+        typer.Option(help=f"{', '.join(SUITES)}, or all that fit the model.  [motion]"),
+    ] = None
+    model: Annotated[
+        list[str] | None,
+        typer.Option(metavar="<str>", help="A run, a student's folder or a teacher; repeatable.  [the newest run]"),
+    ] = None
+    with_teacher: Annotated[
+        bool,
+        typer.Option(
+            "--with-teacher", help="Measure the student's own teacher too, with the same fine-tune, guidance and size."
+        ),
+    ] = False
+    media: Annotated[
+        list[Path] | None,
+        typer.Option(
+            metavar="<path>",
+            help="A folder of videos or images from any tool. It is only read; repeatable.  (docs/measure.md)",
+        ),
+    ] = None
+    names: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="PATTERN",
+            help="How the files of --media are named, such as {category}/{prompt}_{seed}; repeatable.  [guessed]",
+        ),
+    ] = None
+    domain: Annotated[
+        str | None, typer.Option(help="The prompts that --media shows: open or sprites.  [its manifest's, else open]")
+    ] = None
+    out: Annotated[
+        Path | None, typer.Option(help="The folder for results; --suite all adds one per suite.  [bench/SUITE]")
+    ] = None
+    weights: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME=PATH",
+            help="raft, dinov2, dinov3, lpips_trunk, musiq or qwen_vl; repeatable.  [libraries' caches]",
+        ),
+    ] = None
+    fetch: Annotated[
+        bool, typer.Option("--fetch", help="Download missing weights. Their names and sizes are printed first.")
+    ] = False
+    prompts: Annotated[
+        Path | None, typer.Option(help="A file of prompts to use instead of the suite's: text, JSON or a table.")
+    ] = None
+    first_frames: Annotated[
+        Path | None,
+        typer.Option(
+            help="For motion-i2v, and for a model that edits: a folder from prepare-i2v, or with files ID.png.  "
+            "[rendered for sprites]"
+        ),
+    ] = None
+    limit: Annotated[
+        int | None,
+        typer.Option(metavar="N", help="Use only the first N prompts; without prompts, N images.  [all; 256]"),
+    ] = None
+    dynamic_degree: Annotated[
+        str, typer.Option(help="pdmd, or vbench: VBench's own code, slower, installed separately.")
+    ] = "pdmd"
+    flow: Annotated[
+        str | None, typer.Option(help="dis-1 or dis-2, which need no weights.  [RAFT if its weights are there]")
+    ] = None
+    steps: Annotated[int | None, typer.Option(help="A teacher's sampling steps; without prompts, the reference's.")] = (
+        None
+    )
+    guidance: Annotated[float | None, typer.Option(help="A teacher's guidance weight w.")] = None
+    negative_prompt: Annotated[
+        str | None, typer.Option(help="A teacher's negative prompt.  [the family's default]")
+    ] = None
+    batch_size: Annotated[
+        int, typer.Option(help="Samples generated at once. Another size changes their last digits.")
+    ] = 8
+    clips: Annotated[bool, typer.Option("--clips", help="For diversity: generate clips instead of images.")] = False
+    lossless: Annotated[bool, typer.Option("--lossless", help="Write videos without loss: FFV1 instead of H.264.")] = (
+        False
+    )
+    device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu"
+    dtype: Annotated[
+        str | None,
+        typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32, if there are prompts]"),
+    ] = None
+    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress bars.")] = False
+    json: Annotated[Path | None, typer.Option(help="Write the numbers as JSON to this file; - is standard output.")] = (
+        None
+    )

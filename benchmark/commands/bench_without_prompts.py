@@ -1,0 +1,103 @@
+"""`pdmd bench` for models that take no prompts: unconditional models, and students of the teacher mixture."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from dataclasses import asdict, fields
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pdmd.errors import UserError, check_number, visible
+from pdmd.io.files import named_files
+
+from ..suites import MIXTURE, UNCONDITIONAL
+from .bench_options import Options
+
+if TYPE_CHECKING:
+    from pdmd.teachers.sources.names import ModelSource
+
+#: The options that only make sense with prompts.
+PROMPT_OPTIONS = ("action", "suite", "media", "names", "prompts")
+#: The options that students of the teacher mixture use.
+MIXTURE_OPTIONS = ("model", "steps", "out", "quiet", "json", "with_teacher")
+#: The options that unconditional models use.
+UNCONDITIONAL_OPTIONS = (*MIXTURE_OPTIONS, "limit", "batch_size", "weights", "fetch", "device", "dtype")
+
+
+def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> dict[str, Any]:
+    """Compare unconditional models with their teacher, print the answer and write the reports. Returns the numbers."""
+    from pdmd.io.files import check_place
+    from pdmd.teachers import compute_in, faster_dtype
+
+    from .. import features
+    from ..media.generate import own_shard
+    from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
+
+    _check(options, [source.name for source in sources], "without prompts", UNCONDITIONAL_OPTIONS)
+    check_number("--limit", options.limit, MIN_IMAGES, MAX_IMAGES)
+    out, weights = options.out or Path("bench") / UNCONDITIONAL, named_files("--weights", options.weights or [])
+    check_place("--out", out, folder=True)
+    features.weights.check_paths(weights)
+    if (out / "result.json").exists():
+        raise UserError(f"{out} holds the result of a suite; give another --out")
+    if own_shard().rank > 0:
+        return {}
+    from ..sets import report, unconditional
+
+    encoder = features.load("dinov2", weights, options.device, fetch=True)  # nothing can be measured without it
+    compute = compute_in(options.device, options.dtype or faster_dtype(options.device))
+    images = options.limit or unconditional.IMAGES
+    steps, batch_size = options.steps, options.batch_size
+    comparison = unconditional.bench(sources, encoder, compute, out, images, steps, batch_size, options.quiet)
+    report.write(comparison, out)
+    report.show(comparison)
+    print(f"report: {visible(out / 'report.md')} and report.html")
+    folders = [str(out / name) for name in comparison.details["results"]]
+    print(f"results for pdmd compare: {visible(', '.join(folders))}")
+    return report.record(comparison)
+
+
+def bench_mixtures(options: Options, names: Sequence[str]) -> dict[str, Any]:
+    """Print the share of samples in the wrong mode for each student of the teacher mixture, and plot the weights of the
+    modes. Saves a result for each model, and returns the numbers by model name."""
+    from pdmd import modes
+    from pdmd.sample import load_model
+
+    from ..sets.points import measure_points
+    from ..sets.saving import result_folders, save
+
+    _check(options, names, "of the teacher mixture", MIXTURE_OPTIONS)
+    models = [load_model(name, None if options.with_teacher else options.steps) for name in names]
+    if options.with_teacher and "mixture" not in names:
+        models.append(load_model("mixture", options.steps))
+    out = options.out or Path("bench") / MIXTURE
+    folders = result_folders([model.name for model in models], out, MIXTURE)
+    measured = []
+    for model, folder in zip(models, folders, strict=True):
+        spread, result = measure_points(model)
+        save(result, folder)
+        measured.append((model.name, spread))
+    width = max(len(name) for name, _ in measured)
+    for name, spread in measured:
+        # Scripts read this line, so it keeps its released word for a mode.
+        wrong = f"{modes.total_variation(spread):>5} of the samples are in the wrong group"
+        far = f"{spread.spread:.1f} times as far from their group's centre as the teacher's"
+        print(f"{visible(name):{width}}  {wrong}; all lie {far}")
+    picture = out / "groups.png"
+    modes.plot_mode_weights(measured, picture)
+    print(f"picture: {visible(picture)}")
+    return {name: asdict(spread) for name, spread in measured}
+
+
+def _check(options: Options, names: Sequence[str], kind: str, used: Sequence[str]) -> None:
+    """Check the options for a `kind` of model that takes no prompts. Raises UserError if other models are named too, or
+    options that need prompts. Prints a note about options that are set but not `used`."""
+    if len(names) < len(options.model or []):
+        raise UserError(f"{names[0]} is {kind}: leave out all other models")
+    changed = [field.name for field in fields(Options) if getattr(options, field.name) != field.default]
+    flags = {name: options.action if name == "action" else f"--{name.replace('_', '-')}" for name in changed}
+    if refused := [str(flags[name]) for name in changed if name in PROMPT_OPTIONS]:
+        raise UserError(f"{names[0]} is {kind}: leave out {', '.join(refused)}")
+    if unused := [str(flags[name]) for name in changed if name not in used]:
+        print(f"note: models {kind} have no use for {', '.join(unused)}", file=sys.stderr)
