@@ -200,8 +200,9 @@ def _resume(
             print(visible(f"{folder} is finished: its student is {run.student}"))
             print(f"to train it further, add --set generator_steps=N with N above {config.generator_steps}")
             return
-        task = _load(config, str(run.begun_with.get("prompts", "")), checkpointed=last_step(run.checkpoints) > 0)
-        _train(run, task, True, "its own settings")
+        step = last_step(run.checkpoints)
+        task = _load(config, str(run.begun_with.get("prompts", "")), checkpointed=step > 0)
+        _train(run, task, True, f"its own settings, resuming after step {step}" if step else "its own settings")
 
 
 def _load(config: Config, resumed_sha256: str = "", folder: Path | None = None, checkpointed: bool = False) -> Task:
