@@ -11,7 +11,7 @@ from pdmd.io.files import write_text
 from ..metrics.table import LIKENESS, title
 from ..report.markdown import DifferenceInWords, is_teacher, joint
 from ..report.results_page import labelled, results_page
-from ..results.saved import SavedResult, read_saved
+from ..results.saved import SavedResult, read_all_saved
 from .align.values import align_saved
 from .gate_files import Gates
 from .judge.comparison import Comparison
@@ -31,12 +31,16 @@ def joint_report(paths: Sequence[Path], out: Path) -> list[Path]:
     be compared.
     """
     saved = base_first(paths)
-    return write_joint_report(saved, against_base(saved), out)
+    one_file = len(paths) == 1  # if it has several results, it is an earlier sets.json, which has no samples to pair
+    return write_joint_report(saved, [] if one_file else against_base(saved), out)
 
 
 def base_first(paths: Sequence[Path]) -> list[SavedResult]:
     """Load the results at these paths, with the teachers' results first."""
-    return sorted(map(read_saved, paths), key=lambda entry: not is_teacher(entry.result))
+    saved = []
+    for path in paths:
+        saved += read_all_saved(path)
+    return sorted(saved, key=lambda entry: not is_teacher(entry.result))
 
 
 def against_base(saved: Sequence[SavedResult]) -> list[DifferenceInWords]:

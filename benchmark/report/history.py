@@ -78,8 +78,10 @@ def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
         files = saved_in(path)
         if not files:
             raise UserError(f"{path}: there is no result.json; pdmd bench and pdmd compare write them")
+        results = []
         for file in files:
-            loaded = result.load(file)
+            results += [(file, loaded) for loaded in result.load_all(file)]
+        for file, loaded in results:
             for point in _points(loaded, file):
                 known = by_suite.setdefault(loaded.suite, {})
                 key = point.model, point.created

@@ -148,7 +148,8 @@ def joint(saved: Mapping[str, SavedResult], folder: Path, differences: Sequence[
 
 def next_command(results: Sequence[Result], folders: Sequence[Path], folder: Path) -> str:
     """What to run, in a report's `folder`, after reading about the results in these folders, the base's first."""
-    paths = [shlex.quote(relative_path(path, folder)) for path in folders[:2]]
+    different = list(dict.fromkeys(folders))  # the models of an earlier sets.json share a folder
+    paths = [shlex.quote(relative_path(path, folder)) for path in different[:2]]
     if len(paths) == 1:
         paths = [*paths, "STUDENT"] if is_teacher(results[0]) else ["BASE", *paths]
     return f"pdmd compare {' '.join(paths)}"

@@ -56,29 +56,32 @@ def add_why_column(items: Iterable[dict[str, str]], model: Mapping[str, Any]) ->
             row["why"] = MANIFEST
 
 
-def from_sets_file(content: Mapping[str, Any], path: Path) -> dict[str, Any]:
-    """The content of a result.json, for the first model in the sets.json of a version that wrote no results of
-    unconditional models. Raises UserError if the file is incomplete, or is a comparison of two folders."""
+def from_sets_file(content: Mapping[str, Any], path: Path) -> list[dict[str, Any]]:
+    """The content of a result.json for each model in the sets.json of a version that wrote no results of unconditional
+    models. Raises UserError if the file is incomplete, or is a comparison of two folders."""
     if "teacher" not in content:
         raise UserError(f"{path} is a comparison of two sets, and not a model's result")
     try:
         models = content["models"] or {"teacher, second draw": content["teacher"]}
-        name, identity = next(iter(models.items()))
-        estimates = dict(content["sets"][name])
-        estimator = f"DINOv2, {estimates.pop('n')} images against the {content['reference']['name']}"
-        if "paired_kernel_distance" in estimates:
-            estimates["kernel_distance"] = estimates.pop("paired_kernel_distance")
-        metrics = [_set_metric(metric, estimate, estimator) for metric, estimate in estimates.items()]
-        speed = content.get("speeds", {}).get(name)
-        provenance = {**content["provenance"], "dinov2": content["encoder"], "speed": speed}
-        generation = {"model": {**identity, "name": name}}
+        return [_set_result(content, name, identity) for name, identity in models.items()]
     except (KeyError, TypeError, AttributeError, ValueError):
         raise UserError(f"{path} is not complete") from None
-    head = {"schema_version": 1, "suite": UNCONDITIONAL, "model": name, "expected": GROUPS}
-    return head | {
-        "generation": generation,
-        "provenance": provenance,
-        "metrics": metrics,
+
+
+def _set_result(content: Mapping[str, Any], name: str, identity: Mapping[str, Any]) -> dict[str, Any]:
+    estimates = dict(content["sets"][name])
+    estimator = f"DINOv2, {estimates.pop('n')} images against the {content['reference']['name']}"
+    if "paired_kernel_distance" in estimates:
+        estimates["kernel_distance"] = estimates.pop("paired_kernel_distance")
+    speed = content.get("speeds", {}).get(name)
+    return {
+        "schema_version": 1,
+        "suite": UNCONDITIONAL,
+        "model": name,
+        "expected": GROUPS,
+        "generation": {"model": {**identity, "name": name}},
+        "provenance": {**content["provenance"], "dinov2": content["encoder"], "speed": speed},
+        "metrics": [_set_metric(metric, estimate, estimator) for metric, estimate in estimates.items()],
         "missing": [],
         "problems": {},
     }

@@ -118,8 +118,17 @@ def media_folder(measured: Result, file: Path) -> Path | None:
 
 def load(path: Path) -> Result:
     """Read result.json. Raises UserError if it is cut short, has a newer schema, or is not a result."""
+    return from_json(_parse(path), path)
+
+
+def load_all(path: Path) -> list[Result]:
+    """The results in a file: one, except in the sets.json of an earlier version. Raises UserError as `load` does."""
+    return _results_in(_parse(path), path)
+
+
+def _parse(path: Path) -> Any:
     try:
-        row = parse_json(path.read_bytes())
+        return parse_json(path.read_bytes())
     except OSError as error:
         raise UserError(f"cannot read the result {path}: {error.strerror or error}") from None
     except ValueError as error:
@@ -128,18 +137,21 @@ def load(path: Path) -> Result:
         if pointer := lfs_pointer_problem(path):
             raise UserError(f"{path} {pointer}") from None
         raise UserError(f"{path} is not valid JSON ({first_line(error)}); run the benchmark again") from None
-    return from_json(row, path)
 
 
 def from_json(row: Any, path: Path) -> Result:
     """A result from the parsed JSON of `path`. Raises UserError if it is not a result, or one of a newer schema."""
+    return _results_in(row, path)[0]
+
+
+def _results_in(row: Any, path: Path) -> list[Result]:
     version = row.get("schema_version") if isinstance(row, dict) else None
     if not isinstance(version, int):
         raise UserError(f"{path} is not a benchmark result: it has no schema_version")
     if version > SCHEMA_VERSION:
         raise UserError(f"{path} has schema {version}, this pdmd reads up to {SCHEMA_VERSION}; upgrade pdmd")
     try:
-        row = from_sets_file(row, path) if "sets" in row else row
-        return counted_in_prompts(read(Result, row, str(path)))
+        contents = from_sets_file(row, path) if "sets" in row else [row]
+        return [counted_in_prompts(read(Result, content, str(path))) for content in contents]
     except UserError as error:
         raise UserError(f"{error}; run the benchmark again") from None

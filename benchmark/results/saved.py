@@ -169,6 +169,12 @@ def read_saved(path: Path) -> SavedResult:
     return with_rows(file, result.load(file))
 
 
+def read_all_saved(path: Path) -> list[SavedResult]:
+    """As `read_saved`, but with all models in the sets.json of an earlier version."""
+    file = locate(path)
+    return [with_rows(file, loaded) for loaded in result.load_all(file)]
+
+
 def check_has_samples(saved: SavedResult) -> None:
     """Raises UserError for the sets.json of an earlier version, which has too little for a statistical test."""
     if saved.path.name == SETS_FILE:

@@ -27,7 +27,7 @@ def export(
 
     It becomes a diffusers pipeline, LoRA files, or ONNX graphs for browsers.
     """
-    from pdmd.export.formats import check, check_result
+    from pdmd.export.formats import check, find_measured
     from pdmd.export.formats import export as export_student
     from pdmd.io.progress import announce
     from pdmd.teachers import compute_in
@@ -39,11 +39,12 @@ def export(
     announce(f"exporting {model}")
 
     from pdmd.benchmark.report.markdown import table
-    from pdmd.benchmark.results.result import load
+    from pdmd.benchmark.results.result import load_all
     from pdmd.benchmark.results.saved import locate
 
-    results = {path: load(locate(path) if path.is_dir() or path.suffix == ".json" else path) for path in result or []}
-    for path, measured in results.items():
-        check_result(model, path, measured.generation.get("model", {}))
-    tables = [table([measured]) for measured in results.values()]
+    tables = []
+    for path in dict.fromkeys(result or []):
+        results = load_all(locate(path) if path.is_dir() or path.suffix == ".json" else path)
+        index = find_measured(model, path, [measured.generation.get("model", {}) for measured in results])
+        tables.append(table([results[index]]))
     print(visible(export_student(model, to, format, tables, compute)))

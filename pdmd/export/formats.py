@@ -34,16 +34,16 @@ def check(spec: str, to: Path, form: str) -> None:
     check_place("DIR", to, folder=True)
 
 
-def check_result(spec: str, path: Path, measured: Mapping[str, Any]) -> None:
-    """Raises UserError if the benchmark result at `path` measured another model than the student `spec`. `measured` is
-    the model's identity in that result."""
+def find_measured(spec: str, path: Path, measured: Sequence[Mapping[str, Any]]) -> int:
+    """The index of the student `spec` among the identities of the models that the benchmark result at `path` has
+    `measured`. Raises UserError if it measured only other models."""
     from pdmd.teachers.sources.pipeline_folder import has_sha256
 
-    stated = measured.get("sha256")
-    if stated and not has_sha256(find_model(spec).whole(), stated):
-        raise UserError(
-            f"--result {path}: it measured another model, {measured.get('name')}, not the student in {spec}"
-        )
+    for index, identity in enumerate(measured):
+        stated = identity.get("sha256")
+        if not stated or has_sha256(find_model(spec).whole(), stated):
+            return index
+    raise UserError(f"--result {path}: it measured another model, {measured[0].get('name')}, not the student in {spec}")
 
 
 def export(

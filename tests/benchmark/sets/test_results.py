@@ -13,7 +13,7 @@ import pytest
 import pdmd
 from pdmd.benchmark.metrics.sets.jackknife import SMOOTH, pseudo_values
 from pdmd.benchmark.metrics.sets.kernel_distance import kernel_distance
-from pdmd.benchmark.results.result import load
+from pdmd.benchmark.results.result import load, load_all
 from pdmd.benchmark.stats import t_interval
 from tests.benchmark.compare.test_action import act, api  # noqa: F401
 from tests.benchmark.sets.test_sets import draw, encoder  # noqa: F401
@@ -59,6 +59,13 @@ def test_the_action_fails_a_worse_unconditional_student_against_an_accepted_one(
     assert f"{distance:.4g}" in (tmp_path / "exported/README.md").read_text()
 
     assert cli("bench", "--model", "good", "--model", "ruined", *SMALL, "--limit=20", "--out", "fewer") == 0
+    overview = json.loads((tmp_path / "fewer/sets.json").read_text())
+    del overview["results"]  # as earlier versions wrote it
+    (tmp_path / "sets.json").write_text(json.dumps(overview))
+    assert cli("export", "ruined", "second", "--result", "sets.json") == 0
+    assert (
+        f"{overview['sets']['ruined']['kernel_distance']['value']:.4g}" in (tmp_path / "second/README.md").read_text()
+    )
     assert "name one, such as fewer/good" in refused("compare", "baseline", "fewer")
     assert "40 images" in refused("compare", "baseline", "fewer/good")
     assert "a benchmark's own folder" in refused("compare", "bench/good", "bench/ruined", "--accept", "--reason", "x")
@@ -82,6 +89,10 @@ def test_the_sets_file_of_an_earlier_version_opens(cli, tmp_path, refused):
     metric = load(tmp_path / "old/sets.json").metric("kernel_distance")
     assert (metric.value, metric.interval.low, metric.interval.high) == tuple(stored.values())
     assert cli("report", "old") == 0
-    assert f"{metric.value:.4g}" in (tmp_path / "report/report.md").read_text()
     assert cli("history", ".") == 0
+    results = load_all(tmp_path / "old/sets.json")
+    assert len(results) == 10
+    for result in results:
+        assert f"{result.metric('kernel_distance').value:.4g}" in (tmp_path / "report/report.md").read_text()
+        assert result.model in (tmp_path / "history/history.html").read_text()
     assert "run its pdmd bench again" in refused("compare", "old", "old/sets.json")
