@@ -111,7 +111,8 @@ class Gru:
     @staticmethod
     def of(gru: ConvGRU) -> Gru:
         convs = gru.convz, gru.convr, gru.convq
-        weight, bias = (torch.cat([getattr(conv, name) for conv in convs]) for name in ("weight", "bias"))
+        weight = torch.cat([conv.weight for conv in convs])
+        bias = torch.cat([conv.bias for conv in convs])
         c = len(convs[0].weight)
         rest = torch.cat([weight[:, :c], weight[:, c + CONTEXT :]], dim=1)
         return Gru(weight[:, c : c + CONTEXT].contiguous(), bias, rest[: 2 * c], rest[2 * c :], convs[0].padding)
@@ -192,8 +193,9 @@ class Raft(Network):
                 if new := sorted(set(numbers) - set(encoded)):
                     pixels = prepared([frame_buffer[i] for i in new]).to(self.device)
                     encoded.update(zip(new, map(torch.clone, encoder(pixels)), strict=True))
-            parts = (features, firsts), (features, seconds), (contexts, firsts)
-            flows = self.flow(*(torch.stack([encoded[i] for i in numbers]) for encoded, numbers in parts))
+            first_features = torch.stack([features[i] for i in firsts])
+            second_features = torch.stack([features[i] for i in seconds])
+            flows = self.flow(first_features, second_features, torch.stack([contexts[i] for i in firsts]))
             padded = flows.permute(0, 2, 3, 1).cpu().numpy() / factor
         inner = padded[:, top : padded.shape[1] - bottom, left : padded.shape[2] - right]
         return [

@@ -8,7 +8,8 @@ from pathlib import Path
 from pdmd.errors import UserError, visible
 
 from ...media.frame_format import FrameFormat, format_of
-from ...media.matching.pairing import UNCOUNTABLE, JointTable, without_common_seed
+from ...media.manifest import Sample
+from ...media.matching.pairing import UNCOUNTABLE, JointTable, Unit, without_common_seed
 from ...results.saved import SavedResult
 
 #: The share of the files that must have a partner, if two folders could also be compared as sets.
@@ -39,15 +40,18 @@ def check_pairs(pairs: JointTable, paths: Sequence[Path], formats: Sequence[Form
     `same_noise`, if the seeds of a prompt differ. Formats are read only until one pair matches."""
     if not pairs.pairs:
         why = f"; {UNCOUNTABLE}" if UNCOUNTABLE in pairs.readings else ""
-        first = [" and ".join(unit.id for unit in units[:2]) or "nothing" for units in pairs.alone]
+        base_ids, student_ids = map(_first_ids, pairs.alone)
         raise NoPairsError(
-            f"not comparable: no prompt or file name is in both; {paths[0]} starts with {visible(first[0])}, "
-            f"{paths[1]} with {visible(first[1])}{why}. Use --names, or name the files alike (docs/measure.md)"
+            f"not comparable: no prompt or file name is in both; {paths[0]} starts with {base_ids}, "
+            f"{paths[1]} with {student_ids}{why}. Use --names, or name the files alike (docs/measure.md)"
         )
-    for key in without_common_seed(*pairs.sides)[:1] if same_noise else ():
-        seeds = [sorted(sample.seed for sample in side if sample.id == key) for side in pairs.sides]
+    other_noise = without_common_seed(*pairs.sides) if same_noise else []
+    if other_noise:
+        prompt = other_noise[0]
+        base_seeds, student_seeds = (_seeds_of(prompt, side) for side in pairs.sides)
         raise UserError(
-            f"not comparable: the seeds of prompt {key} differ, {seeds[0]} and {seeds[1]}; allow it with --other-noise"
+            f"not comparable: the seeds of prompt {prompt} differ, {base_seeds} and {student_seeds}; "
+            "allow it with --other-noise"
         )
     differing = ""
     for base, student in pairs.pairs:
@@ -58,3 +62,11 @@ def check_pairs(pairs: JointTable, paths: Sequence[Path], formats: Sequence[Form
             differing = differing or f"{visible(base.samples[0].file)} is {before} in {paths[0]}, {after} in {paths[1]}"
     if differing:
         raise UserError(f"not comparable: no pair has the same size and frame rate; {differing}. Convert one side")
+
+
+def _first_ids(units: Sequence[Unit]) -> str:
+    return visible(" and ".join(unit.id for unit in units[:2])) or "nothing"
+
+
+def _seeds_of(prompt: str, samples: Sequence[Sample]) -> list[int]:
+    return sorted(sample.seed for sample in samples if sample.id == prompt)
