@@ -24,7 +24,7 @@ SAME_LOOK = 0.97  # correlation of thumbnails that show the same
 OTHER_LOOK = 0.9  # correlation of thumbnails below which they may show different things
 VIVID = 55  # `hues` of a film with very strong colours
 STANDS_STILL, STOPS_EARLY = 0.9, 0.2  # shares of a clip after its last change
-#: An artefact of this share of the samples more than in the base needs no statistical test, from this many samples on.
+#: An artefact that rises by more than this share of the samples needs no statistical test, from this many samples on.
 NEARLY_ALL, MIN_SAMPLES = 0.8, 4
 THUMBNAIL = re.compile("[0-9a-f]{64}")
 NUMBER = re.compile(r"-?\d+(\.\d+)?(e[-+]\d+)?")
@@ -296,5 +296,5 @@ def of_nearly_all(in_base: Mapping[str, np.ndarray], in_student: Mapping[str, np
         return round(float(after.mean() - before.mean()), 9) if len(after) >= MIN_SAMPLES else 0.0
 
     risen = [name for name in in_student if rise([name]) > 0]
-    alone = [name for name in risen if rise([name]) >= NEARLY_ALL]
-    return alone or (risen if risen and rise(risen) >= NEARLY_ALL else [])
+    alone = [name for name in risen if rise([name]) > NEARLY_ALL]
+    return alone or (risen if risen and rise(risen) > NEARLY_ALL else [])

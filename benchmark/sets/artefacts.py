@@ -10,9 +10,6 @@ import numpy as np
 from ..artefacts.clip_statistics import image_statistics
 from ..artefacts.detectors import ARTEFACTS, Row, Samples, find_artefacts, of_nearly_all
 
-#: If more than this share of the base's images differ from its typical image by an artefact, the base does not lack it.
-MAX_BASE_SHARE = 0.1
-
 
 def _statistics(image: np.ndarray, number: int) -> Row:
     """The statistics of an image, uint8 (H, W, 3), as items.csv would have them."""
@@ -28,9 +25,6 @@ def artefacts_of_nearly_all(base: Sequence[np.ndarray], student: Sequence[np.nda
         typical[name] = str(round(statistics.median(float(row[name]) for row in base_rows), 4))
     in_base = find_artefacts(Samples(base_rows, [typical] * len(base_rows)), student=False)
     in_student = find_artefacts(Samples(student_rows, [typical] * len(student_rows)))
-    for name, artefact in ARTEFACTS.items():
-        if artefact.paired and in_base[name].mean() > MAX_BASE_SHARE:
-            del in_student[name]
     lines = []
     for name in of_nearly_all(in_base, in_student):
         says = "look like another image of their set" if name == "twin" else ARTEFACTS[name].says

@@ -125,7 +125,7 @@ def test_a_set_fails_for_an_artefact_only_if_the_base_lacks_it():
     noisy = list((images(1, 20) + rng.normal(0, 8, (20, 32, 40, 3))).clip(0, 255).astype(np.uint8))
     (line,) = artefacts_of_nearly_all(clean, noisy)
     assert line.startswith("noisy: 20 of 20")
-    assert not artefacts_of_nearly_all(clean[:17] + noisy[:3], noisy)
+    assert not artefacts_of_nearly_all(clean[:16] + noisy[:4], noisy)
 
 
 def test_as_pairs_forbids_sets_and_small_folders_say_what_sets_need(tmp_path, refused):
