@@ -4,6 +4,7 @@ tables         the tables as data: which variants are compared, and which should
 make_table     chooses learning rates, trains and measures the missing students, and writes one table
 students       how a student is trained
 model_results  measures the students and the base model, and caches the results in committed files
+readings       what the table `freeze` keeps of each clip and student
 verdict        when an ordering holds; pure functions
 paper_page     a table's Markdown page, its CSV file, and its row in README.md
 

@@ -8,21 +8,17 @@ the distance between the objects. Detail is measured by a clip's distance from a
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from pathlib import Path
 
-import numpy as np
 import pandas as pd
 
-from pdmd import sample
 from pdmd.domains.sprites import SpritesReader
-from pdmd.media import path_inside, read_video
-from pdmd.sprites import reader, world
+from pdmd.sprites import reader
 
 from ..report.markdown import grid
-from ..results.saved import SavedResult
+from .model_results import find_readings, teacher_of
 from .paper_page import PartResult, Section
-from .students import ReproduceOptions
+from .readings import ClipReading, Clips
+from .students import ReproduceOptions, base_model
 from .tables import BASE
 from .verdict import Ordering, aligned, tested, with_verdicts
 
@@ -30,48 +26,21 @@ SHORT, LONG = "1 x", "4 x"
 SAME, APART, DETAIL = "factors the same, share", "apart, pixels", "from a clean render, levels"
 
 
-@dataclass(frozen=True)
-class ClipReading:
-    """What was read in a clip, and its distance from a clean render of that (None if there is none)."""
-
-    reading: reader.Reading
-    detail: float | None
-
-
-#: A model's clips by prompt id.
-Clips = dict[str, ClipReading]
-
-
-def clean_distance(frames: np.ndarray, reading: reader.Reading) -> float | None:
-    """Root mean square difference, in levels of 255, between a clip uint8 (F, H, W, 3) and a clean render of what was
-    read in it. None unless the clip shows one legible object."""
-    legible = all(reading.factors[name] for name in ("colour", "shape", "ground"))
-    if not legible or reading.factors["count"] != "one" or not np.isfinite(reading.track).all():
-        return None
-    clean = world.render(world.Scene(reading.factors, reading.radius, reading.track[:, None]), len(frames))
-    return float(np.sqrt(np.mean((frames.astype(np.float64) - clean) ** 2)))
-
-
-def read_clips(saved: SavedResult) -> Clips:
-    """The clips of a result, by prompt id."""
-    clips = {}
-    for row in saved.items:
-        frames = read_video(path_inside(saved.path.parent, row["file"])).frames
-        reading = reader.read(frames)
-        clips[row["id"]] = ClipReading(reading, clean_distance(frames, reading))
-    return clips
-
-
 def same_factors(a: ClipReading, b: ClipReading) -> float:
     """The share of factors that are legible and equal in both clips."""
-    pairs = [(a.reading.factors[name], b.reading.factors[name]) for name in SpritesReader().choices(clips=True)]
+    pairs = [(a.factors[name], b.factors[name]) for name in SpritesReader().choices(clips=True)]
     return sum(x is not None and x == y for x, y in pairs) / len(pairs)
 
 
 def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
     """The section that compares the two students' clips in composition and in detail."""
     (result,) = results
-    clips = {label: list(map(read_clips, row)) for label, row in result.results.items()}
+    base_readings = find_readings(options, base_model(teacher_of(options, result.part.samples)))
+    clips, first_experts = {BASE: [base_readings.clips]}, {}
+    for label, students in result.students.items():
+        by_seed = [find_readings(options, student) for student in students]
+        clips[label] = [readings.clips for readings in by_seed]
+        first_experts[label] = [readings.first_expert for readings in by_seed]
     short, long, base = clips[SHORT], clips[LONG], clips[BASE] * len(clips[SHORT])
     to_long, to_base = f"{SHORT} and {LONG}", f"{SHORT} and base"
     pairs = {to_long: (short, long), to_base: (short, base)}
@@ -88,8 +57,7 @@ def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Se
         *_judge(APART, (to_long, to_base), apart[to_base], apart[to_long]),
         *_judge(DETAIL, (LONG, SHORT), detail[SHORT], detail[LONG]),
     ]
-    students = zip(*result.students.values(), strict=True)
-    same_expert = all(_same_first_expert(a.folder(options), b.folder(options)) for a, b in students)
+    same_expert = first_experts[SHORT] == first_experts[LONG]
     composition_table = grid(
         ("clips of the same prompt and noise", SAME, APART),
         [(label, _mean(factors[label]), _mean(apart[label])) for label in pairs],
@@ -117,7 +85,7 @@ def _pairwise(
 
 
 def _track_distance(a: ClipReading, b: ClipReading) -> float | None:
-    return reader.track_distance(a.reading, b.reading)
+    return reader.track_distance(a.track, b.track)
 
 
 def _details(by_seed: Sequence[Clips]) -> pd.DataFrame:
@@ -136,9 +104,3 @@ def _judge(metric: str, pair: tuple[str, str], larger: pd.DataFrame, smaller: pd
 
 def _mean(values: pd.DataFrame) -> str:
     return f"{values.stack().mean():.4f}" if values.count().sum() else "–"
-
-
-def _same_first_expert(first: Path, second: Path) -> bool:
-    models = [sample.load_model(str(folder)) for folder in (first, second)]
-    a, b = (model.experts[0].state_dict() for model in models if isinstance(model, sample.Student))
-    return a.keys() == b.keys() and all(bool((a[key] == b[key]).all()) for key in a)

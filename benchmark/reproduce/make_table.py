@@ -102,12 +102,12 @@ def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float
     lacking: dict[StudentRun, list[Part]] = {}
     for part in parts:
         for student in chain.from_iterable(students_of(part, options, rates).values()):
-            if part.media or not find_result(options, part.samples, student):
+            if not find_result(options, part.samples, student, part.with_readings):
                 lacking.setdefault(student, []).append(part)
 
     def measure(student: StudentRun) -> None:
         for part in lacking[student]:
-            results_of(options, part.samples, [student], media=part.media)
+            results_of(options, part.samples, [student], part.with_readings)
 
     # Seed by seed, so that an interrupted run leaves complete seeds.
     train_all(options, sorted(lacking, key=lambda student: student.seed), measure)
@@ -128,7 +128,7 @@ def make(name: str, options: ReproduceOptions, rates: Mapping[str, float]) -> Pa
 def part_result(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> PartResult:
     """Read the results of a part's students, and test its claims."""
     students = students_of(part, options, rates)
-    by_name = results_of(options, part.samples, list(chain.from_iterable(students.values())), media=part.media)
+    by_name = results_of(options, part.samples, list(chain.from_iterable(students.values())), part.with_readings)
     results = {BASE: [by_name[BASE]]}
     for label, row in students.items():
         results[label] = [by_name[student.name] for student in row]

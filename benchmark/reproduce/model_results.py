@@ -32,7 +32,8 @@ from ..results.saved import SavedResult, read_saved
 from ..results.values import values
 from ..run import run_suite
 from ..suites import PromptSet, get_suite, load_prompts, same_prompts
-from .students import ReproduceOptions, StudentRun, base_model, teacher_sha256
+from . import readings
+from .students import SPEED_ONLY, ReproduceOptions, StudentRun, base_model, teacher_sha256
 from .tables import BASE, FLOW_READ
 
 #: A student, or the teacher as base model.
@@ -47,6 +48,9 @@ SAMPLES = {
     "motion-i2v": get_suite("motion-i2v"),
     "sweep": get_suite("diversity", clips=True),
 }
+#: The name of the file of results that have the readings of their clips too. It is a file of its own, so that a result
+#: and its readings always come from the same training run.
+WITH_READINGS = "freeze"
 #: The files that replace a suite's prompts.
 PROMPTS = {"sweep": Path(str(files("pdmd.prompts").joinpath("sprites", "sweep.jsonl")))}
 
@@ -62,25 +66,23 @@ def suite_prompts(options: ReproduceOptions, samples: str) -> PromptSet:
 
 
 def results_of(
-    options: ReproduceOptions, samples: str, models: Sequence[Model], media: bool = False
+    options: ReproduceOptions, samples: str, models: Sequence[Model], with_readings: bool = False
 ) -> dict[str, SavedResult]:
     """The results of the base model, as BASE, and of other models, by name.
 
-    A model without a saved result is measured, and its result is saved. With `media` all are measured on this machine,
-    because the samples themselves are needed.
+    A model without a saved result is measured, and its result is saved. `with_readings` also saves what
+    `find_readings` returns.
     """
     base = base_model(teacher_of(options, samples))
     by_name: dict[str, Model] = {BASE: base, **{model.name: model for model in models}}
-    cached = {name: find_result(options, samples, model) for name, model in by_name.items()}
+    cached = {name: find_result(options, samples, model, with_readings) for name, model in by_name.items()}
     results = {name: saved for name, saved in cached.items() if saved}
-    missing = [name for name in by_name if media or name not in results]
+    missing = [name for name in by_name if name not in results]
     if missing:
         measure_here(options, samples, base)  # the others are compared with its samples
     for name in missing:
-        measured = measure_here(options, samples, by_name[name])
-        if name not in results:
-            save_result(options, samples, by_name[name], measured)
-        results[name] = measured
+        results[name] = measure_here(options, samples, by_name[name])
+        save_result(options, samples, by_name[name], results[name], with_readings)
     for saved in results.values():  # a cached result may come from another version of an estimator
         check_comparable(results[BASE], saved)
     return results
@@ -140,7 +142,7 @@ def _by_prompt(saved: SavedResult, metric: str) -> Mapping[str, float]:
 
 
 def lines_file(options: ReproduceOptions, samples: str) -> Path:
-    """The file of one kind of results: "images", "clips", "motion", "motion-i2v", "sweep" or "modes"."""
+    """The file of one kind of results: "images", "clips", "motion", "motion-i2v", "sweep", "freeze" or "modes"."""
     return options.out / "results" / f"{samples}.jsonl"
 
 
@@ -176,10 +178,11 @@ def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str
     identity = _identity(options, model)
     if isinstance(model, StudentRun):  # settings that the line lacks count as their defaults
         row["settings"] = json.loads(json.dumps(dataclasses.asdict(Config()))) | row["settings"]
+        identity["settings"] |= {key: row["settings"][key] for key in SPEED_ONLY}
     return row if identity == {key: row[key] for key in identity} else None
 
 
-def save_result(options: ReproduceOptions, samples: str, model: Model, saved: SavedResult) -> None:
+def save_result(options: ReproduceOptions, samples: str, model: Model, saved: SavedResult, with_readings: bool) -> None:
     """Write a model's line with its result and the columns of its CSV files that the tables read."""
     metrics = [metric.name for metric in saved.result.metrics]
     content = {
@@ -187,18 +190,30 @@ def save_result(options: ReproduceOptions, samples: str, model: Model, saved: Sa
         "items": pd.DataFrame(saved.items).filter([*COLUMNS, *metrics]).to_dict("list"),
         "prompts": pd.DataFrame(saved.prompts).filter(["id", *metrics]).to_dict("list"),
     }
-    save_line(options, samples, model, content)
+    if with_readings:
+        content |= readings.to_json(saved, model.folder(options) if isinstance(model, StudentRun) else None)
+    save_line(options, WITH_READINGS if with_readings else samples, model, content)
 
 
-def find_result(options: ReproduceOptions, samples: str, model: Model) -> SavedResult | None:
+def find_readings(options: ReproduceOptions, model: Model) -> readings.Readings:
+    """The readings of a model whose result was saved with them."""
+    row = find_line(options, WITH_READINGS, model)
+    assert row is not None
+    return readings.from_json(row)
+
+
+def find_result(
+    options: ReproduceOptions, samples: str, model: Model, with_readings: bool = False
+) -> SavedResult | None:
     """A model's result over the prompts of these options; None if it is not cached.
 
     Raises UserError if the cached line was changed.
     """
-    row = find_line(options, samples, model)
+    kind = WITH_READINGS if with_readings else samples
+    row = find_line(options, kind, model)
     if row is None:
         return None
-    file = lines_file(options, samples)
+    file = lines_file(options, kind)
     saved = result.from_json(row["result"], file)
     if not same_prompts(saved.generation, suite_prompts(options, samples)):
         return None

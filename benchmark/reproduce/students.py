@@ -40,6 +40,8 @@ WORLD_SETTINGS = ("keep=1", "probe_every=0", "generator_steps=480", "pool=0")
 MIXTURE_SETTINGS = ("keep=1", "probe_every=180")
 #: The critic's learning rate divided by the student's, as in the built-in teacher's recipe.
 CRITIC_LR_FACTOR = 2.0
+#: The settings that may differ in a saved student or result. They change only the rounding, as another CPU does.
+SPEED_ONLY = ("compile", "tune")
 POLL_SECONDS = 20.0  # how often to check on a student that another process trains
 
 
@@ -199,7 +201,8 @@ def check_folder(options: ReproduceOptions, student: StudentRun) -> None:
         return
     content = parse_json(path.read_bytes())
     before = dataclasses.asdict(from_dict(dict(content["config"]), str(path)))
-    changed = [key for key, value in dataclasses.asdict(student.config(options)).items() if before[key] != value]
+    wanted = dataclasses.asdict(student.config(options))
+    changed = [key for key in wanted if key not in SPEED_ONLY and before[key] != wanted[key]]
     if "made_of" in content and content["made_of"]["teacher"].get("sha256") != teacher_sha256(student.teacher):
         changed.append("teacher")
     if changed:

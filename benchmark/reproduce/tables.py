@@ -53,7 +53,7 @@ class Part:
     `samples` names what each model generates, such as "images" or "motion". `claims` says which row should lead which
     on each of `metrics`, and also on fidelity if `fidelity` is set. The other metrics are compared at equal fidelity
     only. `seeds` is the number of training seeds per student. `looks` is the number of interim analyses, by which the
-    p-values are multiplied. `media` is set if the table needs the samples themselves.
+    p-values are multiplied. `with_readings` is set if the table compares what was read in each clip.
     """
 
     title: str
@@ -64,7 +64,7 @@ class Part:
     fidelity: bool = False
     seeds: int = 3
     looks: int = 1
-    media: bool = False
+    with_readings: bool = False
 
     def __post_init__(self) -> None:
         pairs_of(self.claims, self.rows)  # a wrong name shows now, not after hours of training
@@ -213,7 +213,7 @@ TABLES = {
     ),
     "freeze": Table(
         "A longer second phase after the same first phase",
-        (Part("Clips", "motion", LONGER_PHASE, MOTION, media=True),),
+        (Part("Clips", "motion", LONGER_PHASE, MOTION, with_readings=True),),
         "The paper's claim: after a fixed first expert, a longer second phase changes detail, not composition.",
     ),
     "longer": Table(

@@ -58,9 +58,9 @@ def fidelity(stated: Mapping[str, str], reading: Reading) -> float:
     return float(np.mean([reading.factors.get(k) == v for k, v in stated.items()])) if stated else float("nan")
 
 
-def track_distance(first: Reading, second: Reading) -> float | None:
+def track_distance(first: np.ndarray, second: np.ndarray) -> float | None:
     """Mean distance in pixels between two tracks, over the frames in which both show objects; None if none."""
-    distances = np.linalg.norm(first.track - second.track, axis=1)
+    distances = np.linalg.norm(first - second, axis=1)
     return float(np.nanmean(distances)) if np.isfinite(distances).any() else None
 
 

@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.metrics.world.fidelity import fidelity
-from pdmd.benchmark.reproduce import freeze, one_dimension, students, verdict
+from pdmd.benchmark.reproduce import one_dimension, readings, students, verdict
 from pdmd.benchmark.reproduce.make_table import learning_rates
 from pdmd.benchmark.reproduce.paper_page import Section, cell, publish
 from pdmd.benchmark.reproduce.students import ReproduceOptions, StudentRun
@@ -118,12 +118,28 @@ def test_a_clean_render_is_at_no_distance_from_itself_and_noise_shows() -> None:
     scene = world.sample_scene(np.random.default_rng(3), {"count": "one"})
     clip = world.render(scene)
     exact = reader.Reading(scene.factors, scene.radius, scene.track[:, 0], 0.0, 1.0)
-    assert freeze.clean_distance(clip, exact) == 0
+    assert readings.clean_distance(clip, exact) == 0
     noise = np.random.default_rng(0).normal(0, 10, clip.shape)
     noisy = np.clip(clip + noise, 0, 255).astype(np.uint8)
-    assert 7 < freeze.clean_distance(noisy, exact) < 11
-    assert freeze.clean_distance(clip, reader.read(clip)) < 4  # what is read is nearly what was rendered
-    assert freeze.clean_distance(clip, replace(exact, factors={**scene.factors, "count": "two"})) is None
+    assert 7 < readings.clean_distance(noisy, exact) < 11
+    assert readings.clean_distance(clip, reader.read(clip)) < 4  # what is read is nearly what was rendered
+    assert readings.clean_distance(clip, replace(exact, factors={**scene.factors, "count": "two"})) is None
+
+
+def test_saved_readings_keep_the_track_and_the_frames_without_an_object() -> None:
+    """JSON has no NaN, but a frame in which nothing was read must not count as a position."""
+    clip = world.render(world.sample_scene(np.random.default_rng(3), {"count": "one"}))
+    emptied = clip.copy()
+    emptied[-1] = clip[-1, 0, 0]
+    rows = {"whole": readings.read_clip(clip), "emptied": readings.read_clip(emptied)}
+    line = json.dumps({"clips": rows, "first_expert": None}, allow_nan=False)
+    clips = readings.from_json(json.loads(line)).clips
+    for name, frames in ("whole", clip), ("emptied", emptied):
+        assert clips[name].factors == reader.read(frames).factors
+        np.testing.assert_allclose(clips[name].track, reader.read(frames).track, atol=1e-4)
+    assert np.isnan(clips["emptied"].track[-1]).all()
+    assert clips["emptied"].detail is None
+    assert clips["whole"].detail == pytest.approx(readings.clean_distance(clip, reader.read(clip)), abs=1e-4)
 
 
 def test_the_reader_reads_as_it_did() -> None:
@@ -182,7 +198,12 @@ def table_rows(page: Path) -> list[str]:
 
 @pytest.mark.parametrize(
     "table",
-    ["target", "table3", "power", *(pytest.param(name, marks=pytest.mark.slow) for name in ("table2", "modes"))],
+    [
+        "target",
+        "table3",
+        "power",
+        *(pytest.param(name, marks=pytest.mark.slow) for name in ("table2", "modes")),
+    ],
 )
 @pytest.mark.long
 def test_the_committed_results_give_the_committed_page(table, tmp_path, cli) -> None:
@@ -246,6 +267,22 @@ def test_a_table_from_the_command_to_the_page(tiny, tmp_path, monkeypatch, cli, 
         run.write_text(re.sub('"sha256": "[0-9a-f]{64}"', f'"sha256": "{"0" * 64}"', run.read_text()))
     assert cli(*command, "--runs", "runs") == 2
     assert "was trained with another teacher; give another --runs" in capsys.readouterr().err
+
+
+@pytest.mark.long
+def test_saved_readings_stand_for_the_students_and_their_clips(tiny, tmp_path, cli) -> None:
+    """`freeze` once trained its students on every machine, which took hours."""
+    command, page = ["reproduce", "freeze", *tiny, "--out", "out"], tmp_path / "out" / "freeze.md"
+    assert cli(*command, "--runs", "runs") == 0
+    rows = table_rows(page)
+    assert cli(*command, "--runs", "elsewhere", "--set=compile=true") == 0  # which is no reason to train again
+    assert table_rows(page) == rows
+    assert "the same, bit for bit? Yes." in page.read_text()
+    assert not (tmp_path / "elsewhere").exists()
+
+    assert cli(*command, "--set=beta1=0.5", "--runs", "other") == 0
+    checksums = {readings.first_expert_sha256(run) for run in tmp_path.glob("*/students/*")}
+    assert len(checksums) == 2  # the same for both lengths, and another after other training
 
 
 @pytest.mark.slow
