@@ -57,10 +57,11 @@ def read_clip(frames: np.ndarray) -> dict[str, Any]:
     """The fields of a ClipReading for a clip uint8 (F, H, W, 3), as JSON. The track has None in place of NaN."""
     reading = reader.read(frames)
     detail = clean_distance(frames, reading)
-    track = reading.track.astype(np.float64).round(DECIMALS)
+    track = reading.track.astype(np.float64).round(DECIMALS).astype(object)
+    track[~np.isfinite(reading.track)] = None
     return {
         "factors": dict(reading.factors),
-        "track": np.where(np.isfinite(track), track.astype(object), None).tolist(),
+        "track": track.tolist(),
         "detail": None if detail is None else round(detail, DECIMALS),
     }
 

@@ -202,6 +202,7 @@ def table_rows(page: Path) -> list[str]:
         "target",
         "table3",
         "power",
+        "freeze",
         *(pytest.param(name, marks=pytest.mark.slow) for name in ("table2", "modes")),
     ],
 )
