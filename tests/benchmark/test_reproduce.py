@@ -272,11 +272,11 @@ def test_a_table_from_the_command_to_the_page(tiny, tmp_path, monkeypatch, cli, 
 
 @pytest.mark.long
 def test_saved_readings_stand_for_the_students_and_their_clips(tiny, tmp_path, cli) -> None:
-    """`freeze` once trained its students on every machine, which took hours."""
+    """With saved readings, `freeze` writes the same page without training its students."""
     command, page = ["reproduce", "freeze", *tiny, "--out", "out"], tmp_path / "out" / "freeze.md"
     assert cli(*command, "--runs", "runs") == 0
     rows = table_rows(page)
-    assert cli(*command, "--runs", "elsewhere", "--set=compile=true") == 0  # which is no reason to train again
+    assert cli(*command, "--runs", "elsewhere", "--set=compile=true") == 0  # `compile` does not invalidate the cache
     assert table_rows(page) == rows
     assert "the same, bit for bit? Yes." in page.read_text()
     assert not (tmp_path / "elsewhere").exists()
