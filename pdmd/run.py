@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import shlex
 import shutil
 from importlib.metadata import version
 from pathlib import Path
@@ -42,6 +43,7 @@ from pdmd.version import __version__
 LIBRARIES = ("torch", "diffusers", "peft", "numpy")
 #: A file in a folder best-STEP, with the gap between the student's validation metrics and the teacher's.
 PROBE_FILE = "probe.json"
+CHECKPOINTS = "checkpoints"
 
 
 class Run:
@@ -56,7 +58,7 @@ class Run:
             "started_in": str(Path.cwd()),
             "config": dataclasses.asdict(config),
         }
-        self.checkpoints = folder / "checkpoints"
+        self.checkpoints = folder / CHECKPOINTS
         self.student = folder / STUDENT
         self.metrics = folder / "metrics.jsonl"
         self._tensorboard: SummaryWriter | None = None
@@ -78,6 +80,11 @@ class Run:
         """An existing folder. Half-written files of a killed process are removed. Raises UserError if the folder holds
         no run, or if it is damaged, in use, or of a newer version."""
         return cls(folder, *read_config(folder))
+
+    @property
+    def resume_command(self) -> str:
+        """The command that continues this run."""
+        return shlex.join(["pdmd", "train", "--resume", "--out", str(self.folder)])
 
     @property
     def begun_with(self) -> dict[str, Any]:

@@ -191,8 +191,7 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Reporter) -> State:
             if stop and step < config.generator_steps:
                 raise Interrupted(step)
             if stuck:
-                resume_anyway = f"to continue anyway: pdmd train --resume --out {run.folder}"
-                raise UserError(f"stopped and saved at step {step}: {stuck}; {resume_anyway}")
+                raise UserError(f"stopped and saved at step {step}: {stuck}; to continue anyway: {run.resume_command}")
     checkpoints.prune(run.checkpoints, config.keep)  # the run may have been killed before it pruned for the last time
     return state
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import partial
@@ -16,12 +16,10 @@ import typer
 
 from pdmd.errors import INTERRUPTED, Stopped, UserError, visible
 from pdmd.plan import METHODS
-from pdmd.teachers import UNCONDITIONAL
 
 if TYPE_CHECKING:
     from pdmd.config import Config
     from pdmd.run import Run
-    from pdmd.teachers import Teacher
     from pdmd.train import Task
 
 #: The EMA starts as the initial weights. A run warns if their share would still be larger than this at the end.
@@ -96,7 +94,14 @@ def train(
             if out is None:
                 raise UserError("--resume needs --out, the folder of the run to resume")
             if (out / "config.json").is_file():
-                _resume(out, method, teacher, recipe, overrides)
+                from pdmd.config import stated_settings
+                from pdmd.run_config import changed_settings
+
+                changes = changed_settings(out, stated_settings(method, teacher, recipe, overrides))
+                if dry_run:
+                    _dry_run_of_the_rest(out, changes, gpus, json)
+                else:
+                    _resume(out, changes)
                 return
             if not (method or teacher or recipe):  # such a command describes no new run, so --out is probably mistyped
                 raise UserError(f"{out} is not a run folder: it has no config.json")
@@ -147,6 +152,25 @@ def _dry_run(config: Config, gpus: int) -> dict[str, Any]:
     return advice.requirements(size, config, gpus)
 
 
+def _dry_run_of_the_rest(folder: Path, changes: Mapping[str, Any], gpus: int, json: Path | None) -> None:
+    """Print what a run with these `changes` would need, and how much of it is done. The run's folder is only read."""
+    from pdmd.io.files import as_json, json_output
+    from pdmd.run import CHECKPOINTS
+    from pdmd.run_config import read_config
+    from pdmd.teachers.sources.model_files import has_student
+    from pdmd.teachers.sources.names import STUDENT
+    from pdmd.training.checkpoints import last_step
+    from pdmd.training.resume import amended
+
+    begun, _ = read_config(folder)
+    config = amended(folder, begun, changes)
+    done = begun.generator_steps if has_student(folder / STUDENT) else last_step(folder / CHECKPOINTS)
+    total = config.generator_steps
+    with json_output(json) as write:
+        write(as_json(_dry_run(config, gpus) | {"steps_done": done}))
+        print(f"{visible(folder)} has made {done} of these {total} updates, so {1 - done / total:.0%} of it is left")
+
+
 def _check_not_under_srun() -> None:
     """Raises UserError if srun started several copies of this command. Each would train the whole run by itself."""
     tasks = os.environ.get("SLURM_STEP_NUM_TASKS", "1")
@@ -179,15 +203,8 @@ def _begin(config: Config, out: Path | None, recipe: Path | None) -> None:
     _train(run, task, False, find_recipe(recipe, config.teacher).name, recipe)
 
 
-def _resume(
-    folder: Path, method: str | None, teacher: str | None, recipe: Path | None, overrides: Sequence[str]
-) -> None:
-    """Train an interrupted run to its end, or a finished run further. The other arguments may repeat the command that
-    began it, and `teacher` may say where its teacher is now."""
-    from pdmd.config import stated_settings
-    from pdmd.run_config import changed_settings
-
-    changes = changed_settings(folder, stated_settings(method, teacher, recipe, overrides))
+def _resume(folder: Path, changes: Mapping[str, Any]) -> None:
+    """Train an interrupted run to its end, or a finished run further, with these `changes` to its settings."""
     print(visible(f"loading {folder}"))
     from pdmd.run import Run
     from pdmd.teachers.sources.model_files import has_student
@@ -195,7 +212,7 @@ def _resume(
     from pdmd.training.resume import amended
 
     with contextlib.closing(Run.reopen(folder)) as run:
-        config = amended(run, changes)
+        config = amended(folder, run.config, changes)
         if has_student(run.student) and config.generator_steps == run.config.generator_steps:
             print(visible(f"{folder} is finished: its student is {run.student}"))
             print(f"to train it further, add --set generator_steps=N with N above {config.generator_steps}")
@@ -271,8 +288,6 @@ def _load(config: Config, resumed_sha256: str = "", folder: Path | None = None, 
 
 def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | None = None) -> None:
     """Train to the end, with a bar. `settings` says where the run's settings come from."""
-    from rich.progress import TextColumn
-
     from pdmd import train as trainer
     from pdmd.distributed import processes
     from pdmd.io.progress import add_joint_bar, log_line, progress_bars
@@ -283,17 +298,14 @@ def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | Non
     print(visible(f"training {config.method} from {config.teacher} into {run.folder}, by {settings}"))
     if config.fake == "full" and config.plan().has_fake:
         print(f"the critic is fully fine-tuned, at a learning rate of {config.fake_lr:g}")
-    with progress_bars(processes.rank() > 0, TextColumn("{task.fields[metrics]}")) as progress:
-        bar, moved = progress.add_task("starting", total=config.generator_steps, metrics=""), ""
+    with progress_bars(processes.rank() > 0) as progress:
+        bar = progress.add_task("starting", total=config.generator_steps)
+        latest: dict[str, float] = {}  # validation metrics stay on the screen until the next validation
 
         def on_step(step: int, total: int, stage: int, row: dict[str, float]) -> None:
-            nonlocal moved
-            moved = f"  moved {row['moved']:.0%}" if "moved" in row else moved
-            name, loss = ("critic", row["fake_loss"]) if "fake_loss" in row else ("error", row["gradient"])
-            metrics = f"{name} {loss:.3f}  |g| {row['gradient_norm']:.3f}{moved}"
-            if "probe/fidelity" in row:
-                metrics += f"  fidelity {row['probe/fidelity']:.2f}  distance {row['probe/distance']:.2f}"
-            progress.update(bar, completed=step, total=total, description=f"{stage_name(stage)}, step", metrics=metrics)
+            latest.update(row)
+            label = f"{stage_name(stage)}, step"
+            progress.update(bar, completed=step, total=total, description=label, metrics=_metric_lines(latest))
 
         def warn(text: str) -> None:
             log_line(progress, f"warning: {text}")
@@ -305,31 +317,35 @@ def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | Non
             progress.stop()
             if processes.rank() == 0:
                 where = f"interrupted at step {stop}" if isinstance(stop, trainer.Interrupted) else "interrupted"
-                print(f"{where}; resume with: pdmd train --resume --out {visible(run.folder)}", file=sys.stderr)
+                print(visible(f"{where}; resume with: {run.resume_command}"), file=sys.stderr)
             raise typer.Exit(INTERRUPTED) from None
     if processes.rank() == 0:
-        _print_next_steps(run, task.teacher, recipe)
+        _print_next_steps(run, task, recipe)
 
 
-def _print_next_steps(run: Run, teacher: Teacher, recipe: Path | None) -> None:
+def _metric_lines(row: Mapping[str, float]) -> list[str]:
+    """A line with the losses in a row of metrics.jsonl, and a line with its validation metrics if it has any."""
+    name, loss = ("critic", row["fake_loss"]) if "fake_loss" in row else ("error", row["gradient"])
+    losses = f"{name} {loss:.3f}  |g| {row['gradient_norm']:.3f}"
+    if "moved" in row:
+        losses += f"  moved {row['moved']:.0%}"
+    if "probe/fidelity" not in row:
+        return [losses]
+    return [losses, f"validation: fidelity {row['probe/fidelity']:.2f}  distance {row['probe/distance']:.2f}"]
+
+
+def _print_next_steps(run: Run, task: Task, recipe: Path | None) -> None:
     """Print where the finished student is, and commands to try with it."""
-    from pdmd.domains import domain_of
-
     print(f"student: {visible(run.student)}")
-    sample = f'pdmd sample {run.folder} --prompt "..."'
-    models = f"--model {run.folder} --with-teacher"
-    if teacher.domain == "mixture":
+    if task.teacher.domain == "mixture":
         from pdmd import modes
 
         print(f"samples: {modes.plot_run(run.folder)}")
         commands = modes.next_commands(run.folder, run.config.method, recipe)
-    elif teacher.domain == UNCONDITIONAL:
-        commands = [f"pdmd sample {run.folder} --out sheet.png", f"pdmd bench {models}"]
-    elif teacher.first_frames:
-        frames = "" if domain_of(teacher.domain).renderer else " --first-frames DIR"
-        suite = "motion-i2v" if teacher.frames > 1 else "diversity"
-        commands = [f"{sample} --image FILE", f"pdmd bench --suite {suite} {models}{frames}"]
     else:
-        suite = "motion" if teacher.frames > 1 else "diversity"
-        commands = [sample, f"pdmd bench --suite {suite} {models}"]
-    print("next:   ", "\n         ".join(map(visible, commands)))
+        from pdmd.commands.next_steps import sample_and_bench
+
+        commands = sample_and_bench(run.folder, task)
+    print("next:")
+    for command in commands:
+        print(f"  {visible(command)}")

@@ -5,11 +5,11 @@ A terminal shows bars. A log gets a line now and then."""
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 from typing import Any
 
-from rich.console import Console
+from rich.console import Console, RenderableType
 from rich.progress import (
     BarColumn,
     MofNCompleteColumn,
@@ -70,6 +70,21 @@ class TimeLeft(TimeRemainingColumn):
         return Text(str(timedelta(seconds=round(seconds))), style="progress.remaining")
 
 
+def _metrics(task: Task) -> Sequence[str]:
+    """The lines of text that `update(task, metrics=...)` gave a bar, such as its losses. Most bars have none."""
+    return task.fields.get("metrics", ())
+
+
+class TerminalBars(Progress):
+    """Progress bars for a terminal. Metrics stand below the bars, because 80 columns have no room for both."""
+
+    def get_renderables(self) -> Iterable[RenderableType]:
+        yield from super().get_renderables()
+        for task in self.tasks:
+            for line in _metrics(task):
+                yield Text(f"  {line}")
+
+
 class Lines(Progress):
     """Progress bars for a log file. A bar writes a line at its start and its end, and in between whenever a tenth of
     its elapsed time has passed, clamped to MIN_INTERVAL and MAX_INTERVAL. No line is repeated."""
@@ -88,9 +103,8 @@ class Lines(Progress):
         due = last_time + min(max(MIN_INTERVAL, now / 10), MAX_INTERVAL)
         if reached != last_reached and (now >= due or task.completed >= task.total):
             self.written[task_id] = now, reached
-            left, metrics = str(TimeLeft().render(task)), task.fields.get("figures")
-            parts = [f"{task.description} {reached}", f"{left} left", metrics]
-            log_line(self, ", ".join(part for part in parts if part and not part.startswith("-")))
+            parts = [f"{task.description} {reached}", f"{TimeLeft().render(task)} left", *_metrics(task)]
+            log_line(self, ", ".join(part for part in parts if not part.startswith("-")))
 
 
 def log_line(bars: Progress, text: str) -> None:
@@ -98,13 +112,13 @@ def log_line(bars: Progress, text: str) -> None:
     bars.console.print(visible(text), markup=False, highlight=False, soft_wrap=not bars.console.is_terminal)
 
 
-def progress_bars(quiet: bool = False, *extra: ProgressColumn) -> Progress:
-    """An empty set of bars, with `extra` columns after the usual ones. `quiet` shows nothing."""
+def progress_bars(quiet: bool = False) -> Progress:
+    """An empty set of bars. `quiet` shows nothing."""
     no_wrap = Column(no_wrap=True)
     columns = (Description(), BarColumn(24), MofNCompleteColumn(table_column=no_wrap), TimeLeft(table_column=no_wrap))
     if not (quiet or sys.stderr.isatty()):  # whatever FORCE_COLOR says: a log has no use for control characters
-        return Lines(*columns, *extra, console=Console(stderr=True, force_terminal=False))
-    return Progress(*columns, *extra, console=Console(stderr=True, quiet=quiet), disable=quiet)
+        return Lines(*columns, console=Console(stderr=True, force_terminal=False))
+    return TerminalBars(*columns, console=Console(stderr=True, quiet=quiet), disable=quiet)
 
 
 def add_bar(bars: Progress, text: str) -> Update:
@@ -117,7 +131,7 @@ def add_bar(bars: Progress, text: str) -> Update:
 
 def add_joint_bar(bars: Progress, text: str, sizes: Sequence[int]) -> list[Update]:
     """Add one bar for consecutive parts of these sizes. Returns a function `update(done, total)` for each part."""
-    task = bars.add_task(visible(text), total=None, figures="")
+    task = bars.add_task(visible(text), total=None)
     return [_Part(bars, task, sum(sizes[:i]), size, sum(sizes)) for i, size in enumerate(sizes)]
 
 

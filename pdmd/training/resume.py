@@ -4,24 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 from pdmd.config import Config, check_files, resolved
 from pdmd.errors import UserError
-from pdmd.run import Run
+from pdmd.run import CHECKPOINTS
 from pdmd.teachers.sources.model_files import has_student
+from pdmd.teachers.sources.names import STUDENT
 from pdmd.training.checkpoints import last_step
 
 
-def amended(run: Run, changes: Mapping[str, Any]) -> Config:
-    """The run's settings with the `changes` from the command line. Additional updates go to the last phase.
+def amended(folder: Path, config: Config, changes: Mapping[str, Any]) -> Config:
+    """The `config` of the run in `folder`, with the `changes` from the command line. Additional updates go to the last
+    phase.
 
     Raises UserError if a file is missing, or if the run cannot be given this length.
     """
-    config = run.config
     total = changes.get("generator_steps", config.generator_steps)
     if total != config.generator_steps:
-        _check_length(run, total)
+        _check_length(folder, config, total)
         if len(config.plan().stages) > 1 and not config.phase_steps:
             config = replace(config, early_steps=config.stage_lengths[0])
     config = resolved(replace(config, **changes))
@@ -31,12 +33,12 @@ def amended(run: Run, changes: Mapping[str, Any]) -> Config:
     return config
 
 
-def _check_length(run: Run, total: int) -> None:
-    done = last_step(run.checkpoints)
-    if has_student(run.student) and done < run.config.generator_steps:
+def _check_length(folder: Path, config: Config, total: int) -> None:
+    done = last_step(folder / CHECKPOINTS)
+    if has_student(folder / STUDENT) and done < config.generator_steps:
         raise UserError(
-            f"{run.folder} has lost its last checkpoint; to train its student further, start a new run with "
-            f"--set start_from={run.folder}"
+            f"{folder} has lost its last checkpoint; to train its student further, start a new run with "
+            f"--set start_from={folder}"
         )
     if total <= done:
-        raise UserError(f"{run.folder} has made {done} updates; generator_steps counts all of them, so set more")
+        raise UserError(f"{folder} has made {done} updates; generator_steps counts all of them, so set more")

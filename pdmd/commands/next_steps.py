@@ -1,0 +1,58 @@
+"""The commands that `pdmd train` suggests for a finished student. They work as they are printed."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+from pdmd.domains import domain_of
+from pdmd.media import write_png
+from pdmd.teachers import UNCONDITIONAL
+from pdmd.train import Task
+from pdmd.training.training_prompts import ImageFiles
+
+#: A benchmark on the prompts of the training takes at most this many of them.
+OWN_PROMPTS = 64
+
+
+def sample_and_bench(run: Path, task: Task) -> list[str]:
+    """A command that samples the student of a run, and one that measures it against its teacher. Both use the device
+    of the training."""
+    device = [] if task.config.device == "cpu" else ["--device", task.config.device]
+    sample = ["pdmd", "sample", str(run), *_sample_options(run, task), *device]
+    bench = ["pdmd", "bench", *_suite_options(task), "--model", str(run), "--with-teacher", *device]
+    return [shlex.join(sample), shlex.join(bench)]
+
+
+def _sample_options(run: Path, task: Task) -> list[str]:
+    """The shortest prompt of the training, with its image if the teacher takes one."""
+    teacher = task.teacher
+    if teacher.domain == UNCONDITIONAL:
+        return ["--out", "sheet.png"]
+    prompts = task.batches.encoded_prompts[teacher.frames].prompts
+    printable = [row for row, text in enumerate(prompts.texts) if text.isprintable()]
+    row = min(printable, key=lambda row: len(prompts.texts[row]), default=0)
+    options = ["--prompt", " ".join(prompts.texts[row].split())]
+    if isinstance(prompts.images, ImageFiles):
+        _, file = prompts.images.files[row]
+        options += ["--image", str(file)]
+    elif prompts.images:  # the built-in world renders its first frames, so they have no file yet
+        file = run / "previews" / "first-frame.png"
+        write_png(file, prompts.images[row])
+        options += ["--image", str(file)]
+    return options
+
+
+def _suite_options(task: Task) -> list[str]:
+    """The suite that fits the teacher. A teacher that takes images gets those of its training, because the suites have
+    only descriptions of theirs."""
+    teacher = task.teacher
+    if teacher.domain == UNCONDITIONAL:
+        return []
+    if teacher.frames == 1:
+        options = ["--suite", "diversity"]
+    else:
+        options = ["--suite", "motion-i2v" if teacher.first_frames else "motion"]
+    if teacher.first_frames and not domain_of(teacher.domain).renderer:
+        options += ["--prompts", task.config.prompts, "--limit", str(OWN_PROMPTS)]
+    return options
