@@ -5,6 +5,7 @@ from __future__ import annotations
 import difflib
 import logging
 import math
+import sys
 import unicodedata
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
@@ -98,6 +99,16 @@ def check_number(option: str, number: float | None, low: float = 1, high: float 
         raise UserError(f"{option} {number}: it must be {limits}")
 
 
+def causes(error: BaseException) -> Iterator[BaseException]:
+    """An error, the error that led to it, and so on."""
+    seen: list[BaseException] = []
+    cause: BaseException | None = error
+    while cause is not None and cause not in seen:
+        yield cause
+        seen.append(cause)
+        cause = cause.__cause__ or cause.__context__
+
+
 def first_line(error: BaseException) -> str:
     """The first line of an error's message, or its type if it has none."""
     return (str(error).strip() or type(error).__name__).splitlines()[0]
@@ -109,6 +120,11 @@ JOINERS = "\u200c\u200d"  # they only change how letters and emoji join
 def visible(value: object) -> str:
     """Text in which control and invisible characters can be seen: line feed as ↵, tab as ⇥, others as ⟨U+202E⟩."""
     return "".join(map(_visible, str(value)))
+
+
+def warn(text: str) -> None:
+    """Print a warning on standard error."""
+    print(f"warning: {visible(text)}", file=sys.stderr)
 
 
 def _visible(c: str) -> str:

@@ -6,6 +6,7 @@ import dataclasses
 import os
 from collections.abc import Mapping
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 from pdmd.config import ON_RESUME, Config, from_dict
@@ -76,6 +77,6 @@ def changed_settings(folder: Path, stated: Mapping[str, Any]) -> dict[str, Any]:
     if fixed := [key for key in changes if key not in ON_RESUME]:
         raise UserError(
             f"{folder} has {fixed[0]} = {getattr(config, fixed[0])}, and {fixed[0]} cannot change; for other "
-            f"settings, start a new run with --set start_from={folder} (docs/train.md)"
+            f"settings, start a new run with --set {quote(f'start_from={folder}')} (docs/train.md)"
         )
     return changes

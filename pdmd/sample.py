@@ -13,7 +13,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from pdmd.errors import UserError, during
+from pdmd.errors import UserError, during, warn
 from pdmd.flow import euler
 from pdmd.io.progress import Update
 from pdmd.rollout import SHRINK, along_path
@@ -306,6 +306,8 @@ def load_source(
     student, compute = source.student, compute or Compute()
     if student is None:
         teacher = load_teacher(source.name, guidance, compute=compute, negative_prompt=negative_prompt)
+        for difference in teacher.differences():
+            warn(difference)
         return Guided(teacher, steps, compute)
     if (steps, guidance, negative_prompt) != (None, None, None):
         raise UserError(f"{source.name} is a student: its steps are fixed, and it takes no guidance or negative prompt")

@@ -63,7 +63,9 @@ def prepare(
     prompts that it began with. A run that is `checkpointed` no longer loads its `start_from`. With `tuning_log`, the
     fastest `attention` and `compile` are measured and used, and the timings are logged there.
     """
-    processes.check_shares(config.batch, config.context, processes.world_size())
+    sharing = processes.check_shares(config.batch, config.context, processes.world_size())
+    if sharing and warn:
+        warn(sharing)
     with processes.main_process_first():
         with during("loading the teacher"):
             teacher = teacher_of(config, config.compute)
@@ -284,7 +286,8 @@ def train_step(task: Task, state: State, stage: int) -> dict[str, float]:
     row = {"fake_loss": float(torch.stack(losses).mean()) if losses else 0.0} if state.fake else {}
     row |= {"gradient": float(processes.mean(update.gradient)), "gradient_norm": float(update.norm)}
     if update.normaliser is not None:
-        quantiles = batches.split.gather(update.normaliser).cpu().quantile(torch.tensor([0.1, 0.5, 0.9])).tolist()
+        normalisers = batches.split.gather(update.normaliser)[: config.batch]
+        quantiles = normalisers.cpu().quantile(torch.tensor([0.1, 0.5, 0.9])).tolist()
         row |= dict(zip(("normaliser/10%", "normaliser/50%", "normaliser/90%"), quantiles, strict=True))
     return row | {"seconds": time.perf_counter() - start}
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import sys
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
@@ -21,8 +20,9 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from pdmd.errors import UserError, first_line, suggest, visible
+from pdmd.io import hub
 from pdmd.io.checksums import hub_sha256, sha256
-from pdmd.io.files import parse_json, refuse_pointers
+from pdmd.io.files import refuse_pointers
 
 from ..metrics.table import METRICS
 
@@ -166,7 +166,7 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
         except UserError as error:
             if SOURCES[name].required:
                 raise
-            reason = visible(first_line(error.__context__ or error)[:200])
+            reason = visible(first_line(error.__cause__ or error)[:200])
             consequence = f"continuing without {_metrics_of(name)}"
             print(f"warning: cannot fetch {SOURCES[name].what} ({reason}); {consequence}", file=sys.stderr)
     return fetched
@@ -190,13 +190,7 @@ def _metrics_of(name: str) -> str:
 
 def fetch_command(name: str) -> str:
     """The command that downloads a network's default weights into its library's cache."""
-    source = SOURCES[name]
-    if source.torch_file:
-        call = f"load_state_dict_from_url('{TORCH_HUB_URL}{source.torch_file}', check_hash=True, weights_only=True)"
-        return f'python -c "import torch; torch.hub.{call}"'
-    if source.url:
-        return f"curl -fL --create-dirs -o {shlex.quote(str(_hub_path(source.url)))} {source.url}"
-    return f"hf download {source.repositories[0]}" + (f" {HUB_FILE}" if not source.whole else "")
+    return f"pdmd doctor --fetch {name}"
 
 
 def download(name: str) -> Path:
@@ -211,16 +205,15 @@ def download(name: str) -> Path:
             return _hub_path(source.torch_file)
         if source.url:
             return _retrieve(source.url, _hub_path(source.url))
-        from huggingface_hub import hf_hub_download, snapshot_download
-
-        if source.whole:
-            return Path(snapshot_download(source.repositories[0]))
-        return Path(hf_hub_download(source.repositories[0], HUB_FILE))
+        snapshot = hub.look_up(source.repositories[0])
+        snapshot.download(snapshot.files if source.whole else [HUB_FILE])
+        snapshot.keep_for_offline_use()
+        return snapshot.folder if source.whole else snapshot.folder / HUB_FILE
     except Exception as error:  # no connection, a full disk, another hash: each library raises its own
         raise UserError(
             f"--fetch: cannot fetch the {source.what} weights ({first_line(error)[:200]}); use a file of yours with "
             f"--weights {name}=FILE, or leave out --fetch to measure without them"
-        ) from None
+        ) from error
 
 
 def _retrieve(url: str, path: Path) -> Path:
@@ -330,28 +323,20 @@ def _cached(source: WeightsSource) -> Path | None:
     if file := source.torch_file or source.url:
         path = _hub_path(file)
         return path if path.is_file() else None
-    from huggingface_hub import constants
-
     for repository in source.repositories:
-        if not Path(constants.HF_HUB_CACHE, f"models--{repository.replace('/', '--')}").is_dir():
-            continue  # this check saves importing the library's client in every comparison
-        from huggingface_hub import try_to_load_from_cache
-
-        cached = try_to_load_from_cache(repository, CONFIG if source.whole else HUB_FILE)
-        if isinstance(cached, str) and not source.whole:
-            return Path(cached)
-        if isinstance(cached, str) and _is_complete(Path(cached).parent):
-            return Path(cached).parent
+        snapshot = hub.in_cache(repository)
+        if snapshot and not source.whole and HUB_FILE in snapshot.files:
+            return snapshot.folder / HUB_FILE
+        if snapshot and source.whole and _is_complete(snapshot):
+            return snapshot.folder
     return None
 
 
-def _is_complete(folder: Path) -> bool:
-    """Whether a model's folder has all files of its weights. A download may have been interrupted."""
-    try:
-        index = parse_json((folder / f"{HUB_FILE}.index.json").read_bytes())
-        return all((folder / name).is_file() for name in set(index["weight_map"].values()))
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
-        return (folder / HUB_FILE).is_file()
+def _is_complete(snapshot: hub.Snapshot) -> bool:
+    """Whether the cache has a model's configuration and all of its weights. A download may have been interrupted."""
+    index = f"{HUB_FILE}.index.json"
+    weights = hub.shards_in(snapshot.folder / index) if index in snapshot.files else [HUB_FILE]
+    return {CONFIG, *weights} <= set(snapshot.files)
 
 
 def file_of(path: Path, network: str) -> Path:

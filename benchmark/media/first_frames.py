@@ -9,6 +9,7 @@ manifest.jsonl.
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import replace
@@ -23,6 +24,7 @@ from pdmd.io.checksums import digest
 from pdmd.io.files import claim, typed_path
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import read_video
+from pdmd.teachers.sources.published import HUB_IDS
 
 from ..suites import FIRST_FRAMES, FirstFrame, Prompt, PromptSet, Suite, load_prompts
 from .folder_files import media_files
@@ -36,6 +38,8 @@ if TYPE_CHECKING:
     from pdmd.sample import Model
 
 FOLDER = "first-frames"  # of the rendered first frames, next to the models' folders
+#: The model that suggested commands make first frames with: the smallest of the published image models.
+IMAGE_MODEL = HUB_IDS["flux.2-klein-base-4b"]
 
 
 class Renders:
@@ -124,15 +128,17 @@ def named_files(prompts: PromptSet, file: Path | None) -> PromptSet | None:
     return replace(prompts, prompts=tuple(with_images))
 
 
-def attach(prompts: PromptSet, folder: Path) -> PromptSet:
+def attach(prompts: PromptSet, folder: Path, command: str = "") -> PromptSet:
     """The prompts with their first frames from a folder, by its manifest or by file name (ID.png, ID-SEED.png).
+    `command` completes a folder that has a manifest.
 
     Raises UserError if a frame is missing, unreadable, damaged, or belongs to another prompt.
     """
     descriptions = {prompt.id: described(prompt, prompts.domain) for prompt in prompts.prompts}
     if not folder.is_dir():
         raise UserError(f"there is no folder of first frames {folder}")
-    if (folder / "manifest.jsonl").is_file():
+    has_manifest = (folder / "manifest.jsonl").is_file()
+    if has_manifest:
         matched = Match(read_manifest(folder / "manifest.jsonl"), prompts.domain, "by manifest")
     else:
         files = media_files(folder, images=True).files
@@ -143,10 +149,9 @@ def attach(prompts: PromptSet, folder: Path) -> PromptSet:
     for prompt in prompts.prompts:
         if prompt.id not in frames:
             left_out = [f"{file} {reason}" for file, reason in matched.left_out.items()]
-            raise UserError(
-                f"{folder} has no first frame of prompt {prompt.id}; make it with: pdmd bench prepare-i2v"
-                + (f" ({listed(left_out, '; ')})" if left_out else "")
-            )
+            unused = f" ({listed(left_out, '; ')})" if left_out else ""
+            advice = f"make it with: {command}" if has_manifest and command else f"add it as {prompt.id}.png"
+            raise UserError(f"{folder} has no first frame of prompt {prompt.id}{unused}; {advice}")
         sample = frames[prompt.id]
         path = media.file_of(sample)
         if sample.prompt and sample.prompt != descriptions[prompt.id].text:
@@ -169,11 +174,24 @@ def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path |
     if not suite.first_frames or folder is not None or domain_of(model.domain).renderer:
         return
     if not named_files(load_prompts(suite, model.domain, prompts, limit=1), prompts):
-        which = "" if suite.name == FIRST_FRAMES else f" --suite {suite.name}"
+        command = prepare_command(suite, model, prompts, Path(FOLDER))
         raise UserError(
-            f"suite {suite.name} needs --first-frames DIR for {model.name}; make them with: pdmd bench prepare-i2v"
-            f"{which} --model MODEL --out DIR, where MODEL is a text-to-image or text-to-video model"
+            f"suite {suite.name} needs --first-frames {FOLDER} for {model.name}; make them with any text-to-image or "
+            f"text-to-video model, for example: {command}"
         )
+
+
+def prepare_command(suite: Suite, model: Model, prompts: Path | None, out: Path) -> str:
+    """The command that makes the first frames for a model's benchmark, on that model's device."""
+    maker = model.domain if domain_of(model.domain).renderer else IMAGE_MODEL  # a test world's teacher has its name
+    words = ["pdmd", "bench", "prepare-i2v", "--model", maker, "--out", str(out)]
+    if suite.name != FIRST_FRAMES:
+        words += ["--suite", suite.name]
+    if prompts:
+        words += ["--prompts", str(prompts)]
+    if device := model.identity.get("device"):
+        words += ["--device", device]
+    return shlex.join(words)
 
 
 def with_first_frames(
@@ -187,4 +205,6 @@ def with_first_frames(
         renders = Renders(generation.prompts.domain)
         prepare(Generation(generation.suite, generation.prompts, renders), out / FOLDER, shard=shard)
         shard.wait()
-    return replace(generation, prompts=attach(_with_descriptions(generation), folder or out / FOLDER))
+    folder = folder or out / FOLDER
+    command = prepare_command(generation.suite, generation.model, prompt_file, folder)
+    return replace(generation, prompts=attach(_with_descriptions(generation), folder, command))

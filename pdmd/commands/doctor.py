@@ -10,10 +10,11 @@ import tempfile
 from collections.abc import Callable
 from importlib.util import find_spec
 from pathlib import Path
+from typing import Annotated
 
 import typer
 
-from pdmd.errors import first_line
+from pdmd.errors import check_known, first_line, visible
 from pdmd.io.command import INSTALL
 
 PACKAGES = (
@@ -31,7 +32,14 @@ PACKAGES = (
 NEED_TORCH = ("packages", "device", "torchvision", "teacher")
 
 
-def doctor() -> None:
+def doctor(
+    fetch: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME", help="Only download the weights of a metric's network, such as dinov2; repeatable."
+        ),
+    ] = None,
+) -> None:
     """Check the installation.
 
     It shows versions and devices, runs the built-in teacher, writes and reads a video, and says which weights the
@@ -39,6 +47,12 @@ def doctor() -> None:
     """
     from pdmd.benchmark.features import weights
 
+    if fetch:
+        for name in fetch:
+            check_known(f"--fetch {name}", name, weights.SOURCES)
+        for name in fetch:
+            print(visible(weights.find(name, {}, fetch=True)))
+        return
     passed = check()
     if weights.can_run():  # the commands need torch, too
         print(

@@ -31,12 +31,16 @@ def train(
     teacher: Annotated[
         str | None,
         typer.Option(
-            help="sprites, sprites-i2v, mixture, a folder or hub id of any diffusers pipeline, or a "
+            help="sprites, sprites-i2v, mixture, a folder or hub id of a diffusers pipeline, or a "
             ".safetensors checkpoint of SD 1.5 or SDXL.  [sprites]"
         ),
     ] = None,
     recipe: Annotated[
-        Path | None, typer.Option(help="A TOML file of settings, or paper for the paper's settings.  [the teacher's]")
+        Path | None,
+        typer.Option(
+            help="A TOML file of settings, or paper: the paper's batch, networks and learning rates, but DMD's "
+            "normalised weight.  [the teacher's]"
+        ),
     ] = None,
     student: Annotated[
         str | None, typer.Option(help="full for full fine-tuning, or lora for adapters.  [the recipe's]")
@@ -135,7 +139,8 @@ def _dry_run(config: Config, gpus: int) -> dict[str, Any]:
     from pdmd.teachers.sources.names import is_unconditional
     from pdmd.teachers.sources.published import HUB_IDS
 
-    processes.check_shares(config.batch, config.context, gpus)
+    if sharing := processes.check_shares(config.batch, config.context, gpus):
+        print(f"warning: {sharing}", file=sys.stderr)
     if is_unconditional(config.teacher):
         from pdmd.memory import unet
 

@@ -184,16 +184,23 @@ def mean(x: Tensor) -> Tensor:
     return total / world_size()
 
 
-def check_shares(batch: int, context: int, processes: int) -> None:
-    """Raises UserError unless the processes form whole groups of `context` and a batch divides evenly among them."""
+def check_shares(batch: int, context: int, processes: int) -> str:
+    """Raises UserError unless the processes form whole groups of `context`, and a batch divides evenly among the groups
+    or the groups among its samples. In the second case, returns a note that several groups compute the same sample."""
     if processes % context:
         raise UserError(
             f"context = {context} does not divide {processes} processes; start a multiple of it with torchrun"
         )
     groups = processes // context
-    if batch % groups:
-        which = f"{groups} groups of {context} processes" if context > 1 else f"{processes} processes"
+    which = f"{groups} groups of {context} processes" if context > 1 else f"{processes} processes"
+    if batch % groups == 0:
+        return ""
+    if groups % batch:
         raise UserError(f"batch = {batch} cannot be split evenly over {which}; set a multiple of {groups}")
+    return (
+        f"batch = {batch} is smaller than the {which}, so {groups // batch} of them compute each sample; the student "
+        f"is the same, and --set batch={groups} would use them all"
+    )
 
 
 @dataclass(frozen=True)
@@ -219,9 +226,10 @@ class RowSplit:
         return rank() // self.context
 
     def own(self, rows: int) -> slice:
-        """This rank's rows of a batch."""
-        per_group = rows // self.groups
-        return slice(self.group * per_group, (self.group + 1) * per_group)
+        """This rank's rows of a batch. If there are more groups than rows, several groups have the same row."""
+        per_group = max(1, rows // self.groups)
+        first = self.group * per_group % rows
+        return slice(first, first + per_group)
 
     def gather(self, x: Tensor) -> Tensor:
         """The rows (n, ...) of all groups together, (groups n, ...)."""

@@ -3,6 +3,7 @@
 files.py      atomic writes, locked folders, the cache folder, decoding of text
 strict.py     JSON and TOML into dataclasses, with one-line errors
 checksums.py  hashes of files and folders
+hub.py        the Hugging Face hub: commits, downloads, and what its errors mean
 csv_file.py   tables that spreadsheets open safely
 progress.py   progress bars
 command.py    errors and signals become exit codes

@@ -120,8 +120,13 @@ def long_run_seconds(size: Size, config: Config) -> float | None:
     flops = config.generator_steps * estimate.step_flops(size, config)
     if flops < SHORT_RUN_FLOPS:
         return None
-    seconds = flops / (speed(config.device, config.dtype) * distributed.processes.world_size())
+    seconds = flops / (speed(config.device, config.dtype) * _busy(config, distributed.processes.world_size()))
     return seconds if seconds >= HOUR else None
+
+
+def _busy(config: Config, processes: int) -> int:
+    """How many of the processes share a step's work. Any further ones repeat it."""
+    return min(processes, config.batch * config.context)
 
 
 def free_student(config: Config) -> str | None:
@@ -192,7 +197,7 @@ def settings_that_save(size: Size, config: Config, processes: int, room: Room) -
     """Settings that lower a run's share of the memory, added one by one until it fits or no setting is left."""
     changed: dict[str, Any] = {}
     share = share_of_memory(size, config, processes, room)
-    for key, value in (SAVINGS | {"accumulate": config.batch * config.context // processes}).items():
+    for key, value in (SAVINGS | {"accumulate": max(1, config.batch * config.context // processes)}).items():
         candidate = replace(config, **changed, **{key: value})
         if share <= 1:
             continue
@@ -244,7 +249,7 @@ def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
     flops, peak = estimate.step_flops(size, config), estimate.peak(size, config, processes)
     by_gpu = {}
     for gpu in gpus:
-        step = flops / (getattr(gpu, config.dtype) * 1e12 * utilisation * processes)
+        step = flops / (getattr(gpu, config.dtype) * 1e12 * utilisation * _busy(config, processes))
         hours = config.generator_steps * step * processes / HOUR
         dollars = None if gpu.price is None else hours * gpu.price
         by_gpu[gpu.name] = {

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 from pdmd.config import Config, check_files, resolved
@@ -38,7 +39,7 @@ def _check_length(folder: Path, config: Config, total: int) -> None:
     if has_student(folder / STUDENT) and done < config.generator_steps:
         raise UserError(
             f"{folder} has lost its last checkpoint; to train its student further, start a new run with "
-            f"--set start_from={folder}"
+            f"--set {quote(f'start_from={folder}')}"
         )
     if total <= done:
         raise UserError(f"{folder} has made {done} updates; generator_steps counts all of them, so set more")

@@ -245,6 +245,18 @@ def test_a_batch_that_does_not_split_evenly_is_one_line(monkeypatch):
         processes.check_shares(3, 1, processes.world_size())
 
 
+def test_more_processes_than_samples_compute_each_sample_equally_often(monkeypatch):
+    """Then the mean of their gradients is that of the batch. The recipe for U-Nets has a batch of 4."""
+    monkeypatch.setattr(processes, "world_size", lambda: 8)
+    rows = []
+    for rank in range(8):
+        monkeypatch.setattr(processes, "rank", lambda rank=rank: rank)
+        rows += list(range(4))[processes.RowSplit().own(4)]
+    assert rows == [0, 1, 2, 3, 0, 1, 2, 3]
+    assert "2 of them compute each sample" in processes.check_shares(4, 1, 8)
+    assert processes.check_shares(8, 1, 8) == ""
+
+
 def test_neighbours_that_share_tokens_have_the_same_rows(monkeypatch):
     monkeypatch.setattr(processes, "world_size", lambda: 4)
     split = processes.RowSplit(2)

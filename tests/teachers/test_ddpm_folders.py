@@ -64,6 +64,8 @@ def test_a_run_warns_if_the_teacher_needs_its_clipping(model, cli, capsys, monke
     change(model / "scheduler" / "scheduler_config.json", **options)
     assert cli("train", "--teacher", model, "--out", "run", *SHORT) == 0
     assert ("has clip_sample" in capsys.readouterr().out) == warns
+    assert cli("sample", model, "--seed", 0, "--steps", 2) == 0  # bench loads its teacher in the same way
+    assert ("has clip_sample" in capsys.readouterr().err) == warns
 
 
 @pytest.mark.parametrize("name", ["checkpoint-500", "checkpoint-500/unet_ema"])

@@ -7,11 +7,13 @@ students.
 from __future__ import annotations
 
 import copy
+import fnmatch
 from collections.abc import Mapping, Sequence
 from functools import cached_property
 from inspect import signature
 from itertools import pairwise
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 import diffusers
@@ -23,6 +25,7 @@ from torch import Tensor, nn
 from pdmd.distributed import processes
 from pdmd.errors import UserError, first_line
 from pdmd.flow import euler, time_grid
+from pdmd.io import hub
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.files import parse_json, refuse_pointers
 from pdmd.teachers.families.ddpm_schedule import CLIPPING_OPTIONS, Schedule, radius
@@ -112,8 +115,8 @@ class Ddpm(Teacher):
         if burnt <= MAX_BURNT:
             return []
         return [
-            f"the scheduler of {self.name} has {clipping[-1]}, which a student cannot follow, and without it "
-            f"{burnt:.0%} of the teacher's values are burnt; its student would be too, so train the teacher for longer"
+            f"the scheduler of {self.name} has {clipping[-1]}, which pdmd's steps and a student cannot follow, and "
+            f"without it {burnt:.0%} of the teacher's values are burnt; train the teacher for longer"
         ]
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
@@ -285,7 +288,7 @@ def load(source: ModelSource, compute: Compute) -> Ddpm:
     if source.student:
         raise UserError(
             f"{source.name} is a student and only works at its own steps; to train it further, name its teacher and "
-            f"add --set start_from={source.name}"
+            f"add --set {quote(f'start_from={source.name}')}"
         )
     check_compute(source.name, compute)
     folder = source.folder if source.folder.exists() else _download(source.name)
@@ -310,5 +313,15 @@ def blank(spec: str, compute: Compute) -> Ddpm:
 
 def _download(hub_id: str) -> Path:
     """The folder of a model on the hub. Many repositories hold their weights twice; one copy is fetched."""
-    folder = fetch(hub_id, ["*.json", f"*{WEIGHTS}.safetensors"])
-    return folder if weight_files(part_folder(folder, "unet")) else fetch(hub_id, [f"*{WEIGHTS}.bin"])
+    snapshot = hub.in_cache(hub_id)
+    try:
+        snapshot = hub.look_up(hub_id)
+    except hub.HubError:
+        if snapshot is None or not weight_files(part_folder(snapshot.folder, "unet")):
+            raise
+    weights = fnmatch.filter(snapshot.files, f"*{WEIGHTS}.safetensors") or fnmatch.filter(
+        snapshot.files, f"*{WEIGHTS}.bin"
+    )
+    snapshot.download([*fnmatch.filter(snapshot.files, "*.json"), *weights])
+    snapshot.keep_for_offline_use()
+    return snapshot.folder

@@ -7,6 +7,7 @@ import difflib
 import re
 from dataclasses import dataclass, replace
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 from pdmd.errors import UserError
@@ -267,7 +268,7 @@ def find_model(name: str) -> ModelSource:
     if has_student(folder):
         return ModelSource(name, folder, _with_base_found(read_student(folder), folder))
     if is_run:
-        raise UserError(f"run {path} is not finished; resume it with: pdmd train --resume --out {path}")
+        raise UserError(f"run {path} is not finished; resume it with: pdmd train --resume --out {quote(str(path))}")
     return ModelSource(name, folder)
 
 

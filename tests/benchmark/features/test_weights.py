@@ -135,6 +135,12 @@ def test_what_is_found_nowhere_is_fetched_once_into_its_librarys_cache(released,
     assert weights.find("raft", {"raft": tmp_path / "mine.pth"}, fetch=True) == tmp_path / "mine.pth"
 
 
+def test_the_suggested_command_fetches_one_network(released, cli, refused, capfd) -> None:
+    assert "did you mean 'dinov2'" in refused("doctor", "--fetch", "dino2")
+    assert cli(*weights.fetch_command("lpips_trunk").split()[1:]) == 0
+    assert capfd.readouterr().out.splitlines()[-1] == str(weights.find("lpips_trunk", {}))
+
+
 def test_half_a_download_is_not_kept(tmp_path, monkeypatch) -> None:
     """MUSIQ's file has no hash in its name; the server says how long it is."""
     monkeypatch.setenv("TORCH_HOME", str(tmp_path))
@@ -157,7 +163,7 @@ def test_half_a_download_is_not_kept(tmp_path, monkeypatch) -> None:
 
 def test_what_cannot_be_fetched_is_one_line_and_leaves_nothing(released, tmp_path) -> None:
     released.write_bytes(released.read_bytes()[:-1])
-    for name, reason in (("lpips_trunk", "invalid hash value"), ("raft", "No such file"), ("dinov3", "on the Hub")):
+    for name, reason in (("lpips_trunk", "invalid hash value"), ("raft", "No such file"), ("dinov3", "HF_HUB_OFFLINE")):
         with pytest.raises(UserError, match=rf"--fetch: cannot fetch .*{reason}.*--weights {name}=FILE"):
             weights.download(name)
         assert weights.find(name, {}) is None

@@ -122,7 +122,7 @@ def test_clips_are_read_whole_and_compared_by_their_middle_frames(tmp_path, make
     similar = pair_mean(cosines(Pixels().embed(np.stack(middles))))
     assert SCORER.score(read_media(path.parent, "diversity")).prompts[0].values["dinov3_similarity"] == similar
     (missing,) = (m for m in made.missing if m.metric == "dinov3_similarity")
-    assert missing.command.startswith("hf download timm/vit_large_patch16_dinov3.lvd1689m ")
+    assert missing.command.startswith("pdmd doctor --fetch dinov3 && ")
     assert missing.command.endswith(f" && {again}")
 
 

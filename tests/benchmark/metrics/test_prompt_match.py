@@ -166,7 +166,7 @@ def test_it_runs_unasked_on_a_large_gpu_only(folder, tmp_path, monkeypatch) -> N
     assert "qwen_vl" not in measuring.load_networks(request, [media])
     missing = next(m for m in Scorer(MOTION, {}, "pdmd bench").absent(media) if m.metric == "prompt_match")
     assert "it needs a GPU of 20 GB" in missing.reason
-    assert missing.command == "hf download Qwen/Qwen2.5-VL-7B-Instruct && pdmd bench --device cuda"
+    assert missing.command == "pdmd doctor --fetch qwen_vl && pdmd bench --device cuda"
     monkeypatch.setattr(measuring, "has_room", lambda device: True)
     assert "qwen_vl" in measuring.load_networks(request, [media])
     assert "prompt_match" not in {m.metric for m in Scorer(MOTION, {}).absent(replace(media, domain="sprites"))}

@@ -158,7 +158,7 @@ def test_the_diversity_suite_takes_the_images_that_its_prompts_name(stock, tmp_p
 def test_the_diversity_suite_takes_images_that_another_model_made(stock, tmp_path, cli, capfd):
     edit = "bench", "--suite=diversity", "--model", stock("kontext"), "--limit=2", "--steps=2", "--out=bench"
     assert cli(*edit) == 2
-    assert "pdmd bench prepare-i2v --suite diversity --model MODEL --out DIR" in capfd.readouterr().err
+    assert "pdmd bench prepare-i2v --model black-forest-labs/" in capfd.readouterr().err
     assert cli("bench", "prepare-i2v", "--suite=diversity", "--model", stock("sd2"), "--limit=2", "--out=images") == 0
     assert cli(*edit, "--first-frames=images") == 0
     assert len(first_frames_of(tmp_path / "bench" / "kontext")["of"]) == 2

@@ -1,0 +1,251 @@
+"""Talks to the Hugging Face hub, for teachers, students and the weights of metrics. No other module does.
+
+A name becomes a `Snapshot`: one commit and the list of its files. A file is absent only if that list lacks it. If the
+hub refuses or does not answer, that is a `HubError` with what the hub said. Retries and resumed downloads are left to
+huggingface_hub, which takes a second to import.
+
+Files are downloaded one by one, because `snapshot_download` returns a partial folder when its listing fails.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from pdmd.errors import UserError, causes, first_line
+from pdmd.io.checksums import SUMS
+from pdmd.io.files import parse_json, write_text
+
+WORD = r"[A-Za-z0-9][\w.-]*"
+#: owner/name, or owner/name@revision with a branch, a tag or a commit.
+HUB_ID = re.compile(rf"{WORD}/{WORD}(@{WORD}(/{WORD})*)?", re.ASCII)
+COMMIT = re.compile(r"[0-9a-f]{40}")
+MAIN = "main"
+INDEX = "model_index.json"
+#: How a mirror that serves only single files answers a request for the list of files.
+NO_LISTING = (403, 404, 405, 501)
+#: What such a mirror is asked for: at the top of a repository, and in the folder of each part of a pipeline.
+USUAL_AT_TOP = (INDEX, "student.json", "pdmd.json", "README.md", SUMS)
+USUAL_IN_FOLDER = (
+    *("config.json", "scheduler_config.json", "generation_config.json", "guider_config.json"),
+    *("preprocessor_config.json", "video_preprocessor_config.json", "chat_template.json", "chat_template.jinja"),
+    *("tokenizer_config.json", "tokenizer.json", "tokenizer.model", "spiece.model", "vocab.json", "vocab.txt"),
+    *("merges.txt", "special_tokens_map.json", "added_tokens.json"),
+    *("model.safetensors", "model.fp16.safetensors", "model.safetensors.index.json", "pytorch_model.bin"),
+    *("diffusion_pytorch_model.safetensors", "diffusion_pytorch_model.fp16.safetensors"),
+    *("diffusion_pytorch_model.safetensors.index.json", "diffusion_pytorch_model.bin"),
+)
+
+
+class HubError(UserError):
+    """The hub refused a request, or did not answer it. `status` is the HTTP status of an answer that lacks the hub's
+    own error code, as a mirror's does."""
+
+    def __init__(self, message: str, status: int | None = None) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """One commit of a repository, and the `revision` by which it was asked for. `files` are the paths of all its files.
+
+    If the hub could not be used, `failure` says why, and `files` are only those in the cache.
+    """
+
+    repository: str
+    revision: str
+    commit: str
+    files: tuple[str, ...]
+    failure: str = ""
+
+    @property
+    def pin(self) -> str:
+        """The name that stands for this commit for good."""
+        return f"{self.repository}@{self.commit}"
+
+    @property
+    def folder(self) -> Path:
+        """Where its files are once they are downloaded."""
+        return cache_of(self.repository) / "snapshots" / self.commit
+
+    def download(self, files: Iterable[str]) -> None:
+        """Download those of the files that are not in the cache. Raises HubError if one of them does not arrive."""
+        import huggingface_hub
+
+        for file in files:
+            if not (self.folder / file).is_file():
+                with _asking(self.repository, f"{file} of {self.repository}"):
+                    huggingface_hub.hf_hub_download(self.repository, file, revision=self.commit)
+
+    def keep_for_offline_use(self) -> None:
+        """Let the revision stand for this commit in the cache, for pdmd and for other programs."""
+        if self.revision != self.commit and _cached_commit(self.repository, self.revision) != self.commit:
+            with suppress(UserError):  # a shared cache may be read-only
+                write_text(cache_of(self.repository) / "refs" / self.revision, self.commit)
+
+
+def split(name: str) -> tuple[str, str]:
+    """The repository and the revision of a hub id."""
+    repository, _, revision = name.partition("@")
+    return repository, revision or MAIN
+
+
+def pinned(name: str, pin: str) -> str:
+    """The hub id `name` at the commit of an earlier `Snapshot.pin`, unless it names another repository or a commit."""
+    repository, revision = split(name)
+    is_pin_of_name = HUB_ID.fullmatch(pin) and split(pin)[0] == repository
+    return pin if is_pin_of_name and not COMMIT.fullmatch(revision) else name
+
+
+def is_offline() -> bool:
+    """Whether the user has turned the hub off, with HF_HUB_OFFLINE."""
+    from huggingface_hub import constants
+
+    return bool(constants.HF_HUB_OFFLINE)
+
+
+def cache_of(repository: str) -> Path:
+    """A repository's folder in the hub's cache."""
+    from huggingface_hub import constants
+
+    return Path(constants.HF_HUB_CACHE, f"models--{repository.replace('/', '--')}")
+
+
+def look_up(name: str) -> Snapshot:
+    """The snapshot that a hub id stands for now. Raises HubError if the hub does not say."""
+    import huggingface_hub
+
+    repository, revision = split(name)
+    try:
+        with _asking(repository, name):
+            timeout = huggingface_hub.constants.HF_HUB_ETAG_TIMEOUT
+            about = huggingface_hub.model_info(repository, revision=revision, timeout=timeout)
+            if not COMMIT.fullmatch(about.sha or "") or about.siblings is None:
+                raise ValueError("its answer names no commit or no files")
+    except HubError as error:
+        snapshot = _without_listing(repository, revision) if error.status in NO_LISTING else None
+        if snapshot is None:
+            raise
+        return snapshot
+    return Snapshot(repository, revision, str(about.sha), tuple(sorted(file.rfilename for file in about.siblings)))
+
+
+def in_cache(name: str, failure: str = "") -> Snapshot | None:
+    """What the cache has of a hub id, without asking the hub; None if it has nothing."""
+    repository, revision = split(name)
+    commit = _cached_commit(repository, revision)
+    folder = cache_of(repository) / "snapshots" / commit
+    if not commit or not folder.is_dir():
+        return None
+    files = sorted(file.relative_to(folder).as_posix() for file in folder.rglob("*") if file.is_file())
+    return Snapshot(repository, revision, commit, tuple(files), failure)
+
+
+def _cached_commit(repository: str, revision: str) -> str:
+    """The commit that a revision stands for in the cache; empty if there is none."""
+    ref = cache_of(repository) / "refs" / revision
+    commit = ref.read_text(encoding="ascii", errors="replace").strip() if ref.is_file() else revision
+    return commit if ref.is_file() or COMMIT.fullmatch(commit) else ""
+
+
+def _without_listing(repository: str, revision: str) -> Snapshot | None:
+    """A snapshot from a mirror that lists no files, and so is asked for the usual ones. None if it has none of them."""
+    commits = (_commit_of_file(repository, revision, file) for file in (*USUAL_AT_TOP, *USUAL_IN_FOLDER))
+    commit = next(filter(None, commits), None)
+    if commit is None:
+        return None
+    snapshot = Snapshot(repository, revision, commit, ())
+    files, asked, to_ask = [], set(), [*USUAL_AT_TOP, *USUAL_IN_FOLDER]
+    while to_ask:
+        file = to_ask.pop()
+        if file not in asked and _commit_of_file(repository, commit, file):
+            files.append(file)
+            to_ask += _files_named_in(snapshot, file)
+        asked.add(file)
+    return Snapshot(repository, revision, commit, tuple(sorted(files)))
+
+
+def _commit_of_file(repository: str, revision: str, file: str) -> str | None:
+    """The commit of a revision, if it has this file; None if the file is absent."""
+    import huggingface_hub
+
+    with _asking(repository, f"{file} of {repository}"):
+        try:
+            url = huggingface_hub.hf_hub_url(repository, file, revision=revision)
+            commit = huggingface_hub.get_hf_file_metadata(url).commit_hash
+        except huggingface_hub.errors.HfHubHTTPError as error:
+            if error.response.status_code == 404:
+                return None
+            raise
+        if not COMMIT.fullmatch(commit or ""):
+            raise ValueError("its answer names no commit")
+    return commit
+
+
+def _files_named_in(snapshot: Snapshot, file: str) -> list[str]:
+    """The files that one file leads to: a pipeline's parts, the shards of weights, or a student's files."""
+    if file not in (INDEX, SUMS) and not file.endswith(".index.json"):
+        return []
+    snapshot.download([file])
+    path = snapshot.folder / file
+    if file == SUMS:
+        return [line.partition("  ")[2] for line in path.read_text(encoding="utf-8", errors="replace").splitlines()]
+    if file != INDEX:
+        return [Path(file).with_name(shard).as_posix() for shard in shards_in(path)]
+    try:
+        parts = [
+            part for part, entry in parse_json(path.read_bytes()).items() if isinstance(entry, list) and any(entry)
+        ]
+    except (ValueError, AttributeError) as error:
+        raise UserError(f"{path} is damaged: {first_line(error)}") from error
+    return [f"{part}/{usual}" for part in parts for usual in USUAL_IN_FOLDER]
+
+
+def shards_in(index: Path) -> list[str]:
+    """The names of the files that an index of sharded weights lists. Raises UserError if it is damaged."""
+    try:
+        return sorted({Path(shard).name for shard in parse_json(index.read_bytes())["weight_map"].values()})
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise UserError(f"{index} is damaged: it lists no files of weights") from error
+
+
+@contextmanager
+def _asking(repository: str, what: str) -> Iterator[None]:
+    """Turn the failure of a request for `what` into a HubError."""
+    try:
+        yield
+    except MemoryError:
+        raise
+    except Exception as error:  # huggingface_hub also passes on the errors of its HTTP client and of the disk
+        reason, status = _reason(repository, error)
+        raise HubError(f"cannot get {what}: {reason}", status) from error
+
+
+def _reason(repository: str, error: Exception) -> tuple[str, int | None]:
+    """What the hub said, with advice, and the status for a HubError. huggingface_hub reports most failures as a file
+    that is not in the cache, and keeps the answer as the cause."""
+    from huggingface_hub import constants, errors
+
+    chain = list(causes(error))
+    answer = next((cause for cause in chain if isinstance(cause, errors.HfHubHTTPError)), None)
+    if isinstance(answer, errors.GatedRepoError):
+        return f"it is gated; accept its terms at {constants.ENDPOINT}/{repository}, then log in: hf auth login", None
+    if isinstance(answer, errors.RepositoryNotFoundError):
+        return "it is no folder here and no public model on the hub; for a private one, log in: hf auth login", None
+    if isinstance(answer, errors.RevisionNotFoundError):
+        return "the hub has no such branch, tag or commit", None
+    if answer is not None:
+        status, said = answer.response.status_code, answer.server_message or answer.response.reason_phrase
+        advice = "; try again later" if status in (408, 429) or status >= 500 else ""
+        return f"the hub answered {status} ({first_line(Exception(said))}){advice}", status
+    if isinstance(error, errors.HFValidationError):
+        return "it is no folder here and no valid hub id (owner/name)", None
+    if is_offline():
+        return "it is not in the cache, and the hub cannot be reached while HF_HUB_OFFLINE is set", None
+    if isinstance(error, OSError) and error.errno and not isinstance(error, ConnectionError):
+        return f"{error.strerror} in {constants.HF_HUB_CACHE}; HF_HOME moves that cache", None
+    return f"the hub cannot be reached, or the connection broke ({first_line(chain[-1])}); try again", None
