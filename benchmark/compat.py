@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import sys
 from collections.abc import Mapping, Sequence
 from operator import attrgetter
@@ -15,7 +14,6 @@ if TYPE_CHECKING:
     from pdmd.sample import Model
 
     from .compare.judge.comparison import Comparison
-    from .request import Request
     from .suites import Suite
 
 MOVED_MODULES = {
@@ -81,7 +79,7 @@ def compare(
     return with_summary(judge(align(baseline, new, same_noise), gates))
 
 
-def as_request(
+def run_suite(
     suite: Suite,
     models: Sequence[Model],
     out: Path,
@@ -89,30 +87,20 @@ def as_request(
     lossless: bool = False,
     clips: bool = False,
     **settings: Any,
-) -> Request:
-    """Convert the arguments that `run_suite` took in version 0.1.0 to a request."""
+) -> list[Path]:
+    """`run_suite` as version 0.1.0 took its arguments; today it takes a Request."""
     from dataclasses import replace
 
     from pdmd.media import LOSSLESS
 
-    from .request import Request
+    from . import run
 
     if lossless:
         settings["codec"] = LOSSLESS
-    return Request(replace(suite, frames=None) if clips else suite, models, out, weights=weights or {}, **settings)
-
-
-def _accept_a_suite(run: Any) -> None:
-    """Make `run_suite` also take a suite, models and a folder."""
-    run_suite = run.run_suite
-
-    @functools.wraps(run_suite)
-    def run_request_or_suite(request: Request | Suite, *arguments: Any, **settings: Any) -> list[Path]:
-        from .suites import Suite
-
-        return run_suite(as_request(request, *arguments, **settings) if isinstance(request, Suite) else request)
-
-    run.run_suite = run_request_or_suite
+    if settings.get("command") is None:
+        settings.pop("command", None)
+    suite = replace(suite, frames=None) if clips else suite
+    return run.run_suite(run.Request(suite, models, out, weights=weights or {}, **settings))
 
 
 def _add_kept(dynamic_degree: Any) -> None:
@@ -120,17 +108,4 @@ def _add_kept(dynamic_degree: Any) -> None:
     dynamic_degree.Dynamic.kept = property(attrgetter("kept_frames"))
 
 
-def _add_json_names(comparison: Any) -> None:
-    """Up to version 0.2.0, the fields of a comparison had the names that its JSON still has."""
-    for part in comparison.ArtefactCount, comparison.PromptChange, comparison.Change, comparison.Comparison:
-        for name, earlier in comparison.JSON_KEYS.items():
-            if name in part.__dataclass_fields__:
-                setattr(part, earlier, property(attrgetter(name)))
-
-
-ADAPTERS = {
-    "pdmd.benchmark.compare.judge.comparison": _add_json_names,
-    "pdmd.benchmark.metrics.dynamic_degree": _add_kept,
-    "pdmd.benchmark.run": _accept_a_suite,
-}
-sys.meta_path.insert(0, EarlierNames(MOVED_MODULES, MOVED_NAMES, ADAPTERS))
+sys.meta_path.insert(0, EarlierNames(MOVED_MODULES, MOVED_NAMES, {"pdmd.benchmark.metrics.dynamic_degree": _add_kept}))

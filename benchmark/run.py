@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from pdmd._earlier_names import also_accepts
 from pdmd.errors import UserError
 
 from .compare.joint_report import against_base, base_first, write_joint_report
@@ -13,6 +14,7 @@ from .report.terminal import log
 from .request import Request
 
 
+@also_accepts("pdmd.benchmark.compat:run_suite")
 def run_suite(request: Request) -> list[Path]:
     """Generate, measure and report. Returns the path of each result.json: first the models', then the folders'.
 

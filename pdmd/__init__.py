@@ -6,7 +6,7 @@ Using a student:               sample, export/, origin (its teacher), stopwatch,
 The models:                    teachers/, domains/, sprites/ (the built-in test world)
 The command line:              cli, commands/
 Files:                         io/, media/, prompt_files/
-Earlier versions:              compat
+Earlier versions:              compat, step_compat
 The benchmark:                 pdmd.benchmark, which is the folder benchmark/ of a checkout
 """
 

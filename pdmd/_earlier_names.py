@@ -1,35 +1,87 @@
-"""An import hook that keeps the names of earlier versions working. The tables are in each package's compat.py."""
+"""Keeps programs for earlier versions working: two decorators for their calls, and a finder for their import paths.
+
+The tables and the earlier forms of functions are in each package's compat.py.
+"""
 
 from __future__ import annotations
 
+import functools
+import inspect
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from importlib import import_module
 from importlib.abc import Loader
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from pkgutil import resolve_name
 from types import ModuleType
-from typing import Any
+from typing import Any, TypeVar, cast
+
+Function = TypeVar("Function", bound=Callable[..., Any])
+
+
+def also_accepts(earlier_form: str, **types: type) -> Callable[[Function], Function]:
+    """Hand the calls of an earlier version to the function `earlier_form`, named as "module:function".
+
+    A call is an earlier one if it fits that function's parameters and not today's. If a call can fit both, `types`
+    names a parameter whose type tells them apart, with today's type.
+    """
+
+    def decorate(today: Function) -> Function:
+        @functools.wraps(today)
+        def either(*arguments: Any, **keywords: Any) -> Any:
+            if not _fits(today, arguments, keywords, types):
+                earlier = resolve_name(earlier_form)
+                if _fits(earlier, arguments, keywords, {}):
+                    return earlier(*arguments, **keywords)
+            return today(*arguments, **keywords)
+
+        vars(either)["earlier_form"] = earlier_form
+        return cast(Function, either)
+
+    return decorate
+
+
+def _fits(function: Function, arguments: Sequence[Any], keywords: Mapping[str, Any], types: Mapping[str, type]) -> bool:
+    try:
+        values = inspect.signature(function).bind(*arguments, **keywords).arguments
+    except TypeError:
+        return False
+    return all(isinstance(values[name], expected) for name, expected in types.items())
+
+
+def earlier_keywords(**todays_names: str) -> Callable[[Function], Function]:
+    """Accept keywords under their earlier names, such as say="warn" if `warn` used to be called `say`."""
+
+    def decorate(today: Function) -> Function:
+        @functools.wraps(today)
+        def renaming(*arguments: Any, **keywords: Any) -> Any:
+            return today(*arguments, **{todays_names.get(name, name): value for name, value in keywords.items()})
+
+        vars(renaming)["earlier_keywords"] = todays_names
+        return cast(Function, renaming)
+
+    return decorate
 
 
 @dataclass(frozen=True)
 class EarlierNames:
-    """A finder for `sys.meta_path`. It imports nothing until a program asks for one of its modules.
+    """A finder for `sys.meta_path`. It imports nothing until a program asks for one of its modules, and it never
+    replaces what a module defines.
 
     moved_modules  an earlier module's name -> today's module
     moved_names    today's module -> each name that it used to have -> "module:name" of today's object
-    adapters       today's module -> a function that makes it accept earlier calls, once it is imported
+    additions      today's module -> a function that gives its classes their earlier attributes
     """
 
     moved_modules: Mapping[str, str]
     moved_names: Mapping[str, Mapping[str, str]]
-    adapters: Mapping[str, Callable[[Any], None]]
+    additions: Mapping[str, Callable[[Any], None]] = field(default_factory=dict)
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         if name in self.moved_modules:
             return ModuleSpec(name, _Alias(self.moved_modules[name]))
-        if name not in self.moved_names and name not in self.adapters:
+        if name not in self.moved_names and name not in self.additions:
             return None
         spec = PathFinder.find_spec(name, path)
         if spec and spec.origin and isinstance(spec.loader, SourceFileLoader):
@@ -48,7 +100,7 @@ class _Alias(Loader):
 
 
 class _WithEarlierNames(SourceFileLoader):
-    """Loads a module as usual, and then adds what earlier versions had in it."""
+    """Loads a module as usual, and lets it find the names that have moved out of it."""
 
     def __init__(self, name: str, path: str, tables: EarlierNames) -> None:
         super().__init__(name, path)
@@ -64,5 +116,5 @@ class _WithEarlierNames(SourceFileLoader):
             return resolve_name(moved_names[name])
 
         vars(module)["__getattr__"] = earlier_name
-        if self.name in self.tables.adapters:
-            self.tables.adapters[self.name](module)
+        if self.name in self.tables.additions:
+            self.tables.additions[self.name](module)

@@ -18,6 +18,7 @@ from itertools import pairwise
 import torch
 from torch import Tensor
 
+from pdmd._earlier_names import also_accepts
 from pdmd.draw import Batch
 from pdmd.flow import euler, renoise, x0_from_velocity
 from pdmd.loss import fake_gap, fake_loss, normaliser, path_loss, student_gradient, student_loss
@@ -115,6 +116,7 @@ def with_graph(nets: Networks, phase: Phase, batch: Batch, sample: Rollout) -> I
 # The critic
 
 
+@also_accepts("pdmd.step_compat:first_fit_fake")
 def fit_fake(
     nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: BeforePart = nothing
 ) -> Tensor:
@@ -159,6 +161,7 @@ def fake_sample(nets: Networks, plan: Plan, phase: Phase, batch: Batch) -> Rollo
     return sample_student(nets, phase, batch, stops[plan.fake_samples])
 
 
+@also_accepts("pdmd.step_compat:losses_of_parts", sample=Rollout)
 def fake_errors(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: Rollout) -> tuple[Tensor, Tensor]:
     """Add noise to the samples and evaluate the critic. Returns its loss and its detached `fake_gap`, both scalars."""
     x_t = renoise(finite("sample", sample.x_s), batch.eps, phase.end, batch.t)
@@ -167,6 +170,7 @@ def fake_errors(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: 
     return finite("fake_loss", loss), fake_gap(phase, v.detach(), sample, x_t, batch.t).mean()
 
 
+@also_accepts("pdmd.step_compat:first_fake_error")
 def fake_error(nets: Networks, plan: Plan, phase: Phase, batch: Batch, sample: Rollout | None = None) -> Tensor:
     """The critic's loss, a scalar, on `sample` or else on fresh samples of the student."""
     return fake_errors(nets, plan, phase, batch, sample or fake_sample(nets, plan, phase, batch))[0]
@@ -210,3 +214,7 @@ def follow_step(
         nets.student.backward(loss)
         losses.append(loss.detach())
     return [euler(x, v.detach(), t, s) for x, v in zip(xs, vs, strict=True)], losses
+
+
+# The names of version 0.3.0.
+ask, Answer = score_difference, ScoreDifference

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import torch
 
+from pdmd._earlier_names import also_accepts, earlier_keywords
 from pdmd.config import Config
 from pdmd.distributed import processes, sharding
 from pdmd.draw import Stream, random_stream
@@ -50,6 +51,7 @@ class Diverged(UserError):  # noqa: N818 - says what happened
     """A run produced a NaN or an infinity."""
 
 
+@earlier_keywords(say="warn", begun="resumed_sha256", tune="tuning_log")
 def prepare(
     config: Config,
     warn: Log | None = None,
@@ -132,6 +134,7 @@ def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> No
             raise UserError(f"context = {config.context} does not divide the {tokens} tokens of a sample")
 
 
+@also_accepts("pdmd.compat:train_with_callbacks", report=Reporter)
 def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
     """Train to the end and return the student's folder. With `resume`, continue from the newest checkpoint.
 

@@ -1,55 +1,67 @@
-"""What pdmd offers to scripts and programs, as Python stubs: commands, settings, and documented names.
+"""What pdmd offers to scripts and programs: commands, options, recipes, settings, methods and documented Python.
 
-offered.txt holds those of the last release. test_offered.py compares them with today's. At a release, renew them:
+offered.txt has a line for everything that any release offered, or that the next release will offer. A line is a name, a
+value that a setting takes, or a way to call a function. This command adds the lines that are new, and removes none:
 
     python -m tests.released.offered
+
+Delete a line by hand only if no release had it. test_offered.py compares the file with today's pdmd.
 """
 
 from __future__ import annotations
 
 import inspect
 import keyword
-import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from importlib import import_module
 from importlib.resources import files
+from inspect import Parameter, Signature
 from pathlib import Path
+from pkgutil import resolve_name
 from types import ModuleType
 from typing import Any, Literal, get_args, get_origin
 
-import griffe
 import typer
 
 from pdmd.cli import app
 
-SNAPSHOT = Path(__file__).with_suffix(".txt")
-COMMANDS = "command_line"  # a section of the stubs; the others are named after modules
+FILE = Path(__file__).with_suffix(".txt")
+RENEW = "python -m tests.released.offered"
+ALL = ""
 #: The public modules. Of some only the named functions and classes are public, because docs/ or examples/ use them or
 #: need them. Of such a class only the constructor counts.
 PUBLIC = {
-    "pdmd": "",
-    "pdmd.flow": "",
-    "pdmd.plan": "",
-    "pdmd.rollout": "",
-    "pdmd.loss": "",
-    "pdmd.step": "",
+    "pdmd": ALL,
+    "pdmd.flow": ALL,
+    "pdmd.plan": ALL,
+    "pdmd.rollout": ALL,
+    "pdmd.loss": ALL,
+    "pdmd.step": ALL,
     "pdmd.config": "Config Training make_config",
+    "pdmd.errors": "UserError",
     "pdmd.sample": "load_model noise guided_flow",
     "pdmd.run": "Run",
     "pdmd.train": "prepare train",
     "pdmd.media": "contact_sheet write_png write_video",
+    "pdmd.sprites.world": "FPS render sample_scene",
     "pdmd.teachers": "EMBEDDED Compute Teacher load_teacher Pictured",
     "pdmd.teachers.families": "FAMILIES",
-    "pdmd.teachers.images": "ImageTeacher",
-    "pdmd.teachers.mixture": "Mixture",
-    "pdmd.teachers.pipeline": "PipelineTeacher",
-    "pdmd.teachers.settings": "Settings",
+    "pdmd.teachers.families.images": "ImageTeacher",
+    "pdmd.teachers.families.mixture": "Mixture",
+    "pdmd.teachers.families.pipeline": "PipelineTeacher",
+    "pdmd.teachers.sources.model_files": "Settings",
+    "pdmd.benchmark.api": "free_networks",
     "pdmd.benchmark.compare": "compare",
-    "pdmd.benchmark.metrics": "",
+    "pdmd.benchmark.metrics.common.inputs": "SampleView",
+    "pdmd.benchmark.metrics.common.spec": "MetricSpec bounded",
+    "pdmd.benchmark.metrics.table": "METRICS",
     "pdmd.benchmark.result": "load",
     "pdmd.benchmark.run": "Request run_suite",
     "pdmd.benchmark.suites": "SUITES get_suite",
 }
+
+#: Names, each with the signatures that it can be called with. What is not a function has none.
+Offers = dict[str, list[Signature]]
 
 
 class Source(str):
@@ -58,61 +70,83 @@ class Source(str):
     __repr__ = str.__str__
 
 
-def function(name: str, called: Callable[..., Any]) -> str:
-    """A function's parameters, with their defaults if these are plain values. Those of a constructor count by name, so
-    that a new setting may stand between the others."""
-    signature, empty = inspect.signature(called), inspect.Parameter.empty
+def plain_signature(called: Callable[..., Any]) -> Signature:
+    """A function's parameters, with their defaults if these are plain values. A constructor's optional parameters count
+    by name, so that a new setting may stand between the others."""
     parameters = []
-    for p in signature.parameters.values():
-        plain = p.default is None or isinstance(p.default, (bool, int, float, str))
-        default = empty if p.default is empty else p.default if plain else Source("...")
-        by_name = inspect.isclass(called) and p.default is not empty
-        kind = inspect.Parameter.KEYWORD_ONLY if by_name else p.kind
-        parameters.append(p.replace(annotation=empty, default=default, kind=kind))
-    return f"def {name}{signature.replace(parameters=parameters, return_annotation=empty)}: ..."
+    for parameter in inspect.signature(called).parameters.values():
+        default, kind = parameter.default, parameter.kind
+        if default is not Parameter.empty and inspect.isclass(called):
+            kind = Parameter.KEYWORD_ONLY
+        if default is not Parameter.empty and not isinstance(default, bool | int | float | str | None):
+            default = Source("...")
+        parameters.append(Parameter(parameter.name, kind, default=default))
+    return Signature(parameters)
 
 
-def values(name: str, keys: Collection[object]) -> str:
-    """A class whose attributes are the values that a setting takes."""
-    return "\n    ".join([f"class {name}:", *(re.sub(r"\W", "_", str(key)) + " = ..." for key in keys)])
+def signatures(value: Any) -> list[Signature]:
+    """How a function or class can be called: as it is defined, and in the earlier way that a decorator adds."""
+    if not callable(value) or (inspect.isclass(value) and issubclass(value, Exception)):
+        return []
+    ways = [plain_signature(value)]
+    if hasattr(value, "earlier_form"):
+        ways.append(plain_signature(resolve_name(value.earlier_form)))
+    if hasattr(value, "earlier_keywords"):
+        earlier_names = {today: earlier for earlier, today in value.earlier_keywords.items()}
+        parameters = ways[0].parameters.values()
+        ways.append(Signature([p.replace(name=earlier_names.get(p.name, p.name)) for p in parameters]))
+    return ways
 
 
-def members(owner: type, all_public: bool) -> Iterator[str]:
-    """The constructor of a class, and if its module is public what pdmd itself adds to it."""
-    try:
-        yield function("__init__", owner)
-    except ValueError:  # an exception has no signature
-        yield "..."
-    if not all_public:
-        return
-    own = {name for base in owner.__mro__ if base.__module__.startswith("pdmd") for name in vars(base)}
-    for name in sorted(name for name in own if not name.startswith("_")):
-        member = inspect.getattr_static(owner, name)
-        yield function(name, member) if inspect.isfunction(member) else f"{name} = ..."
+def members(owner: type) -> set[str]:
+    """The public methods, properties and fields that pdmd gives a class."""
+    names = set()
+    for base in owner.__mro__:
+        if base.__module__.startswith("pdmd"):
+            names |= {*vars(base), *inspect.get_annotations(base)}
+    return {name for name in names if not name.startswith("_")}
 
 
-def stub(name: str, value: Any, all_public: bool) -> str:
-    if inspect.isclass(value):
-        return "\n    ".join([f"class {name}:", *members(value, all_public)])
-    if isinstance(value, (Mapping, frozenset, tuple)) and all(isinstance(key, str) for key in value):
-        return values(name, sorted(value))
+def offers_of(name: str, value: Any, with_members: bool) -> Offers:
+    """An object under its name, with its keys, its values or its members."""
     if get_origin(value) is Literal:
-        return values(name, get_args(value))
-    return function(name, value) if inspect.isfunction(value) else f"{name} = ..."
+        return {name: []} | {f"{name}[{choice}]": [] for choice in get_args(value)}
+    if isinstance(value, Mapping | frozenset | tuple) and all(isinstance(key, str) for key in value):
+        return {name: []} | {f"{name}[{key}]": [] for key in value}
+    offers = {name: [] if get_origin(value) else signatures(value)}
+    if inspect.isclass(value) and with_members:
+        for member in members(value):
+            attribute = inspect.getattr_static(value, member, None)
+            offers[f"{name}.{member}"] = signatures(attribute) if inspect.isfunction(attribute) else []
+    return offers
 
 
-def command(name: str, parameters: Collection[Any]) -> str:
+def command_signature(parameters: Sequence[Any]) -> Signature:
     """A command as a function: its arguments by position, its options by name."""
-    stubs = []
-    for i, p in enumerate(parameters, 1):
-        option = p.param_type_name == "option"
-        key = max(p.opts, key=len).strip("-").replace("-", "_") if option else f"argument_{i}"
-        if keyword.iskeyword(key):  # such as --as
-            key += "_"
-        kind = inspect.Parameter.KEYWORD_ONLY if option else inspect.Parameter.POSITIONAL_ONLY
-        default = str(p.default) if isinstance(p.default, Path) else p.default
-        stubs.append(inspect.Parameter(key, kind, default=inspect.Parameter.empty if p.required else default))
-    return f"def {name}{inspect.Signature(stubs)}: ..."
+    arguments, options = [], []
+    for parameter in parameters:
+        default = str(parameter.default) if isinstance(parameter.default, Path) else parameter.default
+        default = Parameter.empty if parameter.required else default
+        if parameter.param_type_name == "argument":
+            arguments.append(Parameter(f"argument_{len(arguments) + 1}", Parameter.POSITIONAL_ONLY, default=default))
+            continue
+        for spelling in *parameter.opts, *parameter.secondary_opts:
+            name = spelling.strip("-").replace("-", "_")
+            name += "_" * keyword.iskeyword(name)  # such as --as
+            options.append(Parameter(name, Parameter.KEYWORD_ONLY, default=default))
+    return Signature([*arguments, *options])
+
+
+def command_line() -> Offers:
+    """The commands and the built-in recipes."""
+    root = typer.main.get_command(app)
+    offers = {"command pdmd": [command_signature(root.params)]}
+    for name, command in root.commands.items():
+        offers[f"command pdmd {name}"] = [command_signature(command.params)]
+    for file in files("pdmd.recipes").iterdir():
+        if file.name.endswith(".toml"):
+            offers[f"recipe {file.name.removesuffix('.toml')}"] = []
+    return offers
 
 
 def is_defined(module: ModuleType, name: str) -> bool:
@@ -122,36 +156,42 @@ def is_defined(module: ModuleType, name: str) -> bool:
     return not (name.startswith("_") or name == "TYPE_CHECKING" or inspect.ismodule(value)) and home == module.__name__
 
 
-def offered(before: Mapping[str, griffe.Module]) -> dict[str, str]:
-    """Section -> stubs of what is offered now. A name that was offered before counts, wherever it is defined."""
-    commands = typer.main.get_command(app).commands
-    recipes = [file.name.removesuffix(".toml") for file in files("pdmd.recipes").iterdir() if file.name[-5:] == ".toml"]
-    lines = [*(command(name, commands[name].params) for name in sorted(commands)), values("recipes", sorted(recipes))]
-    sections = {COMMANDS: "\n".join(lines)}
-    for name in PUBLIC | before:
-        if name == COMMANDS:
+def public_python(public: Mapping[str, str]) -> Offers:
+    """The public names of these modules, as module:name."""
+    offers: Offers = {}
+    for path, listed in public.items():
+        module = import_module(path)
+        defined = [name for name in vars(module) if is_defined(module, name)]
+        for name in listed.split() or getattr(module, "__all__", defined):
+            offers |= offers_of(f"{path}:{name}", getattr(module, name), with_members=listed == ALL)
+    return offers
+
+
+def as_lines(offers: Offers) -> Iterator[str]:
+    """A line for each name. Each option and setting has a line of its own, so that two branches can add some."""
+    for name, ways in offers.items():
+        if not ways:
+            yield name
             continue
-        try:
-            module = import_module(name)
-        except ImportError:
-            continue
-        own = getattr(module, "__all__", None) or [key for key in vars(module) if is_defined(module, key)]
-        names = {*(PUBLIC.get(name, "").split() or own), *(before[name].members if name in before else ())}
-        stubs = [stub(key, getattr(module, key), not PUBLIC.get(name)) for key in sorted(names) if hasattr(module, key)]
-        sections[name] = "\n".join(stubs)
-    return sections
+        parameters = ways[0].parameters.values()
+        options = [p for p in parameters if p.kind is Parameter.KEYWORD_ONLY and p.default is not Parameter.empty]
+        required = [p for p in parameters if p.default is Parameter.empty and p.kind is not Parameter.VAR_KEYWORD]
+        yield f"{name}{Signature([p for p in parameters if p not in options])}"
+        for option in options:
+            yield f"{name}{Signature([*required, option])}"
 
 
-def parsed(sections: Mapping[str, str]) -> dict[str, griffe.Module]:
-    return {name: griffe.visit(name, SNAPSHOT, code) for name, code in sections.items()}
+def today() -> set[str]:
+    """The lines of what pdmd offers now."""
+    return set(as_lines(command_line() | public_python(PUBLIC)))
 
 
-def released() -> dict[str, griffe.Module]:
-    """What the last release offered, by section."""
-    _, *parts = re.split(r"^# (.+)\n", SNAPSHOT.read_text(encoding="utf-8"), flags=re.MULTILINE)
-    return parsed(dict(zip(parts[::2], parts[1::2], strict=True)))
+def recorded() -> set[str]:
+    """The lines of offered.txt."""
+    return set(FILE.read_text(encoding="utf-8").splitlines())
 
 
 if __name__ == "__main__":
-    now = offered(released() if SNAPSHOT.exists() else {})
-    SNAPSHOT.write_text("".join(f"# {name}\n{code}\n" for name, code in now.items()), encoding="utf-8")
+    before, now = recorded(), today()
+    FILE.write_text("".join(f"{line}\n" for line in sorted(before | now)), encoding="utf-8")
+    print("\n".join(f"added: {line}" for line in sorted(now - before)) or f"{FILE.name} is up to date")

@@ -1,5 +1,6 @@
 """The import paths, names and calls of earlier versions keep working: pdmd/compat.py and benchmark/compat.py."""
 
+import inspect
 from importlib import import_module
 from pkgutil import resolve_name
 
@@ -8,6 +9,7 @@ import torch
 
 from pdmd import compat, step
 from pdmd.benchmark import compat as benchmark_compat
+from pdmd.benchmark.run import run_suite
 from pdmd.config import make_config
 from pdmd.plan import METHODS
 from pdmd.rollout import simulate
@@ -18,7 +20,6 @@ from pdmd.training.reporter import Reporter
 
 MOVED_MODULES = compat.MOVED_MODULES | benchmark_compat.MOVED_MODULES
 MOVED_NAMES = compat.MOVED_NAMES | benchmark_compat.MOVED_NAMES
-ADAPTERS = compat.ADAPTERS | benchmark_compat.ADAPTERS
 
 
 @pytest.mark.parametrize(("earlier", "today"), MOVED_MODULES.items())
@@ -34,7 +35,7 @@ def test_a_moved_name_is_todays_object(module: str) -> None:
         assert getattr(import_module(module), name) is resolve_name(today), f"{module}.{name}"
 
 
-@pytest.mark.parametrize("module", sorted(MOVED_NAMES | ADAPTERS))
+@pytest.mark.parametrize("module", MOVED_NAMES)
 def test_an_unknown_name_is_still_an_attribute_error(module: str) -> None:
     """`hasattr` and `from ... import` depend on this type of error."""
     with pytest.raises(AttributeError, match=f"'{module}' has no attribute 'no_such_name'"):
@@ -64,6 +65,39 @@ def test_the_training_loop_of_the_first_release_learns() -> None:
             step.fit_fake(teacher, plan, phase, student.net, critic, noise(), cond, rng)
         step.update_generator(teacher, plan, phase, student, critic.net, noise(), cond, rng)
     assert 0.7 < spread() < 1.3
+
+
+def test_the_source_states_the_signatures() -> None:
+    """Hooks once replaced these functions at import, so that `help` and the source disagreed."""
+    assert list(inspect.signature(train).parameters) == ["run", "task", "resume", "report"]
+    with pytest.raises(TypeError, match=r"fit_fake\(\) missing 3 required positional arguments: 'plan'"):
+        step.fit_fake(None)
+    with pytest.raises(TypeError, match="unexpected keyword argument 'limit'"):
+        run_suite(None, limit=2)
+
+
+def test_earlier_calls_of_a_step_give_todays_numbers() -> None:
+    """offered.txt only shows that their parameters fit."""
+    teacher, plan = Mixture(), METHODS["phased"](shift=1.0)
+    phase, start, cond = plan.phases[0], torch.ones(6, 2), teacher.encode([""] * 6)
+    student, critic = teacher.network(), teacher.network()
+    nets = step.Networks(teacher, *(step.Trainee(net, torch.optim.SGD(net.parameters())) for net in (student, critic)))
+    batch = step.draw(plan, phase, start, cond, step.random_stream(1))
+    loss = step.fake_error(nets, plan, phase, batch).item()
+
+    drawn = step.draw(plan, phase, start, generator=step.random_stream(1))
+    assert torch.equal(drawn.t, batch.t)
+    first = 0.0
+    for rows, share in step.parts(6, 2):
+        first += share * step.fake_error(teacher, plan, phase, student, critic, start, cond, drawn, rows).item()
+    second = sum(step.fake_errors(nets, plan, phase, batch, 2)).item()
+    third = sum(part_loss for part_loss, _ in step.errors_of_parts(nets, plan, phase, batch, 2)).item()
+    assert [first, second, third] == pytest.approx([loss] * 3)
+
+    sample = step.sample_student(nets, phase, batch, batch.stop)
+    answer = step.ask(nets=nets, plan=plan, phase=phase, batch=batch, sample=sample)
+    assert isinstance(answer, step.Answer)
+    assert (answer.gradient.shape, answer.normaliser.shape) == ((6, 2), (6,))
 
 
 def test_train_takes_its_callbacks_one_by_one(tmp_path) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from operator import attrgetter
 
 import numpy as np
 from scipy import special
@@ -54,6 +55,8 @@ class ArtefactCount:
     p: float
     notable: bool
     status: str
+
+    old, new = property(attrgetter("base")), property(attrgetter("student"))  # as in the JSON
 
     def __str__(self) -> str:
         return f"{self.student} of {self.of} {self.what} {self.says}"

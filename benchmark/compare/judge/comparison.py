@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from operator import attrgetter
 
 from ...speed import Speedup
 from ...stats import Interval, PValue
@@ -14,7 +15,8 @@ from .gates import FAILED, PASSED, UNDECIDED, Outcome
 
 SCHEMA_VERSION = 1
 DECIMALS = 6  # of a change; later digits are rounding errors
-#: What the JSON of a comparison calls these fields.
+#: What the JSON of a comparison calls these fields. Up to version 0.2.0 they had these names in Python too, and still
+#: answer to them.
 JSON_KEYS = {"base": "old", "student": "new", "base_file": "old_file", "student_file": "new_file", "faults": "odd"}
 
 
@@ -30,6 +32,9 @@ class PromptChange:
     loss: float
     base_file: str
     student_file: str
+
+    old, new = property(attrgetter("base")), property(attrgetter("student"))
+    old_file, new_file = property(attrgetter("base_file")), property(attrgetter("student_file"))
 
 
 @dataclass(frozen=True)
@@ -63,6 +68,8 @@ class Change:
     problem: str | None
     prompts: tuple[PromptChange, ...]
     judged: Judged
+
+    old, new = property(attrgetter("base")), property(attrgetter("student"))
 
     @property
     def losses(self) -> tuple[float, float]:
@@ -110,6 +117,9 @@ class Comparison:
     people: tuple[Preference, ...] = ()  # human preference, by question
     coverage: Coverage | None = None  # has no gate
     speedup: Speedup | None = None  # if both models were timed
+
+    old, new = property(attrgetter("base")), property(attrgetter("student"))
+    odd = property(attrgetter("faults"))
 
     def __str__(self) -> str:
         return "\n".join(self.summary)
