@@ -191,7 +191,7 @@ def _checked(measure: Callable[..., T], *arguments: object) -> T:
     try:
         return measure(*arguments)
     except ValueError as error:
-        raise UserError(str(error)) from None
+        raise UserError(str(error)) from error
 
 
 def free_networks() -> None:

@@ -9,7 +9,7 @@ from pdmd.errors import UserError
 
 from .compare.gate_files import read_gates
 from .compare.judge.comparison import Comparison
-from .compare.pair.checks import NoPairsError
+from .compare.pair.checks import NoPairsError, OnlyCountersError, OtherFormatError
 from .compare.steps import compare_sides
 from .compare.voting.votes import Ballots
 from .features import load
@@ -21,6 +21,15 @@ from .suites import DIVERSITY
 
 if TYPE_CHECKING:
     from .sets.result import SetComparison
+
+OTHER_NAMES = (
+    "The files were not paired, because their names have nothing in common. For a verdict, use --names, or name the "
+    "files alike (docs/measure.md)."
+)
+OTHER_SIZES = (
+    "The files were not paired, because they share only their numbers, and differ in size. If they do show the same "
+    "prompts, convert one side to get a verdict."
+)
 
 
 def as_pairs_or_sets(
@@ -50,12 +59,16 @@ def as_pairs_or_sets(
     count = 0 if needs_pairs else _fewest_images(sides, beside_videos=asks_for_images)
     try:
         return compare_sides(base, student, gates, same_noise, ballots, most_must_pair=count >= MIN_IMAGES, **settings)
+    except OtherFormatError as refusal:
+        if count < MIN_IMAGES:
+            raise
+        raise UserError(f"{refusal}, or add --as sets") from refusal
     except NoPairsError as refusal:
         if not count:
             raise
         if count < MIN_IMAGES:
             too_few = f"as sets, each folder needs {MIN_IMAGES} images, and the smaller has {count}"
-            raise UserError(f"{refusal}; {too_few}") from None
+            raise UserError(f"{refusal}; {too_few}") from refusal
         return _as_sets(sides, refusal, settings)
 
 
@@ -78,4 +91,5 @@ def _as_sets(sides: list[Path], refusal: NoPairsError | None, settings: dict[str
     if encoder is None:
         advice = "add --fetch to compare the folders as sets, with DINOv2 (88 MB)"
         raise UserError(f"{refusal}, or {advice}" if refusal else advice)
-    return compare_folders(sides, distinct_names(sides), encoder, settings.get("quiet", False), asked=refusal is None)
+    why_sets = OTHER_SIZES if isinstance(refusal, OnlyCountersError) else OTHER_NAMES if refusal else ""
+    return compare_folders(sides, distinct_names(sides), encoder, settings.get("quiet", False), why_sets)

@@ -43,9 +43,9 @@ def prompts(
         return
     write_text(out, text)
     sample = f"{chosen[0].id}_0.png" if SUITES[suite].frames == 1 else f"{chosen[0].id}.mp4"
-    command = f"pdmd bench --suite {suite} --media FOLDER" + f" --domain {domain}" * (domain != "open")
+    command = f"pdmd bench --suite {suite} --media samples" + f" --domain {domain}" * (domain != "open")
     print(f"{len(chosen)} prompts: {visible(out)}")
-    print(f"next: make samples named after their ids, such as {sample}, then: {command}")
+    print(f"next: make samples named after their ids, such as samples/{sample}, then run\n  {command}")
 
 
 def as_text(chosen: Sequence[Prompt], format: str) -> str:

@@ -63,7 +63,7 @@ def read_gates(path: Path) -> Gates:
     try:
         return parse_gates(path.read_bytes(), str(path))
     except OSError as error:
-        raise UserError(f"cannot read the gates {path}: {error.strerror or error}") from None
+        raise UserError(f"cannot read the gates {path}: {error.strerror or error}") from error
 
 
 def default_gates(suite: str) -> Gates:
@@ -100,7 +100,7 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
     try:
         file = read(_GatesFile, parse_toml(text), f"gates {where}")
     except ValueError as error:
-        raise UserError(f"gates {where}: not TOML ({first_line(error)})") from None
+        raise UserError(f"gates {where}: not TOML ({first_line(error)})") from error
     if file.without_fidelity is not None:
         print(f"gates {visible(where)}: without_fidelity {UNNEEDED}", file=sys.stderr)
     if not file.gate and file.min_speedup is None:

@@ -2,6 +2,7 @@
 
 answer.py             the sentence that the report of a single result begins with
 terminal.py           a result in the terminal
+findings.py           a comparison of pairs or of sets, for the terminal, as Markdown and as JUnit XML
 markdown.py           report.md, of one result or of several
 pictures.py           the picture in report.md
 visible_artefacts.py  the artefacts that samples show without a base to compare with

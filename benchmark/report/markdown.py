@@ -99,7 +99,6 @@ def markdown(result: Result, picture: Sequence[str], folder: Path) -> str:
         lines += [f"- {escape(i)}: {escape('; '.join(sorted(set(p.values()))))}" for i, p in result.problems.items()]
     lines += ["", "## How this result was made", ""]
     lines += [f"- {key}: {escape(value)}" for key, value in facts(result).items()]
-    lines += ["", f"Next, in this folder: {code(next_command([result], [folder], folder))}"]
     return "\n".join(lines) + "\n"
 
 
@@ -141,18 +140,19 @@ def joint(saved: Mapping[str, SavedResult], folder: Path, differences: Sequence[
     lines += [table(results, list(saved)), "", *_below_table(results)]
     for label, entry in saved.items():
         lines.append(f"- [{escape(label)}]({relative_url(entry.path.with_name('report.md'), folder)})")
-    command = next_command(results, [entry.path.parent for entry in saved.values()], folder)
-    lines += ["", f"Next, in this folder: {code(command)}"]
+    if command := next_command([*saved.values()], folder):
+        lines += ["", f"Next, in this folder: {code(command)}"]
     return "\n".join(lines) + "\n"
 
 
-def next_command(results: Sequence[Result], folders: Sequence[Path], folder: Path) -> str:
-    """What to run, in a report's `folder`, after reading about the results in these folders, the base's first."""
-    different = list(dict.fromkeys(folders))  # the models of an earlier sets.json share a folder
-    paths = [shlex.quote(relative_path(path, folder)) for path in different[:2]]
-    if len(paths) == 1:
-        paths = [*paths, "STUDENT"] if is_teacher(results[0]) else ["BASE", *paths]
-    return f"pdmd compare {' '.join(paths)}"
+def next_command(saved: Sequence[SavedResult], folder: Path) -> str:
+    """The command that compares the first two of these results, the base first, from a report's `folder`. Empty if
+    there are no two that can be compared."""
+    folders = list(dict.fromkeys(entry.path.parent for entry in saved if entry.items))  # a sets.json has no samples
+    if len(folders) < 2:
+        return ""
+    paths = [relative_path(path, folder) for path in folders[:2]]
+    return shlex.join(["pdmd", "compare", *(f"./{path}" if path.startswith("-") else path for path in paths)])
 
 
 def is_teacher(result: Result) -> bool:

@@ -88,7 +88,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Se
         not_run=not_run(first),
         blank_note=blank_note,
         artefacts={label: artefact_lines(entry) for label, entry in saved.items()},
-        next=next_command([*results.values()], [entry.path.parent for entry in saved.values()], folder),
+        next=next_command([*saved.values()], folder),
         results=results,
         names=names,
         kinds={name: spec(name) for name in ("fidelity", *published)}

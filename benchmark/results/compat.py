@@ -64,8 +64,8 @@ def from_sets_file(content: Mapping[str, Any], path: Path) -> list[dict[str, Any
     try:
         models = content["models"] or {"teacher, second draw": content["teacher"]}
         return [_set_result(content, name, identity) for name, identity in models.items()]
-    except (KeyError, TypeError, AttributeError, ValueError):
-        raise UserError(f"{path} is not complete") from None
+    except (KeyError, TypeError, AttributeError, ValueError) as error:
+        raise UserError(f"{path} is not complete") from error
 
 
 def _set_result(content: Mapping[str, Any], name: str, identity: Mapping[str, Any]) -> dict[str, Any]:

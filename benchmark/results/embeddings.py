@@ -43,4 +43,4 @@ def load(path: Path) -> Embeddings:
                 samples[len(samples) if rounded else int(seed)] = vector
             return embeddings
     except Exception as error:  # whatever a damaged archive makes its reader raise
-        raise UserError(f"cannot read the embeddings {path} ({first_line(error)}); run the benchmark again") from None
+        raise UserError(f"cannot read the embeddings {path} ({first_line(error)}); run the benchmark again") from error

@@ -130,13 +130,13 @@ def _parse(path: Path) -> Any:
     try:
         return parse_json(path.read_bytes())
     except OSError as error:
-        raise UserError(f"cannot read the result {path}: {error.strerror or error}") from None
+        raise UserError(f"cannot read the result {path}: {error.strerror or error}") from error
     except ValueError as error:
         from pdmd.media import lfs_pointer_problem  # slow to import
 
         if pointer := lfs_pointer_problem(path):
-            raise UserError(f"{path} {pointer}") from None
-        raise UserError(f"{path} is not valid JSON ({first_line(error)}); run the benchmark again") from None
+            raise UserError(f"{path} {pointer}") from error
+        raise UserError(f"{path} is not valid JSON ({first_line(error)}); run the benchmark again") from error
 
 
 def from_json(row: Any, path: Path) -> Result:
@@ -154,4 +154,4 @@ def _results_in(row: Any, path: Path) -> list[Result]:
         contents = from_sets_file(row, path) if "sets" in row else [row]
         return [counted_in_prompts(read(Result, content, str(path))) for content in contents]
     except UserError as error:
-        raise UserError(f"{error}; run the benchmark again") from None
+        raise UserError(f"{error}; run the benchmark again") from error

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -178,10 +179,20 @@ def read_all_saved(path: Path) -> list[SavedResult]:
 def check_has_samples(saved: SavedResult) -> None:
     """Raises UserError for the sets.json of an earlier version, which has too little for a statistical test."""
     if saved.path.name == SETS_FILE:
+        command = _bench_command(saved.result)
         raise UserError(
-            f"{saved.path} is from an earlier version, and has only the metrics of whole sets; to compare it, run its "
-            "pdmd bench again, which finds the images in the cache"
+            f"{saved.path} is from an earlier version, and has only the metrics of whole sets; to compare it, repeat "
+            f"its benchmark in the folder where it ran, which finds the images in the cache{command and ': '}{command}"
         )
+
+
+def _bench_command(loaded: Result) -> str:
+    """The `pdmd bench` that made a result; empty if something else did. It is quoted anew, since it is from a file."""
+    try:
+        words = shlex.split(str(loaded.provenance.get("command", "")))
+    except ValueError:
+        return ""
+    return shlex.join(words) if words[:2] == ["pdmd", "bench"] else ""
 
 
 def with_rows(file: Path, loaded: Result) -> SavedResult:

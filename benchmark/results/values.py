@@ -149,8 +149,8 @@ def sample_frame(files: Sequence[Path], folder: Path) -> pd.DataFrame:
     """A row per sample of these results. If there are several, `result` has the folder of each, below `folder`."""
     try:
         import pandas as pd  # slow to import, and only needed here
-    except ImportError:
-        raise UserError("pdmd.results needs pandas, which is not installed; run: pip install pandas") from None
+    except ImportError as error:
+        raise UserError("pdmd.results needs pandas, which is not installed; run: pip install pandas") from error
 
     frames, seeds = [], list[int]()
     for file in files:

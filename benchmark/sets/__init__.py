@@ -12,7 +12,7 @@ shared_subjects  whether two sets show the same prompts
 archives         a set in one .npz or .zip
 images           a set's embeddings; generated images are cached
 result           the metrics of a set, with their intervals
-report           the terminal, Markdown, JSON and the page
+report           the table, sets.json and the sheets of samples
 
 The formulas are in ../metrics/sets/.
 """

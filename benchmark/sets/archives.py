@@ -75,7 +75,7 @@ class Zipped:
         try:
             return read_video(file).frames[0]
         except UserError as error:
-            raise UserError(str(error).replace(str(file), f"{self.path}: {member.filename}")) from None
+            raise UserError(str(error).replace(str(file), f"{self.path}: {member.filename}")) from error
 
 
 @contextmanager
@@ -93,7 +93,7 @@ def open_archive(path: Path) -> Iterator[Batch | Zipped]:
     except (zipfile.BadZipFile, zlib.error, OSError, EOFError, ValueError, IndexError, RuntimeError) as error:
         if out_of_memory(error):
             raise
-        raise UserError(f"cannot read {path}, which may be cut short: {first_line(error)}") from None
+        raise UserError(f"cannot read {path}, which may be cut short: {first_line(error)}") from error
 
 
 def _check_size(path: Path, total: int, largest: int) -> None:

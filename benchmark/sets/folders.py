@@ -19,15 +19,11 @@ from ..media.matching.file_names import listed
 from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
 from .archives import Batch, Zipped, is_archive, open_archive
 from .artefacts import artefacts_of_nearly_all
-from .images import ImageSet, read_set
+from .images import ImageSet, ReadSet, read_set
 from .result import KERNEL, SetComparison, SetScores, measure
 from .shared_subjects import share_subjects
 
-UNPAIRED = (
-    "The files were not paired, because their names have nothing in common. No gate judges sets, and nothing here "
-    "checks that an image shows its prompt. For a verdict, use --names, or name the files alike (docs/measure.md)."
-)
-AS_ASKED = "No gate judges sets, and nothing here checks that an image shows its prompt."
+NO_GATE = "No gate judges sets, and nothing here checks that an image shows its prompt."
 SHARED_SUBJECTS = (
     "the sets are closer than independent draws can be, so they probably show the same prompts; that hides real "
     "differences here, so name the files alike and compare them in pairs"
@@ -37,12 +33,12 @@ MIN_DISTINCT = 0.95
 
 
 def compare_folders(
-    folders: Sequence[Path], names: Sequence[str], encoder: Dinov2, quiet: bool, asked: bool = False
+    folders: Sequence[Path], names: Sequence[str], encoder: Dinov2, quiet: bool, why_sets: str = ""
 ) -> SetComparison:
-    """The images of the second folder or archive against those of the first. `asked` says that the user chose sets.
-    Raises UserError if a side has too few images."""
+    """The images of the second folder or archive against those of the first. `why_sets` is a sentence that says why the
+    files were not paired, unless the user chose sets. Raises UserError if a side has too few images."""
     rng = np.random.default_rng(0)
-    sets, notes, repeats, failures = [], [AS_ASKED if asked else UNPAIRED], [], []
+    sets, notes, repeats, failures = [], [f"{why_sets} {NO_GATE}".strip()], [], []
     with progress_bars(quiet) as bars:
         for folder, name in zip(folders, names, strict=True):
             with _opened(folder, folders) as side:
@@ -58,16 +54,17 @@ def compare_folders(
             if len(read.unread) > MAX_DAMAGED_SHARE * len(shuffled):
                 counted = f"{len(read.unread)} of {len(shuffled)} images of {name}"
                 failures.append(f"missing: {counted} cannot be read: FAILED")
-            if read.distinct < MIN_DISTINCT * count:
+            distinct = len(set(read.checksums))
+            if distinct < MIN_DISTINCT * count:
                 repeats.append(
-                    f"{name} repeats itself: only {read.distinct} of its {count} images differ, which distorts the "
+                    f"{name} repeats itself: only {distinct} of its {count} images differ, which distorts the "
                     "numbers; did several processes use one seed?"
                 )
-            sets.append(read.images)
-    base, student = sets
+            sets.append(read)
+    base, student = (read.images for read in sets)
     row, floor = measure(base.embeddings, student), _by_chance(base, student, rng)
     too_close = row.metrics[KERNEL].high < 0 or share_subjects(base.embeddings, student.embeddings, rng)
-    shared = [SHARED_SUBJECTS] if too_close else []
+    shared = _copies(*sets) or ([SHARED_SUBJECTS] if too_close else [])
     failures += artefacts_of_nearly_all(base.shown, student.shown)
     return SetComparison(
         title=f"{student.name} against {base.name}, as sets of {len(student.embeddings)} and {len(base.embeddings)} "
@@ -97,6 +94,17 @@ class Folder:
 
 def _opened(side: Path, sides: Sequence[Path]) -> AbstractContextManager[Folder | Batch | Zipped]:
     return open_archive(side) if is_archive(side) else nullcontext(Folder(side, sides))
+
+
+def _copies(base: ReadSet, student: ReadSet) -> list[str]:
+    """A line that counts the student's images that the base has too, pixel for pixel; no line if there are none."""
+    in_base, count = set(base.checksums), len(student.checksums)
+    copies = sum(checksum in in_base for checksum in student.checksums)
+    if not copies:
+        return []
+    counted = f"{copies} of {count} images of {student.images.name} are identical to images of {base.images.name}"
+    question = "was the student's LoRA applied?" if copies == count else "did files get mixed up?"
+    return [f"{counted}, so the sets look closer than two models' are: {question}"]
 
 
 def _by_chance(base: ImageSet, student: ImageSet, rng: np.random.Generator) -> SetScores:

@@ -127,19 +127,19 @@ def _write(path: Path, pixels: np.ndarray, embeddings: np.ndarray) -> None:
 
 @dataclass(frozen=True)
 class ReadSet:
-    """A set that was read. `unread` has a line for each image that could not be read, and `distinct` counts the images
-    whose pixels differ."""
+    """A set that was read. `unread` has a line for each image that could not be read, and `checksums` has that of the
+    pixels of each other image."""
 
     images: ImageSet
     unread: list[str]
-    distinct: int
+    checksums: list[bytes]
 
 
 def read_set(
     read: Callable[[int], np.ndarray], order: Sequence[int], name: str, encoder: Dinov2, progress: Update
 ) -> ReadSet:
     """The images that `read` gives for these indices, in this order. They are read in the order of their indices."""
-    embeddings, shown, unread, checksums = dict[int, np.ndarray](), dict[int, np.ndarray](), [], set()
+    embeddings, shown, unread, checksums = dict[int, np.ndarray](), dict[int, np.ndarray](), [], []
     first = set(order[:SHOWN])
     for done, index in enumerate(sorted(order)):
         progress(done, len(order))
@@ -149,11 +149,9 @@ def read_set(
             unread.append(str(error))
             continue
         embeddings[index] = encoder.embed(image[None])[0]
-        checksums.add(hashlib.sha256(image.tobytes()).digest())
+        checksums.append(hashlib.sha256(image.tobytes()).digest())
         if index in first:
             shown[index] = image
     progress(len(order), len(order))
     in_order = np.array([embeddings[index] for index in order if index in embeddings])
-    return ReadSet(
-        ImageSet(name, in_order, [shown[index] for index in order if index in shown]), unread, len(checksums)
-    )
+    return ReadSet(ImageSet(name, in_order, [shown[index] for index in order if index in shown]), unread, checksums)

@@ -1,8 +1,7 @@
-"""A comparison of sets for the terminal, and as Markdown, JSON, JUnit XML and a page."""
+"""The table, the JSON and the sheets of a comparison of sets. report/findings.py renders the rest."""
 
 from __future__ import annotations
 
-import xml.etree.ElementTree as ET
 from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
@@ -10,30 +9,19 @@ from typing import Any
 
 import cv2
 import numpy as np
-from rich import box
-from rich.console import Group
-from rich.table import Table
-from rich.text import Text
 
-from pdmd.errors import visible
 from pdmd.io.files import as_json, write_text
 from pdmd.media import image_grid, write_png
 
-from ..report import markup
-from ..report.markdown import escape, grid
+from ..report import findings, markup
+from ..report.markdown import escape
 from ..report.terminal import print_for_people
 from ..results import provenance
 from ..results.saved import SETS_FILE
-from .images import ImageSet
 from .result import LEGEND, SCHEMA_VERSION, SET_METRICS, SetComparison, SetScores
 
 #: The side of a tile in a sheet of samples, in pixels.
 TILE = 64
-
-
-def head(comparison: SetComparison) -> list[str]:
-    """The titles of the table's columns; the first column has the names of the sets."""
-    return ["", *(SET_METRICS[name].title for name in comparison.rows[0].shown)]
 
 
 def cells(row: SetScores) -> list[tuple[str, str]]:
@@ -45,27 +33,22 @@ def cells(row: SetScores) -> list[tuple[str, str]]:
     return texts
 
 
-def show(comparison: SetComparison) -> None:
-    """Print the answer and the table. Intervals stand below their values, so that it fits 80 columns."""
-    table = Table(box=box.SIMPLE, padding=(0, 1, 0, 0))
-    for title in head(comparison):
-        table.add_column(title.replace(" ", "\n"), overflow="fold", justify="right" if title else "left")
+def findings_of(comparison: SetComparison) -> findings.Findings:
+    """What every format says. The table has a row for each set, and a column for each metric."""
+    head = ["", *(SET_METRICS[name].title for name in comparison.rows[0].shown)]
+    rows = []
     for row in comparison.rows:
-        values = [Text.assemble(value, "\n", (interval, "dim")) for value, interval in cells(row)]
-        table.add_row(Text(visible(row.images.name)), *values)
-    answers = [Text(visible(f"- {line}")) for line in comparison.summary]
-    notes = [Text(visible(note), "dim") for note in (LEGEND, *comparison.notes)]
-    print_for_people(Group(Text(visible(comparison.title), "bold"), *answers, table, *notes))
+        rows.append([row.images.name, *(f"{value} ({interval})" for value, interval in cells(row))])
+    answers, failures = comparison.summary, comparison.failures
+    return findings.Findings(comparison.title, answers, failures, head, rows, LEGEND, comparison.notes, stacked=True)
+
+
+def show(comparison: SetComparison) -> None:
+    print_for_people(findings.terminal(findings_of(comparison)))
 
 
 def markdown(comparison: SetComparison) -> str:
-    rows = []
-    for row in comparison.rows:
-        rows.append([escape(row.images.name), *(f"{value} ({interval})" for value, interval in cells(row))])
-    answers = "\n".join(f"- {escape(line)}" for line in comparison.summary)
-    notes = [escape(note) for note in (LEGEND, *comparison.notes)]
-    paragraphs = [f"## {escape(comparison.title)}", answers, grid(head(comparison), rows), *notes]
-    return "\n\n".join(filter(None, paragraphs)) + "\n"
+    return findings.markdown(findings_of(comparison))
 
 
 def record(comparison: SetComparison) -> dict[str, Any]:
@@ -91,13 +74,8 @@ def record(comparison: SetComparison) -> dict[str, Any]:
 
 def junit(comparison: SetComparison) -> str:
     """One test. Unless it failed, it counts as skipped, because no gate has judged the sets."""
-    failed = bool(comparison.failures)
-    counts = {"tests": "1", "failures": str(int(failed)), "errors": "0", "skipped": str(int(not failed))}
-    suite = ET.Element("testsuite", {"name": "pdmd compare sets", **counts})
-    case = ET.SubElement(suite, "testcase", classname="pdmd.sets", name="sets")
-    message = visible("; ".join([comparison.title, *comparison.summary]))
-    ET.SubElement(case, "failure" if failed else "skipped", message=message)
-    return ET.tostring(suite, encoding="utf-8", xml_declaration=True).decode() + "\n"
+    case = findings.Case("sets", comparison.verdict, "; ".join([comparison.title, *comparison.summary]))
+    return findings.junit_document(findings.junit_suite("pdmd compare sets", "pdmd.sets", [case]))
 
 
 def sheet(images: Sequence[np.ndarray], columns: int) -> np.ndarray:
@@ -109,25 +87,13 @@ def sheet(images: Sequence[np.ndarray], columns: int) -> np.ndarray:
     return image_grid(tiles, columns)
 
 
-def _shown(comparison: SetComparison) -> list[ImageSet]:
-    return [*(row.images for row in comparison.rows if row.images.shown), comparison.reference]
-
-
 def page(comparison: SetComparison) -> str:
     """The HTML page, with its pictures inside."""
     sheets = []
-    for images in _shown(comparison):
+    for images in *(row.images for row in comparison.rows if row.images.shown), comparison.reference:
         _, png = cv2.imencode(".png", cv2.cvtColor(sheet(images.shown, 8), cv2.COLOR_RGB2BGR))
         sheets.append((images, markup.data_uri(png.tobytes(), "image/png")))
-    table = [(row.images.name, cells(row)) for row in comparison.rows]
-    context: dict[str, Any] = {
-        "comparison": comparison,
-        "head": head(comparison),
-        "table": table,
-        "legend": LEGEND,
-        "sheets": sheets,
-    }
-    return markup.render("sets/page.html.j2", title=comparison.title, **context)
+    return markup.render("sets/page.html.j2", title=comparison.title, findings=findings_of(comparison), sheets=sheets)
 
 
 def write(comparison: SetComparison, out: Path) -> None:

@@ -123,6 +123,11 @@ class SetComparison:
     def verdict(self) -> str:
         return "failed" if self.failures else "undecided"
 
+    @property
+    def failed(self) -> list[str]:
+        """The names of the failures, as a comparison of pairs has them."""
+        return list(dict.fromkeys(failure.partition(":")[0] for failure in self.failures))
+
     def __str__(self) -> str:
         return "\n".join([self.title, *self.summary])
 

@@ -53,8 +53,8 @@ def find(wanted: Mapping[str, Any]) -> ShippedSet | None:
                 if record["recipe"] == wanted:
                     embeddings = file.get_tensor("embeddings").astype(np.float32)
                     return ShippedSet(embeddings, file.get_tensor("pixels"), record["provenance"])
-        except (OSError, ValueError, KeyError, safetensors.SafetensorError):
-            raise UserError(f"{path} is damaged: {REINSTALL}") from None
+        except (OSError, ValueError, KeyError, safetensors.SafetensorError) as error:
+            raise UserError(f"{path} is damaged: {REINSTALL}") from error
     return None
 
 

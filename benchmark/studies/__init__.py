@@ -1,5 +1,4 @@
 """Stand-alone measurements, each run with `python -m`.
 
-gpu/           checks and times pdmd on a GPU
-two_experts    writes a copy of `sprites` with two experts
+gpu/  checks and times pdmd on a GPU
 """

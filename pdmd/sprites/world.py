@@ -1,7 +1,7 @@
 """The built-in world: coloured shapes that move over a textured ground.
 
-`sample_scene` draws a random `Scene`, `render` turns it into pixels, and `true_flow` and `masks` give its exact optical
-flow and object masks. All three are pure functions of the scene.
+`sample_scene` draws a random `Scene`, `render` turns it into pixels, and `masks` gives its exact object masks. The last
+two are pure functions of the scene.
 
 Lengths are in pixels of a 64 x 64 frame, x to the right and y downwards. Speeds are in pixels per frame.
 """
@@ -205,11 +205,3 @@ def render(scene: Scene, frames: int = FRAMES) -> np.ndarray:
             image = image * (1 - cover) + cover * (colour * texture[..., None])
         video[i] = np.clip(np.rint(image), 0, 255)
     return video
-
-
-def true_flow(scene: Scene) -> np.ndarray:
-    """Optical flow from each frame to the next, float32 (FRAMES - 1, SIZE, SIZE, 2), in pixels: the object's
-    displacement where an object covers the pixel in the earlier frame, 0 elsewhere."""
-    cover = masks(scene)[:-1] > 0.5
-    step = np.diff(scene.track, axis=0)
-    return (cover[..., None] * step[:, :, None, None, :]).sum(1).astype(np.float32)

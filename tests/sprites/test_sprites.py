@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 
 from pdmd.sprites import grammar, reader, world
+from tests.support.true_flow import true_flow
 
 
 def scene(seed: int, **stated: str) -> world.Scene:
@@ -47,7 +48,7 @@ def test_stated_factors_hold_and_open_ones_are_uniform():
 
 def test_true_flow_moves_the_first_frames_pixels_onto_the_second():
     s = scene(3, motion="right", speed="quickly", count="one", shape="square")
-    flow, masks = world.true_flow(s), world.masks(s)
+    flow, masks = true_flow(s), world.masks(s)
     inside = masks[0, 0] > 0.5
     assert np.allclose(flow[0][inside], s.track[1, 0] - s.track[0, 0], atol=1e-5)
     assert np.all(flow[0][~inside] == 0)
@@ -57,7 +58,7 @@ def test_true_flow_moves_the_first_frames_pixels_onto_the_second():
 def test_the_reader_s_mean_flow_is_the_true_one():
     for seed in range(8):
         s = scene(seed)
-        true = np.linalg.norm(world.true_flow(s), axis=-1).mean()
+        true = np.linalg.norm(true_flow(s), axis=-1).mean()
         assert reader.mean_flow(reader.read(world.render(s))) == pytest.approx(true, rel=0.05, abs=1e-3)
     assert reader.mean_flow(reader.read(np.full((world.FRAMES, 64, 64, 3), 128, np.uint8))) is None
 

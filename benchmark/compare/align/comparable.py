@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import json
+import os
+import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from itertools import chain
 from typing import Any
 
 from pdmd.errors import UserError
+from pdmd.io.files import relative_path
 
 from ...features.dis import VERSIONS
 from ...media.frame_format import FrameFormat, format_of, nearly, same_formats
 from ...media.matching.file_names import compact, words
 from ...media.matching.pairing import joint_table, paired_before
-from ...results.result import Metric, Result
+from ...results.result import Metric, Result, media_folder
 from ...results.saved import SavedResult, check_has_samples
 from ..pair.checks import check_pairs, formats_of
 from .aligned_results import AlignedResults
@@ -82,9 +86,24 @@ def _difference(what: str, base: SavedResult, in_base: Any, student: SavedResult
     message = f"not comparable: {what} differs, {text(in_base)} in {base.path}, {text(in_student)} in {student.path}"
     if "flow" in what:
         flow = base.result.provenance.get("flow", {}).get("name")
-        if flow in VERSIONS:  # the student's clips are gone, or they would have been measured again
-            message += f"; measure {student.path.parent} again, with pdmd bench --flow {flow}"
+        if flow in VERSIONS:
+            message += f"; {_measure_again(student, flow)}"
     return message
+
+
+def _measure_again(saved: SavedResult, flow: str) -> str:
+    """How to measure a result's clips with this version of DIS. The new result goes beside the old one."""
+    clips = media_folder(saved.result, saved.path) or saved.path.parent
+    out = saved.path.parent / os.pardir / flow
+    options = {
+        "--suite": saved.result.suite,
+        "--media": relative_path(clips),
+        "--flow": flow,
+        "--out": relative_path(out),
+    }
+    command = shlex.join(["pdmd", "bench", *chain(*options.items())])
+    are_gone = not any((clips / row["file"]).exists() for row in saved.items)
+    return f"{'put its clips back, and ' * are_gone}compare the result of: {command}"
 
 
 def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agreements:

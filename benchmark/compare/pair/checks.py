@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -14,12 +15,22 @@ from ...results.saved import SavedResult
 
 #: The share of the files that must have a partner, if two folders could also be compared as sets.
 MIN_PAIRED_FILES = 0.2
+#: The sizes of about this many pairs show whether counted files belong together.
+CHECKED_PAIRS = 50
 #: The size and frame rate of a sample's file; None if it cannot be read.
 Formats = Callable[[str], FrameFormat | None]
 
 
 class NoPairsError(UserError):
-    """No prompt or file name is on both sides."""
+    """No prompt or file name is on both sides, or the names agree only by accident."""
+
+
+class OtherFormatError(UserError):
+    """No pair has the same size and frame rate."""
+
+
+class OnlyCountersError(NoPairsError):
+    """The names are counters, and the images that share a number differ in size."""
 
 
 def formats_of(saved: SavedResult) -> Formats:
@@ -33,6 +44,23 @@ def check_enough_pairs(pairs: JointTable) -> None:
     if 0 < paired < MIN_PAIRED_FILES * fewer_files:
         name = visible(pairs.pairs[0][0].samples[0].file)
         raise NoPairsError(f"not comparable: only {paired} of {fewer_files} files have a partner, such as {name}")
+
+
+def check_more_than_counters(pairs: JointTable, formats: Sequence[Formats]) -> None:
+    """Raises OnlyCountersError if the files are merely counted and hardly any pair has one size, as with a data set's
+    photographs and a model's samples."""
+    for side in pairs.sides:
+        if len({re.sub(r"\d+", "", Path(sample.file).stem) for sample in side}) > 1:
+            return
+    fitting, differing = 0, []
+    for base, student in pairs.pairs[:: 1 + len(pairs.pairs) // CHECKED_PAIRS]:
+        before, after = formats[0](base.samples[0].file), formats[1](student.samples[0].file)
+        if before and after and before.fits(after):
+            fitting += 1
+        elif before and after:
+            differing.append(f"{visible(base.samples[0].file)} is {before}, and its partner {after}")
+    if fitting < MIN_PAIRED_FILES * (fitting + len(differing)):
+        raise OnlyCountersError(f"not comparable: the files share only their numbers; {differing[0]}. Convert one side")
 
 
 def check_pairs(pairs: JointTable, paths: Sequence[Path], formats: Sequence[Formats], same_noise: bool = True) -> None:
@@ -61,7 +89,9 @@ def check_pairs(pairs: JointTable, paths: Sequence[Path], formats: Sequence[Form
                 return
             differing = differing or f"{visible(base.samples[0].file)} is {before} in {paths[0]}, {after} in {paths[1]}"
     if differing:
-        raise UserError(f"not comparable: no pair has the same size and frame rate; {differing}. Convert one side")
+        raise OtherFormatError(
+            f"not comparable: no pair has the same size and frame rate; {differing}. Convert one side"
+        )
 
 
 def _first_ids(units: Sequence[Unit]) -> str:

@@ -15,7 +15,7 @@ from ...media.sample_folder import Media
 from ...report.terminal import log
 from ...results.saved import SavedResult
 from ...suites import NO_PROMPTS
-from .checks import check_enough_pairs, check_pairs, formats_of
+from .checks import check_enough_pairs, check_more_than_counters, check_pairs, formats_of
 
 if TYPE_CHECKING:
     from ...request import Request
@@ -32,14 +32,15 @@ def pair_and_check(
     from ...request import distinct_names
 
     pairs, media = pair_folders(paths, saved, request)
+    moving = request.suite.frames != 1
+    formats = [formats_of(saved[path]) if path in saved else partial(format_in, path, moving) for path in paths]
     if most_must_pair:
         check_enough_pairs(pairs)
+        check_more_than_counters(pairs, formats)
     if not request.quiet:
         names = dict(zip(request.media, distinct_names(request.media), strict=True))
         for line in summary(pairs, [names.get(path, path.name) for path in paths]):
             log(line)
-    moving = request.suite.frames != 1
-    formats = [formats_of(saved[path]) if path in saved else partial(format_in, path, moving) for path in paths]
     check_pairs(pairs, paths, formats, same_noise)
     return media
 

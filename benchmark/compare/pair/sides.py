@@ -51,7 +51,7 @@ def pair(
 
     `suite` defaults to the suite of the first result among the paths. Without a result, videos are measured for motion
     and images for diversity. Results will go into out/NAME or bench/SUITE/NAME. `settings` are other fields of Request.
-    With `most_must_pair`, a few pairs among many other files count as none.
+    With `most_must_pair`, a few pairs among many other files count as none, and so do counted files of other sizes.
 
     Raises UserError if a path is neither a result nor a folder of media, if no files belong together or have the same
     size and frame rate, if the `gates` do not fit, or, with `same_noise`, if the seeds differ.

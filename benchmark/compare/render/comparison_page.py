@@ -20,7 +20,7 @@ from ...report.exhibits import PageMedia
 from ...report.results_page import PromptGroup, each_once, first_samples, gallery
 from ..judge.comparison import Change, Comparison
 from . import words
-from .next_step import next_step
+from .formats import findings_of
 
 PICTURE = Markup(
     '<figure style="margin:.3em 0"><figcaption>{}</figcaption>'
@@ -43,8 +43,7 @@ def page(comparison: Comparison, folder: Path | None) -> str:
         title=words.headline(comparison),
         comparison=comparison,
         words=words,
-        notes=words.notes(comparison),
-        next_step=next_step(comparison),
+        findings=findings_of(comparison),
         forests={c.metric: forest(c, margins.get(c.metric)) for c in comparison.changes},
         **gallery(
             {base: comparison.results.base, student: comparison.results.student},

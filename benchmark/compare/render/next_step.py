@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import math
+import shlex
 from collections.abc import Iterator, Sequence
 
+from ...metrics.sets.pairs import MAX_IMAGES
 from ...metrics.table import DIS
 from ...paired_tests import MIN_PROMPTS
 from ...speed import SPEED
-from ...suites import UNCONDITIONAL
+from ...suites import SUITES, UNCONDITIONAL, load_prompts
 from ..judge.comparison import Comparison
 from ..judge.gates import FAILED, UNDECIDED, Outcome
-from .words import advice
+from .words import advice, needed
 
 #: The advice never asks for more seeds per prompt or a wider margin than this.
 MAX_SEEDS, MAX_MARGIN = 16, 0.5
@@ -51,7 +53,7 @@ def next_step(comparison: Comparison) -> str:
     artefacts = [count.name for count in comparison.faults if count.status == FAILED]
     unjudged = {outcome.metric for outcome in comparison.outcomes if outcome.bound is None}
     if comparison.failed == [SPEED]:
-        return "time both in one run, with pdmd bench --with-teacher on an idle device; or lower min_speedup"
+        return "time both in one benchmark on an idle device (--with-teacher); or lower min_speedup"
     if {"content", "stranger"} & set(comparison.failed) and comparison.results.pairing_advice:
         return comparison.results.pairing_advice
     for name in *artefacts, *(metric for metric in comparison.failed if metric not in unjudged):
@@ -65,18 +67,36 @@ def _ways_to_decide(comparison: Comparison) -> Iterator[str]:
     """What would turn "undecided" into a verdict, by what the files show. The cheapest way comes first."""
     undecided = [outcome for outcome in comparison.outcomes if outcome.status == UNDECIDED and outcome.needed]
     if not comparison.has_prompts:
-        if comparison.suite == UNCONDITIONAL:
-            yield f"{advice(comparison)} (pdmd bench --limit, for both models)"
+        if comparison.suite == UNCONDITIONAL and needed(comparison) <= MAX_IMAGES:
+            yield f"{advice(comparison)} (a larger --limit in the benchmark of both models)"
         yield "widen the margins with --gates FILE"
         return
     if comparison.results.show_other_scenes:
         yield "sample both models from the same noise, which needs far fewer prompts (these pairs show other scenes)"
-    yield f"{advice(comparison)} (get some with: pdmd prompts {comparison.suite})"
+    yield advice(comparison) + _where_prompts_are(comparison)
     seeds = _seeds_needed(comparison, undecided) if undecided else ""
     if seeds:
         yield seeds
     if margins := _margins_that_pass(comparison, undecided):
         yield f"accept what is shown so far, with these margins in --gates FILE: {', '.join(margins)}"
+
+
+def _where_prompts_are(comparison: Comparison) -> str:
+    """How to get the prompts that are needed, as the end of a sentence. The suite may have too few."""
+    suite, used = SUITES.get(comparison.suite), comparison.results.student.result.generation.get("prompts", {})
+    domain = used["domain"] if suite and used.get("domain") in suite.prompt_files else "open"
+    if suite is None or domain not in suite.prompt_files:
+        return ""
+    available = len(load_prompts(suite, domain).prompts)
+    of_the_suite = used.get("file") == suite.prompt_files[domain] and used.get("version")
+    too_few = needed(comparison) > available
+    if of_the_suite and used.get("n", available) < available:
+        rest = ", and add your own with --prompts if these do not decide it" if too_few else ""
+        return f": leave out --limit to measure all {available} of the suite{rest}"
+    if of_the_suite and len(comparison.results.student.by_prompt) >= available:
+        return f": the suite has only these {available}, so give a longer file of your own with --prompts"
+    command = shlex.join(["pdmd", "prompts", suite.name, *(["--domain", domain] if domain != "open" else [])])
+    return f", {'starting with' if too_few else 'such as'} the suite's {available}: {command}"
 
 
 def _seeds_needed(comparison: Comparison, undecided: Sequence[Outcome]) -> str:

@@ -70,17 +70,23 @@ def with_gate(metric: str) -> str:
 
 
 def advice(comparison: Comparison) -> str:
-    """How many prompts, or samples without prompts, will probably decide what is undecided, rounded up to two
-    digits."""
+    """Such as "compare about 970 prompts"."""
+    n, what = needed(comparison), "prompts" if comparison.has_prompts else "samples"
+    return f"compare about {n} {what}" if n else f"compare more {what}"
+
+
+def needed(comparison: Comparison) -> int:
+    """How many prompts, or samples without prompts, will probably decide what is undecided, rounded up to two digits;
+    0 if that is not known."""
     outcomes = [*comparison.outcomes]
     if first := comparison.first:
         outcomes += [outcome for outcome in first.outcomes if outcome.metric in first.lost]
     n = max((outcome.needed or 0 for outcome in outcomes), default=0)
-    what, base = "prompts", comparison.results.base
     if not comparison.has_prompts:
-        what, n = "samples", n * len(base.items) // len(base.by_prompt)
+        base = comparison.results.base
+        n = n * len(base.items) // len(base.by_prompt)
     step = 10 ** max(1, len(str(n)) - 2)
-    return f"compare about {-(-n // step) * step} {what}" if n else f"compare more {what}"
+    return -(-n // step) * step
 
 
 def headline_artefacts(comparison: Comparison) -> list[str]:

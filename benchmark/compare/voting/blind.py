@@ -75,7 +75,7 @@ def _name(path: Path) -> str:
     try:
         return sha256(path)[:16]
     except OSError as error:
-        raise UserError(f"voting needs the original files, but {path} cannot be read: {error.strerror}") from None
+        raise UserError(f"voting needs the original files, but {path} cannot be read: {error.strerror}") from error
 
 
 def write_blind_page(results: AlignedResults, page: Path, question: str = QUESTION) -> str:

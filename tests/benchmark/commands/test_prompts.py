@@ -22,7 +22,7 @@ def test_json_lines_are_the_suite_s_own_file(suite, domain, cli, tmp_path, capsy
     assert cli("prompts", suite, "--domain", domain, "--out", tmp_path / "p.jsonl") == 0
     own = files("pdmd.prompts").joinpath(SUITES[suite].prompt_files[domain])
     assert (tmp_path / "p.jsonl").read_bytes() == own.read_bytes()
-    assert f"pdmd bench --suite {suite} --media FOLDER" in capsys.readouterr().out
+    assert f"pdmd bench --suite {suite} --media samples" in capsys.readouterr().out
 
 
 def test_text_and_csv(cli, tmp_path, capsys) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import shutil
 from pathlib import Path
 
@@ -121,7 +122,14 @@ def test_flow_is_measured_like_that_of_an_old_result(cli, refused, tmp_path, cap
     assert "flow is measured by dis-1" in capfd.readouterr().err
     assert (tmp_path / "new/student/result.json").read_bytes() == before
     (tmp_path / "student").rename(tmp_path / "gone")
-    assert "measure new/student again, with pdmd bench --flow dis-1" in refused("compare", "old/base", "new/student")
+    (tmp_path / "new").rename(tmp_path / "my new")
+    line = refused("compare", "old/base", "my new/student")
+    command = shlex.split(line.partition("put its clips back, and compare the result of: pdmd ")[2])
+    (tmp_path / "gone").rename(tmp_path / "student")
+    assert cli(*command) == 0
+    assert cli("compare", "old/base", "my new/dis-1/student") == 0
+    (tmp_path / "my new").rename(tmp_path / "new")
+    capfd.readouterr()
     assert cli("compare", "new/student", "base") == 0
     assert "flow is measured" not in capfd.readouterr().err
 

@@ -21,6 +21,7 @@ from pdmd.benchmark.metrics.optical_flow import clip_magnitude, mean_magnitude
 from pdmd.media import read_video, write_video
 from pdmd.sprites import world
 from tests.support import moving_photographs, real_motion
+from tests.support.true_flow import true_flow
 
 
 @pytest.fixture(scope="module")
@@ -142,7 +143,7 @@ def test_dis_is_within_15_percent_of_the_truth(speed: str, tmp_path) -> None:
         scene = world.sample_scene(np.random.default_rng([seed, speed == "quickly"]), {"speed": speed})
         write_video(tmp_path / "clip.mp4", video := world.render(scene), world.FPS)
         coded = read_video(tmp_path / "clip.mp4").frames
-        fields = [world.true_flow(scene), *([pair.flow for pair in Dis1().pairs(clip)] for clip in (video, coded))]
+        fields = [true_flow(scene), *([pair.flow for pair in Dis1().pairs(clip)] for clip in (video, coded))]
         sums += [clip_magnitude([mean_magnitude(flow) for flow in flows]) for flows in fields]
         moves = [dynamic([pair_score(flow) for flow in flows], 64, 64).dynamic for flows in fields]
         agreed += moves[0] == moves[2]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import xml.etree.ElementTree as ET
 
 import cv2
@@ -21,6 +22,7 @@ from pdmd.benchmark.metrics.sets.precision import precision
 from pdmd.benchmark.sets.images import ImageSet
 from pdmd.benchmark.sets.ladder import Ladder
 from pdmd.benchmark.sets.result import KERNEL, PAIRED_KERNEL, SET_METRICS, measure
+from pdmd.errors import UserError
 from pdmd.media import write_png
 from pdmd.sample import Sampler
 from tests.support.tiny_pipelines import unconditional
@@ -200,7 +202,12 @@ def test_unrelated_folders_are_compared_as_sets(cli, tmp_path, encoder, capfd):
     answer = json.loads((tmp_path / "a.json").read_text())
     assert (answer["verdict"], answer["passed"]) == ("undecided", False)
     assert answer["sets"]["narrow"]["coverage"]["high"] < 0.7 < answer["sets"]["by chance"]["coverage"]["low"]
-    assert ET.parse(tmp_path / "a.xml").find(".//skipped") is not None
+    released_keys = "schema_version paired verdict passed failures summary notes reference sets encoder provenance"
+    assert answer.keys() >= set(released_keys.split())
+    assert ET.parse(tmp_path / "a.xml").find("testcase/skipped") is not None
+    coverage = f"{answer['sets']['narrow']['coverage']['value']:.2f} ("
+    for page in "a.md", "bench/diversity/compare-sets.html":
+        assert coverage in (tmp_path / page).read_text()
     assert cli("compare", "base", "same", "--fail-if-undecided") == 1
     assert "no clear difference" in str(pdmd.compare(tmp_path / "base", tmp_path / "same"))
 
@@ -227,6 +234,7 @@ def test_a_set_fails_if_many_of_its_files_are_damaged(tmp_path, encoder):
         path.write_bytes(path.read_bytes()[:60])
     comparison = pdmd.compare(tmp_path / "base", tmp_path / "cut", out=tmp_path / "out")
     assert comparison.failures == ["missing: 4 of 24 images of cut cannot be read: FAILED"]
+    assert comparison.failed == ["missing"]
 
 
 def test_a_set_fails_if_nearly_all_its_images_have_an_artefact(cli, tmp_path, encoder):
@@ -239,3 +247,32 @@ def test_a_set_fails_if_nearly_all_its_images_have_an_artefact(cli, tmp_path, en
     assert answer["verdict"] == "failed"
     assert [line.partition(":")[0] for line in answer["failures"]] == ["blank", "dim"]
     assert ET.parse(tmp_path / "a.xml").find(".//failure") is not None
+
+
+@pytest.mark.parametrize(("copied", "question"), [(20, "LoRA applied?"), (3, "mixed up?")])
+def test_copies_of_the_base_under_other_names_are_counted(tmp_path, encoder, copied, question):
+    """They would pass for a student that is as good as its base."""
+    folder_of(tmp_path / "base", "apple", 20, 1)
+    folder_of(tmp_path / "student", "quince", 20, 2)
+    originals, files = (sorted((tmp_path / side).iterdir()) for side in ("base", "student"))
+    for original, file in zip(originals[:copied], files, strict=False):
+        shutil.copy(original, file)
+    first = pdmd.compare(tmp_path / "base", tmp_path / "student", out=tmp_path / "out").summary[0]
+    assert first.startswith(f"{copied} of 20 images of student are identical to images of base")
+    assert first.endswith(question)
+
+
+def test_counted_images_of_other_sizes_are_sets(tmp_path, encoder):
+    """A data set and a model's samples both count from 0, which makes no pairs, even if one size happens to agree."""
+    rng = np.random.default_rng(0)
+    for number in range(20):
+        word = "".join(rng.choice(list("ghklmnprstw"), 8))
+        for side, size in ("real", 48 if number else 32), ("samples", 32):
+            write_png(tmp_path / side / f"{number:05}.png", rng.integers(0, 255, (size, size, 3), np.uint8))
+        for side, size in ("large", 48), ("small", 32):
+            write_png(tmp_path / side / f"a {word}.png", rng.integers(0, 255, (size, size, 3), np.uint8))
+    comparison = pdmd.compare(tmp_path / "real", tmp_path / "samples", out=tmp_path / "out")
+    assert "as sets of 20 and 20" in comparison.title
+    assert "differ in size" in comparison.notes[0]
+    with pytest.raises(UserError, match="Convert one side, or add --as sets"):
+        pdmd.compare(tmp_path / "large", tmp_path / "small", out=tmp_path / "out")

@@ -1,0 +1,129 @@
+"""The findings of a comparison, of pairs or of sets, for the terminal, as Markdown and as JUnit XML."""
+
+from __future__ import annotations
+
+import re
+import xml.etree.ElementTree as ET
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from rich import box
+from rich.console import Group
+from rich.table import Table
+from rich.text import Text
+
+from pdmd.errors import visible
+
+from .markdown import escape, grid
+
+COUNTS = "tests", "failures", "errors", "skipped"  # of a suite in JUnit XML
+NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")  # characters that XML 1.0 forbids
+#: A suggested command: from a colon to the end of its clause.
+COMMAND = re.compile(r": ((?:pdmd|hf) [^;]+)(?:; )?")
+
+
+@dataclass(frozen=True)
+class Findings:
+    """What every format says, in this order. `failures` are those of the `answers` that failed. The table of metrics
+    has a `head` and `rows`; a terminal puts its intervals below their values if it is `stacked`."""
+
+    headline: str
+    answers: Sequence[str]
+    failures: Collection[str]
+    head: Sequence[str]
+    rows: Sequence[Sequence[str]]
+    legend: str
+    notes: Sequence[str]
+    next_step: str = ""
+    stacked: bool = False
+
+
+def terminal(findings: Findings) -> Group:
+    """For rich: the answers in words, the table, the notes."""
+    answers = [_plain(answer, "red" if answer in findings.failures else "") for answer in findings.answers]
+    parts: list[Text | Table] = [_plain(findings.headline, "bold"), Text(), _bullets(answers), Text()]
+    if findings.next_step:
+        parts += [_with_commands(f"What to do: {findings.next_step}"), Text()]
+    parts += [_terminal_table(findings), Text(), _plain(findings.legend, "dim")]
+    if findings.notes:
+        parts.append(_bullets([_with_commands(note) for note in findings.notes]))
+    return Group(*parts)
+
+
+def _terminal_table(findings: Findings) -> Table:
+    table = Table(box=box.SIMPLE, padding=(0, 1, 0, 0), show_edge=False, pad_edge=False)
+    for name in findings.head:
+        table.add_column(name, overflow="fold", no_wrap=not findings.stacked and name != "change")
+    for name, *cells in findings.rows:
+        before_interval = "\n(" if findings.stacked else " ("
+        table.add_row(_plain(name), *(Text(visible(cell).replace(" (", before_interval)) for cell in cells))
+    return table
+
+
+def _plain(text: str, style: str = "") -> Text:
+    """Text with its control characters made visible, so that they have no effect on the terminal."""
+    return Text(visible(text), style)
+
+
+def _with_commands(text: str) -> Text:
+    """Plain text with each command on a line of its own. A command that is wrapped cannot be pasted."""
+    return Text(COMMAND.sub(r":\n  \1\n", visible(text)).rstrip())
+
+
+def _bullets(lines: Sequence[Text]) -> Table:
+    """A list whose long lines are indented."""
+    table = Table.grid(padding=(0, 1, 0, 0))
+    for line in lines:
+        table.add_row("-", line)
+    return table
+
+
+def markdown(findings: Findings) -> str:
+    paragraphs = [f"## {escape(findings.headline)}", markdown_list(findings.answers)]
+    if findings.next_step:
+        paragraphs.append(f"**What to do:** {escape(findings.next_step)}")
+    paragraphs += [markdown_table(findings.head, findings.rows), escape(findings.legend), markdown_list(findings.notes)]
+    return "\n\n".join(filter(None, paragraphs)) + "\n"
+
+
+def markdown_list(lines: Sequence[str]) -> str:
+    return "\n".join(f"- {escape(line)}" for line in lines)
+
+
+def markdown_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    return grid(head, [list(map(escape, row)) for row in rows])
+
+
+@dataclass(frozen=True)
+class Case:
+    """A test case of JUnit XML. Its `status` is "passed" or "failed", or else it counts as skipped: JUnit has no status
+    "undecided", and such a case must never look as if it had passed."""
+
+    name: str
+    status: str
+    message: str
+    details: str = ""
+
+
+def junit_suite(name: str, classname: str, cases: Sequence[Case]) -> ET.Element:
+    statuses = [case.status for case in cases]
+    failed, passed = statuses.count("failed"), statuses.count("passed")
+    counts = len(cases), failed, 0, len(cases) - failed - passed
+    suite = ET.Element("testsuite", {"name": _xml(name), **dict(zip(COUNTS, map(str, counts), strict=True))})
+    for case in cases:
+        element = ET.SubElement(suite, "testcase", {"classname": _xml(classname), "name": _xml(case.name)})
+        if case.status == "passed":
+            ET.SubElement(element, "system-out").text = _xml("; ".join(filter(None, [case.message, case.details])))
+        else:
+            tag = "failure" if case.status == "failed" else "skipped"
+            ET.SubElement(element, tag, {"message": _xml(case.message)}).text = _xml(case.details)
+    return suite
+
+
+def junit_document(root: ET.Element) -> str:
+    ET.indent(root)
+    return ET.tostring(root, encoding="utf-8", xml_declaration=True).decode() + "\n"
+
+
+def _xml(text: str) -> str:
+    return NOT_XML.sub("\ufffd", visible(text))
