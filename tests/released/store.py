@@ -2,7 +2,7 @@
 
     python -m tests.released.store tests/released/VERSION.tar.gz
 
-Run it at a release that stores something in a new form. test_stored.py opens the samples of every version.
+Run it for each new version. test_stored.py opens the samples of every version.
 """
 
 from __future__ import annotations
@@ -87,6 +87,20 @@ def write_teacher(folder: Path) -> None:
     pipeline.save_pretrained(folder)
 
 
+def store_unet() -> None:
+    """Write an unconditional teacher with random weights, a finished run of it, and the student's picture."""
+    import torch
+    from diffusers import DDPMPipeline, DDPMScheduler, UNet2DModel
+
+    torch.manual_seed(0)
+    blocks = {"down_block_types": ["DownBlock2D"], "up_block_types": ["UpBlock2D"], "block_out_channels": [8]}
+    unet = UNet2DModel(sample_size=8, layers_per_block=1, norm_num_groups=2, add_attention=False, **blocks)
+    DDPMPipeline(unet, DDPMScheduler(prediction_type="v_prediction")).save_pretrained("unet")
+    short = ("--set=generator_steps=2", "--set=batch=2", "--set=probe_every=0", "--set=dtype=float32")
+    assert pdmd("train", "--teacher", "unet", "--set=steps=2", *short, "--out", "unet-run") == 0
+    assert pdmd("sample", "unet-run", "--seed", "3", "--out", "unet-run.png") == 0
+
+
 def store() -> None:
     """Write the samples into the current folder."""
     write_teacher(Path("teacher"))
@@ -118,7 +132,7 @@ def store() -> None:
 
 #: What no later pdmd reads. Without its last steps the run is as if it had been interrupted after the second one.
 NOT_READ = (
-    "run/student", "run/checkpoints/step-00000[134].*", "run/tensorboard", "mixture-run", "**/.lock",
+    "run/student", "run/checkpoints/step-00000[134].*", "*run/tensorboard", "mixture-run", "**/.lock",
     "*/sprites/report.*", "*/sprites/*.png", "baseline/sprites/media", "diversity/sprites/media",
 )  # fmt: skip
 
@@ -137,6 +151,7 @@ if __name__ == "__main__":
     with TemporaryDirectory() as folder:
         os.chdir(folder)
         store()
+        store_unet()
         trim()
         with tarfile.open(target, "x:gz") as archive:
             for path in sorted(Path().iterdir()):

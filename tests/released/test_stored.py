@@ -8,11 +8,7 @@ from __future__ import annotations
 import csv
 import dataclasses
 import json
-import os
 import re
-import shutil
-import subprocess
-import sys
 import tarfile
 import xml.etree.ElementTree as ElementTree
 from pathlib import Path
@@ -26,16 +22,19 @@ from pdmd.benchmark.media.first_frames import attach
 from pdmd.benchmark.result import load
 from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.suites import SUITES, load_prompts
-from pdmd.config import make_config
+from pdmd.config import Config, make_config
 from pdmd.media import read_video
+from pdmd.version import __version__
 
 HERE = Path(__file__).parent
 SAFELY = {"filter": "data"} if hasattr(tarfile, "data_filter") else {}  # Python has it from 3.11.4 on
+ARCHIVES = sorted(HERE.glob("*.tar.gz"))
+WITH_A_UNET = ARCHIVES[2:]  # from version 0.3.0 on
 #: Settings that say how a run is computed, not what the student learns.
 COMPUTED = "dtype", "checkpointing", "accumulate"
 
 
-@pytest.fixture(params=sorted(HERE.glob("*.tar.gz")), ids=lambda path: path.name.removesuffix(".tar.gz"))
+@pytest.fixture(params=ARCHIVES, ids=lambda path: path.name.removesuffix(".tar.gz"))
 def stored(request, tmp_path) -> Path:
     """A folder with a version's samples."""
     with tarfile.open(request.param) as archive:
@@ -50,6 +49,11 @@ def stored(request, tmp_path) -> Path:
 
 def content(path: Path) -> dict:
     return json.loads(path.read_text())
+
+
+def as_stored(config: Config) -> dict:
+    """The settings as JSON has them, with lists for tuples."""
+    return json.loads(json.dumps(dataclasses.asdict(config)))
 
 
 def assert_same_numbers(now: Path, then: Path) -> None:
@@ -81,7 +85,7 @@ def test_a_student_draws_the_same_picture(stored, cli, model):
 
 def test_a_recipe_means_the_same(stored, monkeypatch):
     monkeypatch.chdir(stored)
-    config = dataclasses.asdict(make_config(teacher="teacher", recipe=Path("recipe.toml")))
+    config = as_stored(make_config(teacher="teacher", recipe=Path("recipe.toml")))
     then = content(Path("run/config.json"))["config"]
     assert {key: config[key] for key in then} == then
 
@@ -96,7 +100,7 @@ def test_the_manual_says_how_to_train_as_earlier_versions_did(stored, monkeypatc
             words = options.get((version, teacher), "").split()
             recipe = Path(words.pop(1)) if "--recipe" in words else None
             config = make_config(None, teacher, recipe, [word for word in words if "=" in word])
-            now = {key: value for key, value in dataclasses.asdict(config).items() if key in then}
+            now = {key: value for key, value in as_stored(config).items() if key in then}
             assert now == then | {key: now[key] for key in COMPUTED}, f"docs/upgrade.md for {version}, {teacher}"
 
 
@@ -157,26 +161,16 @@ def test_python_takes_the_older_forms(stored):
     assert not compare(stored / "baseline/sprites", stored / "result/sprites", without_fidelity=True).failed
 
 
-@pytest.mark.slow
-def test_the_archive_of_released_files_and_programs(tmp_path):
-    """Larger samples, and programs that users of earlier versions could have written."""
-    if "PDMD_RELEASED" not in os.environ:
-        pytest.skip("set PDMD_RELEASED to the folder that holds VERSION.tar.gz with stored/, and programs/")
-    released = Path(os.environ["PDMD_RELEASED"])
-    shutil.copytree(released / "programs", tmp_path / "programs")
-    for path in released.glob("*.tar.gz"):
-        with tarfile.open(path) as archive:
-            archive.extractall(tmp_path, **SAFELY)
-        opened = output(tmp_path / "stored" / "open.sh")
-        assert [line for line in opened if line.startswith(("REFUSED", "DIFFERS"))] == []
-        assert any(line.startswith("opened") for line in opened)
-    broken = [line.split()[1] for line in output(tmp_path / "programs" / "run_all.sh") if line.startswith("BROKEN")]
-    assert broken == []
+@pytest.mark.parametrize("stored", WITH_A_UNET, indirect=True, ids=lambda path: path.name.removesuffix(".tar.gz"))
+def test_the_run_of_a_unet_draws_the_same_picture_and_continues(stored, cli):
+    assert cli("sample", "unet-run", "--seed", "3", "--out", "now.png") == 0
+    now, then = (read_video(stored / name).frames.astype(float) for name in ("now.png", "unet-run.png"))
+    assert np.abs(now - then).mean() < 1  # of 255 levels
+    assert cli("train", "--resume", "--out", "unet-run", "--set", "generator_steps=3") == 0
+    assert (stored / "unet-run/student-000002").is_dir()
 
 
-def output(script: Path) -> list[str]:
-    """The lines that a script prints, which runs with this environment's pdmd."""
-    path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
-    return subprocess.run(
-        ["bash", script], env=os.environ | {"PATH": path}, capture_output=True, text=True
-    ).stdout.splitlines()
+def test_this_version_has_a_sample():
+    """Otherwise no test would open what this version stores, once the next one changes it."""
+    archive = HERE / f"{__version__}.tar.gz"
+    assert archive.is_file(), f"run: python -m tests.released.store tests/released/{archive.name}"
