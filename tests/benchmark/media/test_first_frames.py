@@ -147,7 +147,9 @@ def test_suites_and_models_that_do_not_fit_are_refused(
     with pytest.raises(UserError, match="but suite motion has none"):
         run_suite(Request(get_suite("motion"), [heir], tmp_path / "none", quiet=True))
     heir.domain = "open"
-    with pytest.raises(UserError, match="needs --first-frames first-frames for heir.*: pdmd bench prepare-i2v --model"):
+    with pytest.raises(
+        UserError, match=r"needs --first-frames first-frames for heir.*: pdmd bench prepare-i2v --model"
+    ):
         run_suite(Request(SUITE, [heir], tmp_path / "none", quiet=True))
     with pytest.raises(UserError, match="needs first frames itself"):
         prepare(Generation(SUITE, load_prompts(SUITE, "open"), heir), tmp_path / "none")
