@@ -76,11 +76,16 @@ def _metrics(task: Task) -> Sequence[str]:
 
 
 class TerminalBars(Progress):
-    """Progress bars for a terminal. Metrics stand below the bars, because 80 columns have no room for both."""
+    """Progress bars for a terminal. A bar's metrics stand below it, because 80 columns have no room for both.
+
+    The bar with metrics is the main one, so it comes last, and other bars disappear once they are finished.
+    """
 
     def get_renderables(self) -> Iterable[RenderableType]:
-        yield from super().get_renderables()
-        for task in self.tasks:
+        main = [task for task in self.tasks if _metrics(task)]
+        others = [task for task in self.tasks if not _metrics(task) and not (main and task.finished)]
+        yield self.make_tasks_table(others + main)
+        for task in main:
             for line in _metrics(task):
                 yield Text(f"  {line}")
 

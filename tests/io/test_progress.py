@@ -9,7 +9,7 @@ import pytest
 from rich.console import Console
 from rich.progress import Progress
 
-from pdmd.io.progress import Lines, add_bar, add_joint_bar, progress_bars
+from pdmd.io.progress import Lines, TerminalBars, add_bar, add_joint_bar, progress_bars
 
 
 @pytest.fixture
@@ -68,3 +68,26 @@ def test_a_log_has_a_line_at_once_and_now_and_then(clock, monkeypatch) -> None:
     assert lines[:2] == [f"sprites: clips that have a long name {n}" for n in ("0/1000", "10/1000, 0:16:30 left")]
     assert lines[-1] == "sprites: clips that have a long name 1000/1000, 0:00:00 left"
     assert 20 < len(lines) < 60
+
+
+def test_metrics_stand_below_their_bar_and_other_bars_need_none(clock) -> None:
+    """A training has one bar with losses, and shows further bars while it samples."""
+    console = Console(file=io.StringIO(), width=80)
+    bars = TerminalBars(*progress_bars().columns, get_time=lambda: clock.now, console=console)
+    bars.update(bars.add_task("phase 1, step", total=320), completed=30, metrics=["critic 0.5", "validation: good"])
+    (finished,), (running,) = add_joint_bar(bars, "finished", [2]), add_joint_bar(bars, "running", [2])
+    finished(2, 2)
+    running(1, 2)
+    with console.capture() as shown:
+        console.print(bars.get_renderable())
+    sampling, training, *metrics = shown.get().splitlines()
+    assert sampling.startswith("running ")
+    assert training.startswith("phase 1, step ━━")
+    assert metrics == ["  critic 0.5", "  validation: good"]
+
+
+def test_a_log_has_the_metrics_in_its_lines(clock) -> None:
+    log = io.StringIO()
+    bars = Lines(console=Console(file=log, force_terminal=False), get_time=lambda: clock.now)
+    bars.update(bars.add_task("step", total=4), completed=4, metrics=["critic 0.5", "validation: good"])
+    assert log.getvalue() == "step 4/4, 0:00:00 left, critic 0.5, validation: good\n"
