@@ -9,13 +9,14 @@ from typing import Annotated
 
 import typer
 
-from pdmd.errors import INTERRUPTED, check_known, check_number
+from pdmd.errors import INTERRUPTED, UserError, check_known, check_number
+from pdmd.io.files import named_files
 
-from ..reproduce.tables import TABLES
+from ..reproduce.tables import TABLES, THREE_METHODS
 
 ALL = "all"
 IN_ALL = ("figure2", "modes", *(name for name, table in TABLES.items() if table.in_all))
-KNOWN = (*IN_ALL, ALL, *(name for name, table in TABLES.items() if not table.in_all))
+KNOWN = (THREE_METHODS, *IN_ALL, ALL, *(name for name, table in TABLES.items() if not table.in_all))
 
 
 def reproduce(
@@ -36,6 +37,14 @@ def reproduce(
     ] = None,
     runs: Annotated[Path, typer.Option(help="The folder of students and samples.")] = Path("runs/paper"),
     out: Annotated[Path, typer.Option(help="The folder of the tables.")] = Path("reports/paper"),
+    weights: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME=PATH",
+            help=f"For {THREE_METHODS}: raft, lpips_trunk or dinov2; repeatable.  [libraries' caches]",
+        ),
+    ] = None,
+    fetch: Annotated[bool, typer.Option("--fetch", help=f"For {THREE_METHODS}: download missing weights.")] = False,
 ) -> None:
     """Test the paper's claims on the built-in models.
 
@@ -44,19 +53,25 @@ def reproduce(
     check_known(f"there is no table {table!r}", table, KNOWN)
     check_number("--seeds", seeds)
     check_number("--limit", limit)
+    if (weights or fetch) and table != THREE_METHODS:
+        raise UserError(f"only {THREE_METHODS} takes --weights and --fetch; leave them out for {table}")
+    files = named_files("--weights", weights or [])
 
     from pdmd.train import Interrupted
 
-    from ..reproduce import modes, one_dimension
+    from ..reproduce import modes, one_dimension, three_methods
     from ..reproduce.make_table import make, prepare
     from ..reproduce.students import ReproduceOptions
     from ..results import provenance
 
-    options = ReproduceOptions(teacher, i2v_teacher, seeds, limit, tuple(set_ or ()), runs, out, provenance.command())
+    overrides, command = tuple(set_ or ()), provenance.command()
+    options = ReproduceOptions(teacher, i2v_teacher, seeds, limit, overrides, runs, out, command, files, fetch)
     wanted = IN_ALL if table == ALL else (table,)
     comparisons = [name for name in wanted if name in TABLES]
     start = time.monotonic()
     try:
+        if THREE_METHODS in wanted:
+            print(three_methods.make(options), flush=True)
         if "figure2" in wanted:
             print(one_dimension.make(options), flush=True)
         if "modes" in wanted:
@@ -69,5 +84,6 @@ def reproduce(
     except Interrupted as stop:
         print(f"interrupted at step {stop}; the same command continues", file=sys.stderr)
         raise typer.Exit(INTERRUPTED) from None
-    print(out / "README.md")
+    if table != THREE_METHODS:
+        print(out / "README.md")
     print(f"{(time.monotonic() - start) / 60:.0f} minutes")

@@ -9,9 +9,9 @@ import dataclasses
 import math
 import shutil
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
@@ -37,6 +37,7 @@ from .tables import Variant
 #: in training. `pool=0` samples new starts for the second phase in each step. Validation is off, because it would take
 #: a tenth of the time.
 WORLD_SETTINGS = ("keep=1", "probe_every=0", "generator_steps=480", "pool=0")
+DEFAULT_RECIPE_SETTINGS = ("keep=1", "probe_every=0")  # these change no weight
 MIXTURE_SETTINGS = ("keep=1", "probe_every=180")
 #: The critic's learning rate divided by the student's, as in the built-in teacher's recipe.
 CRITIC_LR_FACTOR = 2.0
@@ -74,12 +75,18 @@ class ReproduceOptions:
     runs: Path = Path("runs/paper")  # students and samples
     out: Path = Path("reports/paper")  # tables
     command: str = "pdmd reproduce"  # as typed
+    weights: Mapping[str, Path] = field(default_factory=dict)  # the user's files for the metrics' networks
+    fetch: bool = False  # download the weights that are missing
 
     @property
     def lr(self) -> float | None:
         """The learning rate in `overrides`; None if each method's rate is to be chosen."""
         texts = [text for text in self.overrides if text.partition("=")[0].strip() == "lr"]
         return make_config("phased", self.teacher, recipe(self.teacher), texts).lr if texts else None
+
+    def default_lr(self, method: str) -> float:
+        """A method's learning rate in the recipe that users get, unless `overrides` has one."""
+        return self.lr or make_config(method, self.teacher).lr
 
 
 @dataclass(frozen=True)
@@ -96,8 +103,15 @@ class StudentRun:
     def name(self) -> str:
         return f"{Path(self.teacher).name}-{self.variant.name}-lr{self.lr:g}-seed{self.seed}"
 
+    @property
+    def recipe(self) -> Path | None:
+        """The name of the student's recipe; None for its teacher's default recipe."""
+        return None if self.variant.default_recipe else recipe(self.teacher)
+
     def settings(self, options: ReproduceOptions) -> list[str]:
         """All settings that override the recipe, as key=value."""
+        if self.variant.default_recipe:
+            return [*DEFAULT_RECIPE_SETTINGS, *self.variant.settings, f"seed={self.seed}", *options.overrides]
         texts = [
             *(MIXTURE_SETTINGS if self.teacher == "mixture" else WORLD_SETTINGS),
             *self.variant.settings,
@@ -107,13 +121,13 @@ class StudentRun:
             *(text for text in options.overrides if text.partition("=")[0] != "lr"),
         ]
         if self.variant.last_phase > 1:
-            steps = make_config(self.variant.method, self.teacher, recipe(self.teacher), texts).generator_steps
+            steps = make_config(self.variant.method, self.teacher, self.recipe, texts).generator_steps
             early = steps // 2
             texts += [f"early_steps={early}", f"generator_steps={early + self.variant.last_phase * (steps - early)}"]
         return texts
 
     def config(self, options: ReproduceOptions) -> Config:
-        return make_config(self.variant.method, self.teacher, recipe(self.teacher), self.settings(options))
+        return make_config(self.variant.method, self.teacher, self.recipe, self.settings(options))
 
     def folder(self, options: ReproduceOptions) -> Path:
         return options.runs / "students" / self.mixture / self.name
@@ -129,8 +143,8 @@ class StudentRun:
     def command(self, options: ReproduceOptions) -> str:
         """The `pdmd train` command that trains this student, unless its teacher is a non-default mixture."""
         parts = [f"pdmd train --method {self.variant.method} --teacher {self.teacher}"]
-        if name := recipe(self.teacher):
-            parts.append(f"--recipe {name}")
+        if self.recipe:
+            parts.append(f"--recipe {self.recipe}")
         parts += [f"--set {text}" for text in self.settings(options)]
         return " ".join([*parts, f"--out {self.folder(options)}"])
 

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 BASE = "base"  # the row of the base model
+THREE_METHODS = "three-methods"  # the table of three_methods.py
 #: A column of items.csv: the mean flow of the objects that the reader of `sprites` sees, in pixels per frame. Empty
 #: for a clip in which no object is legible.
 FLOW_READ = "flow_read"
@@ -36,7 +37,8 @@ class Variant:
     """A method with settings that override the recipe. `name` appears in the student's folder name.
 
     `lr` is its learning rate; with None, the best of three learning rates for its method is used. `last_phase`
-    multiplies the student updates of the second of two phases, and leaves the first phase as it is.
+    multiplies the student updates of the second of two phases, and leaves the first phase as it is. With
+    `default_recipe` the settings override the recipe that users get, and not the tables' own.
     """
 
     name: str
@@ -44,6 +46,7 @@ class Variant:
     settings: tuple[str, ...] = ()
     lr: float | None = None
     last_phase: int = 1
+    default_recipe: bool = False
 
 
 @dataclass(frozen=True)
