@@ -1,0 +1,106 @@
+"""How often the default gates raise a false alarm, and how often they catch a loss: the table in reports/gates.
+
+    python -m tests.scripts.gate_error_rates BASE STUDENT [BASE STUDENT ...]
+
+Each pair of results gives the values of a suite, prompt by prompt. A simulated comparison draws as many prompts again,
+with replacement, and swaps the two sides of each prompt at random. That leaves two equal models, which differ from
+prompt to prompt as the real ones do. The student then gets a known loss.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from pdmd.benchmark.compare.align.values import align
+from pdmd.benchmark.compare.gate_files import NON_INFERIOR, Gates, default_gates
+from pdmd.benchmark.compare.judge.gates import FAILED, decide
+from pdmd.benchmark.paired_tests import UNDECIDED, PairedValues, Ratio, Share
+from pdmd.benchmark.report.markdown import grid
+from pdmd.benchmark.results.provenance import commit_text
+
+COMPARISONS = 1000  # for each figure
+
+
+def with_loss(values: PairedValues, loss: float, rng: np.random.Generator) -> PairedValues:
+    """The values of two equal models, after the student has lost this much on average. Flow shrinks by that share. For
+    a yes or no and for fidelity, some prompts fail entirely. Any other metric shifts."""
+    if values.scale is Ratio:
+        return replace(values, student=values.student * (1 - loss))
+    if values.scale is Share or values.metric == "fidelity":
+        mean = (values.base.mean() + values.student.mean()) / 2
+        fails = rng.random(len(values.student)) < loss / mean
+        return replace(values, student=np.where(fails, 0.0, values.student))
+    return replace(values, student=values.student - (loss if values.direction == "higher" else -loss))
+
+
+def simulated(
+    measured: Sequence[PairedValues], losses: Mapping[str, float], rng: np.random.Generator
+) -> dict[str, PairedValues]:
+    """One comparison with these true losses. All metrics get the same prompts, so they keep their correlation."""
+    prompts = sorted(set.intersection(*(set(values.ids) for values in measured)))
+    drawn, swapped = rng.choice(prompts, len(prompts)), rng.random(len(prompts)) < 0.5
+    paired = {}
+    for values in measured:
+        row_of = {prompt: row for row, prompt in enumerate(values.ids)}
+        rows = [row_of[prompt] for prompt in drawn]
+        base, student = values.base[rows], values.student[rows]
+        sides = np.where(swapped, student, base), np.where(swapped, base, student)
+        equal = PairedValues(values.metric, values.direction, *sides, tuple(drawn))
+        paired[values.metric] = with_loss(equal, losses.get(values.metric, 0.0), rng)
+    return paired
+
+
+def statuses(
+    measured: Sequence[PairedValues], gates: Gates, losses: Mapping[str, float], comparisons: int
+) -> list[dict[str, str]]:
+    """The status of each gate, in each of the simulated comparisons."""
+    rng, decided = np.random.default_rng(0), []
+    for _ in range(comparisons):
+        outcomes = decide(gates, simulated(measured, losses, rng), {})
+        decided.append({outcome.metric: outcome.status for outcome in outcomes})
+    return decided
+
+
+def error_rates(measured: Sequence[PairedValues], gates: Gates, comparisons: int = COMPARISONS) -> dict[str, float]:
+    """The share of comparisons with each outcome, by its description."""
+    margins = {gate.metric: gate.margin for gate in gates.gates}
+    measured = [values for values in measured if values.metric in margins]
+    strict = replace(gates, gates=tuple(replace(gate, require=NON_INFERIOR) for gate in gates.gates))
+
+    def share(status: str, decided: Sequence[Mapping[str, str]]) -> float:
+        return float(np.mean([status in by_gate.values() for by_gate in decided]))
+
+    equal = statuses(measured, gates, {}, comparisons)
+    rates = {
+        "equal models fail": share(FAILED, equal),
+        "equal models are undecided": share(UNDECIDED, equal),
+        "every metric loses its margin, and a gate fails": share(
+            FAILED, statuses(measured, gates, margins, comparisons)
+        ),
+    }
+    for values in measured:
+        decided = statuses(measured, gates, {values.metric: 2 * margins[values.metric]}, comparisons)
+        caught = [by_gate[values.metric] == FAILED for by_gate in decided]
+        rates[f"`{values.metric}` loses twice its margin, and fails"] = float(np.mean(caught))
+    rates["`non-inferior`: equal models fail"] = share(FAILED, statuses(measured, strict, {}, comparisons))
+    return rates
+
+
+def main(paths: Sequence[Path]) -> None:
+    rows = []
+    for base, student in zip(paths[::2], paths[1::2], strict=True):
+        aligned = align(base, student, True)
+        result = aligned.results.base.result
+        for outcome, rate in error_rates(aligned.values, default_gates(result.suite)).items():
+            rows.append([f"{result.suite}, {result.expected} prompts", outcome, f"{100 * rate:.1f} %"])
+    print(grid(["suite", "outcome", "share of comparisons"], rows))
+    print(f"\n{COMPARISONS} comparisons for each figure, at commit {commit_text()}.")
+
+
+if __name__ == "__main__":
+    main([Path(name) for name in sys.argv[1:]])
