@@ -1,6 +1,7 @@
 """reports/licences/README.md lists all that an installation of pdmd brings along, and all that nox installs."""
 
 import re
+from fnmatch import fnmatch
 from importlib.metadata import Distribution, PackageNotFoundError, distribution
 from pathlib import Path
 
@@ -16,6 +17,11 @@ def listed() -> dict[str, list[str]]:
     text = (ROOT / "reports" / "licences" / "README.md").read_text(encoding="utf-8")
     cells = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| ")]
     return {name: rest for name, *rest in cells if name not in ("package", "---")}
+
+
+def is_listed(name: str) -> bool:
+    """Whether a package has a row. A row such as nvidia-* stands for many packages."""
+    return any(fnmatch(name, row) for row in listed())
 
 
 def licence(package: Distribution) -> str:
@@ -39,13 +45,21 @@ def test_every_package_that_pdmd_brings_along_is_listed():
             packages[name] = distribution(name)
             needs = map(Requirement, packages[name].requires or ())
             waiting += [need.name for need in needs if need.marker is None or need.marker.evaluate({"extra": ""})]
-    rows = [f"| {name} | {x.version} | {licence(x)} | |" for name, x in packages.items() if name not in listed()]
-    assert [row for row in rows if not row.startswith("| pdmd |")] == []
+    missing = [name for name in packages if name != "pdmd" and not is_listed(name)]
+    assert [f"| {name} | {packages[name].version} | {licence(packages[name])} | |" for name in missing] == []
+
+
+def test_the_packages_of_a_cuda_build_are_listed():
+    """Most Linux users get that build, and CI has the other one."""
+    assert all(map(is_listed, ["cuda-toolkit", "cuda-bindings", "nvidia-cudnn-cu13", "triton"]))
+    assert not is_listed("cupy")
 
 
 def test_a_licence_is_what_the_package_says():
     compared = set()
     for name, (version, stated, _) in listed().items():
+        if version == "any":
+            continue
         try:
             package = distribution(name)
         except PackageNotFoundError:

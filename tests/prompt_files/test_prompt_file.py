@@ -170,7 +170,6 @@ def test_what_is_no_text_is_called_by_its_name(tmp_path: Path, start: bytes, say
 
 
 def test_parquet_is_read(tmp_path: Path) -> None:
-    pytest.importorskip("pyarrow")
     import pandas
 
     pandas.DataFrame({"Caption": ["A cat", None, "A dog"], "fps": [1, 2, 3]}).to_parquet(tmp_path / "a.parquet")
