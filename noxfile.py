@@ -3,9 +3,10 @@
 pip install nox
 nox -s demo             distil the built-in teacher with Phased DMD, measure the student against it, write the reports
 nox -s tests            the quick tests; `nox -s tests -- -k flow` passes on to pytest
+nox -s acceptance       the manual's commands in a terminal, and programs written for earlier releases
 nox -s long             those of ten seconds to a minute or two, which CI runs in a job of their own
 nox -s faults           those of kills, damaged files and simulated GPUs, which CI runs at night
-nox -s slow             the minutes-long ones
+nox -s slow             the minutes-long ones; `nox -s slow -- -m "slow and not hours"` leaves out whole trainings
 nox -s weights          download the makers' weights for the paper's four metrics, and test the metrics with them
 nox -s lowest           tests with the lowest versions that pyproject.toml allows
 nox -s newest           the same tests with the newest versions that there are
@@ -23,6 +24,7 @@ Without a GPU, set PIP_EXTRA_INDEX_URL as README.md says: the package index's ow
 
 from __future__ import annotations
 
+import argparse
 import json
 import os
 import re
@@ -53,6 +55,23 @@ REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
 DEMO_PROMPTS, DEMO_BATCH = 48, 24
 #: RAFT takes seconds for a clip on a CPU, so the regression session limits it to this number of prompts.
 RAFT_PROMPTS = 64
+
+#: The published models that are small enough to test with, and their files.
+PUBLISHED = {
+    "facebook/dinov2-small": ["model.safetensors", "config.json", "preprocessor_config.json"],
+    "google/ddpm-cifar10-32": [
+        *("diffusion_pytorch_model.safetensors", "config.json", "model_index.json", "scheduler_config.json"),
+    ],
+}
+#: Downloads files one by one. `hf download` would ask for a listing, which not every mirror has.
+DOWNLOAD = """
+import sys, huggingface_hub
+try:
+    for file in sys.argv[2:]:
+        huggingface_hub.hf_hub_download(sys.argv[1], file)
+except Exception as error:
+    sys.exit(f"{type(error).__name__}: {error}")
+"""
 
 #: What `nox -s torture` runs.
 TORTURE = [
@@ -108,6 +127,14 @@ def install_around(session: nox.Session, folder: Path, torch: str) -> None:
     session.install("--no-deps", "-e", ".")
 
 
+def split_arguments(session: nox.Session) -> tuple[list[str], list[str]]:
+    """The arguments after `--`: each `--set KEY=VALUE`, which is for `pdmd train`, and all others."""
+    parser = argparse.ArgumentParser(allow_abbrev=False, add_help=False)
+    parser.add_argument("--set", action="append", default=[])
+    known, others = parser.parse_known_args(session.posargs)
+    return [f"--set={setting}" for setting in known.set], others
+
+
 def train(
     session: nox.Session, run: Path, rest: str, teacher: str = "sprites", method: str = "phased", *options: str
 ) -> None:
@@ -116,15 +143,19 @@ def train(
     if (run / "config.json").exists():
         session.log(f"resuming {run}; to start anew, delete {run} and {rest}")
         what = ["--resume"]
-    session.run("pdmd", "train", *what, "--out", str(run), env=ENV)
+    settings, _ = split_arguments(session)
+    session.run("pdmd", "train", *what, *settings, "--out", str(run), env=ENV)
 
 
 def fetch_weights(session: nox.Session) -> None:
-    """The published weights that are small enough to test with. Without a network, their tests are skipped."""
-    files = "model.safetensors", "config.json", "preprocessor_config.json"
-    session.run("hf", "download", "facebook/dinov2-small", *files, success_codes=[0, 1])
-    files = "diffusion_pytorch_model.safetensors", "config.json", "model_index.json", "scheduler_config.json"
-    session.run("hf", "download", "google/ddpm-cifar10-32", *files, success_codes=[0, 1])
+    """Download the PUBLISHED models. If that fails, their tests are skipped; but in CI the session fails."""
+    for name, files in PUBLISHED.items():
+        try:
+            session.run("python", "-c", DOWNLOAD, name, *files, log=False)
+        except CommandFailed:
+            if os.environ.get("CI"):
+                session.error(f"cannot download {name}, and CI must not skip its tests")
+            session.warn(f"cannot download {name}, so its tests are skipped")
 
 
 def install_vbench(session: nox.Session) -> None:
@@ -142,8 +173,14 @@ def run_tests(session: nox.Session, which: str) -> None:
 
 @nox.session
 def tests(session: nox.Session) -> None:
-    """The tests, without those marked long, slow or fault."""
-    run_tests(session, "not long and not slow and not fault")
+    """The quick tests: those that no other session is named for."""
+    run_tests(session, "not (long or slow or fault or acceptance or released)")
+
+
+@nox.session
+def acceptance(session: nox.Session) -> None:
+    """The manual's commands in a terminal, and the programs that were written for earlier releases."""
+    run_tests(session, "acceptance or released")
 
 
 @nox.session
@@ -166,24 +203,33 @@ def slow(session: nox.Session) -> None:
     session.run("pytest", "-m", "slow", *session.posargs, env=ENV)
 
 
+def fetch_paper_weights(session: nox.Session, folder: Path) -> bool:
+    """Download the weights of the paper's metrics, and link them into a folder. Returns whether all arrived."""
+    try:
+        session.run("python", "-m", "tests.support.trained_weights", str(folder))
+    except CommandFailed:
+        return False
+    return True
+
+
 @nox.session
 def weights(session: nox.Session) -> None:
     """Download the makers' own weights of RAFT, AlexNet and DINOv3 (1.5 GB), and run the tests with trained weights.
 
-    The tests of a network that cannot be fetched are skipped. The session fails if none can be fetched.
+    The session fails if a network cannot be fetched, but it tests the others first.
     """
     install(session)
     install_vbench(session)
     folder = Path(session.create_tmp()).resolve() / "weights"
-    session.run("python", "-m", "tests.support.trained_weights", str(folder))
-    session.run("pytest", "-m", "trained_weights", *session.posargs, env=ENV | {"PDMD_TEST_WEIGHTS": str(folder)})
+    fetch_paper_weights(session, folder)
+    env = ENV | {"PDMD_TEST_WEIGHTS": str(folder), "PDMD_NO_SKIPS": "1"}
+    session.run("pytest", "-rs", "-m", "trained_weights", *session.posargs, env=env)
 
 
 def try_versions(session: nox.Session, versions: list[str]) -> None:
     """The tests of what libraries do for pdmd, with these versions of them, and else the newest."""
     session.env.update(KEEP_BYTECODE)
-    tools = "pytest", "pytest-xdist", "hypothesis", "jsonschema"
-    session.install("--no-compile", "--upgrade", "--upgrade-strategy=eager", *versions, "-e", ".", *tools)
+    session.install("--no-compile", "--upgrade", "--upgrade-strategy=eager", *versions, "-e", ".[dev]")
     chosen = ["-m", "not slow", *(session.posargs or VERSIONS)]
     session.run("pytest", *ALL_CORES, *chosen, env=ENV | {"OMP_NUM_THREADS": "1"})
 
@@ -206,12 +252,13 @@ def torture(session: nox.Session) -> None:
     """Kills, full disks, changed bytes, numbers that are not finite, hostile files and long runs, at full size.
 
     On Linux as root (a disk is mounted), Python 3.11 to 3.13, with Chromium. A test that is skipped fails the session,
-    which says what it wants.
+    which says what it wants. The variables PDMD_KILLS, PDMD_EXAMPLES, PDMD_STEPS and PDMD_CLIPS choose other sizes.
     """
     install(session)
     session.install("-c", "constraints.txt", "atheris")
     size = {"PDMD_KILLS": "200", "PDMD_EXAMPLES": "10000", "PDMD_STEPS": "10000", "PDMD_CLIPS": "2000"}
-    env = ENV | size | {"PDMD_TORTURE": "1"}
+    size = {name: os.environ.get(name, full) for name, full in size.items()}
+    env = ENV | size | {"PDMD_NO_SKIPS": "1"}
     failed = []
     for command in (
         ["pytest", "-rs", *(session.posargs or TORTURE)],
@@ -279,18 +326,20 @@ def site(session: nox.Session) -> None:
 def demo(session: nox.Session) -> None:
     """Distil the built-in teacher with Phased DMD, measure both on two suites, and judge the student as CI would.
 
-    Further arguments go to `pdmd bench`: `nox -s demo -- --fetch` downloads the weights of the paper's metrics.
+    Further arguments go to `pdmd bench`: `nox -s demo -- --fetch` downloads the weights of the paper's metrics. Only
+    `--set KEY=VALUE` goes to `pdmd train`, as in the sessions `site` and `regression`.
     """
     session.log("on one core: 2 minutes to install, 8 to train a student, 2 to compare it with its teacher")
     install(session, "")
     run, out = Path("runs/demo"), Path("bench/demo")
     train(session, run, str(out), "sprites", "phased", "--set=probe_every=0")  # the benchmark validates it
     folders = {"motion": out, "diversity": out / "diversity"}
-    env = {} if "--fetch" in session.posargs else ENV
+    _, arguments = split_arguments(session)
+    env = {} if "--fetch" in arguments else ENV
     for suite, folder in folders.items():
         options = [f"--suite={suite}", f"--model={run}", "--with-teacher", f"--out={folder}"]
         options += [f"--limit={DEMO_PROMPTS}", f"--batch-size={DEMO_BATCH}"]
-        session.run("pdmd", "bench", *options, *session.posargs, env=env)
+        session.run("pdmd", "bench", *options, *arguments, env=env)
     lines = []
     for suite, folder in folders.items():
         files = [f"--{kind}={folder / 'regression'}.{end}" for kind, end in REPORTS.items()]
@@ -320,13 +369,13 @@ def gpu(session: nox.Session) -> None:
 
 def measure_paper_metrics(session: nox.Session, run: Path, out: Path) -> None:
     """Measure a student and its teacher by the paper's four metrics, if their weights can be fetched. No gate judges
-    these: the baselines are by metrics that need no download."""
+    these, because the baselines are by metrics that need no download. But a crash fails the session."""
+    if not fetch_paper_weights(session, Path(session.create_tmp()) / "weights"):
+        session.warn("continuing without the paper's metrics, whose weights cannot be fetched")
+        return
     for suite in "motion", "diversity":
         options = [f"--suite={suite}", f"--model={run}", f"--limit={RAFT_PROMPTS}", f"--out={out / suite}"]
-        try:
-            session.run("pdmd", "bench", *options, "--with-teacher", "--fetch", "--quiet")
-        except CommandFailed:
-            session.warn(f"continuing without the paper's metrics of {suite}")
+        session.run("pdmd", "bench", *options, "--with-teacher", "--quiet", env=ENV)
 
 
 @nox.session
@@ -348,7 +397,6 @@ def regression(session: nox.Session) -> None:
         session.run(
             "pdmd", "bench", "--suite=all", f"--model={run}", f"--out={out}", "--flow=dis-1", "--quiet", env=ENV
         )
-    measure_paper_metrics(session, Path("runs/regression/sprites"), out / "paper")
     failed = []
     for baseline in (Path("reports/baselines") / suite for suite in ("diversity", "motion", "motion-i2v")):
         (new,) = (path.parent for path in (out / baseline.name).glob("*/result.json"))
@@ -358,5 +406,6 @@ def regression(session: nox.Session) -> None:
             session.run("pdmd", "compare", str(baseline), str(new), gates, *files, env=ENV)
         except CommandFailed:
             failed.append(baseline.name)
+    measure_paper_metrics(session, Path("runs/regression/sprites"), out / "paper")
     if failed:
         session.error(f"worse than the baseline, or not comparable with it: {', '.join(failed)}")

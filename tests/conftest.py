@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import pdmd  # noqa: F401
-from tests.support import sandbox
+from tests.support import installation, sandbox
 
 
 @pytest.fixture(autouse=True, scope="session")
@@ -49,10 +49,9 @@ def pytest_collection_finish():
 
 
 def pytest_sessionfinish(session):
-    """`nox -s torture` is to skip nothing."""
-    if "PDMD_TORTURE" in os.environ and session.config.pluginmanager.get_plugin("terminalreporter").stats.get(
-        "skipped"
-    ):
+    """With PDMD_NO_SKIPS, a skipped test fails the session. It is for machines that should have everything."""
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    if os.environ.get("PDMD_NO_SKIPS") and reporter and reporter.stats.get("skipped"):
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
 
@@ -79,6 +78,18 @@ def tiny(tmp_path_factory) -> Callable[[str], Path]:
 def wan_folder(tiny) -> Path:
     """A tiny Wan2.1 pipeline."""
     return tiny("wan2.1")
+
+
+@pytest.fixture(scope="session")
+def wheel(tmp_path_factory) -> Path:
+    """pdmd's wheel."""
+    return installation.build_wheel(tmp_path_factory.mktemp("build"))
+
+
+@pytest.fixture(scope="session")
+def installed(wheel: Path, tmp_path_factory) -> Path:
+    """The bin folder of an environment outside the checkout, into which the wheel was installed."""
+    return installation.install(wheel, tmp_path_factory.mktemp("installed"))
 
 
 @pytest.fixture

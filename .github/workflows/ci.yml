@@ -11,7 +11,7 @@ concurrency:
 jobs:
   tests:
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 45
     env:
       # The runner has no GPU: torch and torchvision come from the CPU index (their +cpu builds count as newer
       # than the package index's CUDA builds of the same version), everything else from the package index.

@@ -44,4 +44,6 @@ jobs:
           python-version: "3.11"
           cache: pip
           cache-dependency-path: constraints.txt
-      - run: pip install -c constraints.txt nox && nox -s faults
+      - run: pip install -c constraints.txt nox
+      # Only root may mount the small disks, and PDMD_NO_SKIPS fails the job if a test is skipped.
+      - run: sudo --preserve-env env "PATH=$PATH" PDMD_NO_SKIPS=1 nox -s faults -- -rs

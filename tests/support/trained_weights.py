@@ -62,5 +62,5 @@ def fetch(folder: Path) -> int:
 
 
 if __name__ == "__main__":
-    if not fetch(Path(sys.argv[1])):
-        sys.exit("no weights could be fetched, so there is nothing to test")
+    if (count := fetch(Path(sys.argv[1]))) < len(NETWORKS):
+        sys.exit(f"only {count} of {len(NETWORKS)} networks could be fetched")

@@ -245,6 +245,7 @@ def test_the_published_model_trains_and_its_student_runs_in_stock_diffusers(cli,
 
 
 @pytest.mark.slow
+@pytest.mark.hours
 @published
 def test_the_recipe_brings_the_published_model_close_to_its_own_50_steps(cli, tmp_path):
     """The whole default run. From the same noise, the teacher's own 4 steps lie about 0.2 away."""
@@ -255,6 +256,7 @@ def test_the_recipe_brings_the_published_model_close_to_its_own_50_steps(cli, tm
 
 
 @pytest.mark.slow
+@pytest.mark.hours
 @published
 @pytest.mark.skipif(DINOV2 is None, reason="facebook/dinov2-small is not in the cache")
 def test_the_recipe_of_phased_dmd_comes_close_to_the_converged_teacher(cli, tmp_path):

@@ -9,7 +9,7 @@ import pytest
 from tests.scripts import tiny_sd_student
 from tests.support.round_trip import pdmd
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.hours]
 
 BASELINES = Path(__file__).parents[3] / "reports" / "baselines"
 

@@ -1,0 +1,59 @@
+"""A person's machine: pdmd installed from its wheel, an empty home, and a hub that has tiny models."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable, Iterator
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from .hub import Hub
+from .stand_ins import MODELS
+from .terminal import Terminal
+
+#: The libraries' programs that the manual names.
+PROGRAMS = "nox", "torchrun", "tensorboard"
+
+
+@pytest.fixture(scope="session")
+def stand_in(tmp_path_factory) -> Callable[[str], Path]:
+    """A function that returns the folder of a hub id's stand-in, and builds it only once."""
+    return cache(lambda name: MODELS[name](tmp_path_factory.mktemp("stand-in") / "model"))
+
+
+@pytest.fixture(scope="session")
+def hub(stand_in) -> Iterator[Hub]:
+    with Hub(lambda name: stand_in(name) if name in MODELS else None) as server:
+        yield server
+
+
+@pytest.fixture(scope="session")
+def programs(installed: Path) -> Path:
+    """The installation's bin folder, with the libraries' programs. They start its Python, so `torchrun -m pdmd` finds
+    the installed pdmd and not the checkout."""
+    for name in PROGRAMS:
+        script = Path(sys.executable).with_name(name).read_text()
+        code = script[script.index("import ") :]  # without the lines that choose the interpreter
+        (installed / name).write_text(f"#!{installed / 'python'}\n{code}")
+        (installed / name).chmod(0o755)
+    return installed
+
+
+@pytest.fixture
+def terminal(programs: Path, hub: Hub, tmp_path: Path) -> Terminal:
+    """A terminal in an empty folder. Nothing of this machine's home, caches or settings reaches it."""
+    home = tmp_path / "Jo Doe"
+    (home / "work").mkdir(parents=True)
+    environment = {
+        "HOME": str(home),
+        "PATH": os.pathsep.join([str(programs), os.defpath]),
+        "TERM": "xterm-256color",
+        "LANG": "C.UTF-8",
+        "HF_ENDPOINT": hub.address,
+        "HF_HUB_DISABLE_TELEMETRY": "1",
+        "OMP_NUM_THREADS": "1",
+    }
+    return Terminal(home / "work", environment)

@@ -1,0 +1,101 @@
+"""The commands in README.md and docs/, and how they are shortened for a test."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+PAGES = ["README.md", *sorted(f"docs/{path.name}" for path in ROOT.glob("docs/*.md"))]
+#: A line of a code block is a command if it has a prompt, or begins with one of these programs.
+PROGRAMS = (
+    *("pdmd", "nox", "python", "python3", "pip", "uv", "torchrun", "srun", "tensorboard", "pytest", "jupyter"),
+    *("hf", "curl", "git", "bash", "sh", "cd", "export", "sudo", "docker"),
+)
+NEEDS_INDEX = "it installs from the package index"
+#: The documented commands that no acceptance test runs, with the reason.
+NOT_RUN = {
+    "pip install nox && nox -s tests": "it runs these tests",
+    "python examples/phased_dmd.py": "tests/docs/test_examples.py runs it at full length",
+    "pip install -c constraints.txt -r compare-only.txt": f"{NEEDS_INDEX}; the workflow systems.yml runs it",
+    "pip install --no-deps -e .": f"{NEEDS_INDEX}; the workflow systems.yml runs it",
+    "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14": f"{NEEDS_INDEX}; `nox -s tests` runs it",
+}
+
+#: What is replaced in a command, because tests have no GPU, no package index, and no server with the metrics' weights.
+REPLACED = {
+    "--device cuda": "--device cpu",
+    " --fetch": "",
+    "--processes 8": "--processes 2",
+    "--nproc-per-node 8": "--standalone --nproc-per-node 2",
+    "pip install nox && nox": "nox --no-venv --no-install",
+    "generator_steps=720": "generator_steps=6",
+    "warm_start=40": "warm_start=1",
+    "phase_steps=[100]": "phase_steps=[1]",
+}
+SHORT_TRAINING = "--set batch=2 --set accumulate=1 --set pool=128 --set prompt_count=8"
+UPDATES = 4
+#: The fewest prompts that a gate judges, and the fewest images that a set may have.
+FEW_PROMPTS, FEW_IMAGES = 4, 20
+
+
+@dataclass(frozen=True)
+class Command:
+    """A line of shell, and the heading that it stands under."""
+
+    line: str
+    heading: str
+
+
+def commands_of(page: str) -> list[Command]:
+    """The commands in a page's code blocks, in their order."""
+    text = re.sub(r" *\\\n +", " ", (ROOT / page).read_text(encoding="utf-8"))
+    commands, heading, language = [], "", None
+    for line in text.splitlines():
+        if line.startswith("```"):
+            language = line[3:] if language is None else None
+        elif language is None and line.startswith("#"):
+            heading = line.lstrip("# ")
+        elif language in ("", "sh", "bash", "console") or (language is None and line.startswith("    ")):
+            code = re.sub(r"\s+# .*", "", line).strip()
+            if _is_command(code):
+                commands.append(Command(code.removeprefix("$ "), heading))
+    return commands
+
+
+def _is_command(code: str) -> bool:
+    program = re.sub(r"^(?:[A-Z_]+=\S* )+", "", code).partition(" ")[0]
+    return program == "$" or program in PROGRAMS
+
+
+def kind_of(line: str) -> str:
+    """pdmd's command in a line, such as "train", nox's session, or else the program."""
+    words = shlex.split(line)
+    for before in "pdmd", "-s":
+        if before in words[:-1]:
+            return words[words.index(before) + 1]
+    return words[0]
+
+
+def shortened(line: str, names: dict[str, str] | None = None) -> str:
+    """A command that takes seconds on a CPU. `names` has what the page's placeholders, such as RUN, stand for."""
+    for old, new in REPLACED.items():
+        line = line.replace(old, new)
+    for placeholder, name in (names or {}).items():
+        line = re.sub(rf"\b{placeholder}\b", name, line)
+    kind = kind_of(line)
+    if kind == "train" and "--resume" not in line and "--dry-run" not in line:
+        return f"{line} --set generator_steps={UPDATES} {SHORT_TRAINING}"
+    if kind == "demo":
+        return f"{line} -- --set generator_steps={UPDATES} {SHORT_TRAINING} --limit {FEW_PROMPTS}"
+    if kind == "bench" and ("--suite" in line or "prepare-i2v" in line):
+        return f"{line} --limit {FEW_PROMPTS}"
+    if kind == "bench" and "--with-teacher" in line:
+        return f"{line} --limit {FEW_IMAGES}"
+    if kind == "reproduce" and "--set" in line:
+        return f"{line} --limit 2 --set generator_steps=2 --set batch=2"
+    if kind == "tensorboard":
+        return f"{line} --port 0"
+    return line

@@ -1,0 +1,153 @@
+"""What each kind of command has to show on the screen, and to leave in its folder."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Callable
+from pathlib import Path
+
+from pdmd.media import read_video
+
+from .manual import kind_of
+from .terminal import Shown, Terminal
+
+#: A bar with at least ten cells, its count and its time.
+BAR = r" +[━╸╺]{10,} +\d+/\d+ +[-\d]+:[-\d]+:[-\d]+$"
+TRAINING_BAR = r"^(phase \d|warm start), step" + BAR
+LOSSES = r"^  (critic|error) \d+\.\d+  \|g\| \d+\.\d+"
+#: Neither a crash nor a library's warning, which names a line of source.
+CRASH = r"Traceback|\.py:\d+: \w*Warning"
+SERVER_IS_UP = r"^TensorBoard .* at http://localhost:\d+"
+
+
+def run(terminal: Terminal, line: str) -> Shown:
+    """Type a command, and check its screen."""
+    kind = kind_of(line)
+    shown = terminal.type(line, ctrl_c_at=SERVER_IS_UP if kind == "tensorboard" else None)
+    assert not shown.had_row(CRASH), shown
+    assert shown.code == 0 or kind == "compare", shown
+    CHECKS[kind](shown, terminal.folder)
+    return shown
+
+
+def suggestions(shown: Shown) -> list[str]:
+    """The commands that a screen tells the user to run: those on a line of their own, or after "with:"."""
+    return re.findall(r"(?:^ +|with: )(pdmd [a-z].*)$", shown.text, re.MULTILINE)
+
+
+def option(shown: Shown, name: str) -> str | None:
+    """The value of an option in the command."""
+    words = shlex.split(shown.command)
+    return words[words.index(name) + 1] if name in words else None
+
+
+def last_line(shown: Shown) -> str:
+    return shown.text.splitlines()[-1]
+
+
+def train(shown: Shown, folder: Path) -> None:
+    if "--dry-run" in shown.command:
+        assert re.search(r"\d GB", shown.prose), shown
+        assert re.search(r"\d (hours|days|minutes)", shown.prose), shown
+        assert not shown.had_row(TRAINING_BAR), shown
+        return
+    assert shown.had_row(TRAINING_BAR), shown
+    assert shown.had_row(LOSSES), shown
+    assert re.search(r"step +━+ (\d+)/\1 +0:00:00", shown.text), shown
+    (student,) = re.findall(r"^student: (.*)", shown.text, re.MULTILINE)
+    assert (folder / student / "student.json").is_file(), shown
+    assert suggestions(shown), shown
+
+
+def sample(shown: Shown, folder: Path) -> None:
+    assert shown.had_row(r"^sampling \S.*" + BAR), shown
+    assert last_line(shown) == (option(shown, "--out") or last_line(shown)), shown
+    assert read_video(folder / last_line(shown)).frames.std() > 0, shown
+
+
+def bench(shown: Shown, folder: Path) -> None:
+    if "prepare-i2v" in shown.command:
+        assert shown.had_row(r"first frames" + BAR), shown
+        assert list((folder / str(option(shown, "--out"))).rglob("*.png")), shown
+        return
+    if "modes" in shown.prose:  # students of the mixture are measured at once
+        assert re.search(r"\d ?%", shown.prose), shown
+    else:
+        assert shown.had_row(r"^\S.*" + BAR), shown
+    if "--with-teacher" in shown.command:
+        assert re.search(r"against \S+: .*calls|as good as|worse than", shown.prose), shown
+    reports = re.findall(r"(bench/.*?\.(?:md|html|png))\b", shown.text)
+    assert reports, shown
+    assert all((folder / report).is_file() for report in reports), shown
+
+
+def compare(shown: Shown, folder: Path) -> None:
+    for name in "--junit", "--markdown", "--blind":
+        if file := option(shown, name):
+            assert (folder / file).stat().st_size, shown
+    if "--accept" in shown.command:
+        assert shown.code == 0, shown
+        assert (folder / "baseline" / "result.json").is_file(), shown
+    elif "--blind" in shown.command:
+        assert shown.code == 0, shown
+    else:
+        verdict = re.search(r" against .+?: (passed|undecided|FAILED)", shown.prose)
+        assert verdict, shown
+        assert shown.code == (1 if verdict[1] == "FAILED" else 0), shown
+    if "--votes" in shown.command:
+        assert "vote" in shown.prose, shown
+
+
+def export(shown: Shown, folder: Path) -> None:
+    assert list((folder / last_line(shown)).glob("*.json")), shown
+
+
+def writes_a_page(shown: Shown, folder: Path) -> None:
+    (page,) = re.findall(r"^.*\.html$", shown.text, re.MULTILINE)
+    assert "<h1" in (folder / page).read_text(encoding="utf-8"), shown
+
+
+def prompts(shown: Shown, folder: Path) -> None:
+    count = len((folder / str(option(shown, "--out"))).read_text(encoding="utf-8").splitlines())
+    assert shown.had_row(rf"^{count} prompts: "), shown
+
+
+def reproduce(shown: Shown, folder: Path) -> None:
+    (page,) = re.findall(r"^.*README\.md$", shown.text, re.MULTILINE)
+    assert "| table |" in (folder / page).read_text(encoding="utf-8"), shown
+
+
+def demo(shown: Shown, folder: Path) -> None:
+    for pattern in r"^phase 1, step" + BAR, r"^phase 2, step" + BAR, LOSSES:
+        assert shown.had_row(pattern), shown
+    ending = " ".join(shown.text.rpartition("The 4-step student against its teacher")[2].split())
+    assert re.search(r"keeps \d+ % of the motion", ending), shown
+    (page,) = re.findall(r"^Open (.*)", shown.text, re.MULTILINE)
+    assert (folder / page).is_file(), shown
+
+
+def doctor(shown: Shown, folder: Path) -> None:
+    assert shown.had_row(r"^ok +teacher"), shown
+    assert not shown.had_row("^FAIL"), shown
+
+
+def tensorboard(shown: Shown, folder: Path) -> None:
+    assert shown.had_row(SERVER_IS_UP), shown
+    assert list((folder / str(option(shown, "--logdir"))).glob("events.*")), shown
+
+
+CHECKS: dict[str, Callable[[Shown, Path], None]] = {
+    "train": train,
+    "sample": sample,
+    "bench": bench,
+    "compare": compare,
+    "export": export,
+    "report": writes_a_page,
+    "history": writes_a_page,
+    "prompts": prompts,
+    "reproduce": reproduce,
+    "doctor": doctor,
+    "demo": demo,
+    "tensorboard": tensorboard,
+}

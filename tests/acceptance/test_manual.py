@@ -1,0 +1,134 @@
+"""Every command of README.md and docs/ works when it is typed. A page's commands run in their order, in one folder."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import xml.etree.ElementTree as ET
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from . import screens, stand_ins
+from .manual import NOT_RUN, PAGES, commands_of, kind_of, shortened
+from .stand_ins import SD15, WAN, WAN_I2V, Z_IMAGE
+from .terminal import Shown, Terminal
+
+THREE_USES = "Three uses"
+#: What the placeholders on a page stand for.
+NAMES = {"RUN": "runs/wan", "DIR": "exported", "BASE": "sprites", "STUDENT": "my-student"}
+
+
+@dataclass(frozen=True)
+class Reader:
+    """Somebody who follows a page, and who has the files that its commands name."""
+
+    terminal: Terminal
+    stand_in: Callable[[str], Path]
+
+    def follow(self, lines: Iterable[str]) -> list[Shown]:
+        shown = []
+        for line in lines:
+            line = shortened(line, NAMES)
+            self.bring_files(line)
+            shown.append(screens.run(self.terminal, line))
+        return shown
+
+    def bring_files(self, line: str) -> None:
+        """Make what a command reads, unless an earlier command has made it."""
+        folder = self.terminal.folder
+        makers: dict[str, Callable[[Path], object]] = {
+            "noxfile.py": lambda _: stand_ins.copy_from_checkout(folder, "noxfile.py"),
+            "examples": lambda _: stand_ins.copy_from_checkout(folder, "examples"),
+            "reports/paper": lambda _: stand_ins.copy_from_checkout(folder, "reports/paper"),
+            "mine.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(WAN)),
+            "my.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(Z_IMAGE)),
+            "my-style.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(SD15), "unet"),
+            "my-fine-tune.safetensors": lambda file: stand_ins.write_checkpoint(file, self.stand_in(SD15)),
+            "edits.jsonl": stand_ins.write_prompts_with_images,
+            "other-edits.jsonl": stand_ins.write_prompts_with_images,
+            "clips": lambda clips: stand_ins.write_clips(clips, ["m001", "m002", "m003", "m004"]),
+            "votes": self.vote,
+            "runs/wan": lambda _: self.train(f"--teacher {WAN} --out runs/wan"),
+            "runs/my-student": lambda _: self.train_from_images("runs/my-student"),
+            "my-student": lambda _: self.train("--set probe_every=0 --out my-student"),
+        }
+        read = re.sub(r"--out \S+|(?<=export )(\S+) \S+", r"\1", line)  # without what the command writes
+        read += {"demo": " noxfile.py", "reproduce": " reports/paper"}.get(kind_of(line), "")
+        for name, make in makers.items():
+            if re.search(rf"[ =]{re.escape(name)}(/| |$)", read) and not (folder / name).exists():
+                make(folder / name)
+        if "base/ student/" in line:
+            self.name_clips(line)
+        shutil.rmtree(folder / NAMES["DIR"], ignore_errors=True)  # the manual asks for a new folder
+
+    def train(self, options: str) -> None:
+        screens.run(self.terminal, shortened(f"pdmd train {options}"))
+
+    def train_from_images(self, out: str) -> None:
+        stand_ins.write_prompts_with_images(self.terminal.folder / "frames.jsonl")
+        self.train(f"--teacher {WAN_I2V} --set prompts=frames.jsonl --out {out}")
+
+    def name_clips(self, line: str) -> None:
+        """Fill base/ and student/ with clips whose names fit the command's patterns."""
+        base = student = ["cat", "dog", "fox", "owl"]
+        if "{category}" in line:
+            base = student = ["pets/cat_0", "pets/dog_0", "wild/fox_0", "wild/owl_0"]
+        elif "rank*" in line:
+            base, student = ["1", "2", "3", "4"], ["rank0_0", "rank1_1", "rank0_2", "rank1_3"]
+        stand_ins.write_clips(self.terminal.folder / "base", base)
+        stand_ins.write_clips(self.terminal.folder / "student", student, speed=1)
+
+    def vote(self, votes: Path) -> None:
+        """Save the files of two people who chose the left clip of each pair on the page of the vote."""
+        page = (self.terminal.folder / "vote.html").read_text(encoding="utf-8")
+        (content,) = map(json.loads, re.findall(r'id="content">(.*)</script>', page))
+        choices = []
+        for pair in content["pairs"]:
+            left, right = (clip["id"] for clip in pair["clips"])
+            choices.append({"left": left, "right": right, "choice": "left"})
+        votes.mkdir()
+        for person in "ab":
+            ballot = {"pdmd_votes": 1, "question": content["question"], "session": person, "votes": choices}
+            (votes / f"{person}.json").write_text(json.dumps(ballot))
+
+
+def lines_of(page: str) -> list[str]:
+    """The commands that the test of a page types."""
+    commands = [command for command in commands_of(page) if command.heading != THREE_USES]
+    return [command.line for command in commands if command.line not in NOT_RUN]
+
+
+def test_every_documented_command_is_run_or_has_a_reason() -> None:
+    lines = {command.line for page in PAGES for command in commands_of(page)}
+    unchecked = [line for line in lines - set(NOT_RUN) if kind_of(line) not in screens.CHECKS]
+    assert unchecked == [], "say in screens.py what it must show, or in manual.NOT_RUN why it cannot run"
+    assert set(NOT_RUN) <= lines, "the manual no longer has a command of manual.NOT_RUN"
+
+
+def test_the_three_uses_of_readme(terminal, stand_in) -> None:
+    lines = [command.line for command in commands_of("README.md") if command.heading == THREE_USES]
+    trained, measured, compared = Reader(terminal, stand_in).follow(lines)
+    for phase in 1, 2:
+        assert trained.had_row(f"^phase {phase}, step" + screens.BAR), trained
+    assert trained.had_row("^samples for the next phase" + screens.BAR), trained
+    assert re.search(r"step +━{10,} .*\n  critic \d.*\n  validation: fidelity \d", trained.text), trained
+    assert "student: runs/sprites-phased/student" in trained.text
+    assert re.search(r"sprites-phased against sprites: 20 times fewer calls", measured.prose), measured
+    assert re.search(r"keeps \d+ % of the motion", measured.prose), measured
+    assert "motion: sprites-phased against sprites: " in compared.prose
+    failures = list(ET.parse(terminal.folder / "gates.xml").iter("failure"))
+    assert bool(failures) == (compared.code == 1)
+
+
+@pytest.mark.acceptance
+@pytest.mark.parametrize("page", [page for page in PAGES if lines_of(page)])
+def test_the_commands_of_a_page(page: str, terminal, stand_in) -> None:
+    shown = Reader(terminal, stand_in).follow(lines_of(page))
+    for screen in shown:
+        if "examples/student" in screen.command:
+            assert screen.code == 1, screen
+            assert "FAILED: 5 of 10 clips stand still" in screen.prose

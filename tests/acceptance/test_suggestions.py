@@ -1,0 +1,68 @@
+"""A command that pdmd prints works when it is pasted, also for a folder with spaces and quotes in its name."""
+
+from __future__ import annotations
+
+import json
+import shlex
+
+import pytest
+
+from . import screens, stand_ins
+from .manual import shortened
+
+pytestmark = pytest.mark.acceptance
+
+RUN = "runs/Jo's first try"
+TEACHERS = {
+    "mixture": "--teacher mixture",
+    "rendered first frames": "--teacher sprites-i2v --set probe_every=0",
+    "unconditional": f"--teacher {stand_ins.CIFAR}",
+    "images": f"--teacher {stand_ins.Z_IMAGE}",
+    "own first frames": f"--teacher {stand_ins.WAN_I2V} --set 'prompts=my prompts.jsonl'",
+    "editing": f"--teacher {stand_ins.QWEN_EDIT} --set 'prompts=my prompts.jsonl'",
+}
+
+
+@pytest.mark.parametrize("kind", TEACHERS)
+def test_what_a_training_suggests(kind: str, terminal) -> None:
+    stand_ins.write_prompts_with_images(terminal.folder / "my prompts.jsonl")
+    trained = screens.run(terminal, shortened(f"pdmd train {TEACHERS[kind]} --out {shlex.quote(RUN)}"))
+    suggested = screens.suggestions(trained)
+    assert len(suggested) == 2, trained
+    for line in suggested:
+        screens.run(terminal, shortened(line))
+
+
+def test_ctrl_c_saves_and_says_how_to_resume(terminal) -> None:
+    steps = 500  # seconds, so the key comes long before the end
+    command = f"pdmd train --teacher mixture --set generator_steps={steps} --out {shlex.quote(RUN)}"
+    stopped = terminal.type(command, ctrl_c_at=screens.LOSSES)
+    assert stopped.code == 130, stopped
+    assert not stopped.had_row(screens.CRASH), stopped
+    (resume,) = screens.suggestions(stopped)
+
+    refused = terminal.type(f"pdmd sample {shlex.quote(RUN)}")
+    assert refused.code == 2, refused
+    assert screens.suggestions(refused) == [resume], refused
+
+    resumed = screens.run(terminal, resume)
+    assert "resuming after step" in resumed.prose
+    rows = map(json.loads, (terminal.folder / RUN / "metrics.jsonl").read_text().splitlines())
+    assert [row["step"] for row in rows if row["step"]] == list(range(1, steps + 1))
+
+
+def test_a_dry_run_of_a_resumed_run_changes_nothing(terminal) -> None:
+    screens.run(terminal, shortened(f"pdmd train --teacher {stand_ins.WAN} --out run"))
+    files = [path for path in (terminal.folder / "run").rglob("*") if path.is_file()]
+    before = [file.read_bytes() for file in files]
+    shown = terminal.type("pdmd train --resume --out run --set generator_steps=16 --dry-run")
+    assert shown.code == 0, shown
+    assert "run has made 4 of these 16 updates, so 75% of it is left" in shown.prose
+    assert [path for path in (terminal.folder / "run").rglob("*") if path.is_file()] == files
+    assert [file.read_bytes() for file in files] == before
+
+
+def test_the_doctor_finds_a_fresh_installation_sound(terminal) -> None:
+    shown = screens.run(terminal, "pdmd doctor")
+    assert "python -c" not in shown.text, shown
+    assert "curl" not in shown.text, shown
