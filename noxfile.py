@@ -229,7 +229,9 @@ def weights(session: nox.Session) -> None:
 def try_versions(session: nox.Session, versions: list[str]) -> None:
     """The tests of what libraries do for pdmd, with these versions of them, and else the newest."""
     session.env.update(KEEP_BYTECODE)
-    session.install("--no-compile", "--upgrade", "--upgrade-strategy=eager", *versions, "-e", ".[dev]")
+    extra = tomllib.loads(Path("pyproject.toml").read_text())["project"]["optional-dependencies"]["dev"]
+    tools = [tool for tool in extra if not tool.startswith("import-linter")]  # it excludes the lowest rich
+    session.install("--no-compile", "--upgrade", "--upgrade-strategy=eager", *versions, "-e", ".", *tools)
     chosen = ["-m", "not slow", *(session.posargs or VERSIONS)]
     session.run("pytest", *ALL_CORES, *chosen, env=ENV | {"OMP_NUM_THREADS": "1"})
 
@@ -274,9 +276,11 @@ def torture(session: nox.Session) -> None:
 
 @nox.session
 def audit(session: nox.Session) -> None:
-    """Check the tested versions for known vulnerabilities with pip-audit, which needs the package index."""
+    """Check the tested versions for known vulnerabilities with pip-audit. It fails if the package index has no such
+    records, as behind most mirrors."""
     session.install("pip-audit")
-    session.run("pip-audit", "--requirement", "constraints.txt", "--no-deps", "--disable-pip", *session.posargs)
+    options = "--requirement", "constraints.txt", "--no-deps", "--disable-pip", "--strict"
+    session.run("pip-audit", *options, *session.posargs)
 
 
 @nox.session
