@@ -40,7 +40,8 @@ MODELS: dict[str, Callable[[Path], Path]] = {
     WAN_I2V: partial(tiny_pipelines.wan_i2v, domain="open"),
     Z_IMAGE: partial(tiny_pipelines.z_image, domain="open"),
     "Qwen/Qwen-Image": partial(tiny_pipelines.qwen_image, domain="open"),
-    QWEN_EDIT: partial(stock_pipelines.save, stock_pipelines.qwen_edit),
+    # Qwen-Image-Edit enlarges every image to a million pixels, which takes minutes even for a tiny copy.
+    QWEN_EDIT: partial(stock_pipelines.save, stock_pipelines.kontext),
     "stabilityai/stable-diffusion-xl-base-1.0": partial(stock_pipelines.save, stock_pipelines.sdxl),
     SD15: partial(stock_pipelines.save, stock_pipelines.sd15),
     CIFAR: partial(tiny_pipelines.unconditional, prediction="v_prediction"),
