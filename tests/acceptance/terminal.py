@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import select
+import signal
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -54,7 +55,9 @@ class Terminal:
     def type(self, command: str, ctrl_c_at: str | None = None) -> Shown:
         """Run a line of shell to its end. Ctrl-C is pressed once a row of the screen matches `ctrl_c_at`."""
         shell = ["bash", "--noprofile", "--norc", "-c", command]
-        process = PtyProcess.spawn(shell, cwd=self.folder, env=self.environment, dimensions=(ROWS, COLUMNS))
+        process = PtyProcess.spawn(
+            shell, self.folder, self.environment, dimensions=(ROWS, COLUMNS), preexec_fn=_allow_ctrl_c
+        )
         screen = pyte.Screen(COLUMNS, ROWS)
         stream, output, rows = pyte.ByteStream(screen), b"", dict[str, None]()
         deadline = time.monotonic() + TIMEOUT
@@ -73,6 +76,11 @@ class Terminal:
             process.close(force=True)
         code = 128 + process.signalstatus if process.signalstatus else process.exitstatus
         return Shown(command, code, list(rows), _page(output))
+
+
+def _allow_ctrl_c() -> None:
+    """A job in the background ignores Ctrl-C, and its children would inherit that."""
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 
 def _read(descriptor: int, deadline: float) -> bytes:
