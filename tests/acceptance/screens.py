@@ -71,7 +71,7 @@ def bench(shown: Shown, folder: Path) -> None:
         assert shown.had_row(r"first frames" + BAR), shown
         assert list((folder / str(option(shown, "--out"))).rglob("*.png")), shown
         return
-    if "modes" in shown.prose:  # students of the mixture are measured at once
+    if "in the wrong group" in shown.prose:  # students of the mixture are measured at once
         assert re.search(r"\d ?%", shown.prose), shown
     else:
         assert shown.had_row(r"^\S.*" + BAR), shown
