@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping, Sequence
-from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -103,9 +102,4 @@ def run_suite(
     return run.run_suite(run.Request(suite, models, out, weights=weights or {}, **settings))
 
 
-def _add_kept(dynamic_degree: Any) -> None:
-    """Version 0.1.0 called `Dynamic.kept_frames` `kept`."""
-    dynamic_degree.Dynamic.kept = property(attrgetter("kept_frames"))
-
-
-sys.meta_path.insert(0, EarlierNames(MOVED_MODULES, MOVED_NAMES, {"pdmd.benchmark.metrics.dynamic_degree": _add_kept}))
+sys.meta_path.insert(0, EarlierNames(MOVED_MODULES, MOVED_NAMES))

@@ -9,7 +9,7 @@ import functools
 import inspect
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from importlib import import_module
 from importlib.abc import Loader
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
@@ -71,17 +71,15 @@ class EarlierNames:
 
     moved_modules  an earlier module's name -> today's module
     moved_names    today's module -> each name that it used to have -> "module:name" of today's object
-    additions      today's module -> a function that gives its classes their earlier attributes
     """
 
     moved_modules: Mapping[str, str]
     moved_names: Mapping[str, Mapping[str, str]]
-    additions: Mapping[str, Callable[[Any], None]] = field(default_factory=dict)
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         if name in self.moved_modules:
             return ModuleSpec(name, _Alias(self.moved_modules[name]))
-        if name not in self.moved_names and name not in self.additions:
+        if name not in self.moved_names:
             return None
         spec = PathFinder.find_spec(name, path)
         if spec and spec.origin and isinstance(spec.loader, SourceFileLoader):
@@ -108,7 +106,7 @@ class _WithEarlierNames(SourceFileLoader):
 
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
-        moved_names = self.tables.moved_names.get(self.name, {})
+        moved_names = self.tables.moved_names[self.name]
 
         def earlier_name(name: str) -> Any:
             if name not in moved_names:
@@ -116,5 +114,3 @@ class _WithEarlierNames(SourceFileLoader):
             return resolve_name(moved_names[name])
 
         vars(module)["__getattr__"] = earlier_name
-        if self.name in self.tables.additions:
-            self.tables.additions[self.name](module)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from torch import Tensor
 
 from pdmd import flow
+from pdmd._earlier_names import also_accepts
 from pdmd.plan import Phase, Plan
 from pdmd.rollout import Rollout
 
@@ -31,6 +32,7 @@ def _per_sample(values: Tensor, like: Tensor) -> Tensor:
     return values.view(-1, *[1] * (like.ndim - 1))
 
 
+@also_accepts("pdmd.step_compat:first_importance", x0=Tensor)
 def importance(x0: Tensor, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
     """TDM's importance weight (n,): how much more likely x_t is given the student's x0 than given x_s.
 

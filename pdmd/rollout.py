@@ -11,6 +11,7 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
+from pdmd._earlier_names import earlier_keywords
 from pdmd.flow import euler, x0_from_velocity
 from pdmd.plan import Phase
 from pdmd.teachers import Cond, Teacher
@@ -35,6 +36,7 @@ class Rollout:
         return Rollout(self.x_s.detach(), self.x0)
 
 
+@earlier_keywords(generator="rng")
 def draw_stop(phase: Phase, rng: torch.Generator) -> int:
     """The number of steps in a rollout: uniform from 1 to `phase.steps` if the phase has a random stop, else all."""
     if not phase.random_stop:

@@ -12,7 +12,10 @@ from pdmd import draw as drawing
 from pdmd import step
 from pdmd._earlier_names import also_accepts, earlier_keywords
 from pdmd.draw import Batch
+from pdmd.flow import renoise
+from pdmd.loss import importance
 from pdmd.plan import Phase, Plan
+from pdmd.rollout import Rollout
 from pdmd.teachers import Cond, Teacher
 from pdmd.trainees import BeforePart, Networks, Trainee, nothing
 
@@ -36,6 +39,13 @@ class Draw:
 def first_draw(plan: Plan, phase: Phase, like: Tensor, generator: Generator) -> Draw:
     batch = drawing.draw(plan, phase, like, like, generator)  # the condition is not used
     return Draw(batch.stop, batch.t, batch.eps)
+
+
+def first_importance(sample: Rollout, x_t: Tensor, s: float, t: Tensor) -> Tensor:
+    """Today's corrected weight, with the noise that led from x_s to x_t."""
+    zeros, ones = torch.zeros_like(x_t), torch.ones_like(x_t)
+    eps = (x_t - renoise(sample.x_s, zeros, s, t)) / renoise(zeros, ones, s, t)
+    return importance(sample.x0, eps, x_t, t)
 
 
 def parts(n: int, count: int) -> list[tuple[slice, float]]:

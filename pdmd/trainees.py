@@ -111,6 +111,13 @@ class Networks:
         """Keep the teacher's network for `level` on the device inside this block."""
         return nullcontext() if self.level is None else self.teacher.hold_at(self.level)
 
+    answering = teacher_on_device  # its name up to version 0.3.0
+
+    def groups(self, batch: Batch, parts: int, levels: Sequence[float] = ()) -> list[list[tuple[Batch, float]]]:
+        """`in_groups` as it was called up to version 0.3.0: each micro-batch with its fraction of the batch."""
+        groups = in_groups(self, batch, parts, nothing, levels)
+        return [list(zip(group.micro_batches, group.shares, strict=True)) for group in groups]
+
 
 @dataclass(frozen=True)
 class Group:

@@ -38,6 +38,11 @@ class Dynamic:
     kept_frames: int
     needed: int
 
+    @property
+    def kept(self) -> int:
+        """The name of `kept_frames` in version 0.1.0."""
+        return self.kept_frames
+
 
 def frame_interval(fps: float | Fraction) -> int:
     """VBench keeps every n-th frame, with n = max(1, round(fps / 8)); halves are rounded to the even number."""

@@ -11,6 +11,8 @@ from pdmd import compat, step
 from pdmd.benchmark import compat as benchmark_compat
 from pdmd.benchmark.run import run_suite
 from pdmd.config import make_config
+from pdmd.flow import renoise
+from pdmd.loss import importance
 from pdmd.plan import METHODS
 from pdmd.rollout import simulate
 from pdmd.run import Run
@@ -95,6 +97,10 @@ def test_earlier_calls_of_a_step_give_todays_numbers() -> None:
     assert [first, second, third] == pytest.approx([loss] * 3)
 
     sample = step.sample_student(nets, phase, batch, batch.stop)
+    x_t = renoise(sample.x_s, batch.eps, phase.end, batch.t)
+    weight = importance(sample.x0, batch.eps, x_t, batch.t)
+    assert torch.allclose(importance(sample, x_t, phase.end, batch.t), weight, atol=1e-4)
+    assert [share for ((_, share),) in nets.groups(batch, 2)] == [0.5, 0.5]
     answer = step.ask(nets=nets, plan=plan, phase=phase, batch=batch, sample=sample)
     assert isinstance(answer, step.Answer)
     assert (answer.gradient.shape, answer.normaliser.shape) == ((6, 2), (6,))

@@ -16,14 +16,6 @@ ON_PURPOSE = {
     "command pdmd sample(argument_1, /, *, prompt, dtype='float32')": "bfloat16 on a GPU",
     "pdmd.config:Config(*, pool_refresh=0)": "later phases start from fresh samples",
 }
-#: Lines that broke by accident, and are still to be mended.
-STILL_BROKEN = {
-    "pdmd.loss:importance(sample, x_t, s, t)",
-    "pdmd.rollout:draw_stop(phase, generator)",
-    "pdmd.step:Networks.answering(self)",
-    "pdmd.step:Networks.groups(self, batch, parts)",
-    "pdmd.step:Networks.groups(self, batch, parts, levels=...)",
-}
 ADVICE = """A release offered this, and somebody's program uses it. Keep it, or keep an alias under the older name. If
 it has to go, add it to ON_PURPOSE with the reason, and say in docs/upgrade.md what to do instead. If no release had
 it, delete its line from tests/released/offered.txt."""
@@ -74,7 +66,7 @@ def test_nothing_that_was_offered_broke():
     for line in sorted(offered.recorded() - offered.today()):
         if reason := what_broke(line):
             broken[line] = reason
-    by_accident = [f"{line}: {reason}" for line, reason in broken.items() if line not in {*ON_PURPOSE, *STILL_BROKEN}]
+    by_accident = [f"{line}: {reason}" for line, reason in broken.items() if line not in ON_PURPOSE]
     assert not by_accident, "\n".join([ADVICE, *by_accident])
     assert not ON_PURPOSE.keys() - broken.keys(), "these are offered again: take them out of ON_PURPOSE"
 
