@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 import json
-import os
 import re
-import shutil
-import subprocess
 import sys
 import tomllib
-import venv
 import zipfile
 from importlib import metadata
 from pathlib import Path
@@ -19,63 +15,10 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from pdmd.version import __version__
+from tests.support.installation import FOLDERS, ROOT, run
 from tests.support.two_folders import write_clips
 
-ROOT = Path(__file__).resolve().parents[2]
-#: Folder of the checkout -> where its files lie in the wheel.
-FOLDERS = {"pdmd": "pdmd", "benchmark": "pdmd/benchmark", "prompts": "pdmd/prompts", "docs": "pdmd/docs"}
-NO_SOURCE = shutil.ignore_patterns("__pycache__", "*.py[co]", ".*")
 ONLY_IN_A_CHECKOUT = "pdmd/docs/live/", "pdmd/docs/website.css"
-
-
-def run(*command: str | Path, cwd: Path, timeout: float = 900) -> str:
-    """Run a command and return its output. If the command fails, the test fails and shows the output."""
-    env = {k: v for k, v in os.environ.items() if k not in {"PYTHONPATH", "PYTHONHOME"}}
-    # Both streams in one file, not a pipe: a child that outlives its parent could hold a pipe open for ever.
-    log = cwd / "output.txt"
-    with log.open("w") as out:
-        code = subprocess.run(
-            [*map(str, command)], cwd=cwd, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=out, timeout=timeout
-        ).returncode
-    text = log.read_text(errors="replace")
-    assert code == 0, f"{' '.join(map(str, command))}: exit status {code}\n{text}"
-    return text
-
-
-@pytest.fixture(scope="module")
-def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The wheel, built from a copy of the sources: build/ and *.egg-info of earlier builds cannot leak into it."""
-    source = tmp_path_factory.mktemp("source")
-    for folder in *FOLDERS, "reports", "examples":
-        shutil.copytree(ROOT / folder, source / folder, ignore=NO_SOURCE)
-    for name in ("pyproject.toml", "README.md", "CONTRIBUTING.md", "LICENSE"):
-        shutil.copy(ROOT / name, source)
-    out = tmp_path_factory.mktemp("wheel")
-    # No build isolation: isolation would fetch setuptools anew; the dev extra brings it.
-    pip_wheel = [sys.executable, "-m", "pip", "wheel", "--no-deps", "--no-build-isolation", "--no-index"]
-    run(*pip_wheel, "--wheel-dir", out, source, cwd=source)
-    (built,) = out.glob("*.whl")
-    return built
-
-
-@pytest.fixture(scope="module")
-def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The bin folder of an empty environment that the wheel was installed into.
-
-    Installing torch and the rest again would take minutes, so the running interpreter's packages are appended
-    to its path. They come after the environment's own, and an editable install there does not reach through:
-    Python runs the .pth files of the environment's own site-packages only.
-    """
-    env = tmp_path_factory.mktemp("empty") / "env"
-    venv.create(env, with_pip=False)
-    scripts = env / ("Scripts" if os.name == "nt" else "bin")
-    python = scripts / "python"
-    work = tmp_path_factory.mktemp("install")
-    run(sys.executable, "-m", "pip", "--python", python, "install", "--no-deps", "--no-index", wheel, cwd=work)
-    own = run(python, "-c", "import sysconfig; print(sysconfig.get_path('purelib'))", cwd=work).strip()
-    outer = [p for p in sys.path if Path(p).name in {"site-packages", "dist-packages"}]
-    (Path(own) / "outer.pth").write_text("\n".join(outer) + "\n")
-    return scripts
 
 
 def expected_files() -> set[str]:
