@@ -1,11 +1,26 @@
 """The program `pdmd`, also started by `python -m pdmd`."""
 
+import atexit
+import gc
+
 from pdmd.io.command import arguments, run_command
+
+#: Python's threshold for full garbage collections, 100 times its default.
+FULL_COLLECTION_THRESHOLD = 1000
 
 
 def main() -> None:
     """Run the command line. Ctrl-C ends it in one line even while it is imported."""
+    _collect_garbage_rarely()
     run_command(_command_line)
+
+
+def _collect_garbage_rarely() -> None:
+    """torch and diffusers create 600,000 objects that live to the end. Searching them for garbage, during the imports
+    and again at the exit, would take a third of a short command's time. Young objects are collected as usual."""
+    young, middle, _ = gc.get_threshold()
+    gc.set_threshold(young, middle, FULL_COLLECTION_THRESHOLD)
+    atexit.register(gc.freeze)
 
 
 def _command_line() -> None:
