@@ -22,13 +22,16 @@ import onnx
 import torch
 from onnx import helper, numpy_helper
 
-from pdmd.config import from_dict
 from pdmd.export import onnx_graphs
 from pdmd.modes import SAMPLES, WRONG
+from pdmd.run import CHECKPOINTS
+from pdmd.run_config import read_config
 from pdmd.sample import Sampler, Student, expert_flow, load_model, noise
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers.families.mixture import Mixture
-from pdmd.training.checkpoints import list_checkpoints, step_of
+from pdmd.training import checkpoints
+from pdmd.training.schedule import stage_of
+from pdmd.training.state import begin
 
 PAGE = Path(__file__).parent
 ONNXRUNTIME = "onnxruntime-web@1.31.1"
@@ -96,18 +99,17 @@ def describe_world() -> dict[str, Any]:
 
 def record(run: Path) -> list[dict[str, Any]]:
     """How the samples of a mixture's student spread over the modes, before the training and at each checkpoint."""
-    teacher = Mixture()
-    plan = from_dict(json.loads((run / "config.json").read_text())["config"], str(run)).plan()
-    nets = [teacher.network() for _ in range(max(plan.experts) + 1)]
-    x = noise(teacher, range(SAMPLES), 1)
+    teacher, (config, _) = Mixture(), read_config(run)
+    plan, x = config.plan(), noise(teacher, range(SAMPLES), 1)
     rows = []
-    for path in [None, *list_checkpoints(run / "checkpoints")]:
+    for path in [None, *checkpoints.list_checkpoints(run / CHECKPOINTS)]:
+        step = checkpoints.step_of(path) if path else 0
+        state = begin(teacher, config, stage_of(config, step)[0], step)
         if path:
-            for net, weights in zip(nets, torch.load(path, weights_only=True)["experts"], strict=True):
-                net.load_state_dict(weights)
-        modes = teacher.measure(expert_flow(teacher, nets, plan.experts, x, torch.zeros(1), plan.grid))
+            checkpoints.load(state, path)
+        modes = teacher.measure(expert_flow(teacher, state.experts, plan.experts, x, torch.zeros(1), plan.grid))
         shares = [round(share, 4) for share in modes.shares]
-        rows.append({"step": step_of(path) if path else 0, "shares": shares, "wrong": round(modes.weights_tv, 4)})
+        rows.append({"step": step, "shares": shares, "wrong": round(modes.weights_tv, 4)})
     return rows
 
 

@@ -21,7 +21,7 @@ from pdmd.sprites import grammar, reader, world
 PAGE = Path(__file__).parents[2] / "docs" / "live"
 BUILD = runpy.run_path(str(PAGE / "build.py"))
 CHROMIUM = next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
-pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="no Chromium here; install Debian's package chromium")
+needs_chromium = pytest.mark.skipif(CHROMIUM is None, reason="no Chromium here; install Debian's package chromium")
 
 #: Sends what the page's workers answer to the server, with the job that they had.
 SPY = """
@@ -86,6 +86,7 @@ def rgba(clip: np.ndarray) -> np.ndarray:
     return np.concatenate([clip, np.full((*clip.shape[:-1], 1), 255, np.uint8)], axis=-1)
 
 
+@needs_chromium
 def test_the_ports_write_the_same_prompts_and_read_the_same_factors(tmp_path):
     """Clean scenes, noisy ones, and one of noise alone."""
     rng = np.random.default_rng(0)
@@ -104,6 +105,16 @@ def test_the_ports_write_the_same_prompts_and_read_the_same_factors(tmp_path):
     assert answer == [[grammar.prompt(s), reader.read(clip).factors] for s, clip in zip(stated, clips, strict=True)]
 
 
+def test_the_modes_are_recorded_from_a_runs_checkpoints(tmp_path, cli):
+    """The website is built rarely, so this notices first if checkpoints change their format."""
+    settings = "--set=generator_steps=4", "--set=checkpoint_every=1", "--set=keep=9", "--set=probe_every=0"
+    assert cli("train", "--teacher=mixture", "--recipe=mixture-paper", *settings, "--out=run") == 0
+    rows = BUILD["record"](tmp_path / "run")
+    assert [row["step"] for row in rows] == [0, 1, 2, 3, 4]
+    assert rows[0]["shares"] != rows[-1]["shares"]
+
+
+@needs_chromium
 @pytest.mark.slow
 def test_the_page_makes_pythons_own_clips(tmp_path, cli):
     """With students that were hardly trained. The noise is a file of the page, Python's own for these seeds."""
