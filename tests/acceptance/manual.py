@@ -90,6 +90,8 @@ def shortened(line: str, names: dict[str, str] | None = None) -> str:
         return f"{line} --set generator_steps={UPDATES} {SHORT_TRAINING}"
     if kind == "demo":
         return f"{line} -- --set generator_steps={UPDATES} {SHORT_TRAINING} --limit {FEW_PROMPTS}"
+    if kind == "bench" and "--suite diversity" in line:
+        return f"{line} --limit 2"  # of eight samples each
     if kind == "bench" and ("--suite" in line or "prepare-i2v" in line):
         return f"{line} --limit {FEW_PROMPTS}"
     if kind == "bench" and "--with-teacher" in line:

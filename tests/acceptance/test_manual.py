@@ -132,3 +132,5 @@ def test_the_commands_of_a_page(page: str, terminal, stand_in) -> None:
         if "examples/student" in screen.command:
             assert screen.code == 1, screen
             assert "FAILED: 5 of 10 clips stand still" in screen.prose
+    if page == "docs/cifar.md":  # so what an unconditional training suggests has run, too
+        assert set(screens.suggestions(shown[0])) <= set(lines_of(page))

@@ -16,7 +16,6 @@ RUN = "runs/Jo's first try"
 TEACHERS = {
     "mixture": "--teacher mixture",
     "rendered first frames": "--teacher sprites-i2v --set probe_every=0",
-    "unconditional": f"--teacher {stand_ins.CIFAR}",
     "images": f"--teacher {stand_ins.Z_IMAGE}",
     "own first frames": f"--teacher {stand_ins.WAN_I2V} --set 'prompts=my prompts.jsonl'",
     "editing": f"--teacher {stand_ins.QWEN_EDIT} --set 'prompts=my prompts.jsonl'",
