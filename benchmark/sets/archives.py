@@ -18,9 +18,10 @@ import numpy as np
 
 from pdmd.errors import UserError, first_line, out_of_memory
 from pdmd.io.files import is_clutter
-from pdmd.media import read_video
+from pdmd.media import VIDEOS, kind_of, read_video
 
 SUFFIXES = (".npz", ".zip")
+#: Files with other endings are told by their content, as in a folder.
 IMAGE_SUFFIXES = (".png", ".jpg", ".jpeg", ".webp", ".bmp", ".tif", ".tiff", ".avif")
 #: The limits of an archive, unpacked. 50,000 images of 512 x 512, the largest batch in use for FID, have 39 GB.
 MAX_BYTES, MAX_IMAGE_BYTES = 100 * 10**9, 256 * 10**6
@@ -41,6 +42,7 @@ class Batch:
         if dtype != np.uint8 or is_fortran or len(shape) != 4 or not {shape[1], shape[3]} & {1, 3}:
             raise UserError(f"{path} holds {dtype} {shape}; save the images as one array, uint8 (n, height, width, 3)")
         self.array, self.start, self.shape = array, array.tell(), shape[1:]
+        self.left_out: list[str] = []
         self.count, self.image_bytes = shape[0], math.prod(self.shape)
         _check_size(path, self.count * max(1, self.image_bytes), self.image_bytes)
 
@@ -54,28 +56,50 @@ class Batch:
 
 
 class Zipped:
-    """The image files in a .zip."""
+    """The image files in a .zip. `left_out` names the other files, except for text and audio, with the reason."""
 
     def __init__(self, path: Path, archive: zipfile.ZipFile, scratch: Path) -> None:
         self.path, self.archive, self.scratch = path, archive, scratch
-        self.members = []
+        self.members: list[zipfile.ZipInfo] = []
+        self.left_out: list[str] = []
+        to_open = []
         for member in sorted(archive.infolist(), key=lambda member: member.filename):
-            name = PurePosixPath(member.filename)
-            if name.suffix.lower() in IMAGE_SUFFIXES and not any(map(is_clutter, name.parts)):
-                self.members.append(member)
-        sizes = [member.file_size for member in self.members]
-        self.count = len(sizes)
+            if member.is_dir() or any(map(is_clutter, PurePosixPath(member.filename).parts)):
+                continue
+            if _suffix(member) in VIDEOS:
+                self.left_out.append(f"{member.filename} is a video")
+            elif _suffix(member) not in IMAGE_SUFFIXES and member.file_size > MAX_IMAGE_BYTES:
+                self.left_out.append(f"{member.filename} is too large for an image")
+            else:
+                to_open.append(member)
+        sizes = [member.file_size for member in to_open]
         _check_size(path, sum(sizes), max(sizes, default=0))
+        for member in to_open:
+            kind = "image" if _suffix(member) in IMAGE_SUFFIXES else kind_of(self._unpacked(member))
+            if kind == "image":
+                self.members.append(member)
+            elif kind != "nothing":
+                self.left_out.append(f"{member.filename} is not an image")
+        self.count = len(self.members)
 
     def read(self, index: int) -> np.ndarray:
         """An image, uint8 (H, W, 3), read like any image file. Raises UserError if it is damaged."""
         member = self.members[index]
-        file = self.scratch / f"image{PurePosixPath(member.filename).suffix}"
-        file.write_bytes(self.archive.read(member))
+        file = self._unpacked(member)
         try:
             return read_video(file).frames[0]
         except UserError as error:
             raise UserError(str(error).replace(str(file), f"{self.path}: {member.filename}")) from error
+
+    def _unpacked(self, member: zipfile.ZipInfo) -> Path:
+        """A member as a file, which the next member may replace."""
+        file = self.scratch / f"image{_suffix(member) if _suffix(member) in IMAGE_SUFFIXES else ''}"
+        file.write_bytes(self.archive.read(member))
+        return file
+
+
+def _suffix(member: zipfile.ZipInfo) -> str:
+    return PurePosixPath(member.filename).suffix.lower()
 
 
 @contextmanager

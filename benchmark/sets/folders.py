@@ -49,7 +49,7 @@ def compare_folders(
             count = len(read.images.embeddings)
             if count < MIN_IMAGES:
                 raise UserError(f"{folder} has {count} readable images; a set needs {MIN_IMAGES}")
-            if left_out := read.unread + (side.left_out if isinstance(side, Folder) else []):
+            if left_out := read.unread + side.left_out:
                 notes.append(f"Left out of {name}: {listed(left_out, '; ')}")
             if len(read.unread) > MAX_DAMAGED_SHARE * len(shuffled):
                 counted = f"{len(read.unread)} of {len(shuffled)} images of {name}"

@@ -140,6 +140,12 @@ def _split(part: str, compounds: re.Pattern[str]) -> Iterator[tuple[str, int, in
             position = compound.end()
 
 
+def counting_order(file: str) -> tuple[list[str | int], str]:
+    """A key that sorts files as people count, with 9 before 10."""
+    parts = re.split(rf"(\d{{1,{MAX_DIGITS}}})", file)  # text, number, text, ...
+    return [int(part) if place % 2 else part for place, part in enumerate(parts)], file
+
+
 def in_file_name(text: str) -> str:
     return text.replace(" ", "_").replace("/", "_")
 

@@ -18,7 +18,7 @@ from pathlib import PurePosixPath
 from pdmd.errors import UserError, suggest
 
 from ..manifest import NO_SEED, PATTERN, Sample
-from .file_names import MAX_DIGITS, is_number
+from .file_names import MAX_DIGITS, counting_order, is_number
 
 PROMPT, CATEGORY, SEED = FIELDS = "prompt", "category", "seed"
 #: Other words that people use for a field.
@@ -26,6 +26,8 @@ SYNONYMS = {"id": PROMPT, "index": PROMPT, "name": PROMPT, "sample": SEED}
 #: A field with its shift and a format as in Python's f-strings, such as {prompt+1:04d}; or a part that does not count.
 PLACEHOLDER = re.compile(r"\{(?P<name>[^{}:+-]*)(?P<shift>[+-]\d{1,9})?(?P<format>:[^{}]*)?\}|\*+")
 EXTENSION = re.compile(r"\.(?:[a-z][a-z0-9]{1,3}|\*|\{ext\})$", re.IGNORECASE)
+#: The end of a name that a tool counts, with ComfyUI's closing underscore: cat_00001_.
+CLOSED_COUNTER = re.compile(r"(?<=[-_. ])\d+[-_. ]+$")
 #: Each placeholder multiplies the ways in which a name may fit, so their number is limited.
 MAX_PLACEHOLDERS = 8
 EXAMPLE = '"{category}/{prompt}_{seed}"'
@@ -71,10 +73,21 @@ class NamePattern:
         depth = 1 + sum(part.count("/") for part in self.parts if isinstance(part, str))
         for last in path.stem, path.name:  # a folder of frames has no extension
             names = [*path.parent.parts, last]
-            texts = _split(self.parts, "/".join(names[-depth:]))
+            texts = self._texts("/".join(names[-depth:]))
             if texts is not None:
                 return self._as_match("/".join(names[:-depth]), texts)
         return None
+
+    def _texts(self, name: str) -> list[str] | None:
+        """The text of each part in a name; None if it does not fit. "{prompt}_*" fits cat_00001_ in two ways: the last
+        * gets the counter, rather than nothing."""
+        texts, counter = _split(self.parts, name), CLOSED_COUNTER.search(name)
+        ends_with_star = self.parts[-1] == Field("") and isinstance(self.parts[-2], str)
+        if texts and counter and ends_with_star and not texts[-1]:
+            before_counter = _split(self.parts[:-1], name[: counter.start()])
+            if before_counter:
+                return [*before_counter, counter[0]]
+        return texts
 
     def _as_match(self, folders: str, texts: Sequence[str]) -> PatternMatch:
         values: dict[str, list[str]] = {role: [] for role in FIELDS}
@@ -140,10 +153,12 @@ def _split(parts: Sequence[str | Field], name: str) -> list[str] | None:
 
 def samples_by_pattern(matches: dict[str, PatternMatch]) -> list[Sample]:
     """The files as samples, whose ids are their categories and prompts. Folders above the pattern count as categories,
-    unless all files are in the same one. If the pattern has no seed, the files of a prompt are numbered."""
+    unless all files are in the same one. If the pattern has no seed, the files of a prompt are numbered in the
+    order of their names and numbers."""
     folders_differ = len({match.folders for match in matches.values()}) > 1
     samples, counts = [], Counter[str]()
-    for file, match in matches.items():
+    for file in sorted(matches, key=counting_order):
+        match = matches[file]
         id = "/".join(filter(None, [match.folders * folders_differ, *match.categories, match.prompt]))
         seed, why = (counts[id], PATTERN + NO_SEED) if match.seed is None else (match.seed, PATTERN)
         samples.append(Sample(id, "", seed, file, why=why))

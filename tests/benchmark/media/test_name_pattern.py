@@ -29,6 +29,9 @@ def read(pattern: str, *names: str) -> list[tuple[str, int]]:
         ("{prompt}_{seed}.png", "2_dogs_on_1_sofa_42.PNG", ("2_dogs_on_1_sofa", 42)),
         ("rank*_{prompt}", "run/Rank3_a_red_fox.webp", ("a_red_fox", 0)),
         ("{seed}-{id:04d}*", "7-0031final.mp4", ("31", 7)),
+        ("{prompt}_*", "a_cat_00001_.png", ("a_cat", 0)),  # not the prompt a_cat_00001, with nothing for *
+        ("{prompt}_*", "12_.png", ("12", 0)),
+        ("{prompt}_*", "room_12_3.png", ("room_12", 0)),
         ("{prompt+1}", "0000.mp4", ("1", 0)),
         ("{prompt}\\{seed}", "a cat (v1.5)/9.png", ("a cat (v1.5)", 9)),
     ],
@@ -39,6 +42,12 @@ def test_a_pattern_gives_the_prompt_and_the_seed(pattern, name, expected):
 
 def test_folders_above_a_pattern_tell_prompts_apart_and_files_without_seeds_are_numbered():
     assert read("{prompt}-*", "a/1-x.png", "a/1-y.png", "b/1-x.png") == [("a/1", 0), ("a/1", 1), ("b/1", 0)]
+
+
+def test_files_without_seeds_are_numbered_as_people_count():
+    """As text, 10 comes before 9, which paired each sample with the wrong one of the other folder."""
+    matches = {name: parse_pattern("{prompt}-*").read(name) for name in ("cat-10.png", "cat-11.png", "cat-9.png")}
+    assert {sample.seed: sample.file for sample in samples_by_pattern(matches)}[0] == "cat-9.png"
 
 
 @pytest.mark.parametrize("pattern", ["{promt}", "{prompt", "{seed}", "{prompt}{seed}{seed}", "{prompt}" + "*_" * 9])

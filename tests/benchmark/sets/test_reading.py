@@ -59,6 +59,19 @@ def test_an_archive_gives_the_numbers_of_its_folder(tmp_path, as_sets, form):
     assert numbers(as_sets("base", file)) == numbers(as_sets("base", "student"))
 
 
+def test_a_zip_tells_images_by_their_content_and_names_what_it_leaves_out(tmp_path):
+    """Images with an unusual ending, such as .jfif, were dropped without a word."""
+    image = (folder(tmp_path / "one", images(0, 1)) / "00.png").read_bytes()
+    members = {"a.png": image, "b.jfif": image, "no ending": image, "c.txt": b"a cat", "d.mp4": b"", "e.heic": bytes(9)}
+    with zipfile.ZipFile(tmp_path / "set.zip", "w") as archive:
+        for name, content in members.items():
+            archive.writestr(name, content)
+    with archives.open_archive(tmp_path / "set.zip") as opened:
+        assert opened.count == 3
+        assert all((opened.read(index) == images(0, 1)[0]).all() for index in range(3))
+        assert opened.left_out == ["d.mp4 is a video", "e.heic is not an image"]
+
+
 @pytest.mark.parametrize(
     ("array", "reason"),
     [
