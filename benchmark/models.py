@@ -41,7 +41,7 @@ def load_models(sources: Sequence[ModelSource], sampling: Sampling, with_teacher
 
     Raises UserError if a model cannot be loaded, if the teacher cannot be found, or if the students' teachers differ.
     """
-    from pdmd.sample import load_model
+    from pdmd.sample import load_source
 
     students = [source for source in sources if source.student]
     origin = _common_origin(students, sampling) if with_teacher else None  # before minutes of loading
@@ -49,9 +49,7 @@ def load_models(sources: Sequence[ModelSource], sampling: Sampling, with_teacher
     for source in sources:
         # With --with-teacher, the steps, guidance and negative prompt are meant for the teacher alone.
         options = Sampling(sampling.compute) if with_teacher and source.student else sampling
-        models.append(
-            load_model(source.name, options.steps, options.guidance, options.compute, options.negative_prompt)
-        )
+        models.append(load_source(source, options.steps, options.guidance, options.compute, options.negative_prompt))
     if origin is None:
         return models
     teacher = _load_teacher(origin, students[0], models[sources.index(students[0])], sampling)
@@ -90,12 +88,10 @@ def _load_teacher(origin: Origin, source: ModelSource, student: Model, sampling:
     """The student's teacher, set to the student's size."""
     from pdmd.origin import load_origin
     from pdmd.sample import Guided, Sampler
-    from pdmd.teachers.families.pipeline import PipelineTeacher
 
     teacher = load_origin(origin, source, sampling.compute)
     assert isinstance(student, Sampler)
-    if isinstance(teacher, PipelineTeacher) and isinstance(student.teacher, PipelineTeacher):
-        teacher.resize(student.teacher)
+    teacher.resize(student.teacher)
     if origin.guidance is None and not origin.from_run:
         log(f"{source.name} does not record its teacher's guidance: using {teacher.guidance}, or add --guidance W")
     return Guided(teacher, sampling.steps, sampling.compute)

@@ -1,4 +1,4 @@
-"""The command line. Exit codes: 0 done, 1 a gate failed, 2 bad input, 130 interrupted with the state saved.
+"""The command line. Exit codes: 0 done, 1 a gate failed, 2 bad input, 3 a defect, 130 interrupted and saved.
 
 Each command has a file in commands/ or in benchmark/commands/.
 """
@@ -47,5 +47,8 @@ def _version(value: bool) -> None:
 def options(
     version: Annotated[
         bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version.")
+    ] = False,
+    debug: Annotated[  # only for the help: io/command.py reads it, wherever it stands
+        bool, typer.Option("--debug", help="Show the traceback and the causes of an error, as PDMD_DEBUG=1 does.")
     ] = False,
 ) -> None: ...

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
@@ -17,7 +17,7 @@ from pdmd.io.strict import Count, CountOr0, NotNegative, Positive, Range, Share,
 from pdmd.plan import METHODS, FakeSamples, Interval, Plan, Regression, Target, WarmStart, Weight, on_grid, with_options
 from pdmd.recipes import DEFAULT_METHOD, Recipe, find_recipe
 from pdmd.teachers import Compute, Guidance, faster_dtype
-from pdmd.teachers.sources.names import lora_paths
+from pdmd.teachers.sources.names import ModelSource, find_planned, lora_paths
 
 Training = Literal["full", "lora"]
 Precision = Literal["float32", "bfloat16", "auto"]
@@ -142,7 +142,7 @@ class Config:
                 raise ValueError(f"grid needs {len(plan.grid)} noise levels; leave it out")
             plan = on_grid(plan, self.grid) if self.grid else plan
         except ValueError as error:
-            raise UserError(f"method {self.method}: {error}") from None
+            raise UserError(f"method {self.method}: {error}") from error
         if self.warm_start:
             if not plan.has_fake:
                 raise UserError(f"method {self.method} is a regression already and takes no warm_start")
@@ -218,11 +218,34 @@ def make_config(
     """A configuration in three layers: the teacher's recipe, then the file `recipe`, then the `key=value` overrides.
     `recipe` can also name a recipe in pdmd/recipes, which replaces the teacher's recipe.
 
-    Raises UserError for an unknown key, for a value of the wrong type or range, and for a missing file of prompts.
+    Raises UserError for an unknown key, for a value of the wrong type or range, for a missing file of prompts, and
+    for a teacher whose small files cannot be read.
     """
-    layers, options = _recipe_and_options(method, teacher, recipe, overrides)
+    return choose(method, teacher, recipe, overrides).config
+
+
+@dataclass(frozen=True)
+class Choice:
+    """A command's settings, and the recipe that they come from, with its resolved teacher. `reason` says which method
+    was chosen and why; it is empty if the user named the method, or if the teacher has only one default."""
+
+    config: Config
+    recipe: Recipe
+    reason: str
+
+
+def choose(
+    method: str | None,
+    teacher: str | None,
+    recipe: Path | None,
+    overrides: Sequence[str],
+    find: Callable[[str], ModelSource] = find_planned,
+) -> Choice:
+    """The work of `make_config`. `find` resolves the teacher's name."""
+    options, reason = _options(method, teacher, overrides), ""
+    layers = find_recipe(recipe, options.get("teacher"), find)
     if "method" not in options:
-        options["method"], _ = layers.default_method(options)
+        options["method"], reason = layers.default_method(options)
     user = for_method(layers.stated, options["method"], str(recipe)) | options
     defaults = for_method(layers.base, options["method"], layers.name)
     defaults = _with_learning_rates_for(defaults, user)
@@ -234,24 +257,13 @@ def make_config(
     config = resolved(Config(**defaults | user))
     check_files(config)
     config.plan()
-    return config
+    return Choice(config, layers, reason)
 
 
-def method_reason(method: str | None, teacher: str | None, recipe: Path | None, overrides: Sequence[str]) -> str:
-    """A sentence that says which method `make_config` chooses for these arguments, and why. It is empty if the user
-    named the method, or if the teacher has only one default."""
-    layers, options = _recipe_and_options(method, teacher, recipe, overrides)
-    return "" if "method" in options else layers.default_method(options)[1]
-
-
-def _recipe_and_options(
-    method: str | None, teacher: str | None, recipe: Path | None, overrides: Sequence[str]
-) -> tuple[Recipe, dict[str, Any]]:
-    """The recipe, and the settings from the command line."""
-    overridden = check(Config, dict(map(_parse_override, overrides)), "--set")
-    teacher = overridden.get("teacher") or teacher
+def _options(method: str | None, teacher: str | None, overrides: Sequence[str]) -> dict[str, Any]:
+    """The settings on the command line."""
     named = {key: value for key, value in (("method", method), ("teacher", teacher)) if value is not None}
-    return find_recipe(recipe, teacher), named | overridden
+    return named | check(Config, dict(map(_parse_override, overrides)), "--set")
 
 
 def _with_learning_rates_for(recipe: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
@@ -304,14 +316,12 @@ def stated_settings(
 ) -> dict[str, Any]:
     """The settings that a command states: by its options, and in the file or the recipe that it names. Raises UserError
     for an unknown key, and for a value of the wrong type or range."""
-    named = {key: value for key, value in (("method", method), ("teacher", teacher)) if value is not None}
-    options = named | check(Config, dict(map(_parse_override, overrides)), "--set")
+    options = _options(method, teacher, overrides)
     if recipe is None:
         return options
-    layers = find_recipe(recipe, options.get("teacher"))
-    config = make_config(method, teacher, recipe, overrides)
-    keys = for_method(layers.stated or layers.base, config.method, str(recipe))
-    return {key: getattr(config, key) for key in keys} | options
+    choice = choose(method, teacher, recipe, overrides)
+    keys = for_method(choice.recipe.stated or choice.recipe.base, choice.config.method, str(recipe))
+    return {key: getattr(choice.config, key) for key in keys} | options
 
 
 def check_files(config: Config) -> None:

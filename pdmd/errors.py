@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import errno
 import logging
 import math
 import sys
@@ -47,6 +48,26 @@ def during(activity: str) -> Iterator[None]:
 
 
 @contextmanager
+def explained(failure: str) -> Iterator[None]:
+    """Turn any error of a library in this block into a UserError that begins with `failure` and keeps its cause.
+
+    A lack of memory stays one, also if the library has wrapped it in another error. Only a damaged file of weights gets
+    the advice to download it again.
+    """
+    try:
+        yield
+    except UserError:
+        raise
+    except Exception as error:
+        chain = list(causes(error))
+        if any(map(out_of_memory, chain)):
+            raise MemoryError(failure) from error
+        is_damaged = any(type(cause).__name__ == "SafetensorError" for cause in chain)
+        advice = "; that file is damaged, so download or copy it again" if is_damaged else ""
+        raise UserError(f"{failure}: {first_line(error)}{advice}") from error
+
+
+@contextmanager
 def without_logged_warnings() -> Iterator[None]:
     """Hide the warnings that libraries log in this block, because they would repeat."""
     disabled = logging.root.manager.disable
@@ -57,11 +78,11 @@ def without_logged_warnings() -> Iterator[None]:
         logging.disable(disabled)
 
 
-def out_of_memory(error: Exception) -> bool:
+def out_of_memory(error: BaseException) -> bool:
     """Whether Python or torch has no memory left, on the CPU or on a GPU."""
-    return isinstance(error, MemoryError) or (
-        isinstance(error, RuntimeError) and any(word in str(error) for word in ("allocate", "ALLOC_FAILED"))
-    )
+    if isinstance(error, RuntimeError):
+        return any(words in str(error) for words in ("allocate", "ALLOC_FAILED", "out of memory"))
+    return isinstance(error, MemoryError) or (isinstance(error, OSError) and error.errno == errno.ENOMEM)
 
 
 class Stopped(BaseException):

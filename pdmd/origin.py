@@ -8,17 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
+from pdmd.io.hub import HUB_ID
 from pdmd.run_config import read_config
 from pdmd.teachers import EMBEDDED, Compute, Guidance, Teacher
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, recorded_overrides
-from pdmd.teachers.sources.names import HUB_ID, ModelSource
-from pdmd.teachers.sources.pipeline_folder import has_sha256
+from pdmd.teachers.sources.names import ModelSource, find_model, relocated
 
 
 @dataclass(frozen=True)
@@ -33,6 +34,11 @@ class Origin:
     strength: float = 1.0
     from_run: bool = False
     settings: Mapping[str, Any] | None = None
+    pin: str = ""
+
+    def find(self) -> ModelSource:
+        """The teacher, at the commit that the student was trained on."""
+        return find_model(self.teacher, self.pin)
 
 
 def origin_of(source: ModelSource) -> Origin:
@@ -42,7 +48,7 @@ def origin_of(source: ModelSource) -> Origin:
     try:
         guidance = _guidance(recorded.get("guidance"))
         if (run / "config.json").is_file() and (run / "metrics.jsonl").is_file():
-            return _origin_of_run(run, guidance)
+            return _origin_of_run(run, guidance, source.student.teacher_pin)
         fine_tune, negative_prompt = recorded.get("fine_tune") or {}, recorded.get("negative_prompt")
         files = fine_tune.get("files", {})
         return Origin(
@@ -52,12 +58,13 @@ def origin_of(source: ModelSource) -> Origin:
             lora=tuple(_find_lora(name, checksum, source) for name, checksum in files.items()),
             strength=float(fine_tune.get("strength", 1.0)),
             settings=recorded_overrides(source.student),
+            pin=source.student.teacher_pin,
         )
-    except (AttributeError, TypeError, ValueError):
-        raise UserError(f"{source.folder / STUDENT_FILE} is damaged; export or train the student again") from None
+    except (AttributeError, TypeError, ValueError) as error:
+        raise UserError(f"{source.folder / STUDENT_FILE} is damaged; export or train the student again") from error
 
 
-def _origin_of_run(run: Path, guidance: Guidance | None) -> Origin:
+def _origin_of_run(run: Path, guidance: Guidance | None, pin: str) -> Origin:
     config, _ = read_config(run)
     return Origin(
         teacher=config.teacher,
@@ -66,6 +73,7 @@ def _origin_of_run(run: Path, guidance: Guidance | None) -> Origin:
         lora=tuple(config.lora_files),
         strength=config.teacher_lora_strength,
         from_run=True,
+        pin=pin,
     )
 
 
@@ -74,7 +82,7 @@ def load_origin(origin: Origin, source: ModelSource, compute: Compute) -> Teache
     student was trained."""
     try:
         teacher = load_teacher(
-            origin.teacher,
+            origin.find(),
             origin.guidance,
             None,
             compute,
@@ -84,7 +92,7 @@ def load_origin(origin: Origin, source: ModelSource, compute: Compute) -> Teache
             origin.settings,
         )
     except UserError as error:
-        raise UserError(f"cannot load the teacher of {source.name}: {error}") from None
+        raise UserError(f"cannot load the teacher of {source.name}: {error}") from error
     _check_unchanged(teacher, origin, source)
     return teacher
 
@@ -93,7 +101,7 @@ def _check_unchanged(teacher: Teacher, origin: Origin, source: ModelSource) -> N
     assert source.student
     recorded, identity = source.student.teacher, teacher.identity()
     checksum = recorded.get("sha256")
-    if checksum != identity["sha256"] and not has_sha256(Path(identity["path"]), checksum):
+    if all(keys.get("sha256") != checksum for keys in chain([identity], teacher.earlier_identities())):
         changed = origin.teacher
     elif _lora_checksums(recorded) != _lora_checksums(identity):
         changed = ", ".join(origin.lora) or "the fine-tune"
@@ -125,7 +133,7 @@ def _find_teacher(source: ModelSource) -> str:
 
     assert source.student
     if source.student.lora:
-        return source.student.lora.base
+        return relocated(source.student.lora.base, source.folder)
     name = stated_name(source.student.teacher)
     if name in EMBEDDED or HUB_ID.fullmatch(name):
         return name

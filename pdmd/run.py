@@ -1,7 +1,7 @@
 """A run's folder.
 
 config.json      all settings, the folder that their paths start from, the versions of libraries, and the checksums of
-                 teacher and prompts
+                 teacher and prompts, and the teacher's commit on the hub
 metrics.jsonl    one line per step, with validation metrics at some steps; its key `stage` is the phase's index
 tensorboard/     the same as curves
 checkpoints/     the newest few, each a folder step-N
@@ -19,7 +19,9 @@ import dataclasses
 import json
 import shlex
 import shutil
+from collections.abc import Iterable
 from importlib.metadata import version
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -34,9 +36,8 @@ from pdmd.io.files import check_new, claim, parse_json, without_path, write_byte
 from pdmd.media import contact_sheet, write_png
 from pdmd.run_config import VERSION, read_config
 from pdmd.teachers.interface import CONFIGURATION
-from pdmd.teachers.sources.model_files import STUDENT_FILE, has_student
+from pdmd.teachers.sources.model_files import STUDENT_FILE, has_student, pin_record
 from pdmd.teachers.sources.names import RUNS, STUDENT
-from pdmd.teachers.sources.pipeline_folder import has_sha256
 from pdmd.version import __version__
 
 #: Libraries whose versions a run records, because another version may round differently.
@@ -76,10 +77,10 @@ class Run:
         return run
 
     @classmethod
-    def reopen(cls, folder: Path) -> Run:
+    def reopen(cls, folder: Path, teacher: str = "") -> Run:
         """An existing folder. Half-written files of a killed process are removed. Raises UserError if the folder holds
-        no run, or if it is damaged, in use, or of a newer version."""
-        return cls(folder, *read_config(folder))
+        no run, or if it is damaged, in use, or of a newer version. `teacher` is where the teacher has moved to."""
+        return cls(folder, *read_config(folder, teacher=teacher))
 
     @property
     def resume_command(self) -> str:
@@ -92,31 +93,40 @@ class Run:
         began with; empty if it has not begun."""
         return self.content.get("made_of") or {}
 
-    def note_or_compare(self, teacher: dict[str, Any], prompts: str) -> list[str]:
-        """Record in config.json what a new run begins with: the teacher's identity, the prompts' checksum, the library
-        versions and the number of threads. For a resumed run, compare them with the recorded values.
+    def note_or_compare(
+        self, teacher: dict[str, Any], prompts: str, pin: str = "", earlier: Iterable[dict[str, Any]] = ()
+    ) -> list[str]:
+        """Record in config.json what a new run begins with: the teacher's identity and commit, the prompts' checksum,
+        the library versions and the number of threads. For a resumed run, compare them with the recorded values.
+        `earlier` are the teacher's `earlier_identities`.
 
         Returns warnings about other versions or threads. Raises UserError if the teacher or the prompts changed.
         """
         versions, threads = {name: version(name) for name in LIBRARIES}, torch.get_num_threads()
-        now = {"teacher": without_path(teacher), "prompts": prompts, "versions": versions, "threads": threads}
+        now = {
+            "teacher": without_path(teacher),
+            "prompts": prompts,
+            "versions": versions,
+            "threads": threads,
+        }
         now = json.loads(json.dumps(now))  # tuples become lists, as in the file
         if self.begun_with:
-            self._check_same(now, teacher.get("path"))
+            self._check_same(now, earlier)
             return self._differences(now)
-        self.content["made_of"] = now | {"with_configuration": True}
+        self.content["made_of"] = now | {"with_configuration": True} | pin_record(pin)
         self._write_content()
         return []
 
-    def _check_same(self, now: dict[str, Any], path: str | None) -> None:
-        """Raises UserError if the run was started with other prompts or another teacher. `path` is the teacher's."""
-        begun, teacher = self.begun_with, now["teacher"]
-        stated = begun["teacher"].get("sha256") if isinstance(begun.get("teacher"), dict) else None
-        if path and stated != teacher.get("sha256") and has_sha256(Path(path), stated):
-            teacher = teacher | {"sha256": stated}  # earlier versions hashed the same weights in another way
-        if not begun.get("with_configuration"):  # earlier versions did not identify a teacher's configuration
-            teacher = {key: value for key, value in teacher.items() if key != CONFIGURATION}
-        for what, value in ("teacher", teacher), ("prompts", now["prompts"]):
+    def _check_same(self, now: dict[str, Any], earlier: Iterable[dict[str, Any]]) -> None:
+        """Raises UserError if the run was started with other prompts or another teacher."""
+        begun = self.begun_with
+        for keys in chain([{}], earlier):
+            identity = now["teacher"] | keys
+            if not begun.get("with_configuration"):  # earlier versions did not identify a teacher's configuration
+                identity.pop(CONFIGURATION, None)
+            if identity == begun.get("teacher"):
+                break
+        for what, value in ("teacher", identity), ("prompts", now["prompts"]):
             if begun.get(what) != value:
                 raise UserError(
                     f"{self.folder} was not started with the same {what} (the checksum in its config.json differs); "
@@ -162,8 +172,8 @@ class Run:
             lines = path.read_bytes().splitlines(keepends=True)
             try:
                 earlier_lines = [line for line in lines if line.endswith(b"\n") and json.loads(line)["step"] <= step]
-            except (ValueError, KeyError, TypeError, RecursionError):
-                raise UserError(f"{path} is damaged; rename it to resume without the logged values") from None
+            except (ValueError, KeyError, TypeError, RecursionError) as error:
+                raise UserError(f"{path} is damaged; rename it to resume without the logged values") from error
             write_bytes(path, b"".join(earlier_lines))
         self._tensorboard = SummaryWriter(self.folder / "tensorboard", purge_step=step + 1)
 

@@ -12,32 +12,34 @@ from typing import Any
 from pdmd.config import ON_RESUME, Config, from_dict
 from pdmd.errors import UserError
 from pdmd.io.files import parse_json
+from pdmd.io.hub import HUB_ID
 from pdmd.recipes.compat import with_missing_settings
 from pdmd.teachers import EMBEDDED
 from pdmd.teachers.compat import earlier_settings
-from pdmd.teachers.sources.names import HUB_ID, relocated
+from pdmd.teachers.sources.model_files import PIN
+from pdmd.teachers.sources.names import relocated
 from pdmd.version import is_newer
 
 #: The version of run folders; it rises when their layout or meaning changes.
 VERSION = 1
 
 
-def read_config(folder: Path, check_plan: bool = True) -> tuple[Config, dict[str, Any]]:
+def read_config(folder: Path, check_plan: bool = True, teacher: str = "") -> tuple[Config, dict[str, Any]]:
     """A run's settings, with paths that work from here, and all that its config.json holds. Raises UserError if the
     folder holds no run, or if it is damaged or of a newer version. `check_plan` also checks that the settings make a
-    method, which loads torch."""
+    method, which loads torch. `teacher` is where the teacher has moved to."""
     path = folder / "config.json"
     try:
         content = parse_json(path.read_bytes())
         values, made_by, newer = content["config"], str(content.get("pdmd")), content["version"] > VERSION
-    except OSError:
-        raise UserError(f"{folder} is not a run folder: it has no readable config.json") from None
-    except (ValueError, KeyError, TypeError, AttributeError):
-        raise UserError(f"{path} is damaged; start the run again with another --out") from None
+    except OSError as error:
+        raise UserError(f"{folder} is not a run folder: it has no readable config.json") from error
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise UserError(f"{path} is damaged; start the run again with another --out") from error
     try:
         config = from_dict(with_missing_settings(values), str(path))
         config = _with_resolved_paths(Path(str(content.get("started_in", ""))), folder, config)
-        earlier = earlier_settings(config.teacher, made_by)
+        earlier = earlier_settings(teacher or config.teacher, made_by)
         unset = {key: value for key, value in earlier.items() if getattr(config, key) is None}
         config = dataclasses.replace(config, **unset)
         if check_plan:
@@ -68,9 +70,15 @@ def _with_resolved_paths(started_in: Path, folder: Path, config: Config) -> Conf
     return dataclasses.replace(config, teacher=teacher, prompts=prompts, start_from=start_from, teacher_lora=loras)
 
 
+def teacher_pin(content: Mapping[str, Any]) -> str:
+    """The teacher's commit in the content of a run's config.json, as owner/name@commit; empty if it has none."""
+    begun_with = content.get("made_of")
+    return str(begun_with.get(PIN, "")) if isinstance(begun_with, dict) else ""
+
+
 def changed_settings(folder: Path, stated: Mapping[str, Any]) -> dict[str, Any]:
     """Those of the `stated` settings that differ from the run's. Raises UserError if one of them may not change."""
-    config, _ = read_config(folder, check_plan=False)
+    config, _ = read_config(folder, check_plan=False, teacher=stated.get("teacher", ""))
     changes = {key: value for key, value in stated.items() if value != getattr(config, key)}
     if changes.get("dtype") == "auto":  # the run keeps what that has chosen
         del changes["dtype"]

@@ -19,6 +19,7 @@ from pdmd.io.progress import Update
 from pdmd.rollout import SHRINK, along_path
 from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import Compute, Cond, Teacher
+from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.load import load_student, load_teacher
 from pdmd.teachers.sources.names import ModelSource, find_model
 
@@ -121,11 +122,17 @@ class Sampler(ABC):
         self.teacher, self.name = teacher, name
         self.domain, self.first_frames = teacher.domain, teacher.first_frames
         self.fps, self.frames = teacher.fps, teacher.frames
+        #: For a model from the hub, owner/name@commit.
+        self.pin = teacher.pin
 
     @property
     @abstractmethod
     def identity(self) -> dict[str, Any]:
         """What identifies the weights and the way of sampling."""
+
+    def earlier_identities(self) -> Iterable[dict[str, Any]]:
+        """The keys of `identity` that earlier versions computed otherwise, as in `Teacher.earlier_identities`."""
+        return self.teacher.earlier_identities()
 
     @abstractmethod
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
@@ -268,6 +275,11 @@ class Student(Sampler):
         sampler = {"sampler": "euler", "steps": len(self.expert_of_step), "grid": list(self.grid), "guidance": 1.0}
         return self._identity | sampler
 
+    def earlier_identities(self) -> Iterable[dict[str, Any]]:
+        """Only the configuration can differ, because all weights in a student's folder are loaded."""
+        first = next(iter(self.teacher.earlier_identities()), {})
+        return [first] if CONFIGURATION in first else []
+
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         x = self.teacher.from_noise(x, self.grid[0])
         return expert_flow(self.teacher, self.experts, self.expert_of_step, x, cond, self.grid, self.progress)
@@ -305,12 +317,13 @@ def load_source(
         raise UserError(f"{steps} steps: sampling takes at least one")
     student, compute = source.student, compute or Compute()
     if student is None:
-        teacher = load_teacher(source.name, guidance, compute=compute, negative_prompt=negative_prompt)
+        teacher = load_teacher(source, guidance, compute=compute, negative_prompt=negative_prompt)
         for difference in teacher.differences():
             warn(difference)
         return Guided(teacher, steps, compute)
     if (steps, guidance, negative_prompt) != (None, None, None):
         raise UserError(f"{source.name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
     teacher, experts, identity = load_student(source, compute)
-    name = Path(source.name).name
-    return Student(teacher, name, experts, student.grid, student.experts, identity | compute.stated)
+    model = Student(teacher, Path(source.name).name, experts, student.grid, student.experts, identity | compute.stated)
+    model.pin = source.pin
+    return model

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import torch
 
@@ -21,6 +22,7 @@ from pdmd.prompt_files.prompt_file import Log
 from pdmd.run import Run
 from pdmd.step import fit_fake, fit_fake_on, reused_samples, update_student
 from pdmd.teachers import Teacher
+from pdmd.teachers.sources.names import ModelSource, find_model
 from pdmd.trainees import Networks, NotFinite
 from pdmd.training import checkpoints, compat
 from pdmd.training import state as states
@@ -58,19 +60,25 @@ def prepare(
     resumed_sha256: str = "",
     checkpointed: bool = False,
     tuning_log: Log | None = None,
+    source: ModelSource | None = None,
 ) -> Task:
     """Load the teacher and encode the prompts. Writes no run folder. Raises UserError for bad input.
 
     `warn` gets warnings about the teacher and the prompts. For a resumed run, `resumed_sha256` is the checksum of the
     prompts that it began with. A run that is `checkpointed` no longer loads its `start_from`. With `tuning_log`, the
-    fastest `attention` and `compile` are measured and used, and the timings are logged there.
+    fastest `attention` and `compile` are measured and used, and the timings are logged there. `source` is the
+    teacher, if its name is resolved already.
     """
     sharing = processes.check_shares(config.batch, config.context, processes.world_size())
     if sharing and warn:
         warn(sharing)
+    source = source or find_model(config.teacher)
+    pin = processes.broadcast(source.pin)
+    if pin != source.pin:  # the hub has changed between the requests of two ranks
+        source = find_model(config.teacher, pin)
     with processes.main_process_first():
         with during("loading the teacher"):
-            teacher = teacher_of(config, config.compute)
+            teacher = teacher_of(config, config.compute, source=source)
         teacher.shape(teacher.frames)  # raises UserError if the family makes no clips of this length
         config = on_teachers_grid(config, teacher)
         teacher.check_student(config.plan().grid, lora="lora" in (config.student, config.fake))
@@ -81,11 +89,11 @@ def prepare(
         batches = Batches(teacher, config, warn, resumed_sha256)
     if config.context > 1:
         check_tokens(teacher, config, batches.encoded_prompts)
-    if tuning_log:
+    if tuning_log and teacher.tunable and config.context == 1:  # context parallelism limits both choices
         config = _tuned(config, teacher, batches, tuning_log)
     for net in teacher.experts:
         sharding.shard(net, teacher.device, config.context)
-    return Task(config, teacher, batches, start)
+    return Task(config, teacher, batches, start, source)
 
 
 def on_teachers_grid(config: Config, teacher: Teacher) -> Config:
@@ -98,16 +106,10 @@ def on_teachers_grid(config: Config, teacher: Teacher) -> Config:
     return replace(config, grid=() if grid == wanted else grid)
 
 
-def _tuned(config: Config, teacher: Teacher, batches: Batches, log: Log) -> Config:
+def _tuned(config: Config, teacher: Any, batches: Batches, log: Log) -> Config:
     """Switch the teacher to the fastest attention backend and compile setting, and return the updated configuration."""
-    from pdmd.teachers.families.pipeline import PipelineTeacher
-    from pdmd.teachers.families.stock.teacher import StockTeacher
     from pdmd.training import tuner
 
-    if not isinstance(teacher, PipelineTeacher) or config.context > 1:  # context parallelism limits both choices
-        return config
-    if isinstance(teacher, StockTeacher):  # one block does not show what works for an unknown network
-        return config
     trials = []
     if processes.rank() == 0:
         log("timing attention backends and torch.compile on one block; --set tune=false skips this")
@@ -143,7 +145,8 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
     with closing(run):
         if processes.rank() == 0:
             corrections = compat.correction_warnings(run)
-            differences = run.note_or_compare(task.teacher.identity(), task.batches.sha256)
+            teacher, prompts = task.teacher, task.batches.sha256
+            differences = run.note_or_compare(teacher.identity(), prompts, teacher.pin, teacher.earlier_identities())
             for warning in differences + corrections:
                 report.warn(warning)
         run.adopt(task.config, processes.broadcast(checkpoints.last_step(run.checkpoints)))

@@ -25,7 +25,7 @@ from ..suites import (
     suites_for,
 )
 from .bench_options import Options
-from .bench_without_prompts import bench_mixtures, bench_unconditional
+from .bench_without_prompts import WITHOUT_PROMPTS
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
@@ -74,10 +74,9 @@ def _bench(options: Options) -> dict[str, Any]:
     sources = [find_model(name) for name in names]
     if options.with_teacher and not any(source.student for source in sources):
         raise UserError("--with-teacher needs a student: name a run or a student's folder with --model")
-    if mixtures := [source.name for source in sources if source.is_mixture]:
-        return bench_mixtures(options, mixtures)
-    if unconditional := [source for source in sources if source.is_unconditional]:
-        return bench_unconditional(options, unconditional)
+    for kind, bench_of_kind in WITHOUT_PROMPTS.items():
+        if of_kind := [source for source in sources if source.kind == kind]:
+            return bench_of_kind(options, of_kind)
     requests = _requests(options, suites, command)  # refuses bad input before a model is loaded, which can take minutes
     if names and not options.quiet:
         print(f"loading {visible(', '.join(names))}")  # it takes a while

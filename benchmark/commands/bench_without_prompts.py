@@ -8,6 +8,7 @@ from dataclasses import asdict, fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from pdmd import teachers
 from pdmd.errors import UserError, check_number, visible
 from pdmd.io.files import named_files
 
@@ -58,17 +59,18 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> dic
     return report.record(comparison)
 
 
-def bench_mixtures(options: Options, names: Sequence[str]) -> dict[str, Any]:
+def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> dict[str, Any]:
     """Print the share of samples in the wrong mode for each student of the teacher mixture, and plot the weights of the
     modes. Saves a result for each model, and returns the numbers by model name."""
     from pdmd import modes
-    from pdmd.sample import load_model
+    from pdmd.sample import load_model, load_source
 
     from ..sets.points import measure_points
     from ..sets.saving import result_folders, save
 
+    names = [source.name for source in sources]
     _check(options, names, "of the teacher mixture", MIXTURE_OPTIONS)
-    models = [load_model(name, None if options.with_teacher else options.steps) for name in names]
+    models = [load_source(source, None if options.with_teacher else options.steps) for source in sources]
     if options.with_teacher and "mixture" not in names:
         models.append(load_model("mixture", options.steps))
     out = options.out or Path("bench") / MIXTURE
@@ -88,6 +90,10 @@ def bench_mixtures(options: Options, names: Sequence[str]) -> dict[str, Any]:
     modes.plot_mode_weights(measured, picture)
     print(f"picture: {visible(picture)}")
     return {name: asdict(spread) for name, spread in measured}
+
+
+#: The benchmark for each kind of model that takes no prompts.
+WITHOUT_PROMPTS = {teachers.MIXTURE: bench_mixtures, teachers.UNCONDITIONAL: bench_unconditional}
 
 
 def _check(options: Options, names: Sequence[str], kind: str, used: Sequence[str]) -> None:

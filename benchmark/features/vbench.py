@@ -45,7 +45,7 @@ class VBench(Network):
             from easydict import EasyDict
             from vbench.dynamic_degree import RAFT, DynamicDegree
         except ImportError as error:
-            raise UserError(f"VBench cannot be imported ({error}); install it with: {INSTALL}") from None
+            raise UserError(f"VBench cannot be imported ({error}); install it with: {INSTALL}") from error
 
         class Recording(DynamicDegree):
             """Keeps the scores; DynamicDegree returns only the verdict."""

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from pdmd.errors import UserError, first_line, suggest, visible
+from pdmd.errors import UserError, causes, first_line, out_of_memory, suggest, visible
 from pdmd.io import hub
 from pdmd.io.checksums import hub_sha256, sha256
 from pdmd.io.files import refuse_pointers
@@ -289,10 +289,14 @@ def weights_errors(network: str, path: Path) -> Iterator[None]:
     try:
         yield
     except Exception as error:  # a damaged file can raise anything
+        if any(map(out_of_memory, causes(error))):
+            raise MemoryError(f"cannot load {path}") from error
+        if isinstance(error, ImportError):
+            raise UserError(f"cannot load {SOURCES[network].name}: {first_line(error)}") from error
         source, in_cache = SOURCES[network], path.parent == _hub_path(path.name).parent
         advice = "delete it and fetch it again" if in_cache else f"use {source.accepted}"
         what = f"{source.name} weights: {path} does not hold {source.name}"
-        raise UserError(f"{what} ({first_line(error)[:120]}); {advice}") from None
+        raise UserError(f"{what} ({first_line(error)[:120]}); {advice}") from error
 
 
 def check(tensors: Mapping[str, torch.Tensor], expected: Mapping[str, torch.Tensor]) -> None:

@@ -75,7 +75,7 @@ def described(prompt: Prompt, domain: str) -> Prompt:
     try:
         return replace(prompt, text=renderer.merged(prompt.image, prompt.text), image=None)
     except ValueError as error:
-        raise UserError(f"prompt {prompt.id}: {error}") from None
+        raise UserError(f"prompt {prompt.id}: {error}") from error
 
 
 def prepare(

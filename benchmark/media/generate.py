@@ -35,6 +35,7 @@ from pdmd.io.progress import Update, no_progress
 from pdmd.media import CODEC, Codec, as_fraction, codec_record, read_video, write_png, write_video
 from pdmd.teachers import Pictured
 from pdmd.teachers.interface import CONFIGURATION
+from pdmd.teachers.sources.model_files import pin_record
 
 from ..suites import Prompt, PromptSet, Suite, first_frames_record, prompts_record
 from .manifest import Sample, is_file, line, read_manifest
@@ -95,9 +96,9 @@ class Generation:
             samples += [(prompt, seed) for seed in self.suite.seeds_of(prompt)]
         return samples
 
-    def identity(self, prompt: Prompt, seed: int, without: str = "") -> str:
-        """The hash of everything that determines a sample, perhaps `without` one key of the model's identity."""
-        model = {key: value for key, value in without_path(self.model.identity).items() if key != without}
+    def identity(self, prompt: Prompt, seed: int, earlier: Mapping[str, Any] | None = None) -> str:
+        """The hash of everything that determines a sample. `earlier` is the model's identity in an earlier version."""
+        model = without_path(earlier or self.model.identity)
         inputs = [prompt.id, prompt.text, seed, self.suite.frames, self.batch_size, codec_record(self.codec)]
         content = [model, float(self.model.fps), *inputs]
         if prompt.first_frame:
@@ -114,7 +115,8 @@ class Generation:
                 "seeds": list(suite.seeds),
                 "own_noise": True,  # no two prompts share a seed
             },
-            "model": {"name": model.name, "domain": model.domain, **model.identity},
+            "model": {"name": model.name, "domain": model.domain, **model.identity}
+            | pin_record(getattr(model, "pin", "")),
             "computed": {key: model.identity.get(key, default) for key, default in DEFAULT_COMPUTE.items()},
             "prompts": prompts_record(self.prompts),
             "media": {
@@ -144,7 +146,7 @@ def generate(
         write_text(out / "generation.json", json.dumps(generation.record(), indent=2) + "\n")
         for half_written in (out / "media").glob(PART):
             half_written.unlink()
-        _adopt_earlier_samples(generation, out)
+        _adopt_earlier_samples(generation, out, wanted)
         _gather(out, wanted, lambda sample: is_file(out, sample.file) and digest(out / sample.file) == sample.sha256)
     shard.wait()
     samples = {str(sample.identity): sample for sample in read_manifest(out / "manifest.jsonl")}
@@ -213,16 +215,21 @@ def _call(method: Callable[..., Any], generation: Generation, rows: Sequence[tup
     return method(texts, seeds, generation.suite.frames)
 
 
-def _adopt_earlier_samples(generation: Generation, out: Path) -> None:
-    """Give today's identity to the samples of earlier versions, which did not identify a model's configuration. They
-    count only if they have the size and length that the model makes now."""
+def _adopt_earlier_samples(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> None:
+    """Give today's identity to the samples of earlier versions, which hashed other files of a model, or did not
+    identify its configuration. They count only if they have the size and length that the model makes now."""
+    model: Any = generation.model
     manifest = out / "manifest.jsonl"
-    if CONFIGURATION not in generation.model.identity or not manifest.is_file():
+    samples = read_manifest(manifest, torn_tail=True) if manifest.is_file() else []
+    if CONFIGURATION not in model.identity or all(sample.identity in wanted for sample in samples):
         return
     now_called = {}
-    for prompt, seed in generation.samples():
-        now_called[generation.identity(prompt, seed, without=CONFIGURATION)] = generation.identity(prompt, seed)
-    samples = read_manifest(manifest, torn_tail=True)
+    for keys in ({}, *model.earlier_identities()):
+        identity = model.identity | keys
+        without_configuration = {key: value for key, value in identity.items() if key != CONFIGURATION}
+        for now, (prompt, seed) in wanted.items():
+            now_called[generation.identity(prompt, seed, identity)] = now
+            now_called[generation.identity(prompt, seed, without_configuration)] = now
     earlier = [sample for sample in samples if sample.identity in now_called]
     try:
         if not earlier or read_video(out / earlier[0].file).frames.shape[:3] != _shape(generation):
@@ -270,4 +277,4 @@ def _append(path: Path, text: str) -> None:
             f.flush()
             os.fsync(f.fileno())
     except OSError as error:
-        raise UserError(f"cannot write {path}: {error.strerror or error}") from None
+        raise UserError(f"cannot write {path}: {error.strerror or error}") from error

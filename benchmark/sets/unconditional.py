@@ -19,7 +19,7 @@ from pdmd.io.progress import add_bar, progress_bars
 from pdmd.origin import origin_of
 from pdmd.sample import Guided, PredictorCorrector, Sampler, load_source
 from pdmd.teachers import Compute
-from pdmd.teachers.sources.names import ModelSource, find_model
+from pdmd.teachers.sources.names import ModelSource
 
 from ..features.dino import Dinov2
 from ..speed import Speed, speedup
@@ -91,7 +91,7 @@ def teacher_among(sources: Sequence[ModelSource]) -> ModelSource:
     """The first teacher among the models, or else the first student's own teacher. Raises UserError if that teacher is
     a local folder that cannot be found."""
     teacher = next((source for source in sources if not source.student), None)
-    return teacher or find_model(origin_of(sources[0]).teacher)
+    return teacher or origin_of(sources[0]).find()
 
 
 def bench(

@@ -31,6 +31,7 @@ def export(
     from pdmd.export.formats import export as export_student
     from pdmd.io.progress import announce
     from pdmd.teachers import compute_in
+    from pdmd.teachers.sources.names import find_model
 
     check(model, to, format)
     if format == "onnx" and (result or dtype != "float32"):
@@ -42,9 +43,9 @@ def export(
     from pdmd.benchmark.results.result import load_all
     from pdmd.benchmark.results.saved import locate
 
-    tables = []
+    source, tables = find_model(model), []
     for path in dict.fromkeys(result or []):
         results = load_all(locate(path) if path.is_dir() or path.suffix == ".json" else path)
-        index = find_measured(model, path, [measured.generation.get("model", {}) for measured in results])
+        index = find_measured(source, path, [measured.generation.get("model", {}) for measured in results])
         tables.append(table([results[index]]))
-    print(visible(export_student(model, to, format, tables, compute)))
+    print(visible(export_student(source, to, format, tables, compute)))

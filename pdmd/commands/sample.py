@@ -43,15 +43,15 @@ def sample(
     Unconditional models, such as google/ddpm-cifar10-32, take no prompt and make a sheet of 64 samples. For the teacher
     mixture and its students, a picture shows 3,000 samples.
     """
-    from pdmd.teachers import compute_in
-    from pdmd.teachers.sources.names import find_model, outline
+    from pdmd.teachers import MIXTURE, UNCONDITIONAL, compute_in
+    from pdmd.teachers.sources.names import find_model
 
     source = find_model(model)
-    unconditional = source.is_unconditional
+    unconditional = source.kind == UNCONDITIONAL
     seeds = seed or list(range(SHEET_SAMPLES if unconditional else 1))
     if prompt and unconditional:
         raise UserError(f"{model} makes images without a prompt: leave out --prompt")
-    if prompt is None and not (source.is_mixture or unconditional):
+    if prompt is None and source.takes_prompts:
         raise UserError("--prompt is missing; say what the sample shows")
     prompt = prompt or ""
     for number in seeds:
@@ -61,7 +61,7 @@ def sample(
     check_number("--guidance", guidance, 0, 1000)
     if image and not image.exists():
         raise UserError(f"--image {image} does not exist")
-    if expected := outline(source):
+    if expected := source.outline:
         _output_path(expected, prompt, image, frames, len(seeds), out)  # before minutes of loading
     compute = compute_in(device, dtype)
 
@@ -73,7 +73,7 @@ def sample(
     loaded = load_source(source, steps, guidance, compute, negative_prompt)
     path = _output_path(loaded, prompt, image, frames, len(seeds), out)
     images = None if image is None else [read_video(image).frames[0]] * len(seeds)
-    if source.is_mixture and not seed:
+    if source.kind == MIXTURE and not seed:
         from pdmd.modes import plot_samples
 
         plot_samples(loaded, path)

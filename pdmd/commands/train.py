@@ -16,10 +16,12 @@ import typer
 
 from pdmd.errors import INTERRUPTED, Stopped, UserError, visible
 from pdmd.plan import METHODS
+from pdmd.teachers import MIXTURE, PIPELINE, UNCONDITIONAL
 
 if TYPE_CHECKING:
-    from pdmd.config import Config
+    from pdmd.config import Choice, Config
     from pdmd.run import Run
+    from pdmd.teachers.sources.names import ModelSource
     from pdmd.train import Task
 
 #: The EMA starts as the initial weights. A run warns if their share would still be larger than this at the end.
@@ -109,70 +111,82 @@ def train(
                 return
             if not (method or teacher or recipe):  # such a command describes no new run, so --out is probably mistyped
                 raise UserError(f"{out} is not a run folder: it has no config.json")
-        from pdmd.config import make_config, method_reason
+        from pdmd.config import choose
         from pdmd.io.files import as_json, check_new, check_place, json_output
-        from pdmd.teachers.sources.names import RUNS, check_name, check_planned
+        from pdmd.teachers.sources.names import RUNS, check_name, check_planned, find_model, find_planned
 
         # Most bad input is refused before torch is loaded.
         if teacher:
             (check_planned if dry_run else check_name)(teacher)
         if not dry_run:
             check_new(out) if out else check_place("--out", RUNS, folder=True)
-        config = make_config(method, teacher, recipe, overrides)
-        if reason := method_reason(method, teacher, recipe, overrides):
-            print(reason, file=sys.stderr if dry_run else sys.stdout)
+        choice = choose(method, teacher, recipe, overrides, find_planned if dry_run else find_model)
+        if choice.reason:
+            print(choice.reason, file=sys.stderr if dry_run else sys.stdout)
         if not dry_run:
             if gpus > 1:
                 from pdmd.memory.advice import many_gpus
 
                 print(f"--gpus only counts with --dry-run. {many_gpus(gpus)}")
-            _begin(config, out, recipe)
+            _begin(choice, out, recipe)
             return
         with json_output(json) as write:
-            write(as_json(_dry_run(config, gpus)))
+            write(as_json(_dry_run(choice.recipe.teacher, choice.config, gpus)))
 
 
-def _dry_run(config: Config, gpus: int) -> dict[str, Any]:
+def _dry_run(source: ModelSource, config: Config, gpus: int) -> dict[str, Any]:
     """Print what a run would need, and return the numbers."""
     from pdmd.distributed import processes
-    from pdmd.memory import advice, sizes
-    from pdmd.teachers.sources.names import is_unconditional
-    from pdmd.teachers.sources.published import HUB_IDS
+    from pdmd.teachers.sources.names import NEEDS_NO_GPU
 
+    if source.kind not in DRY_RUNS:
+        raise UserError(NEEDS_NO_GPU)
     if sharing := processes.check_shares(config.batch, config.context, gpus):
         print(f"warning: {sharing}", file=sys.stderr)
-    if is_unconditional(config.teacher):
-        from pdmd.memory import unet
+    return DRY_RUNS[source.kind](source, config, gpus)
 
-        if gpus > 1:
-            raise UserError(f"the dry run times {config.teacher} on one device of this machine: leave out --gpus")
-        needs = unet.requirements(config)
-        print(unet.dry_run(config, needs))
-        return needs
-    known = {hub_id: name for name, hub_id in HUB_IDS.items()}  # these are estimated without a download
-    size = sizes.find_size(known.get(config.teacher, config.teacher))
+
+def _timed_dry_run(source: ModelSource, config: Config, gpus: int) -> dict[str, Any]:
+    from pdmd.memory import unet
+
+    if gpus > 1:
+        raise UserError(f"the dry run times {config.teacher} on one device of this machine: leave out --gpus")
+    needs = unet.requirements(source, config)
+    print(unet.dry_run(config, needs))
+    return needs
+
+
+def _computed_dry_run(source: ModelSource, config: Config, gpus: int) -> dict[str, Any]:
+    from pdmd.memory import advice, sizes
+
+    size = sizes.size_of(source)
     print(advice.dry_run(size, config, gpus))
     if line := advice.free_student(config):
         print(line, file=sys.stderr)
     return advice.requirements(size, config, gpus)
 
 
+#: The dry run for each kind of teacher.
+DRY_RUNS = {UNCONDITIONAL: _timed_dry_run, PIPELINE: _computed_dry_run}
+
+
 def _dry_run_of_the_rest(folder: Path, changes: Mapping[str, Any], gpus: int, json: Path | None) -> None:
     """Print what a run with these `changes` would need, and how much of it is done. The run's folder is only read."""
     from pdmd.io.files import as_json, json_output
     from pdmd.run import CHECKPOINTS
-    from pdmd.run_config import read_config
+    from pdmd.run_config import read_config, teacher_pin
     from pdmd.teachers.sources.model_files import has_student
-    from pdmd.teachers.sources.names import STUDENT
+    from pdmd.teachers.sources.names import STUDENT, find_planned
     from pdmd.training.checkpoints import last_step
     from pdmd.training.resume import amended
 
-    begun, _ = read_config(folder)
+    begun, content = read_config(folder, teacher=changes.get("teacher", ""))
     config = amended(folder, begun, changes)
+    source = find_planned(config.teacher, teacher_pin(content))
     done = begun.generator_steps if has_student(folder / STUDENT) else last_step(folder / CHECKPOINTS)
     total = config.generator_steps
     with json_output(json) as write:
-        write(as_json(_dry_run(config, gpus) | {"steps_done": done}))
+        write(as_json(_dry_run(source, config, gpus) | {"steps_done": done}))
         print(f"{visible(folder)} has made {done} of these {total} updates, so {1 - done / total:.0%} of it is left")
 
 
@@ -195,39 +209,48 @@ def _processes() -> AbstractContextManager[None]:
     return processes.joined()
 
 
-def _begin(config: Config, out: Path | None, recipe: Path | None) -> None:
+def _begin(choice: Choice, out: Path | None, recipe: Path | None) -> None:
     """Train a new run."""
+    config = choice.config
     print(visible(f"loading {config.teacher}"))  # it takes a while
     from pdmd.distributed import processes
-    from pdmd.recipes import find_recipe
     from pdmd.run import Run, new_folder
     from pdmd.teachers.sources.names import RUNS
 
-    task = _load(config, folder=out or RUNS)  # before the folder is made: bad input leaves nothing behind
+    task = _load(config, choice.recipe.teacher, folder=out or RUNS)  # first, so that bad input leaves no folder
     run = Run.create(processes.broadcast(out or new_folder(config)), task.config)
-    _train(run, task, False, find_recipe(recipe, config.teacher).name, recipe)
+    _train(run, task, False, choice.recipe.name, recipe)
 
 
 def _resume(folder: Path, changes: Mapping[str, Any]) -> None:
     """Train an interrupted run to its end, or a finished run further, with these `changes` to its settings."""
     print(visible(f"loading {folder}"))
     from pdmd.run import Run
+    from pdmd.run_config import teacher_pin
     from pdmd.teachers.sources.model_files import has_student
+    from pdmd.teachers.sources.names import find_model
     from pdmd.training.checkpoints import last_step
     from pdmd.training.resume import amended
 
-    with contextlib.closing(Run.reopen(folder)) as run:
+    with contextlib.closing(Run.reopen(folder, changes.get("teacher", ""))) as run:
         config = amended(folder, run.config, changes)
         if has_student(run.student) and config.generator_steps == run.config.generator_steps:
             print(visible(f"{folder} is finished: its student is {run.student}"))
             print(f"to train it further, add --set generator_steps=N with N above {config.generator_steps}")
             return
         step = last_step(run.checkpoints)
-        task = _load(config, str(run.begun_with.get("prompts", "")), checkpointed=step > 0)
+        source = find_model(config.teacher, teacher_pin(run.content))
+        task = _load(config, source, str(run.begun_with.get("prompts", "")), checkpointed=step > 0)
         _train(run, task, True, f"its own settings, resuming after step {step}" if step else "its own settings")
 
 
-def _load(config: Config, resumed_sha256: str = "", folder: Path | None = None, checkpointed: bool = False) -> Task:
+def _load(
+    config: Config,
+    source: ModelSource,
+    resumed_sha256: str = "",
+    folder: Path | None = None,
+    checkpointed: bool = False,
+) -> Task:
     """Check whether the run fits this machine, then load the teacher and the prompts. A new run passes its `folder`,
     and a resumed run the checksum of the prompts that it began with."""
     import torch
@@ -238,18 +261,20 @@ def _load(config: Config, resumed_sha256: str = "", folder: Path | None = None, 
     from pdmd.memory.sizes import read_size
     from pdmd.prompt_files.prompt_summary import short_warning
     from pdmd.teachers import check_device
-    from pdmd.teachers.sources.names import follow_base, needs_few_steps
+    from pdmd.teachers.sources.names import needs_few_steps
     from pdmd.train import prepare
     from pdmd.training.schedule import share_of_start
 
     def warn(text: str) -> None:
         print(f"warning: {visible(text)}")
 
-    if config.teacher == "mixture":  # on its tiny networks two threads mostly wait for each other
+    is_tiny = source.kind == MIXTURE
+    if is_tiny:  # on its tiny networks two threads mostly wait for each other
         torch.set_num_threads(1)
     check_device(config.device)
     processes.check_own_device(config.device)
-    for model in filter(needs_few_steps, (follow_base(config.teacher)[0], *config.lora_files)):
+    distilled = [(source.stands_for or source).name] if source.is_distilled else []
+    for model in (*distilled, *filter(needs_few_steps, config.lora_files)):
         warn(f"{model} is distilled already and needs few steps; distil its base model instead")
     share = 0.0 if resumed_sha256 else share_of_start(config)
     if share > MAX_TEACHER_IN_EMA:
@@ -258,18 +283,18 @@ def _load(config: Config, resumed_sha256: str = "", folder: Path | None = None, 
             f"the run is short for ema={config.plan().ema:g}: {share:.0%} of the exported weights would be "
             f"{initial}; add --set ema=0, or train more steps"
         )
-    size = read_size(config.teacher)
+    size = read_size(source, warn)
     memory_warning = size and advice.check(size, config)
     if memory_warning:
         warn(memory_warning)
-    if folder and config.device == "cpu" and config.teacher != "mixture" and torch.cuda.is_available():
+    if folder and config.device == "cpu" and not is_tiny and torch.cuda.is_available():
         print("a GPU stands idle: add --device cuda to train on it")
     if folder and size:
         for line in advice.outlook(size, config):
             print(line)
         if student := advice.free_student(config):
             print(student)
-        for warning in filter(None, (advice.check_disk(size, config, folder), advice.check_download(size, config))):
+        for warning in filter(None, (advice.check_disk(size, config, folder), advice.check_download(source, size))):
             warn(warning)
         if config.prompts and size.domain == "open":
             prompt_warning = short_warning(read_prompts(config.prompts))
@@ -280,7 +305,7 @@ def _load(config: Config, resumed_sha256: str = "", folder: Path | None = None, 
     if tuning_log and size and not processes.any_rank(not advice.should_keep_attention(size, config)):
         config = replace(config, keep_attention=True)
         print("there is room to keep attention's output: training with keep_attention=true")
-    task = prepare(config, warn, resumed_sha256, checkpointed, tuning_log)
+    task = prepare(config, warn, resumed_sha256, checkpointed, tuning_log, source)
     if task.teacher.proof:
         print(visible(task.teacher.proof))
     if task.config.grid:
@@ -342,7 +367,7 @@ def _metric_lines(row: Mapping[str, float]) -> list[str]:
 def _print_next_steps(run: Run, task: Task, recipe: Path | None) -> None:
     """Print where the finished student is, and commands to try with it."""
     print(f"student: {visible(run.student)}")
-    if task.teacher.domain == "mixture":
+    if task.teacher.kind == MIXTURE:
         from pdmd import modes
 
         print(f"samples: {modes.plot_run(run.folder)}")

@@ -58,7 +58,7 @@ def meet(timeout: timedelta = TIMEOUT) -> dist.Store:
         raise UserError(
             f"the processes of WORLD_SIZE cannot connect ({first_line(error)}); start them with torchrun, or unset "
             "WORLD_SIZE to use one"
-        ) from None
+        ) from error
     finally:
         warning.cancel()
     return store
@@ -115,7 +115,7 @@ def joined() -> Iterator[None]:
             raise
         if _reports_error(store):
             lost = f"another process of this run has ended ({first_line(error)})"
-            raise UserError(f"{lost}; resume from the last checkpoint with --resume") from None
+            raise UserError(f"{lost}; resume from the last checkpoint with --resume") from error
         raise SystemExit(2) from None
     dist.destroy_process_group()
 

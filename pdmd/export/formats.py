@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, check_known
-from pdmd.io.checksums import check_student, write_sums
+from pdmd.io.checksums import write_sums
 from pdmd.io.files import check_place, whole_folder
 from pdmd.memory.machine import GB, disk_room
-from pdmd.teachers import Compute
+from pdmd.teachers import PIPELINE, UNCONDITIONAL, Compute
 from pdmd.teachers.sources.model_files import CARD
-from pdmd.teachers.sources.names import check_name, find_model
+from pdmd.teachers.sources.names import ModelSource, check_name, find_model
 
 if TYPE_CHECKING:
     from pdmd.export.stored import Export
@@ -34,20 +34,25 @@ def check(spec: str, to: Path, form: str) -> None:
     check_place("DIR", to, folder=True)
 
 
-def find_measured(spec: str, path: Path, measured: Sequence[Mapping[str, Any]]) -> int:
-    """The index of the student `spec` among the identities of the models that the benchmark result at `path` has
-    `measured`. Raises UserError if it measured only other models."""
-    from pdmd.teachers.sources.pipeline_folder import has_sha256
-
+def find_measured(source: ModelSource, path: Path, measured: Sequence[Mapping[str, Any]]) -> int:
+    """The index of a student among the identities of the models that the benchmark result at `path` has `measured`.
+    Raises UserError if it measured only other models."""
+    files = source.downloaded().files
     for index, identity in enumerate(measured):
         stated = identity.get("sha256")
-        if not stated or has_sha256(find_model(spec).whole(), stated):
+        if not stated or files.has_sha256(stated):
             return index
-    raise UserError(f"--result {path}: it measured another model, {measured[0].get('name')}, not the student in {spec}")
+    raise UserError(
+        f"--result {path}: it measured another model, {measured[0].get('name')}, not the student in {source.name}"
+    )
 
 
 def export(
-    spec: str, to: Path, form: str = "diffusers", tables: Sequence[str] = (), compute: Compute | None = None
+    model: str | ModelSource,
+    to: Path,
+    form: str = "diffusers",
+    tables: Sequence[str] = (),
+    compute: Compute | None = None,
 ) -> Path:
     """Write a run's student into the new folder `to`, and return that folder.
 
@@ -55,40 +60,27 @@ def export(
     is rounded once to its dtype. ONNX graphs are always float32, and can be made of a teacher too. For a large student,
     the memory and disk space that the export needs are logged.
 
-    Raises UserError if `spec` is not a student that can be exported, if LoRA files are requested for a fully fine-tuned
-    student, or if the disk is too small.
+    Raises UserError if `model` is not a student that can be exported, if LoRA files are requested for a fully
+    fine-tuned student, or if the disk is too small.
     """
-    check(spec, to, form)
+    source = find_model(model) if isinstance(model, str) else model
+    check(source.name, to, form)
     compute = compute or Compute()
-    source = find_model(spec)
     if form == "onnx":
         from pdmd.export import onnx_graphs
         from pdmd.sample import Sampler, load_source
 
-        model = load_source(source, compute=replace(compute, dtype="float32"))
-        assert isinstance(model, Sampler)
+        sampler = load_source(source, compute=replace(compute, dtype="float32"))
+        assert isinstance(sampler, Sampler)
         with whole_folder(to) as folder:
-            onnx_graphs.write(model, folder)
+            onnx_graphs.write(sampler, folder)
             write_sums(folder)
         return to
     if not source.student:
-        raise UserError(f"{spec} is a teacher; export takes a finished run or a student's folder")
-    if source.is_mixture:
-        raise UserError(f"{spec} is a student of mixture, which is not a pipeline: use its run folder")
-    if source.is_unconditional and (form == "lora" or compute.dtype != "float32"):
-        raise UserError(f"{spec} is a U-Net, which is exported whole and in float32: leave out --format and --dtype")
-    if form == "lora" and not source.student.lora:
-        raise UserError(
-            f"{spec} is fully fine-tuned and has no LoRA: use --format diffusers, or train with --student lora"
-        )
-    check_student(source.whole())
-    from pdmd.export.lora import as_lora
-    from pdmd.export.pipeline import as_copy, as_pipeline
-
-    if source.is_unconditional:
-        job = as_copy(source)
-    else:
-        job = as_lora(source) if form == "lora" else as_pipeline(source, compute)
+        raise UserError(f"{source.name} is a teacher; export takes a finished run or a student's folder")
+    if source.kind not in EXPORTS:
+        raise UserError(f"{source.name} is a student of {source.kind}, which is not a pipeline: use its run folder")
+    job = EXPORTS[source.kind](source, form, compute)
     _check_needs(job, to)
     try:
         with whole_folder(to) as folder:
@@ -98,8 +90,34 @@ def export(
                     card.write("\n".join(["\n## Measured with pdmd bench\n", *tables]))
             write_sums(folder, CARD)
     except OSError as error:
-        raise UserError(f"cannot write {to}: {error.strerror or error}") from None
+        raise UserError(f"cannot write {to}: {error.strerror or error}") from error
     return to
+
+
+def _of_unet(source: ModelSource, form: str, compute: Compute) -> Export:
+    if form == "lora" or compute.dtype != "float32":
+        raise UserError(
+            f"{source.name} is a U-Net, which is exported whole and in float32: leave out --format and --dtype"
+        )
+    from pdmd.export.pipeline import as_copy
+
+    return as_copy(source.downloaded())
+
+
+def _of_pipeline(source: ModelSource, form: str, compute: Compute) -> Export:
+    if form == "lora" and not (source.student and source.student.lora):
+        raise UserError(
+            f"{source.name} is fully fine-tuned and has no LoRA: use --format diffusers, or train with --student lora"
+        )
+    source = source.downloaded()
+    from pdmd.export.lora import as_lora
+    from pdmd.export.pipeline import as_pipeline
+
+    return as_lora(source) if form == "lora" else as_pipeline(source, compute)
+
+
+#: What prepares the export of each kind of student.
+EXPORTS = {UNCONDITIONAL: _of_unet, PIPELINE: _of_pipeline}
 
 
 def _check_needs(job: Export, to: Path) -> None:

@@ -21,7 +21,7 @@ def as_lora(source: ModelSource) -> Export:
     assert student
     assert student.lora
     teacher, on = base_of(source, whole=False), student.lora.on
-    files = [source.whole() / file for file in student.lora.files]
+    files = [source.folder / file for file in student.lora.files]
     changes = [read_change(file, teacher.experts[0].state_dict()) for file in files]
     teacher.merged = [FineTune({}, {}) for _ in teacher.experts]
     for base, change in zip(on, changes, strict=True):

@@ -16,7 +16,7 @@ from safetensors import safe_open
 from safetensors.torch import save_file
 from torch import Tensor
 
-from pdmd.errors import UserError, first_line
+from pdmd.errors import UserError, first_line, out_of_memory
 from pdmd.export.stored import ERRORS, Export, base_of, read_change, without_weights
 from pdmd.io.files import parse_json
 from pdmd.teachers.families.pipeline import PipelineTeacher
@@ -25,7 +25,7 @@ from pdmd.teachers.load_empty import empty_network
 from pdmd.teachers.load_pipeline import check_weights_loaded
 from pdmd.teachers.runtime.lora import FineTune, in_dtype, product
 from pdmd.teachers.sources.model_files import CARD, STUDENT_FILE
-from pdmd.teachers.sources.names import ModelSource, find_model
+from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.pipeline_folder import variant
 from pdmd.teachers.students.pipeline_students import save_pipeline
 
@@ -40,8 +40,8 @@ def as_pipeline(source: ModelSource, compute: Compute) -> Export:
     student = source.student
     assert student
     teacher = base_of(source) if student.lora else without_weights(source)
-    teacher.recall(student, source.whole())
-    folder, parts = Path(teacher.pipeline.name_or_path), [teacher.experts[0]] * student.expert_count
+    teacher.recall(student, source.folder)
+    folder, parts = teacher.pipeline_files.path, [teacher.experts[0]] * student.expert_count
     experts = [_find_expert(source, k, teacher) for k in range(student.expert_count)]
     for file in experts[0].loras if teacher.tunable_encoders else ():
         teacher.change_encoders(read_change(file, teacher.experts[0].state_dict()).encoders)
@@ -60,7 +60,7 @@ def _folder_bytes(folder: Path) -> int:
 
 def as_copy(source: ModelSource) -> Export:
     """Prepare the export of an unconditional U-Net's student. Its folder is a stock pipeline already, and is copied."""
-    folder = source.whole()
+    folder = source.folder
     files = [folder / "model_index.json", folder / STUDENT_FILE, *folder.glob(CARD), *folder.glob("[!.]*/[!.]*")]
 
     def write(to: Path) -> None:
@@ -110,7 +110,9 @@ class Expert:
                 index = {"metadata": split.metadata, "weight_map": split.tensor_to_filename}
                 (to / SAFE_WEIGHTS_INDEX_NAME).write_text(json.dumps(index, indent=2, sort_keys=True) + "\n")
         except ERRORS as error:
-            raise UserError(f"cannot read {self.folder}: {first_line(error)}") from None
+            if out_of_memory(error):
+                raise
+            raise UserError(f"cannot read {self.folder}: {first_line(error)}") from error
 
 
 def _find_expert(source: ModelSource, number: int, teacher: PipelineTeacher) -> Expert:
@@ -118,9 +120,9 @@ def _find_expert(source: ModelSource, number: int, teacher: PipelineTeacher) -> 
     students."""
     student = source.student
     if not (student and student.lora):
-        return Expert(Path(teacher.pipeline.name_or_path, teacher.expert_names(number + 1)[number]))
-    base = _find_expert(find_model(student.lora.base), student.lora.on[number], teacher)
-    return Expert(base.folder, [*base.loras, source.whole() / student.lora.files[number]])
+        return Expert(teacher.pipeline_files.path / teacher.expert_names(number + 1)[number])
+    base = _find_expert(source.base, student.lora.on[number], teacher)
+    return Expert(base.folder, [*base.loras, source.folder / student.lora.files[number]])
 
 
 def _split(weights: dict[str, Tensor]) -> Any:

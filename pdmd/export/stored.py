@@ -11,12 +11,12 @@ from safetensors import SafetensorError
 from torch import Tensor
 
 from pdmd.errors import UserError, first_line
-from pdmd.io.checksums import check_student
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.load_empty import empty_teacher
+from pdmd.teachers.load_pipeline import family_of
 from pdmd.teachers.runtime.lora import FineTune
-from pdmd.teachers.sources.model_files import STUDENT_FILE, recorded_overrides
-from pdmd.teachers.sources.names import ModelSource, find_model
+from pdmd.teachers.sources.model_files import recorded_overrides
+from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.students.pipeline_students import check_base, read_lora
 
 #: What reading a damaged file raises.
@@ -38,17 +38,11 @@ def base_of(source: ModelSource, whole: bool = True) -> PipelineTeacher:
     student = source.student
     assert student
     assert student.lora
-    try:
-        base = find_model(student.lora.base)
-        if base.student and whole:
-            check_student(base.whole())
-        teacher = without_weights(base, whole, recorded_overrides(student))
-    except UserError as error:
-        raise UserError(f"{source.folder} needs its base, named in {STUDENT_FILE}: {error}") from None
+    teacher = without_weights(source.base, whole, recorded_overrides(student))
     if whole:
         check_base(teacher, source.folder, student)
     teacher.fine_tune = student.teacher.get("fine_tune")
-    teacher.recall(student, source.whole())
+    teacher.recall(student, source.folder)
     return teacher
 
 
@@ -60,12 +54,15 @@ def without_weights(
     Unless `whole` is set, only the small files of a model on the hub are downloaded. Raises UserError if the files
     cannot be read.
     """
+    overrides = {**source.overrides, **(overrides or {})}
+    source = (source.stands_for or source).unpacked()
     student = source.student
     if student and student.lora:
-        teacher = base_of(source, whole).as_student(student, Path(source.name).name, source.whole(), overrides or {})
-        teacher.spec = source.spec
+        teacher = base_of(source, whole).as_student(source, overrides)
     else:
-        teacher = empty_teacher(source, overrides or {}, whole)
+        teacher = empty_teacher(source, family_of(source, overrides), overrides)
+    if whole:
+        source.downloaded()
     if student:
         teacher.set_experts([teacher.experts[0]] * student.expert_count, student.bounds)
     return teacher
@@ -83,7 +80,7 @@ def read_change(file: Path, parameters: Mapping[str, Tensor]) -> FineTune:
             if parameters[name].shape != x.shape:
                 raise ValueError(f"its {name} has a different size")
     except KeyError as error:
-        raise UserError(f"cannot load {file}: it does not fit its base, which has no {error}") from None
+        raise UserError(f"cannot load {file}: it does not fit its base, which has no {error}") from error
     except ERRORS as error:
-        raise UserError(f"cannot load {file}: {first_line(error)}") from None
+        raise UserError(f"cannot load {file}: {first_line(error)}") from error
     return change

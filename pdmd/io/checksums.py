@@ -58,6 +58,11 @@ def changed_file(listing: Path) -> Path | None:
     return None if lines else listing
 
 
+def listed_in(listing: Path) -> list[str]:
+    """The names of the files in a list of checksums."""
+    return [line.partition("  ")[2] for line in listing.read_text(encoding="utf-8", errors="replace").splitlines()]
+
+
 def check_sums(listing: Path, advice: str = REINSTALL) -> None:
     """Raises UserError, naming the file and ending in `advice`, if a file differs from its checksum in `listing`."""
     if path := changed_file(listing):

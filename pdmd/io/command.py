@@ -8,13 +8,15 @@ import os
 import signal
 import sys
 import time
+import traceback
 from collections.abc import Callable
 from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pdmd.errors import INTERRUPTED, Stopped, UserError, out_of_memory, visible
+from pdmd.errors import INTERRUPTED, Stopped, UserError, causes, first_line, out_of_memory, visible
 from pdmd.io.files import with_home
+from pdmd.version import __version__
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
@@ -23,16 +25,31 @@ LOAD = Path("/proc/loadavg")  # its fourth word starts with the number of thread
 LOAD_SAMPLES = 10
 INSTALL = "pip install -c constraints.txt -e ."
 TEXT_OPTIONS = ("--prompt", "--negative-prompt", "--reason")  # options whose values are not paths
+DEBUG = "--debug"
+#: The exit code after an error that pdmd did not expect.
+DEFECT = 3
 
 
 def arguments() -> list[str]:
-    """The command line's arguments, with ~ expanded. A shell expands it only at the start of a word."""
-    words = sys.argv[1:]
-    return [word if previous in TEXT_OPTIONS else with_home(word) for previous, word in pairwise(["", *words])]
+    """The command line's arguments, with ~ expanded, because a shell expands it only at the start of a word. DEBUG may
+    stand anywhere, and is left out."""
+    words = []
+    for previous, word in pairwise(["", *sys.argv[1:]]):
+        if previous in TEXT_OPTIONS:
+            words.append(word)
+        elif word != DEBUG:
+            words.append(with_home(word))
+    return words
+
+
+def is_debugging() -> bool:
+    """Whether the user has asked for tracebacks."""
+    return len(arguments()) < len(sys.argv[1:]) or os.environ.get("PDMD_DEBUG", "") not in ("", "0")
 
 
 def run_command(command: Callable[[], object]) -> None:
-    """Run a command. Bad input and errors of the operating system exit with 2; Ctrl-C and SIGTERM with 130.
+    """Run a command. Bad input and errors of the operating system exit with 2, defects with 3, and Ctrl-C and
+    SIGTERM with 130.
 
     On a busy machine, OpenMP's waiting threads sleep instead of spinning, which makes small operations many times
     faster. On an idle machine it would make them slower. OpenMP reads the variable when torch is imported. A value that
@@ -117,15 +134,31 @@ def machine_is_busy() -> bool:
 
 
 def _report(error: Exception) -> None:
-    """Exit with 2 if the user can do something about the error; raise it again if it is a defect."""
-    if isinstance(error, (UserError, OSError)):
-        _exit(str(error), 2)
-    if isinstance(error, ModuleNotFoundError) and error.name and not error.name.startswith("pdmd"):
-        package = error.name.partition(".")[0]
-        _exit(f"this needs {package}, which is not installed; in a clone of pdmd: {INSTALL}", 2)
+    """Exit with 2 and one line if the user can do something about the error, and with DEFECT otherwise. The traceback
+    is shown for a defect, and on request."""
+    line = _line_for(error)
+    if line is None or is_debugging():
+        for cause in causes(error):
+            cause.__suppress_context__ = False
+        traceback.print_exception(error)
+    if line is None:
+        report = "report it to pdmd's maintainers, with the lines above and the output of: pdmd doctor"
+        _exit(f"unexpected {type(error).__name__} in pdmd {__version__}: {first_line(error)}; {report}", DEFECT)
+    else:
+        _exit(line, 2)
+
+
+def _line_for(error: Exception) -> str | None:
+    """What to tell the user about an error; None if it is a defect."""
     if out_of_memory(error):
-        _exit("out of memory; make fewer at once: --batch-size, --set batch= or accumulate=", 2)
-    raise error
+        if isinstance(error, MemoryError) and error.__cause__:  # `explained` says what was being read
+            return f"out of memory: {error}; free some memory, or use bfloat16"
+        return "out of memory; make fewer at once: --batch-size, --set batch= or accumulate="
+    if isinstance(error, (UserError, OSError)):
+        return str(error)
+    if isinstance(error, ModuleNotFoundError) and error.name and not error.name.startswith("pdmd"):
+        return f"this needs {error.name.partition('.')[0]}, which is not installed; in a clone of pdmd: {INSTALL}"
+    return None
 
 
 def _exit(line: str, code: int) -> None:

@@ -55,9 +55,9 @@ def read_csv(path: Path, needed: Sequence[str], plain: bool = False) -> list[dic
             reader = csv.DictReader(chain([header], f), delimiter=";" if semicolons else ",", strict=True)
             names, rows = reader.fieldnames or (), list(reader)
     except OSError as error:
-        raise UserError(f"cannot read {path}: {error.strerror or error}; a result needs this file") from None
+        raise UserError(f"cannot read {path}: {error.strerror or error}; a result needs this file") from error
     except (UnicodeDecodeError, csv.Error) as error:
-        raise UserError(f"{path} is not a valid CSV file ({error}); run the benchmark again") from None
+        raise UserError(f"{path} is not a valid CSV file ({error}); run the benchmark again") from error
     if missing := [key for key in needed if key not in names]:
         raise UserError(f"{path} has no column {missing[0]!r}; run the benchmark again")
     if any(None in row or None in row.values() for row in rows):

@@ -42,7 +42,7 @@ def claim(folder: Path, log: Callable[[str], object] | None = None) -> IO[bytes]
         folder.mkdir(parents=True, exist_ok=True)
         lock = (folder / LOCK).open("ab")
     except OSError as error:
-        raise UserError(f"cannot write into {folder}: {error.strerror or error}") from None
+        raise UserError(f"cannot write into {folder}: {error.strerror or error}") from error
     if not _try_lock(lock):
         if not log:
             lock.close()
@@ -189,7 +189,7 @@ def write_whole(path: Path, write: Callable[[Path], object], advice: str = "") -
             os.fsync(f.fileno())
         os.replace(part, path)
     except OSError as error:
-        raise UserError(f"cannot write {path}: {error.strerror or error}{advice and f'; {advice}'}") from None
+        raise UserError(f"cannot write {path}: {error.strerror or error}{advice and f'; {advice}'}") from error
     finally:
         with contextlib.suppress(OSError):
             part.unlink()
@@ -241,7 +241,7 @@ def check_place(option: str, path: Path, folder: bool = False) -> None:
             os.replace(test_file, Path(place, "renamed"))
     except OSError as error:
         reason = "it renames no files, as mounted buckets do not" if error.filename2 else error.strerror
-        raise UserError(f"{option} {path}: no {what} can be written there ({reason}); name another") from None
+        raise UserError(f"{option} {path}: no {what} can be written there ({reason}); name another") from error
 
 
 @contextlib.contextmanager

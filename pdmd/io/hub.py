@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pdmd.errors import UserError, causes, first_line
-from pdmd.io.checksums import SUMS
+from pdmd.io.checksums import SUMS, listed_in
 from pdmd.io.files import parse_json, write_text
 
 WORD = r"[A-Za-z0-9][\w.-]*"
@@ -25,8 +25,9 @@ HUB_ID = re.compile(rf"{WORD}/{WORD}(@{WORD}(/{WORD})*)?", re.ASCII)
 COMMIT = re.compile(r"[0-9a-f]{40}")
 MAIN = "main"
 INDEX = "model_index.json"
+NOT_FOUND = 404
 #: How a mirror that serves only single files answers a request for the list of files.
-NO_LISTING = (403, 404, 405, 501)
+NO_LISTING = (403, NOT_FOUND, 405, 501)
 #: What such a mirror is asked for: at the top of a repository, and in the folder of each part of a pipeline.
 USUAL_AT_TOP = (INDEX, "student.json", "pdmd.json", "README.md", SUMS)
 USUAL_IN_FOLDER = (
@@ -41,8 +42,8 @@ USUAL_IN_FOLDER = (
 
 
 class HubError(UserError):
-    """The hub refused a request, or did not answer it. `status` is the HTTP status of an answer that lacks the hub's
-    own error code, as a mirror's does."""
+    """The hub refused a request, or did not answer it. `status` is the HTTP status of its answer; None if there
+    was none, and for a repository that is gated or unknown."""
 
     def __init__(self, message: str, status: int | None = None) -> None:
         super().__init__(message)
@@ -123,7 +124,7 @@ def look_up(name: str) -> Snapshot:
     try:
         with _asking(repository, name):
             timeout = huggingface_hub.constants.HF_HUB_ETAG_TIMEOUT
-            about = huggingface_hub.model_info(repository, revision=revision, timeout=timeout)
+            about = huggingface_hub.HfApi().model_info(repository, revision=revision, timeout=timeout)
             if not COMMIT.fullmatch(about.sha or "") or about.siblings is None:
                 raise ValueError("its answer names no commit or no files")
     except HubError as error:
@@ -178,7 +179,7 @@ def _commit_of_file(repository: str, revision: str, file: str) -> str | None:
             url = huggingface_hub.hf_hub_url(repository, file, revision=revision)
             commit = huggingface_hub.get_hf_file_metadata(url).commit_hash
         except huggingface_hub.errors.HfHubHTTPError as error:
-            if error.response.status_code == 404:
+            if error.response.status_code == NOT_FOUND:
                 return None
             raise
         if not COMMIT.fullmatch(commit or ""):
@@ -193,7 +194,7 @@ def _files_named_in(snapshot: Snapshot, file: str) -> list[str]:
     snapshot.download([file])
     path = snapshot.folder / file
     if file == SUMS:
-        return [line.partition("  ")[2] for line in path.read_text(encoding="utf-8", errors="replace").splitlines()]
+        return listed_in(path)
     if file != INDEX:
         return [Path(file).with_name(shard).as_posix() for shard in shards_in(path)]
     try:
@@ -237,11 +238,11 @@ def _reason(repository: str, error: Exception) -> tuple[str, int | None]:
     if isinstance(answer, errors.RepositoryNotFoundError):
         return "it is no folder here and no public model on the hub; for a private one, log in: hf auth login", None
     if isinstance(answer, errors.RevisionNotFoundError):
-        return "the hub has no such branch, tag or commit", None
+        return "the hub has no such branch, tag or commit", NOT_FOUND
     if answer is not None:
         status, said = answer.response.status_code, answer.server_message or answer.response.reason_phrase
         advice = "; try again later" if status in (408, 429) or status >= 500 else ""
-        return f"the hub answered {status} ({first_line(Exception(said))}){advice}", status
+        return f"the hub answered {status} ({said[:200]}){advice}", status
     if isinstance(error, errors.HFValidationError):
         return "it is no folder here and no valid hub id (owner/name)", None
     if is_offline():

@@ -90,11 +90,11 @@ def _opened(path: Path) -> Iterator[Image.Image]:
     except UserError:
         raise
     except Image.DecompressionBombError as error:
-        raise UserError(f"{path} is refused: {error}") from None
+        raise UserError(f"{path} is refused: {error}") from error
     except Exception as error:  # whatever a damaged file makes Pillow raise
         if "MAX_TEXT" in str(error):
-            raise UserError(f"{path} has more than {MAX_NOTE_BYTES >> 20} MB of notes; save it without them") from None
-        raise UserError(f"{path} is not a readable image of 8 or 16 bits a channel, or it is cut short") from None
+            raise UserError(f"{path} has more than {MAX_NOTE_BYTES >> 20} MB of notes; save it without them") from error
+        raise UserError(f"{path} is not a readable image of 8 or 16 bits a channel, or it is cut short") from error
 
 
 @contextmanager

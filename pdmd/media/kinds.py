@@ -109,6 +109,6 @@ def path_inside(folder: Path, file: str) -> Path:
             path = folder / name_on_disk(file)
         if path.exists():
             check_file(path)
-    except (OSError, RuntimeError, ValueError):  # a loop of links, a NUL, a name that is too long
-        raise UserError(f"{file!r} is not a valid file name") from None
+    except (OSError, RuntimeError, ValueError) as error:  # a loop of links, a NUL, a name that is too long
+        raise UserError(f"{file!r} is not a valid file name") from error
     return path

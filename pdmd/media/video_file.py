@@ -149,7 +149,7 @@ def opened_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
             yield container, stream
     except (av.FFmpegError, OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or error
-        raise UserError(f"{path} is not a readable video, or it is cut short ({reason})") from None
+        raise UserError(f"{path} is not a readable video, or it is cut short ({reason})") from error
 
 
 def _video_streams(container: InputContainer) -> list[VideoStream]:

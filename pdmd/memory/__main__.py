@@ -26,7 +26,8 @@ def main() -> None:
     args = parser.parse_args()
     check_number("--processes", min(args.processes))
     config, size = make_config(args.method, args.teacher, None, args.settings), find_size(args.teacher)
-    print(f"{args.teacher}: {size.parameters / GB:.2f} billion parameters, {size.tokens} tokens a sample")
+    tokens = f", {size.tokens} tokens a sample" if size.tokens else ""
+    print(f"{args.teacher}: {size.parameters / GB:.2f} billion parameters{tokens}")
     columns = []
     for n in args.processes:
         on_device = step_memory(size, config, n)

@@ -18,13 +18,14 @@ from pdmd import distributed
 from pdmd.config import ADAPTER_RATE, Config
 from pdmd.domains import captions
 from pdmd.errors import UserError, visible
+from pdmd.io import hub
 from pdmd.io.files import relative_path
 from pdmd.memory import estimate
 from pdmd.memory.machine import GB, GPU, GPUS, HOUR, SHORT_RUN_FLOPS, disk_room, duration, read_gpus, room, speed
 from pdmd.memory.passes import updates_in_words
 from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_summary import summary
-from pdmd.teachers.sources.names import HUB_ID
+from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.published import FREE_STUDENTS, HUB_IDS
 
 #: Settings that save memory, in the order in which they are offered. `accumulate` is set to one sample a micro-batch.
@@ -137,21 +138,19 @@ def free_student(config: Config) -> str | None:
     return f"Before you pay for a run, try this base's free student: {student}"
 
 
-def check_download(size: Size, config: Config) -> str | None:
+def check_download(source: ModelSource, size: Size) -> str | None:
     """A warning if the disk of the hub's cache has too little room for a teacher that is not downloaded yet."""
-    from huggingface_hub import constants
-
-    if not HUB_ID.fullmatch(config.teacher) or Path(config.teacher).exists():
+    if not (source.snapshot and source.needs_download):
         return None
-    cache = Path(constants.HF_HUB_CACHE)
-    blobs = cache.glob(f"models--{config.teacher.replace('/', '--')}/blobs/*")
+    cache = hub.cache_of(source.snapshot.repository)
+    blobs = cache.glob("blobs/*")
     least = 2 * (size.parameters * (len(size.bounds) + 1) + size.encoder + size.autoencoder)  # all in bfloat16
     missing, free = least - sum(blob.stat().st_size for blob in blobs), disk_room(cache / "blobs")
     if 2 * missing <= free:
         return None
     return (
-        f"downloading {config.teacher} takes {missing / GB:.3g} GB, or twice that for float32 files, in {cache}, where "
-        f"{free / GB:.3g} GB are free; make room, or set HF_HOME to a larger disk"
+        f"downloading {source.name} takes {missing / GB:.3g} GB, or twice that for float32 files, in {cache.parent}, "
+        f"where {free / GB:.3g} GB are free; make room, or set HF_HOME to a larger disk"
     )
 
 

@@ -17,6 +17,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves, tree_map_only
 from torch.utils.flop_counter import flop_registry
 
+from pdmd.errors import explained
 from pdmd.teachers.families.stock.survey import Survey, survey
 from pdmd.teachers.families.stock.teacher import StockTeacher
 
@@ -161,19 +162,20 @@ def weightless() -> Iterator[Weightless]:
 
 
 def count(teacher: StockTeacher) -> Counts:
-    """Count what a sample takes. The teacher's networks are on the meta device. Raises ValueError if its pipeline
+    """Count what a sample takes. The teacher's networks are on the meta device. Raises UserError if its pipeline
     cannot run without weights."""
     net: Any = teacher.experts[0]
-    try:
-        with weightless() as counter, torch.no_grad():
-            known = survey(teacher.loop(), teacher.settings, net)
-            loop, example = known.unguided, known.example
-            latent = torch.zeros(1, *loop.latent)
-            encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))
-            decoding = counter.peak_of(lambda: loop.decode(latent, example))
-            forward = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
-    except Exception as error:  # a pipeline can raise any kind of error
-        raise ValueError(f"its pipeline does not run without weights: {error}") from error
+    with (
+        explained(f"the pipeline of {teacher.name} does not run without weights"),
+        weightless() as counter,
+        torch.no_grad(),
+    ):
+        known = survey(teacher.loop(), teacher.settings, net)
+        loop, example = known.unguided, known.example
+        latent = torch.zeros(1, *loop.latent)
+        encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))
+        decoding = counter.peak_of(lambda: loop.decode(latent, example))
+        forward = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
     prompt = sum(x.numel() for x in tree_leaves(example.recordings[loop.name]) if isinstance(x, Tensor))
     return Counts(known, *forward, encoding, decoding, prompt)
 

@@ -10,7 +10,7 @@ from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.memory.machine import GB as GB
 from pdmd.memory.passes import passes
-from pdmd.memory.sizes import BLOCK_SAVED_BYTES, Size
+from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.teachers import expert_at
 from pdmd.teachers.runtime.embeddings import IN_MEMORY
@@ -21,13 +21,6 @@ CLIP_BYTES_PER_PIXEL = 6
 TRAINED_BYTES = 16
 #: AdamW's temporaries in bytes a parameter: on a single GPU (True), and sharded. Measured by tests/support/simulation.
 OPTIMIZER_TEMPORARIES = {True: 4, False: 10}
-#: A block's activations and temporaries during its backward pass, in bytes a token: the factors of the hidden size and
-#: of the feed-forward size. tests/memory/test_simulated_gpu.py checks them.
-BLOCK_BACKWARD_BYTES = {"bfloat16": (58, 6), "float32": (84, 14)}
-#: The extra bytes for each token and channel if each token has its own noise level.
-LEVEL_BYTES = 68
-#: A block's temporaries without gradient, in bytes a token: the factors of the hidden and the feed-forward size.
-BLOCK_FORWARD_BYTES = {"bfloat16": (15, 5), "float32": (30, 10)}
 #: The float32 latents for each sample of a micro-batch: x_s, x0, x_t, the teacher's and the critic's output, and so on.
 LATENTS_PER_SAMPLE = 4
 #: The labels of the parts of a step's memory.
@@ -69,21 +62,23 @@ def critic_count(size: Size, config: Config) -> int:
 def step_memory(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """Bytes on each device at the peak of a training step, by what they hold."""
     plan, single, weight_bytes = config.plan(), processes == 1, bytes_per_weight(config)
-    later_experts, rows, tokens = max(plan.experts), config.rows_at_once(processes), size.tokens / config.context
+    later_experts, rows = max(plan.experts), config.rows_at_once(processes)
+    samples, activations = rows / config.context, size.activations[config.dtype]  # ranks may share a sample's tokens
     count = trained_parameters(size, config)
     is_full = {"student": config.student == "full", "fake": config.fake == "full" and plan.has_fake}
     # Several processes shard the networks, and gather the weights that run: two blocks, or an adapter.
     gathered_trained = sum(8 * (2 * size.block if is_full[role] else count[role]) for role in is_full)
     idle_experts = 0 if single else 4 * later_experts * count["student"]  # a single process offloads them
-    running_block = rows * tokens * _token_bytes(size, BLOCK_BACKWARD_BYTES[config.dtype])
-    saved_block = rows * tokens * _token_bytes(size, BLOCK_SAVED_BYTES[config.dtype])
+    running_block = samples * activations.block_backward
     steps = max(phase.steps if phase.full_graph else 1 for phase in plan.phases)
     if config.checkpointing:  # the inputs of all blocks; one block at a time is recomputed
-        inputs = steps * rows * tokens * size.width * weight_bytes * size.blocks
+        inputs = steps * samples * size.block_inputs * weight_bytes
         attention = inputs if keeps_attention(config) else 0  # as large as a block's input, and never offloaded
         graph, cast = running_block + attention + (0 if config.offload else inputs), size.block
     else:
-        graph = 0 if config.offload else steps * (running_block + saved_block * (size.blocks - 1))
+        graph = (
+            0 if config.offload else steps * (running_block + samples * (activations.saved - activations.block_saved))
+        )
         cast = size.parameters
     casts = 2 * cast if any(is_full.values()) and weight_bytes == 2 else 0  # bfloat16 copies of trained weights
     if not single:
@@ -104,24 +99,13 @@ def step_memory(size: Size, config: Config, processes: int = 1) -> dict[str, flo
         GATHERED: gathered,
         POOL: 4 * size.latent * config.pool if later_experts else 0,
         ACTIVATIONS: 4 * size.autoencoder
-        + max(graph + casts + latents + embeddings + level_bytes(size, rows * tokens), temporaries - gathered),
+        + max(graph + casts + latents + embeddings + samples * size.level_bytes, temporaries - gathered),
     }
-
-
-def _token_bytes(size: Size, factors: tuple[int, int]) -> int:
-    """A block's bytes for each token, from the factors of its hidden size and of its feed-forward size."""
-    hidden, feed_forward = factors
-    return hidden * size.width + feed_forward * size.feed
 
 
 def keeps_attention(config: Config) -> bool:
     """Whether blocks are recomputed without their self-attention. FlashAttention 3 is not one of torch's kernels."""
     return config.checkpointing and config.keep_attention and config.attention != "flash3"
-
-
-def level_bytes(size: Size, tokens: float) -> float:
-    """Bytes of the noise levels of these tokens if each token has its own level; else 0."""
-    return LEVEL_BYTES * tokens * size.width if size.level_per_token else 0.0
 
 
 def total(size: Size, config: Config, processes: int = 1) -> float:
@@ -133,8 +117,8 @@ def memory_by_stage(size: Size, config: Config, processes: int = 1) -> dict[str,
     """Bytes on each device during each activity of a run. While prompts are encoded and samples decoded, the
     transformers are offloaded to the CPU."""
     step, autoencoder = step_memory(size, config, processes), 4.0 * size.autoencoder
-    guided = 2 * config.rows_at_once(processes) * size.tokens / config.context  # tokens, with and without the prompt
-    forward = guided * _token_bytes(size, BLOCK_FORWARD_BYTES[config.dtype]) + level_bytes(size, guided / 2)
+    samples = config.rows_at_once(processes) / config.context
+    forward = samples * (2 * size.activations[config.dtype].block_forward + size.level_bytes)  # 2: with guidance
     weights = sum(step.values()) - step[ACTIVATIONS]
     stages = {
         STEP: sum(step.values()),
@@ -242,11 +226,11 @@ def on_disk(size: Size, config: Config) -> tuple[float, float]:
 def step_flops(size: Size, config: Config) -> float:
     """Floating-point operations of a training step, on average over the phases.
 
-    A forward pass takes 2 for each weight and token, and attention 4 for each pair of tokens and channel. The gradient
-    of the input takes as many again, and so does that of the weights; of attention it takes twice as many.
+    The gradient of a layer's input takes as many as its forward pass, and so does that of its weights. The gradient of
+    attention takes twice as many.
     """
     per_sample = passes(config, size.guided)
-    linear, attention = 2.0 * size.per_token * size.tokens, 4.0 * size.tokens**2 * size.width * size.blocks
+    linear, attention = size.linear_flops, size.attention_flops
     forward = linear + attention
     recomputed = linear if keeps_attention(config) else config.checkpointing * forward
 

@@ -61,7 +61,7 @@ def read_gpus() -> tuple[list[GPU], float]:
     try:
         content = parse_toml(GPUS.read_bytes())
     except ValueError as error:
-        raise UserError(f"{GPUS} is not TOML: {first_line(error)}") from None
+        raise UserError(f"{GPUS} is not TOML: {first_line(error)}") from error
     tables = {name: content.pop(name) for name in list(content) if isinstance(content[name], dict)}
     gpus = [read(GPU, {"name": name} | values, f"{GPUS}, [{name}]") for name, values in tables.items()]
     return gpus, read(_Training, content, str(GPUS)).utilisation

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pdmd.errors import visible
+from pdmd.errors import visible, warn
 from pdmd.memory.machine import HOUR, SHORT_RUN_FLOPS, duration, speed
 from pdmd.memory.sizes import read_size
 
@@ -15,14 +15,14 @@ FRAMES_PER_LATENT = 4
 def outlook(model: Any, samples: int, frames: int | None) -> str:
     """A line with the estimated time, if sampling takes more than an hour. It is empty for shorter work, and for models
     that pdmd did not load. `frames` is the length of each clip; None stands for the model's default."""
-    spec = getattr(getattr(model, "teacher", None), "spec", None)
-    size = None if spec is None else read_size(spec, model.identity.get("settings"))
+    source = getattr(getattr(model, "teacher", None), "source", None)
+    size = source and read_size(source, warn, model.identity.get("settings"))
     if size is None:
         return ""
     identity, latent_frames = model.identity, 1 + (size.frames - 1) // FRAMES_PER_LATENT
-    tokens = size.tokens * (1 + ((frames or size.frames) - 1) // FRAMES_PER_LATENT) / latent_frames
+    length = (1 + ((frames or size.frames) - 1) // FRAMES_PER_LATENT) / latent_frames
     passes = identity["steps"] * (2 if size.guided and identity["guidance"] != 1 else 1)
-    flops, device = samples * passes * size.forward_flops(tokens), identity.get("device", "cpu")
+    flops, device = samples * passes * size.forward_flops(length), identity.get("device", "cpu")
     if flops < SHORT_RUN_FLOPS:
         return ""
     seconds = flops / speed(device, identity.get("dtype", "float32"))

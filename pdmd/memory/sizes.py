@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import dataclasses
 import math
 import re
-from collections.abc import Mapping
-from contextlib import suppress
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -15,12 +13,12 @@ import torch
 from torch import nn
 
 from pdmd.distributed.sharding import blocks_of
-from pdmd.errors import UserError, first_line
+from pdmd.errors import UserError, explained
+from pdmd.io.hub import HubError
+from pdmd.teachers.interface import DTYPES
 from pdmd.teachers.runtime.embeddings import model_class
-from pdmd.teachers.sources.model_files import read_overrides, read_settings, recorded_overrides
-from pdmd.teachers.sources.names import SHIPPED, ModelSource, find_model, follow_base, is_unconditional
-from pdmd.teachers.sources.pipeline_folder import find_index, read_blueprint, settings_folder
-from pdmd.teachers.sources.published import PUBLISHED, Blueprint
+from pdmd.teachers.sources.names import ModelSource, find_planned
+from pdmd.teachers.sources.published import Blueprint
 
 if TYPE_CHECKING:  # they load diffusers
     from pdmd.memory.counting import Counts
@@ -34,47 +32,66 @@ DECODER_BYTES = {"AutoencoderKLWan": 213, "AutoencoderKLQwenImage": 72}
 DECODER_BYTES_DEFAULT, DECODER_BYTES_PATCHED = 24, 90
 #: The memory for encoding a first frame, as a share of that for decoding: with grey frames after it, or by itself.
 ENCODER_SHARE, ENCODER_SHARE_ONE_FRAME = 0.7, 0.085
-#: The activations that a block saves for its backward pass, in bytes a token: the factors of the hidden size and of the
-#: feed-forward size. Simulated on Wan2.1.
-BLOCK_SAVED_BYTES = {"bfloat16": (46, 4), "float32": (60, 8)}
+#: A transformer block's bytes for each token, as factors of its hidden size and of its feed-forward size: what it saves
+#: for the backward pass, what it takes during that pass, and what it takes without gradient. Simulated on Wan2.1;
+#: tests/memory/test_simulated_gpu.py checks them.
+BLOCK_BYTES = {"bfloat16": ((46, 4), (58, 6), (15, 5)), "float32": ((60, 8), (84, 14), (30, 10))}
+#: The extra bytes for each token and channel if each token has its own noise level.
+LEVEL_BYTES = 68
 #: Layers that only a prompt's tokens pass, by a part of their names.
 PROMPT_LAYERS = re.compile(r"\b(add_|to_add_|txt_|ff_context|context_refiner)")
 
 
 @dataclass(frozen=True)
-class Size:
-    """A teacher's sizes. Counts of parameters are those of one expert, unless a comment names another network."""
+class Activations:
+    """The bytes of one sample's activations in one precision."""
 
-    bounds: tuple[float, ...]  # the noise levels between its experts
+    saved: float  # for the backward pass, by the whole network
+    block_saved: float  # the same by its largest block
+    block_backward: float  # during that block's backward pass
+    block_forward: float  # during its forward pass without gradient
+
+
+@dataclass(frozen=True)
+class Size:
+    """What a teacher takes in bytes and operations, whether that was computed, counted or measured. Counts of
+    parameters are those of one expert, unless a comment names another network. What is not known is 0."""
+
     parameters: int
-    per_token: int  # parameters that a sample's tokens pass through
-    per_rank: int  # parameters of a LoRA adapter of rank 1
-    block: int  # parameters of the largest transformer block
-    blocks: int
-    width: int  # the hidden size
-    feed: int  # the feed-forward size
-    tokens: int  # of a sample
+    block: int  # parameters of the largest block
     latent: int  # elements of a sample's latent
-    prompt: int  # elements of a prompt's embedding, with the first frame if the family takes one
-    encoder: int  # parameters of the text encoder
-    autoencoder: int  # parameters of the autoencoder
-    decoding: float  # bytes for decoding a sample
-    first_frame: float  # bytes for encoding a first frame
-    pixels: int  # of a clip
-    level_per_token: bool  # whether each token has its own noise level
-    domain: str  # what its prompts are about
-    frames: int  # of a clip
+    activations: Mapping[str, Activations]  # by dtype
+    block_inputs: float = 0  # elements of the inputs of all blocks, which gradient checkpointing keeps
+    level_bytes: float = 0  # of a sample's noise levels, if each token has its own
+    linear_flops: float = 0  # of a sample's forward pass, without attention
+    attention_flops: float = 0
+    bounds: tuple[float, ...] = ()  # the noise levels between its experts
+    per_rank: int = 0  # parameters of a LoRA adapter of rank 1
+    tokens: int = 0  # of a sample
+    prompt: int = 0  # elements of a prompt's embedding, with the first frame if the family takes one
+    encoder: int = 0  # parameters of the text encoder
+    autoencoder: int = 0  # parameters of the autoencoder
+    decoding: float = 0  # bytes for decoding a sample
+    first_frame: float = 0  # bytes for encoding a first frame
+    pixels: int = 0  # of a clip
+    domain: str = ""  # what its prompts are about
+    frames: int = 1  # of a clip
     guided: bool = True  # whether a step of the teacher takes two passes
 
-    def forward_flops(self, tokens: float) -> float:
-        """Floating-point operations of a forward pass: 2 for each weight and token, and in attention 4 for each pair of
-        tokens and channel."""
-        return 2.0 * self.per_token * tokens + 4.0 * tokens**2 * self.width * self.blocks
+    def forward_flops(self, length: float = 1.0) -> float:
+        """Floating-point operations of a forward pass, for a sample with `length` times the usual tokens."""
+        return self.linear_flops * length + self.attention_flops * length**2
 
 
-def size_in(spec: str, blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) -> Size:
-    """The sizes of a teacher that is built from a blueprint, with the settings in the folder `spec` if there are any.
-    Raises KeyError if it has no family, or if the blueprint lacks a value."""
+def block_activations(dtype: str, hidden: float, feed_forward: float, blocks: float) -> Activations:
+    """The activations of equal transformer blocks. `hidden` and `feed_forward` are their sizes times the tokens."""
+    saved, backward, forward = (a * hidden + b * feed_forward for a, b in BLOCK_BYTES[dtype])
+    return Activations(blocks * saved, saved, backward, forward)
+
+
+def size_in(blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) -> Size:
+    """The sizes of a teacher that is built from a blueprint, by its family's formulas. `overrides` are keys as in a
+    pdmd.json. Raises KeyError if it has no family, or if the blueprint lacks a value."""
     import diffusers
     from diffusers.configuration_utils import FrozenDict
 
@@ -87,10 +104,7 @@ def size_in(spec: str, blueprint: Blueprint, overrides: Mapping[str, Any] | None
         encoder = build_encoder(blueprint)
     scheduler = SimpleNamespace(config=FrozenDict(blueprint.scheduler))
     defaults = family.defaults(SimpleNamespace(config=blueprint.options, transformer=net, scheduler=scheduler))
-    settings, config = (
-        dataclasses.replace(read_settings(settings_folder(spec), defaults), **overrides or {}),
-        net.config,
-    )
+    settings, config = replace(defaults, **overrides or {}), net.config
     blocks = blocks_of(net) or [net]
     layers = {name: m for name, m in net.named_modules() if isinstance(m, nn.Linear)}
     adapted = {name: m for name, m in layers.items() if re.fullmatch(family.adapted_layers, name)}
@@ -100,16 +114,21 @@ def size_in(spec: str, blueprint: Blueprint, overrides: Mapping[str, Any] | None
     level_per_token = family.first_frames and bool(blueprint.options.get("expand_timesteps"))
     if family.first_frames:  # extra input channels hold the first frame
         prompt += (config.in_channels - config.out_channels) * math.prod(latent[1:])
+    tokens, feed_forward = math.prod(latent[1:]) // 4, getattr(config, "ffn_dim", 4 * width)
+    per_token = sum(m.weight.numel() for name, m in adapted.items() if not PROMPT_LAYERS.search(name))
     return Size(
         bounds=() if blueprint.boundary is None else (blueprint.boundary,),
         parameters=count_parameters(net),
-        per_token=sum(m.weight.numel() for name, m in adapted.items() if not PROMPT_LAYERS.search(name)),
         per_rank=sum(m.in_features + m.out_features for m in adapted.values()),
         block=max(map(count_parameters, blocks)),
-        blocks=len(blocks),
-        width=width,
-        feed=getattr(config, "ffn_dim", 4 * width),
-        tokens=math.prod(latent[1:]) // 4,
+        activations={
+            dtype: block_activations(dtype, tokens * width, tokens * feed_forward, len(blocks)) for dtype in DTYPES
+        },
+        block_inputs=tokens * width * len(blocks),
+        level_bytes=LEVEL_BYTES * tokens * width if level_per_token else 0,
+        linear_flops=2.0 * per_token * tokens,
+        attention_flops=4.0 * tokens**2 * width * len(blocks),
+        tokens=tokens,
         latent=math.prod(latent),
         prompt=prompt,
         encoder=count_parameters(encoder),
@@ -119,7 +138,6 @@ def size_in(spec: str, blueprint: Blueprint, overrides: Mapping[str, Any] | None
         if family.first_frames
         else 0.0,
         pixels=settings.frames * settings.height * settings.width,
-        level_per_token=level_per_token,
         domain=settings.domain,
         frames=settings.frames,
     )
@@ -148,66 +166,47 @@ def decoder_bytes_per_pixel(vae: Mapping[str, Any]) -> float:
     return float(DECODER_BYTES.get(vae["_class_name"], DECODER_BYTES_DEFAULT) * width)
 
 
-def find_size(spec: str, overrides: Mapping[str, Any] | None = None) -> Size:
-    """The sizes of a published model, a built-in teacher, a folder or a hub id, read from configuration files alone.
-    For a LoRA student they are those of its base. `overrides` are keys as in a pdmd.json. Raises UserError if the files
-    do not give the sizes."""
-    if spec == "mixture":
-        raise UserError("teacher mixture needs no GPU, and hardly any memory")
-    if is_unconditional(spec):
-        raise UserError(f"{spec} is an unconditional U-Net; pdmd train --dry-run measures what it needs")
-    spec, stated = follow_base(spec)
-    spec, overrides = str(SHIPPED.get(spec, spec)), {**stated, **(overrides or {})}
-    try:
-        if spec in PUBLISHED:
-            return size_in(spec, read_blueprint(spec), overrides)
-        source = find_model(spec)
-        student = source.student
-        if student and student.lora:
-            return find_size(student.lora.base, recorded_overrides(student) | overrides)
-        size = _size_of(source, overrides)
-        return dataclasses.replace(size, bounds=tuple(student.bounds)) if student else size
-    except (OSError, ValueError, KeyError, TypeError, AttributeError, RuntimeError) as error:
-        raise UserError(f"cannot read the size of {spec}: {first_line(error)}") from None
+def find_size(spec: str) -> Size:
+    """The sizes of a published model, a built-in teacher, a folder or a hub id."""
+    return size_of(find_planned(spec))
 
 
-def _size_of(source: ModelSource, overrides: Mapping[str, Any]) -> Size:
-    """The sizes of a pipeline: by its family's formulas, or else counted in its own loop."""
+def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> Size:
+    """The sizes of a pipeline, from its small files: by its family's formulas, or else counted in its own loop. For a
+    LoRA student they are those of its base. `overrides` are keys as in a pdmd.json. Raises UserError if the files do
+    not give the sizes."""
+    if not source.takes_prompts:
+        raise UserError(f"{source.name} takes no prompts and is small; pdmd train --dry-run says what it needs")
     from pdmd.memory.counting import count
-    from pdmd.teachers.families.stock.teacher import StockTeacher
     from pdmd.teachers.load_empty import empty_teacher
-    from pdmd.teachers.load_pipeline import family_of
+    from pdmd.teachers.load_pipeline import FAMILIES, family_of
 
-    spec = str(source.whole()) if source.folder.is_file() else source.name
-    family = family_of(find_index(spec), read_overrides(settings_folder(spec)) | dict(overrides), source.name)
-    if not issubclass(family, StockTeacher):
-        return size_in(spec, read_blueprint(spec), overrides)
-    teacher = empty_teacher(source, overrides, weights=False)
-    assert isinstance(teacher, StockTeacher)
-    return counted_size(teacher, count(teacher))
+    model, overrides = source.pipeline.unpacked(), overrides or {}
+    family = family_of(model, overrides)
+    with explained(f"cannot read the size of {source.name}"):
+        if family in FAMILIES.values():
+            size = size_in(model.blueprint, {**model.settings, **overrides})
+        else:
+            teacher: Any = empty_teacher(model, family, overrides)
+            size = counted_size(teacher, count(teacher))
+    return replace(size, bounds=tuple(model.student.bounds)) if model.student else size
 
 
 def counted_size(teacher: StockTeacher, counts: Counts) -> Size:
-    """The sizes of a stock teacher, whose network need not be a row of equal blocks. It is described as the transformer
-    that has the same operations, and the same activations: in its largest block, in all blocks, and between them."""
+    """The sizes of a stock teacher. Only what it saves in float32 is counted; its other activations are taken to be in
+    the same proportion to that as in a usual transformer block."""
     net, settings = teacher.experts[0], counts.survey.settings
-    blocks = max(1, round(counts.saved / counts.block_saved))
-    block_output = max(1.0, counts.between_blocks / blocks)  # tokens times width
-    tokens = max(1, round(counts.attention_flops / (4 * block_output * blocks)))
-    width = max(1, round(block_output / tokens))
-    bytes_per_width, bytes_per_feed = BLOCK_SAVED_BYTES["float32"]
-    feed = max(0, round((counts.block_saved / tokens - bytes_per_width * width) / bytes_per_feed))
+    hidden = counts.block_saved / block_activations("float32", 1, 4, 1).saved
+    blocks = counts.saved / counts.block_saved
     adapted = [layer.weight for name, layer in net.named_modules() if re.fullmatch(teacher.adapted_layers, name)]
     return Size(
-        bounds=(),
         parameters=count_parameters(net),
-        per_token=round(counts.linear_flops / (2 * tokens)),
         per_rank=sum(len(weight) + weight[0].numel() for weight in adapted),
         block=max(map(count_parameters, blocks_of(net) or [net])),
-        blocks=blocks,
-        width=width,
-        feed=feed,
-        tokens=tokens,
+        activations={dtype: block_activations(dtype, hidden, 4 * hidden, blocks) for dtype in DTYPES},
+        block_inputs=counts.between_blocks,
+        linear_flops=counts.linear_flops,
+        attention_flops=counts.attention_flops,
         latent=math.prod(counts.survey.guided.latent),
         prompt=counts.prompt,
         encoder=sum(count_parameters(getattr(teacher.pipeline, part)) for part in teacher.encoders),
@@ -215,15 +214,23 @@ def counted_size(teacher: StockTeacher, counts: Counts) -> Size:
         decoding=counts.decoding,
         first_frame=counts.encoding if settings.image else 0.0,
         pixels=settings.frames * settings.height * settings.width,
-        level_per_token=False,
         domain=settings.domain,
         frames=settings.frames,
         guided=counts.survey.guided.passes > 1,
     )
 
 
-def read_size(spec: str, overrides: Mapping[str, Any] | None = None) -> Size | None:
-    """A teacher's sizes, or None if its configuration files do not give them. Loading the teacher reports the error."""
-    with suppress(UserError):
-        return find_size(spec, overrides)
-    return None
+def read_size(
+    source: ModelSource, warn: Callable[[str], object], overrides: Mapping[str, Any] | None = None
+) -> Size | None:
+    """A pipeline's sizes, for the checks before long work. None for a model without prompts, which is small, and with a
+    warning if the sizes cannot be found, because the model may still work."""
+    if not source.takes_prompts:
+        return None
+    try:
+        return size_of(source, overrides)
+    except HubError:
+        raise
+    except UserError as error:
+        warn(f"memory, disk space and time were not checked: {error}")
+        return None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -12,10 +13,13 @@ from torch import Tensor, nn
 from torch.autograd.graph import saved_tensors_hooks
 
 from pdmd.config import Config
-from pdmd.memory.estimate import TRAINED_BYTES, bytes_per_weight
+from pdmd.memory import estimate
+from pdmd.memory.advice import disk_needs
 from pdmd.memory.machine import GB, duration
 from pdmd.memory.passes import first_pools, network_calls, passes, updates_in_words
+from pdmd.memory.sizes import Activations, Size, count_parameters
 from pdmd.teachers.families import ddpm
+from pdmd.teachers.sources.names import ModelSource
 from pdmd.training.validation_set import PROMPTS, SEEDS
 
 #: What Python, torch and diffusers take before any model is loaded, in bytes.
@@ -24,10 +28,10 @@ LIBRARIES = 0.9 * GB
 TIMED_PIXELS = 8 * 32 * 32
 
 
-def requirements(config: Config) -> dict[str, Any]:
+def requirements(source: ModelSource, config: Config) -> dict[str, Any]:
     """Time, memory and disk of a run on its device. Downloads no weights. Raises UserError if the teacher's
     configuration cannot be read, or if it cannot have this student."""
-    teacher = ddpm.blank(config.teacher, replace(config.compute, compile=False))
+    teacher = ddpm.blank(source, replace(config.compute, compile=False))
     plan, counts = config.plan(), passes(config, guided=False)
     teacher.check_student(plan.grid, lora="lora" in (config.student, config.fake))
     _, height, width = shape = teacher.shape(1)
@@ -47,12 +51,10 @@ def requirements(config: Config) -> dict[str, Any]:
     validations = sum(config.stage_lengths) // config.probe_every + 1 if config.probe_every else 0
     validation_passes = PROMPTS * SEEDS * (teacher.steps + validations * config.steps) if validations else 0
 
-    parameters, experts = sum(p.numel() for p in net.parameters()), max(plan.experts) + 1
-    trained = 1 + plan.has_fake
-    weights = parameters * (4 + bytes_per_weight(config) + TRAINED_BYTES * trained + 4 * (experts - 1 + bool(plan.ema)))
-    graphs = max(phase.steps if phase.full_graph else 1 for phase in plan.phases)
-    activations = graphs * config.rows_at_once(1) / rows * _activations(net, lambda: teacher.velocity(net, x, t, None))
-    checkpoint = 4 * parameters * (experts + 2 + 3 * plan.has_fake + bool(plan.ema))
+    parameters, saved = count_parameters(net), _activations(net, lambda: teacher.velocity(net, x, t, None)) / rows
+    size = Size(parameters, parameters, math.prod(shape), {config.compute.dtype: Activations(saved, saved, saved, 0)})
+    checkpoint, _ = estimate.on_disk(size, config)  # it is assembled in memory, beside the float32 teacher
+    memory = estimate.needs(size, config)[config.device] + checkpoint + 4 * parameters
     return {
         "teacher": config.teacher,
         "device": config.device,
@@ -60,8 +62,8 @@ def requirements(config: Config) -> dict[str, Any]:
         "network_calls": network_calls(config),
         "step_seconds": step,
         "seconds": config.generator_steps * step + (validation_passes + first_pools(config)) * forward,
-        "memory_bytes": LIBRARIES + weights + activations + checkpoint,  # a checkpoint is assembled in memory
-        "disk_bytes": (config.keep + 1) * checkpoint + 2 * 4 * parameters * experts,
+        "memory_bytes": LIBRARIES + memory,
+        "disk_bytes": disk_needs(size, config),
     }
 
 

@@ -55,7 +55,7 @@ def _read(path: Path) -> str:
     try:
         return decode(path.read_bytes())
     except (OSError, ValueError) as error:
-        raise UserError(f"cannot read prompts {path}: {error}") from None
+        raise UserError(f"cannot read prompts {path}: {error}") from error
 
 
 def _is_list(text: str) -> bool:

@@ -48,7 +48,7 @@ def prompt_content(path: Path) -> bytes:
             return "".join(json.dumps(row) + "\n" for _, row in folder_rows(path)).encode()
         return read_content(path)
     except (OSError, ValueError) as error:  # a NUL in its name
-        raise UserError(f"cannot read prompts {path}: {getattr(error, 'strerror', None) or error}") from None
+        raise UserError(f"cannot read prompts {path}: {getattr(error, 'strerror', None) or error}") from error
 
 
 def parse_rows(content: bytes, name: str, log: Log | None = None) -> list[Row]:
@@ -116,7 +116,7 @@ def raw_rows(
         text = decode(content)
     except ValueError as error:
         kind = next((kind for start, kind in BINARY.items() if content.startswith(start)), error)
-        raise UserError(f"cannot read prompts {name}: {kind}") from None
+        raise UserError(f"cannot read prompts {name}: {kind}") from error
     above = title_lines(text, TABLES[ending]) if titles and ending in TABLES else 0
     if above:
         if log:
@@ -204,7 +204,7 @@ def _json_values(text: str, name: str, whole: bool) -> Iterator[tuple[str, Any]]
             content = parse_json(text)
         except ValueError as error:
             if is_list:
-                raise UserError(f"{name}: not JSON ({first_line(error)})") from None
+                raise UserError(f"{name}: not JSON ({first_line(error)})") from error
         else:
             rows = content if is_list else _captions_by_name(content) or [content]
             yield from ((f"{name}, prompt {i}", row) for i, row in enumerate(rows, start=1))
@@ -214,7 +214,7 @@ def _json_values(text: str, name: str, whole: bool) -> Iterator[tuple[str, Any]]
             yield where, parse_json(line)
         except ValueError as error:
             form = '{"text": "..."}'
-            raise UserError(f"{where}: not JSON ({first_line(error)}); write one object per line, {form}") from None
+            raise UserError(f"{where}: not JSON ({first_line(error)}); write one object per line, {form}") from error
 
 
 def _captions_by_name(content: Any) -> list[Any]:

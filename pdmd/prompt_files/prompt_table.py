@@ -24,8 +24,8 @@ Row = tuple[str, dict[str, Any]]
 def parquet_rows(content: bytes, name: str) -> list[Row]:
     try:
         from pyarrow.parquet import ParquetFile
-    except ImportError:
-        raise UserError(f"cannot read prompts {name}: Parquet needs pyarrow; run: pip install pyarrow") from None
+    except ImportError as error:
+        raise UserError(f"cannot read prompts {name}: Parquet needs pyarrow; run: pip install pyarrow") from error
     try:
         file = ParquetFile(io.BytesIO(content))
         names = file.schema_arrow.names
@@ -33,7 +33,7 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
         column = names[header.index(_prompt_column(header, names, name))]
         values = file.read([column]).column(0).to_pylist()
     except (OSError, ValueError) as error:
-        raise UserError(f"cannot read prompts {name}: {first_line(error)}") from None
+        raise UserError(f"cannot read prompts {name}: {first_line(error)}") from error
     return [(f"{name}, row {i}", {"text": text}) for i, text in enumerate(values, start=1) if isinstance(text, str)]
 
 
@@ -80,7 +80,7 @@ def _rows_with_separator(text: str, name: str, separator: str) -> Iterator[Row]:
             values.pop("tags", None)  # a list, which a cell cannot be
             yield where, {**values, "text": values.get(column, "")}
     except csv.Error as error:
-        raise UserError(f"{name}, line {reader.line_num}: not a valid table ({error})") from None
+        raise UserError(f"{name}, line {reader.line_num}: not a valid table ({error})") from error
 
 
 def _prompt_column(header: list[str], shown: list[str], name: str) -> str:

@@ -5,7 +5,7 @@ compat.py has the defaults of earlier versions.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -14,7 +14,7 @@ from pdmd.errors import UserError, first_line
 from pdmd.io.files import parse_toml, read_content, with_home
 from pdmd.recipes import compat
 from pdmd.teachers import EMBEDDED
-from pdmd.teachers.sources.names import is_unconditional, makes_only_images, predicts_noise
+from pdmd.teachers.sources.names import ModelSource, find_planned
 
 DEFAULT_METHOD = "phased"
 #: The default method for image teachers, where it matches DEFAULT_METHOD with one network in place of two. On clips,
@@ -36,9 +36,10 @@ PATHS = ("teacher", "teacher_lora", "start_from", "prompts", "embeddings")
 @dataclass(frozen=True)
 class Recipe:
     """The settings `stated` in the user's file, and the recipe `base` from this folder that they override. `name`
-    describes both in words. With `for_images` the default method is FOR_IMAGES."""
+    describes both in words. With `for_images` the default method for the `teacher` is FOR_IMAGES."""
 
     name: str
+    teacher: ModelSource
     base: dict[str, Any]
     stated: dict[str, Any]
     for_images: bool = False
@@ -57,31 +58,32 @@ class Recipe:
         return FOR_IMAGES, f"the method is {FOR_IMAGES}, the default for image teachers{note}"
 
 
-def recipe_of(teacher: str) -> str:
+def recipe_of(teacher: ModelSource) -> str:
     """The name of a teacher's own recipe."""
-    if teacher in EMBEDDED:
-        return teacher
-    if is_unconditional(teacher):
-        return "unconditional"
-    return "stable-diffusion" if predicts_noise(teacher) else "default"
+    if teacher.name in EMBEDDED:
+        return teacher.name
+    if not teacher.takes_prompts:
+        return teacher.kind
+    return "stable-diffusion" if teacher.pipeline.predicts_noise else "default"
 
 
-def find_recipe(recipe: Path | None, teacher: str | None) -> Recipe:
-    """The recipe that `--recipe` names: a file, or a recipe in this folder. None means the teacher's own recipe.
+def find_recipe(recipe: Path | None, teacher: str | None, find: Callable[[str], ModelSource] = find_planned) -> Recipe:
+    """The recipe that `--recipe` names: a file, or a recipe in this folder. None means the teacher's own recipe. `find`
+    resolves the teacher's name, which may stand in that file.
 
-    Raises UserError if the file cannot be read.
+    Raises UserError if the file or the teacher cannot be read.
     """
     shipped = {file.stem: file for file in Path(__file__).parent.glob("*.toml")}
     stated = {} if recipe is None or str(recipe) in shipped else _read(recipe, str(recipe))
-    teacher = teacher or stated.get("teacher") or "sprites"
-    name = str(recipe) if str(recipe) in shipped else recipe_of(teacher)
+    model = find(str(teacher or stated.get("teacher") or "sprites"))
+    name = str(recipe) if str(recipe) in shipped else recipe_of(model)
     base = _read(shipped[name], name)
-    for_images = name in ("default", "stable-diffusion") and makes_only_images(teacher)
+    for_images = name in ("default", "stable-diffusion") and compat.has_default_for_images(model)
     if not stated:
-        return Recipe(f"the recipe {name}", base, {}, for_images)
+        return Recipe(f"the recipe {name}", model, base, {}, for_images)
     if compat.is_complete(stated, base):
-        return Recipe(f"{recipe}, a complete recipe", compat.complete_recipe_defaults(stated), stated)
-    return Recipe(f"{recipe} over the recipe {name}", base, stated, for_images)
+        return Recipe(f"{recipe}, a complete recipe", model, compat.complete_recipe_defaults(stated), stated)
+    return Recipe(f"{recipe} over the recipe {name}", model, base, stated, for_images)
 
 
 def _read(path: Path, name: str) -> dict[str, Any]:
@@ -90,6 +92,6 @@ def _read(path: Path, name: str) -> dict[str, Any]:
         paths = {key: with_home(value) for key, value in settings.items() if key in PATHS and isinstance(value, str)}
         return settings | paths
     except OSError as error:
-        raise UserError(f"cannot read recipe {path}: {error.strerror}") from None
+        raise UserError(f"cannot read recipe {path}: {error.strerror}") from error
     except ValueError as error:
-        raise UserError(f"recipe {name} is not TOML: {first_line(error)}") from None
+        raise UserError(f"recipe {name} is not TOML: {first_line(error)}") from error

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
+
+from pdmd.teachers.sources.names import STUDENT, ModelSource
 
 #: In earlier versions a user's recipe had to be complete, and was used alone. A file is still used alone if it sets all
 #: of these keys, except for those that its teacher's recipe does not set either.
@@ -14,6 +17,14 @@ SINGLE_CRITIC = {"fake_experts": False}
 FIXED_POOL = {"pool_refresh": 0}
 #: For a user's recipe that sets no method, if its teacher makes images.
 EARLIER_METHOD_NOTE = "earlier versions trained this recipe with --method phased"
+
+
+def has_default_for_images(teacher: ModelSource) -> bool:
+    """Whether a teacher gets the default method for images. A run or LoRA student as a teacher never did, and a
+    released command keeps its method."""
+    named = teacher.stands_for or teacher
+    is_run = Path(named.name, STUDENT) == named.folder
+    return teacher.makes_only_images and not is_run
 
 
 def is_complete(stated: Mapping[str, Any], base: Mapping[str, Any]) -> bool:

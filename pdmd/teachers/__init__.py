@@ -1,7 +1,8 @@
 """Loads teachers, and saves and loads their students.
 
 interface.py      what the trainer and the sampler need from a teacher
-load.py           loads a teacher or a student by name, and saves a student
+load.py           loads a teacher or a student by name, and saves and starts students
+family.py         what load.py asks of each kind of model
 load_pipeline.py  loads diffusers pipelines, and has the table of families
 load_empty.py     loads them without weights, for exports and estimates
 fine_tune.py      merges the user's own LoRA files into a teacher; layer_names.py finds the layers that they name
@@ -15,6 +16,8 @@ students/         a student's folder, its model card, and its files for other pr
 from pdmd.teachers.compat import Pictured
 from pdmd.teachers.interface import (
     EMBEDDED,
+    MIXTURE,
+    PIPELINE,
     UNCONDITIONAL,
     Compute,
     Cond,

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError
+from pdmd.io.hub import HUB_ID
 from pdmd.teachers.interface import EMBEDDED
-from pdmd.teachers.sources.model_files import read_settings
-from pdmd.teachers.sources.names import check_name, is_unconditional
+from pdmd.teachers.sources.names import find_model
 from pdmd.teachers.sources.published import PUBLISHED
 
 if TYPE_CHECKING:
@@ -37,20 +37,16 @@ def earlier_settings(spec: str, version: str) -> dict[str, Any]:
     """The default `guidance` and `negative_prompt` that an earlier version of pdmd had for a teacher.
 
     `spec` is a built-in name, a folder or a hub id. A setting is left out if its default is the same today, or if the
-    teacher's folder overrides it.
+    teacher's folder overrides it. A folder that is gone has none. Raises UserError if the teacher cannot be read.
     """
-    if spec in EMBEDDED or version not in OTHER_DEFAULTS or is_unconditional(spec):
+    if spec in EMBEDDED or version not in OTHER_DEFAULTS or not (Path(spec).exists() or HUB_ID.fullmatch(spec)):
         return {}
-    from pdmd.teachers.sources.pipeline_folder import read_blueprint, settings_folder  # it takes a second to import
-
-    try:
-        check_name(spec)
-        blueprint = read_blueprint(spec)
-        name = next(name for name, model in PUBLISHED.items() if blueprint.same_model(model.blueprint))
-        today = PUBLISHED[name].settings
-        earlier = replace(today, **OTHER_DEFAULTS[version].get(name, {}))
-        effective = read_settings(settings_folder(spec), earlier)
-    except (UserError, StopIteration):
-        return {}  # loading the model will report the error
+    source = find_model(spec)
+    name = source.published
+    if name is None:
+        return {}
+    today = PUBLISHED[name].settings
+    earlier = replace(today, **OTHER_DEFAULTS[version].get(name, {}))
+    effective = replace(earlier, **source.settings)
     values = {key: getattr(effective, key) for key in ("guidance", "negative_prompt")}
     return {key: value for key, value in values.items() if getattr(earlier, key) == value != getattr(today, key)}

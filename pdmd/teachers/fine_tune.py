@@ -74,7 +74,7 @@ def merge(teacher: PipelineTeacher, files: list[str], strength: float) -> None:
             raise UserError(
                 f"teacher_lora {file} does not fit {teacher.name}: {first_line(error)}; give a LoRA for this model, in "
                 "the names of diffusers, ComfyUI, PEFT, kohya, DiffSynth-Studio or OneTrainer"
-            ) from None
+            ) from error
         teacher.merged.append(merged)
         teacher.change_encoders(merged.encoders)
     teacher.fine_tune = {"strength": strength, "files": {Path(file).name: sha256(Path(file)) for file in files}}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, get_args
@@ -19,8 +19,8 @@ if TYPE_CHECKING:  # commands refuse bad input before they load torch
 
 #: The built-in teachers, which need no download.
 EMBEDDED = ("sprites", "sprites-i2v", "mixture")
-#: The `domain` of teachers that make images without a prompt.
-UNCONDITIONAL = "unconditional"
+#: The kinds of models. The first two take no prompts, and their `domain` is their kind.
+MIXTURE, UNCONDITIONAL, PIPELINE = "mixture", "unconditional", "pipeline"
 #: The key in a teacher's identity for the hash of its configuration files. Runs and caches of earlier versions lack it.
 CONFIGURATION = "configuration"
 #: The guidance scale w: one number, or one for each of the teacher's experts.
@@ -112,7 +112,7 @@ def check_device(device: str) -> None:
             reason = f"the installed torch is for CPUs; {WITH_CUDA}"
         elif kind == "cuda" and "too old" in reason:
             reason = f"the NVIDIA driver is too old for this torch; {OLD_DRIVER}"
-        raise UserError(f"device {device!r} cannot be used here: {reason}") from None
+        raise UserError(f"device {device!r} cannot be used here: {reason}") from error
 
 
 def compute_in(device: str, dtype: str | None = None) -> Compute:
@@ -171,6 +171,12 @@ class Teacher(Protocol):
     guidance: Guidance
     steps: int
     device: torch.device
+    #: Its kind of model, whose `Family` saves and starts its students.
+    kind: str = PIPELINE
+    #: For a model from the hub, owner/name@commit. It is no part of the identity: a copy is the same model.
+    pin: str = ""
+    #: Whether the timing of one block shows the fastest attention backend for the whole network.
+    tunable: bool = False
     #: Whether each prompt needs an image, the first frame of its clip. Then all clips have `frames` frames.
     first_frames: bool = False
     #: The teacher's networks, if it has any. Each expert covers its own range of noise levels.
@@ -283,6 +289,14 @@ class Teacher(Protocol):
     @abstractmethod
     def identity(self) -> dict[str, Any]:
         """What identifies the weights: their kind, path and sha256."""
+
+    def earlier_identities(self) -> Iterable[dict[str, Any]]:
+        """For each way in which earlier versions hashed the same files, the keys of `identity` with their values."""
+        return ()
+
+    def resize(self, like: Any) -> None:
+        """Make samples of the same size, length and frame rate as another teacher of this kind, if they can change."""
+        return
 
     def for_saving(self, on_cpu: Teacher) -> Teacher:
         """The teacher that saves the student of a sharded run. `on_cpu` is this teacher loaded again, without proof."""

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -13,17 +12,19 @@ import torch
 import transformers
 from torch import nn
 
-from pdmd.errors import UserError, first_line
-from pdmd.io.checksums import SUMS, check_student, check_sums
+from pdmd.errors import UserError, explained
+from pdmd.io.checksums import SUMS, check_sums
 from pdmd.teachers.families.flux2_klein import Flux2Klein
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.qwen_image import QwenImage
-from pdmd.teachers.families.stock.family import refuse_pickles, stock_family
-from pdmd.teachers.families.stock.teacher import StockTeacher
+from pdmd.teachers.families.stock.family import stock_family
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.families.wan_i2v import WanI2V
 from pdmd.teachers.families.z_image import ZImage
-from pdmd.teachers.interface import Compute, Guidance, check_device
+from pdmd.teachers.family import Family, TeacherOptions, student_identity
+from pdmd.teachers.fine_tune import merge
+from pdmd.teachers.interface import Compute, Teacher, check_device
+from pdmd.teachers.load_empty import empty_teacher
 from pdmd.teachers.runtime.embeddings import (
     Embeddings,
     follow_tokenizer_file,
@@ -33,26 +34,10 @@ from pdmd.teachers.runtime.embeddings import (
 )
 from pdmd.teachers.runtime.lora import in_dtype, plain
 from pdmd.teachers.sources.kinds import pipeline_class
-from pdmd.teachers.sources.model_files import (
-    CARD,
-    SETTINGS_FILE,
-    STUDENT_FILE,
-    read_overrides,
-    recorded_overrides,
-    refuse_newer,
-)
-from pdmd.teachers.sources.names import SHIPPED, ModelSource, find_model, follow_base
-from pdmd.teachers.sources.pipeline_folder import (
-    SMALL_FILES,
-    cached_folder,
-    class_name,
-    fetch,
-    fetch_file,
-    find_index,
-    part_names,
-    variant,
-)
-from pdmd.teachers.students.pipeline_students import attach
+from pdmd.teachers.sources.model_files import recorded_overrides, refuse_newer
+from pdmd.teachers.sources.names import SHIPPED, ModelSource
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
+from pdmd.teachers.students import pipeline_start, pipeline_students
 
 #: The pipeline classes of diffusers that have a family of their own.
 #: A new family is a file and a line here: docs/extend.md.
@@ -65,98 +50,52 @@ FAMILIES: dict[str, type[PipelineTeacher]] = {
 }
 
 
-def family_of(index: Path, overrides: Mapping[str, Any], spec: str) -> type[PipelineTeacher]:
-    """The family of the model `spec`, by its model_index.json and its pdmd.json. Raises UserError if it cannot be a
-    teacher.
+def family_of(source: ModelSource, overrides: Mapping[str, Any]) -> type[PipelineTeacher]:
+    """The class of a pipeline's teacher, if `overrides` change its settings. Raises UserError if the model is no
+    pipeline, or cannot be a teacher.
 
     A family's own code serves only the call that it was written for. So a pipeline is left to its own loop if the
     settings change that call, and if it has an image encoder, as Wan2.1 for image to video has.
     """
-    kind = class_name(index)
-    family = FAMILIES.get(kind)
-    if family and "call" not in overrides and "image" not in overrides and "image_encoder" not in part_names(index):
-        return family
-    if pipeline_class(kind) is None:
-        refuse_newer(index.parent)
-    return stock_family(index, spec)
-
-
-@dataclass(frozen=True)
-class PipelineFiles:
-    """A pipeline's folder, its family, and the keys of its pdmd.json together with further overrides."""
-
-    folder: Path
-    family: type[PipelineTeacher]
-    overrides: dict[str, Any]
-
-
-def locate(source: ModelSource, overrides: Mapping[str, Any], weights: bool = True) -> PipelineFiles:
-    """Find a pipeline's files and its family. A model on the hub is downloaded once its family is known; without
-    `weights`, only its small files are. Raises UserError if there is no pipeline, or if it cannot be a teacher."""
-    spec, folder = source.name, source.whole()
-    index = find_index(folder)
-    stated = read_overrides(folder if folder.exists() else fetch(spec, [SETTINGS_FILE]))
-    if "base" in stated:
-        raise UserError(f"{spec} is a model itself, so its {SETTINGS_FILE} cannot name a base; remove that key")
-    family = family_of(index, {**stated, **overrides}, spec)
+    files = source.files
+    if not files.index:
+        raise UserError(
+            f"{source.name} has no model_index.json, so it is not a diffusers model (Wan's are named ...-Diffusers on "
+            "the hub; a LoRA goes into --set teacher_lora=FILE)"
+        )
     hide_bars()
-    if not folder.exists():
-        with loading(spec, family):
-            folder = _download(spec, family) if weights else fetch(spec, SMALL_FILES)
-        with suppress(UserError):  # it has the licence
-            fetch_file(spec, CARD)
-    return PipelineFiles(folder, family, {**stated, **overrides})
+    family = FAMILIES.get(files.class_name)
+    changes_call = {"call", "image"} & {*source.settings, *overrides} or "image_encoder" in files.parts
+    if family and not changes_call:
+        return family
+    if pipeline_class(files.class_name) is None:
+        refuse_newer(files.path)
+    return stock_family(files, source.name)
 
 
-def _download(spec: str, family: type[PipelineTeacher]) -> Path:
-    """The folder of a pipeline on the hub, with the files that diffusers loads."""
-    try:
-        return Path(family.pipeline_class.download(spec))
-    except Exception:  # diffusers passes on the hub's errors in many kinds
-        folder = cached_folder(spec)
-        if folder is None or not any(folder.glob("*/*.safetensors")):
-            raise
-        return folder
-
-
-@contextmanager
-def loading(spec: str, family: type[PipelineTeacher]) -> Iterator[None]:
-    """Turn an error in this block into one line. The libraries raise many kinds of errors for a damaged folder."""
-    try:
-        yield
-    except UserError:
-        raise
-    except Exception as error:
-        kind = family.pipeline_class.__name__
-        raise UserError(f"cannot load {spec} as a {kind}, try to download it again: {first_line(error)}") from None
-
-
-def load(
-    spec: str,
-    guidance: Guidance | None,
-    embeddings: Path | None,
-    compute: Compute,
-    overrides: Mapping[str, Any] | None = None,
-) -> PipelineTeacher:
-    """Load a teacher by built-in name, folder, file or hub id. A student becomes a teacher with all of its experts.
-
-    `embeddings` is a folder that caches prompt embeddings, and `overrides` are keys as in a pdmd.json. Raises UserError
-    if there is no pipeline, if it cannot be a teacher, or if it is damaged.
-    """
-    base, stated = follow_base(spec)
-    source, overrides = find_model(base), {**stated, **(overrides or {})}
-    check_device(compute.device)
-    if base in SHIPPED:
-        check_sums(source.folder / SUMS)
-        embeddings = None
-    if source.student:
-        check_student(source.whole())
-    if source.student and source.student.lora:
-        teacher = _merged(source, guidance, embeddings, compute, overrides)
+def load_teacher(source: ModelSource, options: TeacherOptions) -> PipelineTeacher:
+    """Load a pipeline as a teacher. A student becomes a teacher with all of its experts. Raises UserError if there is
+    no pipeline, if it cannot be a teacher, or if it is damaged."""
+    model = source.stands_for or source
+    check_device(options.compute.device)
+    if model.name in SHIPPED:
+        check_sums(model.folder / SUMS)
+        options = replace(options, embeddings=None)
+    if model.student and model.student.lora:
+        teacher = _merged(model.downloaded(), options)
     else:
-        teacher = _load_pipeline(source, guidance, embeddings, compute, overrides)
-    teacher.name, teacher.overrides = Path(spec).name, overrides
+        teacher = _load_pipeline(model.unpacked(), options)
+    teacher.name, teacher.overrides = Path(source.name).name, dict(options.settings)
+    if options.lora:
+        merge(teacher, list(options.lora), options.strength)
     return teacher
+
+
+def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
+    """A student's proven teacher, its experts and its identity."""
+    teacher, experts = _load_experts(source, TeacherOptions(compute))
+    teacher.prove()
+    return teacher, experts, teacher.identity() | student_identity(source)
 
 
 def hide_bars() -> None:
@@ -165,53 +104,44 @@ def hide_bars() -> None:
         library.disable_progress_bar()
 
 
-def _load_pipeline(
-    source: ModelSource,
-    guidance: Guidance | None,
-    embeddings: Path | None,
-    compute: Compute,
-    overrides: Mapping[str, Any],
-) -> PipelineTeacher:
+def _load_pipeline(source: ModelSource, options: TeacherOptions) -> PipelineTeacher:
     """The pipeline in a folder or on the hub, with all experts of a student."""
-    files, student, dtype = locate(source, overrides), source.student, getattr(torch, compute.dtype)
-    folder, family = files.folder, files.family
-    with loading(source.name, family):
-        pipeline = _read_pipeline(files, dtype, None if embeddings else precision(compute.device))
-        settings = family.settings_for(pipeline, files.overrides)
-        if guidance is not None:
-            settings = replace(settings, guidance=guidance)
-        teacher = family(pipeline, Path(source.name).name, folder, settings)
-    teacher.spec = source.spec
-    if embeddings is not None:
-        teacher.embeddings = Embeddings(embeddings, folder, family.encoders, family.conditioning_parts)
-    if student:
-        teacher.set_experts(_full_experts(teacher, student.expert_count, dtype), student.bounds)
+    family, compute = family_of(source, options.settings), options.compute
+    if lacking := [part for part in source.files.lacking(weights=False) if part not in family.unused_parts]:
+        raise UserError(f"{source.name} lacks {', '.join(lacking)}, which its model_index.json names")
+    if source.needs_download:
+        empty_teacher(source, family, options.settings)  # refuses what the small files show, before gigabytes arrive
+    files, dtype = source.downloaded().files, getattr(torch, compute.dtype)
+    with explained(f"cannot load {source.name} as a {files.class_name}"):
+        pipeline = _read_pipeline(files, family, dtype, None if options.embeddings else precision(compute.device))
+        settings = family.settings_for(pipeline, {**source.settings, **options.settings})
+        if options.guidance is not None:
+            settings = replace(settings, guidance=options.guidance)
+        teacher = family(pipeline, Path(source.name).name, files.path, settings)
+    teacher.set_source(source)
+    if options.embeddings is not None:
+        teacher.embeddings = Embeddings(options.embeddings, files, family.encoders, family.conditioning_parts)
+    if source.student:
+        teacher.set_experts(_full_experts(teacher, source.student.expert_count, dtype), source.student.bounds)
     teacher.run_as(compute)
     return teacher
 
 
-def _read_pipeline(files: PipelineFiles, dtype: torch.dtype, encoder_dtype: torch.dtype | None) -> Any:
+def _read_pipeline(
+    files: PipelineFolder, family: type[PipelineTeacher], dtype: torch.dtype, encoder_dtype: torch.dtype | None
+) -> Any:
     """A pipeline with its denoisers in `dtype`. Without an `encoder_dtype` its encoders are not loaded."""
-    folder, family = files.folder, files.family
-    parts = [part for part in part_names(folder / "model_index.json") if part not in family.unused_parts]
-    if missing := [part for part in parts if not (folder / part).is_dir()]:
-        raise UserError(f"{folder} lacks {', '.join(missing)}, which model_index.json names: download it again")
-    if issubclass(family, StockTeacher):
-        refuse_pickles(folder, parts)
     given: dict[str, Any] = dict.fromkeys(family.unused_parts)
     for part in family.encoders:
-        given[part] = (
-            load_encoder(folder, part, encoder_dtype) if encoder_dtype else family.absent_encoder(folder, part)
-        )
+        given[part] = load_encoder(files, part, encoder_dtype) if encoder_dtype else family.absent_encoder(files, part)
     dtypes = {family.denoiser: dtype, "transformer_2": dtype, "default": torch.float32}
-    weights_variant = variant(*(folder / part for part in parts))
-    pipeline = family.pipeline_class.from_pretrained(folder, dtype=dtypes, variant=weights_variant, **given)
+    pipeline = family.pipeline_class.from_pretrained(files.path, dtype=dtypes, variant=files.variant, **given)
     for name, part in pipeline.components.items():
         if isinstance(part, nn.Module) and name not in given:
             check_weights_loaded(part)
     for encoder in family.encoders:
         tokenizer = encoder.replace("text_encoder", "tokenizer")
-        follow_tokenizer_file(getattr(pipeline, tokenizer, None), folder / tokenizer)
+        follow_tokenizer_file(getattr(pipeline, tokenizer, None), files.path / tokenizer)
     return pipeline
 
 
@@ -228,56 +158,45 @@ def _full_experts(teacher: PipelineTeacher, count: int, dtype: torch.dtype) -> l
     for name in teacher.expert_names(count):
         net = getattr(teacher.pipeline, name, None)
         if net is None:  # the stock pipeline has no slot for this expert
-            try:
-                net = type(getattr(teacher.pipeline, teacher.denoiser)).from_pretrained(
-                    teacher.folder / name, dtype=dtype
-                )
+            with explained(f"cannot load expert {teacher.folder / name}"):
+                architecture = type(getattr(teacher.pipeline, teacher.denoiser))
+                net = architecture.from_pretrained(teacher.folder / name, dtype=dtype)
                 check_weights_loaded(net)
-            except Exception as error:  # diffusers raises many kinds of errors for a damaged folder
-                raise UserError(f"cannot load expert {teacher.folder / name}: {first_line(error)}") from None
         experts.append(net.requires_grad_(False).eval())
     return experts
 
 
-def _merged(
-    source: ModelSource,
-    guidance: Guidance | None,
-    embeddings: Path | None,
-    compute: Compute,
-    overrides: Mapping[str, Any],
-) -> PipelineTeacher:
+def _merged(source: ModelSource, options: TeacherOptions) -> PipelineTeacher:
     """Load a LoRA student as a teacher. Its adapters are merged into copies of the base in float32."""
-    base, adapted = load_experts(source, Compute(), embeddings)
+    base, adapted = _load_experts(source, TeacherOptions(Compute(), embeddings=options.embeddings))
     assert source.student
-    experts = [in_dtype(plain(net), getattr(torch, compute.dtype)) for net in adapted]
+    experts = [in_dtype(plain(net), getattr(torch, options.compute.dtype)) for net in adapted]
     setattr(base.pipeline, base.denoiser, experts[0])  # frees the base's networks
     if getattr(base.pipeline, "transformer_2", None) is not None:
         base.pipeline.transformer_2 = experts[-1]
-    teacher = base.as_student(source.student, Path(source.name).name, source.whole(), overrides)
-    teacher.spec, teacher.embeddings = source.spec, base.embeddings
-    if guidance is not None:
-        teacher.guidance = guidance
+    teacher = base.as_student(source, options.settings)
+    teacher.embeddings = base.embeddings
+    if options.guidance is not None:
+        teacher.guidance = options.guidance
     teacher.set_experts(experts, source.student.bounds)
-    teacher.run_as(compute)
+    teacher.run_as(options.compute)
     return teacher
 
 
-def load_experts(
-    source: ModelSource, compute: Compute, embeddings: Path | None = None
-) -> tuple[PipelineTeacher, list[nn.Module]]:
-    """The pipeline and the experts of a student. The caller must have verified its checksums. LoRA files become
-    adapters on the teacher that they were trained on."""
-    student, folder = source.student, source.whole()
+def _load_experts(source: ModelSource, options: TeacherOptions) -> tuple[PipelineTeacher, list[nn.Module]]:
+    """The pipeline and the experts of a student that is downloaded. LoRA files become adapters on the teacher that they
+    were trained on."""
+    student = source.student
     assert student
-    if student.lora:
-        try:
-            teacher = load(student.lora.base, None, embeddings, compute, recorded_overrides(student))
-        except UserError as error:
-            raise UserError(f"{source.folder} needs its base, named in {STUDENT_FILE}: {error}") from None
-        teacher.recall(student, folder)
-        experts = attach(teacher, folder, student)
-        teacher.fine_tune = student.teacher.get("fine_tune")
-    else:
-        teacher = _load_pipeline(source, None, embeddings, compute, {})
-        experts = teacher.experts
+    if not student.lora:
+        teacher = _load_pipeline(source, options)
+        return teacher, teacher.experts
+    settings = {**source.base.overrides, **recorded_overrides(student)}
+    teacher = load_teacher(source.base, replace(options, settings=settings))
+    teacher.recall(student, source.folder)
+    experts = pipeline_students.attach(teacher, source.folder, student)
+    teacher.fine_tune = student.teacher.get("fine_tune")
     return teacher, experts
+
+
+FAMILY = Family(load_teacher, load_student, pipeline_students.save, pipeline_start.from_model)

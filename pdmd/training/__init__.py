@@ -5,7 +5,6 @@ reporter.py            the callbacks for progress and warnings
 schedule.py            which phase a step belongs to
 state.py               the networks, optimisers and learning rates of each phase
 ema.py                 the EMA of the student's weights
-start_from.py          initialising the student from an existing student
 batches.py, pool.py    the samples that a training step starts from
 training_prompts.py    the training prompts, encoded once
 validation.py          when to validate, the warnings, and the best student so far

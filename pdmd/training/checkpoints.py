@@ -131,7 +131,7 @@ def save(state: State, folder: Path, keep: int) -> Path:
             shutil.rmtree(path, ignore_errors=True)
             temporary.rename(path)
     except (dcp.CheckpointException, OSError) as error:
-        raise UserError(f"cannot write {path}: {_cause(error)}; make room and use --resume") from None
+        raise UserError(f"cannot write {path}: {_cause(error)}; make room and use --resume") from error
     finally:
         if processes.rank() == 0:
             shutil.rmtree(temporary, ignore_errors=True)
@@ -193,7 +193,7 @@ def _load_file(state: State, path: Path) -> None:
             sharding.copy_into(x, saved[name])
         _load_pools(state, content.get("pools", {}))
     except (KeyError, IndexError, ValueError, RuntimeError, TypeError) as error:
-        raise UserError(f"the checkpoint does not fit this teacher: {first_line(error)}") from None
+        raise UserError(f"the checkpoint does not fit this teacher: {first_line(error)}") from error
 
 
 def _load_folder(state: State, folder: Path) -> None:
@@ -208,7 +208,7 @@ def _load_folder(state: State, folder: Path) -> None:
     except (Exception, dcp.CheckpointException) as error:  # a damaged file may raise anything
         if processes.lost_peer(error):
             raise
-        raise UserError(f"checkpoint {folder} is damaged or does not fit this teacher: {_cause(error)}") from None
+        raise UserError(f"checkpoint {folder} is damaged or does not fit this teacher: {_cause(error)}") from error
 
 
 def _cause(error: BaseException) -> str:

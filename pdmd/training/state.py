@@ -19,6 +19,7 @@ from pdmd.distributed import sharding
 from pdmd.draw import Stream, random_stream
 from pdmd.plan import warm_start_plan
 from pdmd.teachers import Lora, Teacher, expert_at
+from pdmd.teachers.load import start_student
 from pdmd.trainees import Networks, Trainee
 from pdmd.training.ema import Ema, start_ema, swap_ema
 from pdmd.training.pool import Pool
@@ -85,11 +86,9 @@ def begin(teacher: Teacher, config: Config, stage: int = 0, step: int = 0, start
 def start_weights(teacher: Teacher, config: Config) -> list[StateDict]:
     """The weights that `start_from` gives each expert. They are put together in host memory, because the teacher
     is not sharded yet. Raises UserError if that student does not fit."""
-    from pdmd.training.start_from import start_from  # loads diffusers
-
     with teacher.copies_on_cpu() if config.student == "full" else nullcontext():
         experts = first_experts(teacher, config)
-    start_from(config.start_from, teacher, experts, [config.plan().level(k) for k in range(len(experts))])
+    start_student(config.start_from, teacher, experts, [config.plan().level(k) for k in range(len(experts))])
     weights = []
     for net in experts:
         weights.append({name: parameter.detach().cpu() for name, parameter in net.named_parameters()})

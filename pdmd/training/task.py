@@ -15,6 +15,7 @@ from pdmd.run import PROBE_FILE
 from pdmd.teachers import Compute, Teacher
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.model_files import CARD
+from pdmd.teachers.sources.names import ModelSource
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
 from pdmd.training.state import State
@@ -23,18 +24,19 @@ from pdmd.training.state import State
 @dataclass(frozen=True)
 class Task:
     """What a configuration asks for, loaded and ready to train. `start` has the weights of `start_from` until the
-    experts have taken them."""
+    experts have taken them. `source` is the teacher's resolved name."""
 
     config: Config
     teacher: Teacher
     batches: Batches
     start: list[states.StateDict] = field(default_factory=list)
+    source: ModelSource | None = None
 
 
-def teacher_of(config: Config, compute: Compute, prove: bool = True) -> Teacher:
-    """The configuration's teacher."""
+def teacher_of(config: Config, compute: Compute, prove: bool = True, source: ModelSource | None = None) -> Teacher:
+    """The configuration's teacher, from `source` if its name is resolved already."""
     return load_teacher(
-        config.teacher,
+        source or config.teacher,
         config.guidance_weights,
         config.embeddings_folder,
         compute,
@@ -54,7 +56,9 @@ def write_student(task: Task, state: State, to: Path, gap: float | None = None) 
         if processes.rank() > 0:
             processes.barrier()  # writing can take longer than the timeout of a collective on GPUs
             return
-        teacher = teacher.for_saving(teacher_of(config, replace(config.compute, device="cpu"), prove=False))
+        teacher = teacher.for_saving(
+            teacher_of(config, replace(config.compute, device="cpu"), prove=False, source=task.source)
+        )
         experts = states.first_experts(teacher, config)
         for net, trained in zip(experts, weights, strict=True):
             net.load_state_dict(trained)
@@ -66,5 +70,5 @@ def write_student(task: Task, state: State, to: Path, gap: float | None = None) 
             write_sums(temporary, CARD)
     except OSError as error:
         advice = "move it away" if isinstance(error, FileExistsError) else "make room"
-        raise UserError(f"cannot write {to}: {error.strerror}; {advice} and use --resume") from None
+        raise UserError(f"cannot write {to}: {error.strerror}; {advice} and use --resume") from error
     processes.barrier()

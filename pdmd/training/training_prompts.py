@@ -163,4 +163,4 @@ class ImageFiles(Sequence[np.ndarray]):
         try:
             return read_video(path).frames[0]
         except UserError as error:
-            raise UserError(f"{where}: {error}") from None
+            raise UserError(f"{where}: {error}") from error

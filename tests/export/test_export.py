@@ -320,7 +320,7 @@ def test_a_student_keeps_the_precision_of_its_teachers_other_parts(wan_folder, t
     loaded = load_teacher(str(teacher))
     shutil.rmtree(teacher)
     with pytest.raises(UserError, match=r"teacher is gone.*restore it"):
-        pipeline_students._write_index(Path(loaded.pipeline.name_or_path), {}, run)
+        pipeline_students._write_index(loaded.pipeline_files, {}, run)
 
 
 @pytest.mark.long

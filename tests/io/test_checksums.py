@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -12,8 +13,10 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.io import checksums
 from pdmd.io.checksums import cached_sha256, sha256
+from pdmd.io.files import without_path
 from pdmd.run import Run
-from pdmd.teachers.sources.pipeline_folder import folder_sha256, has_sha256
+from pdmd.teachers import load_teacher
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 
 CONTENT = b"weights"
 DIGEST = hashlib.sha256(CONTENT).hexdigest()
@@ -25,6 +28,10 @@ def reads(monkeypatch) -> list[Path]:
     read: list[Path] = []
     monkeypatch.setattr(checksums, "sha256", lambda path: read.append(path) or sha256(path))
     return read
+
+
+def folder_sha256(folder: Path) -> str:
+    return PipelineFolder.read(folder).sha256
 
 
 def pipeline(folder: Path) -> Path:
@@ -59,18 +66,40 @@ def earlier_sha256(folder: Path) -> str:
     return digest.hexdigest()
 
 
-def test_a_run_of_an_earlier_version_resumes_with_the_same_files(tmp_path) -> None:
-    folder = pipeline(tmp_path / "klein")
+def test_only_the_weights_that_are_loaded_count(tmp_path) -> None:
+    """Other programs add variants to a shared cache. Weights that exist only as .bin files are loaded, too."""
+    folder = pipeline(tmp_path / "sd")
+    before = folder_sha256(folder)
+    for name in "model.fp16.safetensors", "model.fp16-00001-of-00002.safetensors", "model.bin":
+        (folder / "vae" / name).write_bytes(b"not loaded")
+    assert folder_sha256(folder) == before
+    for file in folder.glob("vae/*.safetensors"):
+        file.unlink()
+    before = folder_sha256(folder)
+    (folder / "vae" / "model.bin").write_bytes(b"other")
+    assert folder_sha256(folder) != before
+
+
+def test_a_run_of_an_earlier_version_resumes_with_the_same_files(wan_folder, tmp_path) -> None:
+    """Earlier versions also hashed weights and configurations that are not loaded."""
+    folder = shutil.copytree(wan_folder, tmp_path / "wan")
     assert folder_sha256(folder) == earlier_sha256(folder)
-    (folder / "flux-2-klein.safetensors").write_bytes(b"all")
-    before, now = ({"path": str(folder), "sha256": of(folder)} for of in (earlier_sha256, folder_sha256))
-    assert before != now
-    assert has_sha256(folder, before["sha256"])
+    (weights,) = folder.glob("vae/*.safetensors")
+    shutil.copy(weights, weights.with_suffix(".fp16.safetensors"))
+    shutil.copytree(folder / "vae", folder / "vae_1_0")
+    teacher = load_teacher(str(folder))
+    assert without_path(teacher.identity()) == without_path(load_teacher(str(wan_folder)).identity())
     run = Run.create(tmp_path / "run", make_config(teacher="mixture"))
-    assert run.note_or_compare(before, "") == run.note_or_compare(now, "") == []
-    (folder / "vae" / "model.safetensors").write_bytes(b"other")
+    run.note_or_compare(teacher.identity(), "")
+    *_, earliest = teacher.earlier_identities()
+    assert earliest["sha256"] == earlier_sha256(folder) != teacher.identity()["sha256"]
+    assert earliest["configuration"] != teacher.identity()["configuration"]
+    run.begun_with["teacher"] |= earliest
+    assert run.note_or_compare(teacher.identity(), "", earlier=teacher.earlier_identities()) == []
+    weights.write_bytes(weights.read_bytes()[:-4] + bytes(4))
+    changed = load_teacher(str(folder))
     with pytest.raises(UserError, match="not started with the same teacher"):
-        run.note_or_compare({"path": str(folder), "sha256": folder_sha256(folder)}, "")
+        run.note_or_compare(changed.identity(), "", earlier=changed.earlier_identities())
     run.close()
 
 

@@ -13,7 +13,7 @@ from pdmd.io import files
 from pdmd.io.checksums import check_student, write_sums
 from pdmd.io.files import cache_folder, check_new, check_place, typed_path, whole_folder, write_text
 from pdmd.recipes import find_recipe
-from pdmd.teachers.sources.pipeline_folder import find_index
+from pdmd.teachers.sources.names import find_model
 
 
 def test_a_tilde_is_the_home_wherever_a_path_begins(tmp_path, cli, monkeypatch) -> None:
@@ -85,13 +85,13 @@ def test_a_place_that_renames_nothing_is_refused_before_the_work(tmp_path, monke
 
 @pytest.mark.parametrize("of", ["student", "teacher", "network"])
 def test_a_pointer_of_git_lfs_is_named(tmp_path, of: str) -> None:
-    (tmp_path / "model_index.json").write_text("{}")
+    (tmp_path / "model_index.json").write_text('{"_class_name": "X", "transformer": ["diffusers", "X"]}')
     write_text(file := tmp_path / "transformer" / "model.safetensors", "weights")
     write_sums(tmp_path)
     file.write_text(f"version https://git-lfs.github.com/spec/v1\noid sha256:{'0' * 64}\nsize 12345\n")
     check = {
         "student": lambda: check_student(tmp_path),
-        "teacher": lambda: find_index(tmp_path),
+        "teacher": lambda: find_model(str(tmp_path)).downloaded(),
         "network": lambda: read(file, "dinov2"),
     }
     with pytest.raises(UserError, match=r"transformer/model.safetensors is only a Git LFS pointer.*git lfs pull"):

@@ -9,8 +9,9 @@ import huggingface_hub
 import pytest
 
 from pdmd.commands import train
-from pdmd.config import Config, make_config
+from pdmd.config import make_config
 from pdmd.errors import UserError
+from pdmd.io import hub
 from pdmd.memory import __main__ as memory_command
 from pdmd.memory import advice, estimate, machine, sampling, sizes
 from pdmd.memory.machine import GPU
@@ -18,6 +19,8 @@ from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.sample import load_model
 from pdmd.teachers import EMBEDDED, Lora
 from pdmd.teachers.load import load_teacher, save_student
+from pdmd.teachers.sources.names import find_model, find_planned
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from tests.support import tiny_pipelines
 
 
@@ -34,9 +37,8 @@ def test_a_student_as_a_teacher_is_counted_by_its_own_experts_or_by_its_base(wan
 
 
 def test_only_names_of_hub_models_leave_the_machine(monkeypatch, refused):
-    for name in "hf_hub_download", "snapshot_download":
-        monkeypatch.setattr(huggingface_hub, name, lambda *words, **_: pytest.fail(f"the hub was asked for {words}"))
-    assert [name for name in EMBEDDED if not sizes.read_size(name)] == ["mixture"]
+    monkeypatch.setattr(hub, "look_up", lambda name: pytest.fail(f"the hub was asked for {name}"))
+    assert [name for name in EMBEDDED if not sizes.read_size(find_model(name), pytest.fail)] == ["mixture"]
     assert "needs no GPU" in refused("train", "--set", "teacher=mixture", "--dry-run")
 
 
@@ -61,9 +63,9 @@ def test_steps_without_gradient_are_counted_on_average(method, setting, passes):
     """An update of an adapter has the guided teacher, the critic and a backward pass beside its rollout. `sgts` stops
     after 1 to 4 steps. Without a pool, and always in `tdm`, the steps before a phase are taken anew. A pool gets a
     batch for each update of the student."""
-    size = dataclasses.replace(sizes.find_size("wan2.1-1.3b"), width=0)  # no attention: its backward pass takes more
+    size = dataclasses.replace(sizes.find_size("wan2.1-1.3b"), attention_flops=0)  # its backward pass takes more
     config = make_config(method, "wan2.1-1.3b", None, ["fits=0", "checkpointing=false", setting])
-    forward = 2 * size.per_token * size.tokens * config.batch
+    forward = size.linear_flops * config.batch
     assert estimate.step_flops(size, config) == pytest.approx(passes * forward)
 
 
@@ -136,7 +138,7 @@ def test_what_would_fit_is_named(monkeypatch):
     """Settings first, then processes: docs/teachers.md's figures of Wan2.1-14B."""
     size, config = (
         sizes.find_size("wan2.1-14b"),
-        make_config("phased", "none/none", Path("paper"), (*tiny_pipelines.EXACT, "device=cuda")),
+        make_config("phased", "wan2.1-14b", Path("paper"), (*tiny_pipelines.EXACT, "device=cuda")),
     )
     settings = "--set dtype=bfloat16 --set checkpointing=true --set accumulate=64 --set fake=lora --set fake_lr=4e-06"
     none = "no settings and no number of processes would make it fit"
@@ -304,13 +306,15 @@ def test_long_sampling_is_announced(wan_folder, monkeypatch):
 
 def test_a_download_that_the_hubs_cache_cannot_hold_is_warned_of(monkeypatch, tmp_path):
     monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_CACHE", str(tmp_path))
-    size, config = sizes.find_size("wan2.1-1.3b"), Config(teacher="Wan-AI/Wan2.1-T2V-1.3B-Diffusers")
+    size, snapshot = sizes.find_size("wan2.1-1.3b"), hub.Snapshot("maker/wan", "main", "0" * 40, ())
+    files = PipelineFolder(snapshot.folder, ["model.safetensors"], {})
+    source = dataclasses.replace(find_planned("wan2.1-1.3b"), snapshot=snapshot, files=files)
     monkeypatch.setattr(advice, "disk_room", lambda _: 10 * machine.GB)
     assert re.search(
-        r"takes 14\.\d GB, .* 10 GB are free; make room, or set HF_HOME", advice.check_download(size, config)
+        r"takes 14\.\d GB, .* 10 GB are free; make room, or set HF_HOME", advice.check_download(source, size)
     )
     monkeypatch.setattr(advice, "disk_room", lambda _: 100 * machine.GB)
-    assert advice.check_download(size, config) is None
+    assert advice.check_download(source, size) is None
 
 
 @pytest.mark.parametrize(("teacher", "keeps"), [("wan2.1-1.3b", True), ("wan2.1-14b", False)])

@@ -15,7 +15,7 @@ from pdmd.sample import guided_flow, noise
 from pdmd.teachers import Compute
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.runtime.embeddings import Embeddings
-from pdmd.teachers.sources.pipeline_folder import read_blueprint
+from pdmd.teachers.sources.names import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, Blueprint
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
@@ -42,7 +42,7 @@ CASES = [
 def one_block(folder: Path, *settings: str) -> tuple[Piece, ...]:
     """What the pieces of a step take with a teacher that is left with a single block."""
     config = make_config("phased", str(folder), None, (*SETTINGS, "device=cuda", "fits=1", "image_every=0", *settings))
-    return measure(str(folder), with_blocks(read_blueprint(str(folder)), 1), config)
+    return measure(str(folder), with_blocks(find_planned(str(folder)).blueprint, 1), config)
 
 
 def check_pieces(pieces: tuple[Piece, ...], processes: int) -> None:
@@ -65,7 +65,7 @@ def test_a_family_trains(tiny, family, kind, processes):
 def test_of_two_experts_one_is_on_the_gpu(tiny):
     """Its weights take two bytes each."""
     folder = str(tiny("wan2.2"))
-    size = sizes.size_in(folder, with_blocks(read_blueprint(folder), 1))
+    size = sizes.size_in(with_blocks(find_planned(folder).blueprint, 1), find_planned(folder).settings)
     for piece in one_block(folder, *KINDS["adapters"]):
         assert piece.memory[estimate.FROZEN] < 3 * size.parameters
 
@@ -90,7 +90,7 @@ def test_the_estimate_is_what_a_step_takes(teacher, processes, settings):
     """Two blocks of a published network, in the second phase with its pool."""
     settings = (*SETTINGS, "batch=4", "accumulate=4", "fits=1", "pool_refresh=0", "device=cuda", *settings)
     config, blueprint = make_config("phased", teacher, None, settings), with_blocks(PUBLISHED[teacher].blueprint, 2)
-    size = sizes.size_in(teacher, blueprint)
+    size = sizes.size_in(blueprint)
     with fake_processes(processes):
         fit, update, forward = measure(teacher, blueprint, config)
     taken = max(piece.peak for piece in (fit, update, forward))
@@ -104,7 +104,7 @@ def test_what_a_block_keeps_without_checkpointing_is_as_computed():
     config, taken = make_config("phased", "wan2.1-1.3b", None, settings), []
     for blocks in (1, 2):
         blueprint = with_blocks(PUBLISHED["wan2.1-1.3b"].blueprint, blocks)
-        expected = estimate.total(sizes.size_in("wan2.1-1.3b", blueprint), config)
+        expected = estimate.total(sizes.size_in(blueprint), config)
         taken.append((expected, max(piece.peak for piece in measure("wan2.1-1.3b", blueprint, config))))
     expected, measured = (two - one for one, two in zip(*taken, strict=True))
     assert expected == pytest.approx(measured, rel=0.1)
@@ -128,7 +128,7 @@ class RandomEncoder(Embeddings):
 def test_the_text_encoder_leaves_the_gpu(tiny):
     """By the pipeline's own code. The transformer is offloaded meanwhile, and is back afterwards."""
     spec, meter = str(tiny("wan2.1")), Meter()
-    tokenizer, blueprint = AutoTokenizer.from_pretrained(Path(spec) / "tokenizer"), read_blueprint(spec)
+    tokenizer, blueprint = AutoTokenizer.from_pretrained(Path(spec) / "tokenizer"), find_planned(spec).blueprint
 
     def taken() -> float:
         gc.collect()
@@ -148,7 +148,7 @@ def test_a_condition_can_come_from_the_cpu(tiny, family):
     """`encode` leaves it there. Programs pass it on as it is. Latents become pixels, too."""
     spec = str(tiny(family))
     with fake_gpu(Meter()):
-        teacher = blank_teacher(spec, read_blueprint(spec), Compute("bfloat16", device="cuda"))
+        teacher = blank_teacher(spec, find_planned(spec).blueprint, Compute("bfloat16", device="cuda"))
         x, cond = noise(teacher, [0], teacher.frames), teacher.encode(["a cross"])
         assert guided_flow(teacher, x, cond, (1.0, 0.5)).device == teacher.device
         assert teacher.velocity(teacher.experts[0], x, x.new_ones(1), cond).device == teacher.device
@@ -169,7 +169,7 @@ def test_a_warm_start_goes_through_while_other_networks_are_offloaded(tiny, fami
     lengths = "warm_start=1", "generator_steps=3", "batch=2", "accumulate=2", "image_every=0", "prompt_count=1"
     config = make_config("phased", folder, None, (*SETTINGS, *KINDS[kind], *lengths, "device=cuda"))
     with fake_gpu(Meter()):
-        teacher = blank_teacher(folder, with_blocks(read_blueprint(folder), 1), config.compute)
+        teacher = blank_teacher(folder, with_blocks(find_planned(folder).blueprint, 1), config.compute)
         state = states.begin(teacher, config, WARM_START)
         train.train_step(train.Task(config, teacher, Batches(teacher, config)), state, WARM_START)
         moments = [moment["exp_avg"] for moment in state.expert.optimizer.state.values()]

@@ -25,6 +25,7 @@ from pdmd.memory.passes import passes
 from pdmd.teachers.families.stock.conditions import Condition
 from pdmd.teachers.families.stock.loop import Loop
 from pdmd.teachers.load_empty import empty_teacher
+from pdmd.teachers.load_pipeline import family_of
 from pdmd.teachers.sources.names import find_model
 from tests.support import real_size_pipelines
 
@@ -48,7 +49,8 @@ def loop_seconds(loop: Loop, example: Condition) -> float:
 
 def row(name: str, folder: Path) -> str:
     spec = str(real_size_pipelines.save(real_size_pipelines.BUILDERS[name], folder / name))
-    teacher, config = empty_teacher(find_model(spec), {}, weights=False), make_config(teacher=spec)
+    source = find_model(spec)
+    teacher, config = empty_teacher(source, family_of(source, {}), {}), make_config(teacher=spec)
     counts = counting.count(teacher)
     survey = counts.survey
     unguided, guided = (loop_seconds(loop, survey.example) for loop in (survey.unguided, survey.guided))

@@ -8,6 +8,7 @@ from __future__ import annotations
 import inspect
 import re
 import textwrap
+from dataclasses import replace
 
 from pdmd.config import Config, make_config
 from pdmd.recipes.compat import COMPLETE_RECIPE_KEYS
@@ -46,7 +47,7 @@ def sections() -> dict[str, dict[str, str]]:
 
 def page() -> str:
     """The whole page as Markdown."""
-    built_in, others = make_config(), make_config(teacher="DIR")
+    built_in, others = make_config(), replace(make_config(teacher="wan2.1-14b"), teacher="DIR")
     exception = EXCEPTION.format(", ".join(f"`{key}`" for key in COMPLETE_RECIPE_KEYS))
     text = HEAD.format(exception=textwrap.fill(exception, 120))
     for heading, settings in sections().items():

@@ -212,7 +212,7 @@ def test_what_a_unet_cannot_do_is_refused(refused, tmp_path, teacher_folder, opt
 @pytest.mark.parametrize(
     ("file", "change", "words"),
     [
-        ("unet/config.json", {"num_class_embeds": 10}, "cannot load the U-Net"),
+        ("unet/config.json", {"num_class_embeds": 10}, "takes class labels"),
         ("unet/config.json", {"sample_size": None}, "states no sample_size"),
         ("scheduler/scheduler_config.json", {"prediction_type": "flow"}, "prediction_type 'flow' is not supported"),
         ("scheduler/scheduler_config.json", {"beta_schedule": "odd"}, "cannot read"),

@@ -154,3 +154,12 @@ def test_start_from_takes_a_pipeline_that_predicts_the_same(model, cli, tmp_path
         assert "predicts epsilon, the teacher's v_pred" in refused(
             "train", "--teacher", model, f"--set=start_from={start}"
         )
+
+
+def test_a_folder_of_settings_may_name_a_u_net_as_its_base(model, tmp_path, cli, refused):
+    """A U-Net has no settings, so any other key would be dropped."""
+    (tmp_path / "mine").mkdir()
+    (tmp_path / "mine" / "pdmd.json").write_text(json.dumps({"base": str(model), "steps": 3}))
+    assert "takes no settings; remove steps" in refused("train", "--teacher", "mine", *SHORT)
+    (tmp_path / "mine" / "pdmd.json").write_text(json.dumps({"base": str(model)}))
+    assert cli("train", "--teacher", "mine", *SHORT) == 0

@@ -16,6 +16,7 @@ from pdmd.teachers import Compute, Lora, check_device, compute_in, interface
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.runtime.embeddings import Embeddings, _read, _write, precision
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from tests.support import tiny_pipelines
 from tests.support.fake_device import WAITING, FakeDevice
 
@@ -131,7 +132,7 @@ def test_what_is_encoded_ahead_changes_no_sample(wan_folder, monkeypatch):
 
 
 def test_an_embedding_belongs_to_the_precision_of_its_encoder(tmp_path):
-    kept = Embeddings(tmp_path, tmp_path, ())
+    kept = Embeddings(tmp_path, PipelineFolder.read(tmp_path), ())
     assert [precision(device) for device in ("cpu", "cuda:1")] == [torch.float32, torch.bfloat16]
     assert kept.path("a cat") == kept.path("a cat", precision("cpu")) != kept.path("a cat", precision("cuda"))
 
@@ -152,7 +153,10 @@ def test_a_rare_character_is_spelt_as_the_tokenizers_file_says(wan_folder, tmp_p
 
 
 def test_a_stored_embedding_with_a_changed_number_is_not_read(tmp_path):
-    kept, rows = Embeddings(tmp_path, tmp_path, ()), {"a": torch.arange(8.0) / 3, "b": torch.ones(2, 3).bfloat16()}
+    kept, rows = (
+        Embeddings(tmp_path, PipelineFolder.read(tmp_path), ()),
+        {"a": torch.arange(8.0) / 3, "b": torch.ones(2, 3).bfloat16()},
+    )
     _write(kept.path("a cat"), {name: x.float() for name, x in rows.items()})
     torch.testing.assert_close(_read(kept.path("a cat")), rows)
     file = kept.path("a cat")

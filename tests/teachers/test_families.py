@@ -5,15 +5,12 @@ import re
 import shutil
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from types import SimpleNamespace
 
 import cv2
-import huggingface_hub
 import numpy as np
 import pytest
 import torch
 from diffusers import DiffusionPipeline, UniPCMultistepScheduler
-from huggingface_hub import errors
 from PIL import Image
 
 from pdmd.config import make_config
@@ -322,7 +319,7 @@ def test_a_missing_or_damaged_part_is_one_line(tiny, tmp_path, refused):
     file.write_bytes(file.read_bytes()[:500])
     assert "cannot load" in refused("train", "--teacher", odd)
     shutil.rmtree(odd / "vae")
-    assert "lacks vae, which model_index.json names: download it again" in refused("train", "--teacher", odd)
+    assert "lacks vae, which its model_index.json names" in refused("train", "--teacher", odd)
 
 
 #: Builder, its arguments, what is said.
@@ -375,29 +372,6 @@ def test_sample_writes_a_clip_an_image_and_a_sheet(tiny, tmp_path, cli):
     assert cv2.imread(str(tmp_path / "sheet.png")).shape == (2 * 128 + 2, 5 * 128 + 4 * 2, 3)
     sample(name="qwen-image")
     assert cv2.imread(str(tmp_path / "sample.png")).shape == (32, 32, 3)
-
-
-RESPONSE = SimpleNamespace(headers={}, request=None)
-HUB = {
-    "gated": (errors.GatedRepoError("no", response=RESPONSE), "is gated: accept its terms at .*owner/name"),
-    "missing": (errors.RepositoryNotFoundError("no", response=RESPONSE), "no public model on the hub"),
-    "offline": (errors.LocalEntryNotFoundError("no"), "the hub cannot be reached"),
-    "no pipeline": (errors.RemoteEntryNotFoundError("no", response=RESPONSE), "no model_index.json"),
-    "id": (errors.HFValidationError("no"), "no valid hub id"),
-    "server": (errors.HfHubHTTPError("no", response=RESPONSE), "answered with an error"),
-}
-
-
-@pytest.mark.parametrize("case", HUB)
-def test_what_the_hub_refuses_is_one_line(case, monkeypatch, refused):
-    error, message = HUB[case]
-
-    def refuse(*args: object) -> str:
-        raise error
-
-    monkeypatch.setattr(huggingface_hub, "hf_hub_download", refuse)
-    for words in (("train", "--teacher", "owner/name"), ("sample", "owner/name", "--prompt", "a cross")):
-        assert re.search(message, refused(*words))
 
 
 def test_a_text_encoder_with_one_table_of_words_loads_whatever_its_configuration_says(tiny, tmp_path):

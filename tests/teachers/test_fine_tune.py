@@ -19,7 +19,7 @@ from pdmd.sample import load_model, noise
 from pdmd.teachers import Lora
 from pdmd.teachers.fine_tune import merge_file
 from pdmd.teachers.load import load_teacher, save_student
-from pdmd.teachers.sources.names import needs_few_steps
+from pdmd.teachers.sources.names import find_model, needs_few_steps
 from pdmd.train import prepare, train
 from tests.support import tiny_pipelines
 
@@ -232,8 +232,8 @@ def test_a_distilled_teacher_gets_a_warning(wan_folder, tmp_path, cli, capsys, m
     """By its name, by its model_index.json, or by the name of the LoRA that makes it one."""
     for name, distilled in {"FLUX.2-klein-4B": True, "FLUX.2-klein-base-4B": False, "Z-Image-Turbo": True}.items():
         assert needs_few_steps(name) == distilled
-    (tmp_path / "model_index.json").write_text('{"is_distilled": true}')
-    assert needs_few_steps(str(tmp_path))
+    (tmp_path / "model_index.json").write_text('{"_class_name": "X", "is_distilled": true}')
+    assert find_model(str(tmp_path)).is_distilled
     (tmp_path / "Wan2.2-Lightning.safetensors").touch()
     monkeypatch.setattr("pdmd.train.prepare", lambda *_: sys.exit(3))
     assert cli("train", "--teacher", wan_folder, "--set", "teacher_lora=Wan2.2-Lightning.safetensors") == 3

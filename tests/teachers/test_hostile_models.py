@@ -21,6 +21,7 @@ from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.embeddings import encoder_class
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.training import checkpoints
 from pdmd.training import state as states
 from tests.support.hostile_inputs import EXAMPLES, Payload, fuzz, mangled, twisted
@@ -118,7 +119,7 @@ def test_code_beside_a_pipeline_is_not_run(pipeline, tmp_path, part: str, kept: 
     with pytest.raises(UserError, match=f"its {part} is not a class of diffusers or transformers"):
         load_teacher(str(folder), embeddings=tmp_path / "kept" if kept else None).encode(["a cross"])
     with pytest.raises(UserError, match="not a model of transformers"):
-        encoder_class(folder / "model_index.json" if part == "text_encoder" else folder / "gone.json")
+        encoder_class(PipelineFolder(folder, (), {part: ["transformers", "pipeline"]}), part)
     assert not marker.exists()
 
 

@@ -1,161 +1,222 @@
-"""Models by their id, from a hub on this machine."""
+"""Models by their id, from a hub on this machine: a failure is never taken for an absent file, and a commit is kept."""
 
 from __future__ import annotations
 
-import hashlib
 import json
-import os
+import re
 import shutil
-import subprocess
-import sys
-from collections.abc import Callable, Iterator
-from functools import partial
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from collections.abc import Iterator
 from pathlib import Path
-from threading import Thread
 
 import pytest
-from diffusers import WanPipeline
+from diffusers import DDPMPipeline, DDPMScheduler, UNet2DModel, WanPipeline
+from huggingface_hub import constants
 
+from pdmd.benchmark.features import weights
+from pdmd.config import make_config
+from pdmd.errors import UserError
+from pdmd.io.files import without_path
+from pdmd.memory.sizes import find_size
+from pdmd.sample import load_model
 from pdmd.teachers import Lora
 from pdmd.teachers.load import load_teacher, save_student
+from pdmd.teachers.sources.names import find_model
 from tests.support import stock_pipelines, tiny_pipelines
+from tests.support.hub import CUT, GATE, Hub, serving
 
-COMMIT = "0123456789" * 4
-
-
-class Hub(BaseHTTPRequestHandler):
-    """What huggingface_hub asks for: a repository's commit, the list of its files, and a file. Repositories are folders
-    of `root`. For those of "mirror" it answers without the hub's own headers, and while a file `status` exists, it
-    answers everything with that status."""
-
-    def __init__(self, root: Path, *args: object) -> None:
-        self.root = root
-        super().__init__(*args)
-
-    def do_GET(self) -> None:
-        if (self.root / "status").exists():  # a bad minute
-            self.send_response(int((self.root / "status").read_text()))
-            self.send_header("Content-Length", "0")
-            self.end_headers()
-            return
-        words = self.path.partition("?")[0].strip("/").split("/")
-        api = words[0] == "api"
-        folder = self.root.joinpath(*words[2 * api : 2 * api + 2])
-        names = [str(path.relative_to(folder)) for path in folder.rglob("*") if path.is_file()] if api else []
-        file = folder.joinpath(*words[4:])
-        if api and "tree" in words:
-            entries = [{"type": "file", "path": name, "size": 0, "oid": "0"} for name in names]
-            self.answer(json.dumps(entries).encode())
-        elif api:
-            about = {"id": folder.name, "sha": COMMIT, "siblings": [{"rfilename": name} for name in names]}
-            self.answer(json.dumps(about).encode())
-        elif file.is_file():
-            self.answer(file.read_bytes())
-        else:
-            self.send_response(404)
-            if words[0] != "mirror":
-                self.send_header("X-Error-Code", "EntryNotFound")
-            self.send_header("Content-Length", "0")
-            self.end_headers()
-
-    do_HEAD = do_GET  # noqa: N815
-
-    def answer(self, content: bytes) -> None:
-        self.send_response(200)
-        self.send_header("X-Repo-Commit", COMMIT)
-        self.send_header("ETag", f'"{hashlib.sha1(content).hexdigest()}"')
-        self.send_header("Content-Length", str(len(content)))
-        self.end_headers()
-        if self.command == "GET":
-            self.wfile.write(content)
-
-    def log_message(self, *args: object) -> None:
-        pass
-
-
-#: What loading models by their names gives, a line each. Without the hub if a name comes again.
-PROGRAM = """
-import json, sys
-from huggingface_hub import constants
-from pdmd.errors import UserError
-from pdmd.memory.sizes import read_size
-from pdmd.sample import load_model
-from pdmd.teachers.load import load_teacher
-
-seen = set()
-for name in sys.argv[1:]:
-    constants.HF_HUB_OFFLINE = name in seen
-    seen.add(name)
-    try:
-        made, taught, size = load_model(name).identity, load_teacher(name), read_size(name)
-        figures = made["kind"], made["steps"], made["guidance"], taught.steps, taught.guidance, taught.spec
-        print(json.dumps([*figures, size.pixels]))
-    except UserError as error:
-        print(error)
-"""
+MODEL = "maker/model"
+SETTINGS = "generator_steps=1", "batch=1", "accumulate=1", "steps=1", "probe_every=0", "prompt_count=1", "ema=0"
+TRAIN = "train", "--method=trajectory", "--teacher", MODEL, *(f"--set={setting}" for setting in SETTINGS)
+#: Each fault, and the words that name it.
+FAULTS = {429: "429", 503: "503", GATE: "gated", CUT: "the connection broke"}
 
 
 @pytest.fixture
-def loaded(tmp_path) -> Iterator[Callable[..., list[str]]]:
-    """A function that runs PROGRAM, for which the folders in `tmp_path` are the hub. It reaches no other server."""
-    with ThreadingHTTPServer(("127.0.0.1", 0), partial(Hub, tmp_path)) as server:
-        Thread(target=server.serve_forever, daemon=True).start()
-        hub = {"HF_ENDPOINT": f"http://127.0.0.1:{server.server_port}", "HF_HUB_OFFLINE": "0"}
-        nowhere = dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"), "http://127.0.0.1:9")
-        env = os.environ | hub | nowhere | {"NO_PROXY": "127.0.0.1", "HF_HOME": str(tmp_path / "cache")}
+def hub(tmp_path) -> Iterator[Hub]:
+    with serving(tmp_path / "cache") as hub:
+        yield hub
 
-        def run(*names: str) -> list[str]:
-            command = [sys.executable, "-c", PROGRAM, *names]
-            return subprocess.run(
-                command, env=env, cwd=tmp_path / "cache", capture_output=True, text=True
-            ).stdout.splitlines()
 
-        (tmp_path / "cache").mkdir()
-        yield run
-        server.shutdown()
+def unet(folder: Path) -> Path:
+    blocks = {"block_out_channels": [16], "down_block_types": ["DownBlock2D"], "up_block_types": ["UpBlock2D"]}
+    net = UNet2DModel(8, layers_per_block=1, norm_num_groups=1, add_attention=False, **blocks)
+    DDPMPipeline(net, DDPMScheduler(clip_sample=False)).save_pretrained(folder)
+    return folder
+
+
+def sharded(whole: Path, folder: Path) -> Path:
+    WanPipeline.from_pretrained(whole).save_pretrained(folder, max_shard_size="8KB")
+    shutil.copy(whole / "pdmd.json", folder)
+    assert len(list(folder.glob("transformer/*.safetensors"))) > 1
+    return folder
+
+
+def outcome(run: Path) -> dict[str, object]:
+    """A run's settings, and its student's files."""
+    files = {file.name: file.read_bytes() for file in (run / "student").glob("*.*")}
+    sums = (run / "student" / "SHA256SUMS").read_text()
+    return files | {"sums": sums, "config": json.loads((run / "config.json").read_text())["config"]}
 
 
 @pytest.mark.long
-def test_a_student_is_known_by_its_id(tmp_path, loaded):
+@pytest.mark.parametrize("build", [unet, tiny_pipelines.wan])
+def test_each_request_of_a_training_fails_in_turn(hub, tmp_path, cli, capfd, build) -> None:
+    """The run gives the same student, or exits with 2 and the cause. When it is repeated, it gives the same student."""
+    hub.publish(MODEL, build(tmp_path / "files"))
+    assert cli(*TRAIN, "--out", "sound") == 0
+    expected, requests = outcome(tmp_path / "sound"), list(hub.requests)
+    assert len(requests) == len(set(requests)) > 8  # nothing is asked twice
+    for request in requests:
+        for fault, cause in FAULTS.items():
+            shutil.rmtree(tmp_path / "cache")
+            hub.faults = {f"^{re.escape(request)}$": fault}
+            capfd.readouterr()
+            code = cli(*TRAIN, "--out", "run")
+            hub.faults = {}
+            if code:
+                assert code == 2
+                assert cause in capfd.readouterr().err.splitlines()[-1], (request, fault)
+                assert cli(*TRAIN, "--out", "run") == 0
+            assert outcome(tmp_path / "run") == expected, (request, fault)
+            shutil.rmtree(tmp_path / "run")
+
+
+def test_a_failure_does_not_choose_the_default_recipe(hub, tmp_path) -> None:
+    """It has eight times the learning rate of that for Stable Diffusion."""
+    folder = stock_pipelines.save(stock_pipelines.sd15, tmp_path / "sd")
+    hub.publish(MODEL, folder)
+    for faults in {"scheduler_config": 429}, {"": 503}:  # the second finds what the first left in the cache
+        hub.faults = faults
+        with pytest.raises(UserError, match=r"the hub answered (429|503)"):
+            make_config(teacher=MODEL)
+    hub.faults = {}
+    assert make_config(teacher=MODEL).lr_width == make_config(teacher=str(folder)).lr_width != 5120
+
+
+@pytest.mark.parametrize(
+    ("name", "faults", "message"),
+    [
+        ("maker/other", {}, "no public model on the hub"),
+        (f"{MODEL}@v2", {}, "no such branch, tag or commit"),
+        (MODEL, {"": GATE}, "it is gated; accept its terms at .*maker/model"),
+        (MODEL, {"": 404}, "cannot get maker/model: the hub answered 404"),
+        (MODEL, {}, "has no model_index.json"),
+    ],
+)
+def test_what_the_hub_refuses_is_one_line(hub, tmp_path, cli, capfd, name, faults, message) -> None:
+    (tmp_path / "lora").mkdir()
+    (tmp_path / "lora" / "lora.safetensors").write_bytes(b"weights")
+    hub.publish(MODEL, tmp_path / "lora")
+    hub.faults = faults
+    for command in ("train", "--teacher", name), ("sample", name, "--prompt", "a cross"):
+        assert cli(*command) == 2
+        assert re.search(message, capfd.readouterr().err.splitlines()[-1])
+
+
+def test_a_hub_id_its_snapshot_and_a_copy_are_one_model(hub, wan_folder, tmp_path) -> None:
+    """Also with weights that exist only in half precision, and with files that are not loaded."""
+    folder = shutil.copytree(wan_folder, tmp_path / "copy")
+    for file in list(folder.glob("*/*.safetensors")):
+        shutil.copy(file, file.with_suffix(".bin"))
+        file.rename(file.with_suffix(".fp16.safetensors"))
+    hub.publish(MODEL, folder)
+    teacher = load_teacher(MODEL)
+    assert not [request for request in hub.requests if request.endswith(".bin")]
+    for other in teacher.folder, folder:
+        assert without_path(load_teacher(str(other)).identity()) == without_path(teacher.identity())
+
+
+def test_a_mirror_without_a_listing_serves_the_same_model(hub, wan_folder, tmp_path) -> None:
+    folder = sharded(wan_folder, tmp_path / "files")
+    hub.publish(MODEL, folder)
+    hub.mirror, hub.faults = True, {"/api/": 404}
+    assert without_path(load_model(MODEL).identity) == without_path(load_model(str(folder)).identity)
+
+
+def test_what_the_small_files_show_is_refused_before_the_weights(hub, wan_folder, tmp_path) -> None:
+    folder = shutil.copytree(wan_folder, tmp_path / "odd")
+    (folder / "pdmd.json").write_text('{"height": 40}')
+    hub.publish(MODEL, folder)
+    with pytest.raises(UserError, match="not multiples of 16"):
+        load_teacher(MODEL)
+    assert not [request for request in hub.requests if request.endswith(".safetensors")]
+
+
+def test_later_commands_use_the_commit_of_the_run(hub, wan_folder, tmp_path, cli, capfd) -> None:
+    folder = shutil.copytree(wan_folder, tmp_path / "files")
+    pin = f"{MODEL}@{hub.publish(MODEL, folder)}"
+    assert cli(*TRAIN, "--out", "run") == 0
+    (file,) = folder.glob("transformer/*.safetensors")
+    file.write_bytes(file.read_bytes()[:-4] + bytes(4))
+    hub.publish(MODEL, folder)
+    shutil.rmtree(tmp_path / "cache")
+    assert cli("train", "--resume", "--out", "run", "--set", "generator_steps=2") == 0
+    assert find_model("run").base.pin == find_model(pin).pin == pin != find_model(MODEL).pin
+    assert cli("bench", "--model=run", "--with-teacher", "--limit=1", "--steps=1", "--batch-size=1", "--quiet") == 0
+    result = json.loads((tmp_path / "bench/motion/model/result.json").read_text())
+    assert result["generation"]["model"]["hub"] == pin
+
+    del hub.commits[pin.partition("@")[2]]  # the owner has rewritten the history
+    shutil.rmtree(tmp_path / "cache")
+    with pytest.raises(UserError, match="a LoRA for a different base"):
+        load_model("run")
+    assert f"the hub no longer has {pin}" in capfd.readouterr().err
+
+
+def test_the_cache_serves_only_if_it_has_all_that_is_needed(hub, wan_folder, tmp_path, monkeypatch, capfd) -> None:
+    folder = shutil.copytree(wan_folder, tmp_path / "files")
+    hub.publish(MODEL, folder)
+    find_size(MODEL)
+    hub.faults = {"": 503}
+    with pytest.raises(UserError, match=r"the cache lacks the weights of .*the hub answered 503"):
+        load_teacher(MODEL)
+    hub.faults = {}
+    identity = load_teacher(MODEL).identity()
+    hub.publish(MODEL, folder)
+    find_size(MODEL)  # a dry run gets no weights of the new commit, so it must not hide the old one
+    for status in 403, 404, 503:
+        hub.faults = {"": status}
+        assert load_teacher(MODEL).identity() == identity
+        assert re.search(f"warning: .*{status}.*using commit .* from the cache", capfd.readouterr().err)
+    monkeypatch.setattr(constants, "HF_HUB_OFFLINE", True)
+    assert load_teacher(MODEL).identity() == identity
+    assert "warning" not in capfd.readouterr().err
+
+
+def test_a_student_is_known_by_its_id(hub, tiny, tmp_path, monkeypatch) -> None:
     """A fully fine-tuned student, and LoRA files whose base is on the hub, too, with its weights in several files."""
-    whole, base = tiny_pipelines.wan_two(tmp_path / "whole"), tmp_path / "maker" / "base"
-    WanPipeline.from_pretrained(whole).save_pretrained(base, max_shard_size="8KB")
-    shutil.copy(whole / "pdmd.json", base)
-    for part in ("transformer", "text_encoder"):
-        assert len(list((base / part).glob("*.safetensors"))) > 1
-    teacher = load_teacher(str(base))
-    teacher.spec = "maker/base"
-    for kind in ("full", "lora"):
+    hub.publish(MODEL, sharded(tiny("wan2.2"), tmp_path / "base"))
+    teacher = load_teacher(MODEL)
+    for kind in "full", "lora":
         nets = [teacher.network(1.0 - k, Lora(f"expert_{k}", 1, 1, 0) if kind == "lora" else None) for k in range(2)]
-        (tmp_path / "me" / kind).mkdir(parents=True)
-        save_student(teacher, nets, (1.0, 0.5, 0.0), [0, 1], tmp_path / "me" / kind)
-    (tmp_path / "mirror").mkdir()
-    full, lora, base, absent, offline = loaded("me/full", "me/lora", "maker/base", "mirror/none", "me/lora")
-    assert full == '["student", 2, 1.0, 2, 1.0, "me/full", 5120]'
-    assert lora == '["student", 2, 1.0, 2, 1.0, "me/lora", 5120]'
-    assert base == '["teacher", 6, [4.0, 2.0], 6, [4.0, 2.0], "maker/base", 5120]'
-    assert offline == lora
-    assert absent.startswith("mirror/none is no folder here, and the hub answered 404: it has no such model")
+        (tmp_path / kind).mkdir()
+        save_student(teacher, nets, (1.0, 0.5, 0.0), [0, 1], tmp_path / kind)
+        hub.publish(f"me/{kind}", tmp_path / kind)
+    for offline in False, True:
+        monkeypatch.setattr(constants, "HF_HUB_OFFLINE", offline)
+        for name in "me/full", "me/lora":
+            identity, as_teacher = load_model(name).identity, load_teacher(name)
+            assert (identity["kind"], identity["steps"]) == ("student", 2)
+            assert (as_teacher.steps, as_teacher.guidance, as_teacher.spec) == (2, 1.0, name)
+            assert find_size(name).pixels == 5120
 
 
 @pytest.mark.long
-def test_a_stock_pipeline_on_the_hub_takes_settings_from_a_folder(tmp_path, loaded):
-    """The folder holds only a pdmd.json. The second time, the hub is offline."""
-    stock_pipelines.save(stock_pipelines.sd15, tmp_path / "maker" / "sd")
-    (tmp_path / "mine").mkdir()
-    settings = {"base": "maker/sd", "call": {"height": 64, "width": 32, "guidance_scale": 2}}
-    (tmp_path / "mine" / "pdmd.json").write_text(json.dumps(settings))
-    plain, changed, offline = loaded("maker/sd", str(tmp_path / "mine"), str(tmp_path / "mine"))
-    assert plain == '["teacher", 6, 7.5, 6, 7.5, "maker/sd", 1024]'
-    assert changed == offline == '["teacher", 6, 2.0, 6, 2.0, "maker/sd", 2048]'
+def test_a_stock_pipeline_on_the_hub_takes_settings_from_a_folder(hub, tmp_path) -> None:
+    hub.publish(MODEL, stock_pipelines.save(stock_pipelines.sd15, tmp_path / "sd"))
+    settings = {"base": MODEL, "call": {"height": 64, "width": 32, "guidance_scale": 2}}
+    (tmp_path / "pdmd.json").write_text(json.dumps(settings))
+    teacher = load_teacher(str(tmp_path))
+    assert (teacher.guidance, teacher.spec, find_size(str(tmp_path)).pixels) == (2.0, MODEL, 2048)
 
 
-@pytest.mark.slow
-def test_a_model_in_the_cache_loads_whatever_the_hub_answers(tmp_path, loaded):
-    tiny_pipelines.wan(tmp_path / "maker" / "wan")
-    (fresh,) = loaded("maker/wan")
-    assert fresh.startswith('["teacher"')
-    for status in "404", "403":
-        (tmp_path / "status").write_text(status)
-        assert loaded("maker/wan") == [fresh]
+def test_half_of_a_metrics_network_does_not_count_as_fetched(hub, tmp_path) -> None:
+    (tmp_path / "judge").mkdir()
+    for file in "config.json", "model.safetensors", "tokenizer.json":
+        (tmp_path / "judge" / file).write_text("{}")
+    hub.publish(weights.SOURCES["qwen_vl"].repositories[0], tmp_path / "judge")
+    hub.faults = {"tokenizer": 503}
+    assert weights.fetch_missing(["qwen_vl"], {}) == {}
+    assert weights.find("qwen_vl", {}) is None
+    hub.faults = {}
+    assert weights.fetch_missing(["qwen_vl"], {}) == {"qwen_vl": weights.find("qwen_vl", {})}

@@ -149,7 +149,7 @@ def test_the_critic_restarts_in_every_phase_and_the_old_one_leaves_the_base(wan_
 
 def test_the_papers_recipe_and_the_flags_over_it(monkeypatch, cli):
     """What the paper reports, under its name; --student and --fake replace it."""
-    config = make_config(None, "owner/name", Path("paper"))
+    config = make_config(None, "wan2.1-14b", Path("paper"))
     assert (config.student, config.student_rank, config.student_alpha, config.fake) == ("lora", 64, 8, "full")
     assert (config.lr, config.fake_lr, config.fits, config.batch, config.steps) == (5e-5, 4e-7, 5, 64, 4)
     assert [len(phase.times) - 1 for phase in config.plan().phases] == [2, 2]
@@ -161,7 +161,7 @@ def test_the_papers_recipe_and_the_flags_over_it(monkeypatch, cli):
 
     monkeypatch.setattr("pdmd.train.prepare", asked)
     for words in ((), ("--student", "full"), ("--fake", "lora"), ("--student", "full", "--fake", "lora")):
-        assert cli("train", "--teacher", "owner/name", "--recipe", "paper", *words) == 2
+        assert cli("train", "--teacher", "sprites", "--recipe", "paper", *words) == 2
     kinds = [(config.student, config.fake) for config in configs]
     assert kinds == [("lora", "full"), ("full", "full"), ("lora", "lora"), ("full", "lora")]
 

@@ -15,7 +15,7 @@ from pdmd.export.formats import export
 from pdmd.teachers import Lora
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.names import SHIPPED
-from pdmd.teachers.sources.pipeline_folder import folder_sha256
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.students.model_card import public_name
 from tests.support import tiny_pipelines
 
@@ -94,7 +94,7 @@ def test_a_student_of_an_earlier_version_is_exported_with_its_teachers_name(priv
 def test_metrics_of_another_model_are_refused(private, tmp_path, refused, cli) -> None:
     folder = student(private, HUB_ID, tmp_path / "student", "full")
     metric = outcome("optical_flow", [PromptScore((), {"optical_flow": x}) for x in (1.0, 2.0, 3.0)], 3, "DIS", {})
-    for name, sha256 in (("mine", folder_sha256(folder)), ("other", "0" * 64)):
+    for name, sha256 in (("mine", PipelineFolder.read(folder).sha256), ("other", "0" * 64)):
         generation = {"model": {"name": name, "sha256": sha256}}
         measured = result.Result(1, "motion", name, generation, {}, 3, (metric,), (), {})
         result.save(measured, tmp_path / f"{name}.json")

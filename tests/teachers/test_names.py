@@ -2,13 +2,13 @@
 
 import json
 
-import huggingface_hub
 import pytest
 
 from pdmd.errors import UserError
 from pdmd.sample import load_model
 from pdmd.teachers import load_teacher
-from pdmd.teachers.sources.names import check_name, find_model, outline
+from pdmd.teachers.sources.names import check_name, find_model
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 
 
 @pytest.fixture
@@ -44,7 +44,7 @@ def test_what_can_be_a_model(here, name: str) -> None:
     ],
 )
 def test_a_path_that_does_not_exist_is_not_looked_up_on_the_hub(here, monkeypatch, name: str, said: str) -> None:
-    monkeypatch.setattr(huggingface_hub, "hf_hub_download", lambda *_: pytest.fail("the name left the machine"))
+    monkeypatch.setattr("pdmd.io.hub.look_up", lambda _: pytest.fail("the name left the machine"))
     for look_up in (check_name, load_model, load_teacher):
         with pytest.raises(UserError, match=said):
             look_up(name)
@@ -52,7 +52,7 @@ def test_a_path_that_does_not_exist_is_not_looked_up_on_the_hub(here, monkeypatc
 
 @pytest.mark.parametrize("name", ["sprites", "sprites-i2v", "mixture"])
 def test_an_outline_says_what_the_loaded_model_says(name: str) -> None:
-    expected, model = outline(find_model(name)), load_model(name)
+    expected, model = find_model(name).outline, load_model(name)
     assert expected
     for field in ("name", "domain", "frames", "first_frames"):
         assert getattr(expected, field) == getattr(model, field)
@@ -60,10 +60,27 @@ def test_an_outline_says_what_the_loaded_model_says(name: str) -> None:
 
 def test_a_folder_that_does_not_say_enough_has_no_outline(here) -> None:
     folder = here / "models" / "wan"
-    assert outline(find_model(str(folder))) is None
+    assert find_model(str(folder)).outline is None
     (folder / "model_index.json").write_text(json.dumps({"_class_name": "WanPipeline"}))
-    assert outline(find_model(str(folder))) is None
+    assert find_model(str(folder)).outline is None
     (folder / "pdmd.json").write_text(json.dumps({"domain": "open", "frames": "many"}))
-    assert outline(find_model(str(folder))) is None
+    with pytest.raises(UserError, match="frames = 'many'"):
+        find_model(str(folder))
     (folder / "pdmd.json").write_text(json.dumps({"domain": "open", "frames": 5}))
-    assert outline(find_model(str(folder))).frames == 5
+    assert find_model(str(folder)).outline.frames == 5
+
+
+def test_an_option_whose_value_is_a_list_is_no_part(here) -> None:
+    index = {"_class_name": "X", "vae": ["diffusers", "AutoencoderKL"], "unet": [None, None], "layers": [2, 5]}
+    (here / "model_index.json").write_text(json.dumps(index))
+    files = find_model(str(here)).files
+    assert (list(files.parts), files.options) == (["vae"], {"layers": [2, 5]})
+
+
+def test_a_training_resolves_its_teacher_once(wan_folder, cli, monkeypatch) -> None:
+    """Answers that are asked for twice can disagree."""
+    folders, read = [], PipelineFolder.read
+    monkeypatch.setattr(PipelineFolder, "read", lambda folder: folders.append(folder) or read(folder))
+    settings = "generator_steps=2", "batch=1", "accumulate=1", "probe_every=0", "prompt_count=1", "pool=1", "fits=1"
+    assert cli("train", "--teacher", wan_folder, *(f"--set={setting}" for setting in settings)) == 0
+    assert folders == [wan_folder]

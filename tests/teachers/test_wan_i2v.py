@@ -62,7 +62,7 @@ def test_clips_continue_from_their_own_first_frame(folder):
     assert mask[:, :, 0].eq(1).all()
     assert mask[:, :, 1:].eq(0).all()
     assert latent.shape[1:] == teacher.shape(5)
-    size = sizes.read_size(str(folder))
+    size = sizes.find_size(str(folder))
     assert size is not None
     assert size.prompt == sizes.PROMPT * 16 + picked.given[0].numel()
 

@@ -11,14 +11,14 @@ from typing import Annotated, Any, Literal
 
 import pytest
 
-from pdmd.config import Config, make_config, method_reason
+from pdmd.config import Config, choose, make_config
 from pdmd.errors import UserError
 from pdmd.io.strict import Count, Positive, Range, Share, check, read
 from pdmd.plan import METHODS, few_step
 from pdmd.recipes import find_recipe
 from pdmd.teachers import EMBEDDED
 
-OWN = "owner/name"
+OWN = "Wan-AI/Wan2.1-T2V-1.3B-Diffusers"
 IMAGES = "black-forest-labs/FLUX.2-klein-base-4B"
 
 
@@ -61,7 +61,7 @@ def test_a_recipe_has_settings_for_one_method(tmp_path) -> None:
 def test_a_default_method_that_depends_on_the_settings_is_explained(teacher, settings, method, reason) -> None:
     """An option that only saves memory can change an image teacher's method, which must not happen silently."""
     assert make_config(None, teacher, None, settings).method == method
-    assert method_reason(None, teacher, None, settings).partition(";")[0] == reason
+    assert choose(None, teacher, None, settings).reason.partition(";")[0] == reason
 
 
 def test_a_dry_run_prints_the_reason_for_its_method(cli, capsys) -> None:
@@ -72,8 +72,8 @@ def test_a_dry_run_prints_the_reason_for_its_method(cli, capsys) -> None:
 def test_only_a_users_recipe_is_compared_with_earlier_versions(tmp_path) -> None:
     file = tmp_path / "mine.toml"
     file.write_text("seed = 1")
-    assert "earlier versions trained this recipe with --method phased" in method_reason(None, IMAGES, file, ())
-    assert "earlier" not in method_reason(None, IMAGES, None, ())
+    assert "earlier versions trained this recipe with --method phased" in choose(None, IMAGES, file, ()).reason
+    assert "earlier" not in choose(None, IMAGES, None, ()).reason
 
 
 #: The recipe for `sprites` of version 0.1.0, which users copied and changed.

@@ -15,7 +15,6 @@ from pdmd.teachers.load_pipeline import FAMILIES
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows
 from pdmd.teachers.runtime.lora import in_dtype
 from pdmd.teachers.sources.model_files import read_settings
-from pdmd.teachers.sources.pipeline_folder import settings_folder
 from pdmd.teachers.sources.published import Blueprint
 
 #: Tokens of a prompt. Wan pads them to 512.
@@ -65,7 +64,7 @@ def blank_teacher(spec: str, blueprint: Blueprint, compute: Compute) -> Pipeline
         **second,
         **blueprint.options,
     )
-    teacher = family(pipeline, spec, Path(spec), read_settings(settings_folder(spec), family.defaults(pipeline)))
+    teacher = family(pipeline, spec, Path(spec), read_settings(Path(spec), family.defaults(pipeline)))
     teacher.embeddings = _Embeddings({"embeds": torch.zeros(TOKENS, pipeline.transformer.config[family.text_width])})
     teacher.run_as(compute)
     return teacher

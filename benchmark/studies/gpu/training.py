@@ -33,8 +33,8 @@ from pdmd.run import Run
 from pdmd.sample import noise
 from pdmd.step import fit_fake, update_student
 from pdmd.teachers.runtime.embeddings import Embeddings
-from pdmd.teachers.sources.names import SHIPPED
-from pdmd.teachers.sources.pipeline_folder import read_blueprint
+from pdmd.teachers.sources.names import SHIPPED, find_planned
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.train import Task, prepare, train, train_step
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
@@ -157,8 +157,8 @@ class RandomEncoder(Embeddings):
     """Embeddings by a text encoder of random weights, with the tokenizer of `sprites`."""
 
     def __init__(self, folder: Path, spec: str) -> None:
-        super().__init__(folder, SPRITES, ("text_encoder",))
-        self.blueprint = read_blueprint(spec)
+        super().__init__(folder, PipelineFolder.read(SPRITES), ("text_encoder",))
+        self.blueprint = find_planned(spec).blueprint
 
     def load(self, part: str, device: torch.device) -> nn.Module:
         with device:
@@ -171,7 +171,7 @@ def random_teacher(spec: str, config: Config) -> Any:
     torch.set_default_dtype(getattr(torch, config.dtype))
     try:
         with torch.device(config.device):
-            return blank_teacher(spec, read_blueprint(spec), config.compute)
+            return blank_teacher(spec, find_planned(spec).blueprint, config.compute)
     finally:
         torch.set_default_dtype(before)
 

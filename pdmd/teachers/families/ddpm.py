@@ -7,8 +7,7 @@ students.
 from __future__ import annotations
 
 import copy
-import fnmatch
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 from inspect import signature
 from itertools import pairwise
@@ -23,20 +22,19 @@ from diffusers import DDPMScheduler, UNet2DModel
 from torch import Tensor, nn
 
 from pdmd.distributed import processes
-from pdmd.errors import UserError, first_line
+from pdmd.errors import UserError, explained, first_line, without_logged_warnings
 from pdmd.flow import euler, time_grid
-from pdmd.io import hub
 from pdmd.io.checksums import cached_sha256, json_sha256
-from pdmd.io.files import parse_json, refuse_pointers
+from pdmd.io.files import parse_json
 from pdmd.teachers.families.ddpm_schedule import CLIPPING_OPTIONS, Schedule, radius
+from pdmd.teachers.family import TeacherOptions
 from pdmd.teachers.interface import CONFIGURATION, UNCONDITIONAL, Compute, Lora, Prompts, Teacher, check_device
-from pdmd.teachers.sources.names import ModelSource, network_class
-from pdmd.teachers.sources.pipeline_folder import fetch, variant
+from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.pipeline_folder import WEIGHT_SUFFIXES, read_table, unet_weights, variant_of
 
 #: The most steps that a student can have. Its time embedding is rewritten for its scheduler, which requires the
 #: embeddings of its timesteps to be linearly independent.
 MAX_STEPS = 16
-WEIGHTS = "diffusion_pytorch_model*"
 SCHEDULER = "scheduler_config.json"
 #: The options of a scheduler that define its noise levels.
 SCHEDULE_OPTIONS = (
@@ -50,19 +48,18 @@ UNSTATED_CONFIGURATION = "2216937b285c6d65a3edcdeb4aa23fd8b00b65bb92ed65ac9adeac
 
 
 class Ddpm(Teacher):
-    """A U-Net with its noise schedule. Latents are the pixels, (n, channels, H, W) in [-1, 1]. `folder` holds the
-    weights, and `spec` is the name that `load_teacher` takes."""
+    """A U-Net with its noise schedule. Latents are the pixels, (n, channels, H, W) in [-1, 1]."""
 
-    domain = UNCONDITIONAL
+    kind = domain = UNCONDITIONAL
     frames = 1
     fps = 1
     guidance = 1.0
     steps = 50  # as diffusers' DDIMPipeline
     shift = 1.0
 
-    def __init__(self, unet: Any, schedule: Schedule, spec: str, folder: Path, compute: Compute) -> None:
+    def __init__(self, unet: Any, schedule: Schedule, source: ModelSource, compute: Compute) -> None:
         self.unet, self.schedule, self.compute = unet.eval().requires_grad_(False), schedule, compute
-        self.spec, self.name, self.folder = spec, Path(spec).name, folder
+        self.source, self.name, self.folder, self.pin = source, Path(source.spec).name, source.folder, source.pin
         self.device = torch.device(compute.device)
 
     def on_device(self, unet: Any) -> Any:
@@ -169,10 +166,19 @@ class Ddpm(Teacher):
         options = [_changed_options(UNet2DModel, self.unet.config), _changed_options(DDPMScheduler, schedule)]
         return json_sha256(options, sort_keys=True)
 
+    def earlier_identities(self) -> Iterator[dict[str, Any]]:
+        """Earlier versions also hashed the variants that are not loaded."""
+        first = self.folder / self.source.files.unet_weights[0]
+        yield {"sha256": self._sha256_of(sorted(first.parent.glob(f"diffusion_pytorch_model*{first.suffix}")))}
+
     @cached_property
     def _sha256(self) -> str:
+        weights = [file for file in self.source.files.unet_weights if file.endswith(WEIGHT_SUFFIXES)]
+        return self._sha256_of([self.folder / file for file in weights])
+
+    def _sha256_of(self, files: Sequence[Path]) -> str:
         """One hash over the weights and the schedule. Levels are rounded because CPUs differ in their last digits."""
-        weights = [cached_sha256(file) for file in weight_files(part_folder(self.folder, "unet"))]
+        weights = [cached_sha256(file) for file in files]
         return json_sha256([weights, self.schedule.prediction, self.schedule.levels[::100].round(3).tolist()])
 
 
@@ -197,11 +203,6 @@ def part_folder(folder: Path, part: str) -> Path:
     if part == "unet" and (folder / "unet_ema").is_dir() and not (folder / "model_index.json").exists():
         return folder / "unet_ema"
     return folder / part if (folder / part).is_dir() else folder
-
-
-def weight_files(folder: Path) -> list[Path]:
-    """The files that diffusers loads a U-Net from: safetensors if there are any."""
-    return sorted(folder.glob(f"{WEIGHTS}.safetensors")) or sorted(folder.glob(f"{WEIGHTS}.bin"))
 
 
 def check_compute(name: str, compute: Compute) -> None:
@@ -229,33 +230,29 @@ def check_unet(config: Any, where: object) -> None:
     raise UserError(f"the U-Net of {where} {problem}")
 
 
-def check_class(folder: Path) -> None:
-    """Raises UserError if the network in a folder is of another class than UNet2DModel."""
-    name = network_class(folder)
-    if name not in ("", UNet2DModel.__name__):
+def random_unet(folder: Path) -> Any:
+    """The U-Net that a folder describes, with random weights. Raises UserError unless pdmd can distil it."""
+    config = read_table(folder / "config.json")
+    name = str(config.get("_class_name", UNet2DModel.__name__))
+    if name != UNet2DModel.__name__:
         kind = "takes conditions, such as text" if "Condition" in name else "is no U-Net of images"
         raise UserError(f"the {name} in {folder} {kind}; without prompts, pdmd distils only a UNet2DModel")
+    with explained(f"cannot build the U-Net in {folder}"), without_logged_warnings(), torch.random.fork_rng(devices=()):
+        unet = UNet2DModel.from_config(config)
+        check_unet(unet.config, folder)
+    return unet
 
 
 def read_unet(folder: Path) -> Any:
     """The U-Net in a folder, in float32. Raises UserError if its files are missing or damaged."""
-    files = weight_files(folder)
+    files = unet_weights(file.name for file in folder.glob("*"))
     if not files:
-        raise UserError(f"{folder} has no weights of a U-Net (diffusion_pytorch_model.safetensors): download it again")
-    refuse_pointers(files)
-    check_class(folder)
-    try:
-        unet, loading_info = UNet2DModel.from_pretrained(
-            folder,
-            variant=variant(folder, suffix=files[0].suffix),
-            use_safetensors=files[0].suffix != ".bin",
-            output_loading_info=True,
-        )
+        raise UserError(f"{folder} has no weights of a U-Net (diffusion_pytorch_model.safetensors)")
+    with explained(f"cannot load the U-Net in {folder}"):
+        options = {"variant": variant_of(files[0]), "use_safetensors": ".safetensors" in files[0]}
+        unet, loading_info = UNet2DModel.from_pretrained(folder, **options, output_loading_info=True)
         if loading_info["missing_keys"]:
             raise ValueError(f"it has no {min(loading_info['missing_keys'])}")
-    except Exception as error:  # diffusers raises many kinds of errors for a damaged folder
-        raise UserError(f"cannot load the U-Net in {folder}, try to download it again: {first_line(error)}") from None
-    check_unet(unet.config, folder)
     return unet.eval().requires_grad_(False)
 
 
@@ -280,48 +277,30 @@ def read_schedule(folder: Path, side: int | None) -> Schedule:
     try:
         return Schedule.read(scheduler_config(folder), side)
     except (OSError, ValueError, TypeError, RuntimeError, ImportError, UserError) as error:
-        raise UserError(f"cannot read {path}: {first_line(error)}") from None
+        raise UserError(f"cannot read {path}: {first_line(error)}") from error
 
 
-def load(source: ModelSource, compute: Compute) -> Ddpm:
+def load(source: ModelSource, options: TeacherOptions) -> Ddpm:
     """The teacher in a folder or on the hub. Raises UserError if it cannot be loaded, and for a student."""
-    if source.student:
+    options.refuse_conditions(source.name)
+    with torch.device("meta"):  # what the small files show is refused before the download
+        config = random_unet(_unet_folder(source, options.compute)).config
+    schedule = read_schedule(source.folder, max(image_size(config)))
+    return Ddpm(read_unet(part_folder(source.downloaded().folder, "unet")), schedule, source, options.compute)
+
+
+def blank(source: ModelSource, compute: Compute) -> Ddpm:
+    """A teacher of the same size with random weights, to measure time and memory."""
+    unet = random_unet(_unet_folder(source, compute))
+    return Ddpm(unet, read_schedule(source.folder, max(image_size(unet.config))), source, compute)
+
+
+def _unet_folder(source: ModelSource, compute: Compute) -> Path:
+    """The folder of a teacher's U-Net. Raises UserError for a student, and if it cannot run as `compute` says."""
+    if (source.stands_for or source).student:
         raise UserError(
             f"{source.name} is a student and only works at its own steps; to train it further, name its teacher and "
             f"add --set {quote(f'start_from={source.name}')}"
         )
     check_compute(source.name, compute)
-    folder = source.folder if source.folder.exists() else _download(source.name)
-    unet = read_unet(part_folder(folder, "unet"))
-    return Ddpm(unet, read_schedule(folder, max(image_size(unet.config))), source.spec, folder, compute)
-
-
-def blank(spec: str, compute: Compute) -> Ddpm:
-    """A teacher of the same size with random weights, to measure time and memory. Downloads only small files. Raises
-    UserError if they cannot be read."""
-    check_compute(spec, compute)
-    folder = Path(spec) if Path(spec).exists() else fetch(spec, ["*.json"])
-    check_class(part_folder(folder, "unet"))
-    try:
-        with torch.random.fork_rng(devices=()):
-            unet = UNet2DModel.from_config(UNet2DModel.load_config(part_folder(folder, "unet")))
-    except (OSError, ValueError, TypeError) as error:
-        raise UserError(f"cannot read the configuration of {spec}: {first_line(error)}") from None
-    check_unet(unet.config, spec)
-    return Ddpm(unet, read_schedule(folder, max(image_size(unet.config))), spec, folder, compute)
-
-
-def _download(hub_id: str) -> Path:
-    """The folder of a model on the hub. Many repositories hold their weights twice; one copy is fetched."""
-    snapshot = hub.in_cache(hub_id)
-    try:
-        snapshot = hub.look_up(hub_id)
-    except hub.HubError:
-        if snapshot is None or not weight_files(part_folder(snapshot.folder, "unet")):
-            raise
-    weights = fnmatch.filter(snapshot.files, f"*{WEIGHTS}.safetensors") or fnmatch.filter(
-        snapshot.files, f"*{WEIGHTS}.bin"
-    )
-    snapshot.download([*fnmatch.filter(snapshot.files, "*.json"), *weights])
-    snapshot.keep_for_offline_use()
-    return snapshot.folder
+    return part_folder(source.folder, "unet")

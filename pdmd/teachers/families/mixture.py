@@ -18,16 +18,16 @@ from typing import Any
 
 import numpy as np
 import torch
-from safetensors import SafetensorError
 from safetensors.torch import load as load_bytes
 from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, explained
 from pdmd.flow import time_grid
 from pdmd.io.checksums import check_sums
-from pdmd.teachers.interface import Lora, Prompts, Teacher
-from pdmd.teachers.sources.model_files import STUDENT_FILE
+from pdmd.teachers.family import Family, TeacherOptions, copy_weights
+from pdmd.teachers.interface import MIXTURE, Compute, Lora, Prompts, Teacher, expert_at
+from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
 from pdmd.teachers.sources.names import ModelSource
 
 #: The lower bound on the variance of x_t around a mode. It keeps the velocity of point masses finite near t = 0.
@@ -106,7 +106,7 @@ class Mixture(Teacher):
 
     # The same for every mixture.
     name = "mixture"
-    domain = "mixture"
+    kind = domain = MIXTURE
     frames = 1
     fps = 1
     guidance = 1.0
@@ -203,34 +203,59 @@ class Mixture(Teacher):
         return {"kind": "mixture", **asdict(self)}
 
 
-def save_experts(experts: Sequence[nn.Module], to: Path) -> None:
-    """Write expert_{k}.safetensors of a student."""
+def _load_teacher(source: ModelSource, options: TeacherOptions) -> Mixture:
+    if source.name != MIXTURE:
+        raise UserError(f"{source.name} is a student and only works at its own steps; give it as start_from")
+    options.refuse_conditions(source.name)
+    _check_compute(options.compute)
+    return Mixture()
+
+
+def _check_compute(compute: Compute) -> None:
+    if compute != Compute():
+        raise UserError(
+            "teacher mixture runs as it is: leave out dtype, checkpointing, offload, compile, device, attention"
+        )
+
+
+def _save_student(
+    teacher: Mixture, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], to: Path
+) -> None:
     for k, expert in enumerate(experts):
         save_file(expert.state_dict(), to / f"expert_{k}.safetensors")
+    StudentFile(list(grid), list(steps), teacher.identity()).write(to)
 
 
-def load_experts(source: ModelSource) -> tuple[Mixture, list[nn.Module], dict[str, Any]]:
-    """A student's mixture, experts and identity. Raises UserError if a file is missing or damaged."""
+def _start_student(teacher: Mixture, source: ModelSource, net: nn.Module, level: float) -> None:
+    if not source.student:
+        raise ValueError("it is not a student of such a teacher")
+    _, experts, _ = _load_student(source, Compute())
+    copy_weights(experts[expert_at(level, source.student.bounds)].state_dict(), net)
+
+
+def _load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
+    _check_compute(compute)
     folder, student = source.folder, source.student
     assert student
     try:
         means = tuple(tuple(map(float, mean)) for mean in student.teacher["means"])
         mixture = Mixture(means, tuple(map(float, student.teacher["weights"])), float(student.teacher["std"]))
-    except (ValueError, KeyError, TypeError):
-        raise UserError(f"{folder / STUDENT_FILE} is damaged: it states no mixture; train it again") from None
+    except (ValueError, KeyError, TypeError) as error:
+        raise UserError(f"{folder / STUDENT_FILE} is damaged: it states no mixture; train it again") from error
     experts: list[nn.Module] = []
     digest = hashlib.sha256()
     for k in range(student.expert_count):
         path = folder / f"expert_{k}.safetensors"
         net = MLP(len(mixture.means[0]), torch.Generator())
-        try:
+        with explained(f"cannot load expert {path}"):
             content = path.read_bytes()
             net.load_state_dict(load_bytes(content))
-        except (OSError, SafetensorError, RuntimeError) as error:
-            raise UserError(f"cannot load expert {path}: {str(error).splitlines()[0]}") from None
         digest.update(content)
         experts.append(net.requires_grad_(False).eval())
     return mixture, experts, {"kind": "student", "family": "mixture", "path": str(folder), "sha256": digest.hexdigest()}
+
+
+FAMILY = Family(_load_teacher, _load_student, _save_student, _start_student)
 
 
 @functools.cache

@@ -27,8 +27,8 @@ from pdmd.teachers.runtime.embeddings import Embeddings, Rows, Text, on_cpu
 from pdmd.teachers.runtime.lora import Factors, FineTune, add_factors
 from pdmd.teachers.runtime.runner import Runner, offloaded, place
 from pdmd.teachers.sources.model_files import Settings, StudentFile
-from pdmd.teachers.sources.names import SHIPPED
-from pdmd.teachers.sources.pipeline_folder import configuration_sha256, folder_sha256, is_converted
+from pdmd.teachers.sources.names import SHIPPED, ModelSource, find_planned
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 
 #: Limits on the pixels that are decoded in one batch. Over all frames, the limit is one clip of 81 frames of 480 x 832.
 #: Over one frame of each clip, it is one image of 1024 x 1024, since an autoencoder works on a few frames of every clip
@@ -36,6 +36,8 @@ from pdmd.teachers.sources.pipeline_folder import configuration_sha256, folder_s
 PIXELS_AT_ONCE, FRAME_AT_ONCE = 2**25, 2**20
 #: The most tokens of a prompt: the default of the stock pipelines, and what Wan was trained with.
 LONGEST_PROMPT = 512
+#: The prefix that DiffSynth-Studio strips from layer names.
+DIFFSYNTH_PREFIX = "diffusion_model."
 
 
 @dataclass(frozen=True)
@@ -57,6 +59,7 @@ class PipelineTeacher(Runner):
     and `pipeline_class` is its diffusers pipeline. Latents are normalised, as they are inside the pipeline.
     """
 
+    tunable = True
     family: ClassVar[str]
     pipeline_class: ClassVar[Any]
     #: The name of the pipeline's U-Net or transformer.
@@ -123,6 +126,19 @@ class PipelineTeacher(Runner):
                 part.requires_grad_(False).eval()
         self.set_experts(experts or [getattr(pipeline, self.denoiser)], bounds)
 
+    @cached_property
+    def source(self) -> ModelSource:
+        """The model that it was loaded from. Loaders set it with `set_source`."""
+        return find_planned(str(self.folder))
+
+    def set_source(self, source: ModelSource) -> None:
+        self.source, self.spec, self.pin = source, source.spec, source.pin
+
+    @cached_property
+    def pipeline_files(self) -> PipelineFolder:
+        """The folder that its pipeline was loaded from. For a LoRA student, that is its base's."""
+        return self.source.pipeline.unpacked().files
+
     @property
     def tokenizer(self) -> Any:
         return self.pipeline.tokenizer
@@ -168,7 +184,7 @@ class PipelineTeacher(Runner):
         return replace(cls.defaults(pipeline), **overrides)
 
     @staticmethod
-    def absent_encoder(folder: Path, part: str) -> nn.Module | None:
+    def absent_encoder(files: PipelineFolder, part: str) -> nn.Module | None:
         """What the pipeline has in place of an encoder that is not loaded."""
         return None
 
@@ -187,6 +203,13 @@ class PipelineTeacher(Runner):
     def comfyui(self) -> ComfyUI | None:
         """The model's files and nodes in ComfyUI; None if ComfyUI does not support the family."""
         return None
+
+    @property
+    def lora_formats(self) -> dict[str, str]:
+        """The further files that a LoRA student has for other programs: the end of a file's name -> the prefix of its
+        layers. For all families, DiffSynth-Studio's names are ComfyUI's."""
+        diffsynth = {} if self.comfyui_prefix == DIFFSYNTH_PREFIX else {"_diffsynth": DIFFSYNTH_PREFIX}
+        return {"_comfyui": self.comfyui_prefix} | diffsynth
 
     @property
     def in_lightx2v(self) -> bool:
@@ -360,29 +383,30 @@ class PipelineTeacher(Runner):
         pairs = domain.renderer.training_pairs(n, seed, image or self.frames == 1)
         return Prompts([text for text, _ in pairs], [frame for _, frame in pairs])
 
-    @cached_property
-    def _sha256(self) -> str:
-        return folder_sha256(self.folder)
-
-    @cached_property
-    def _configuration(self) -> str:
-        """A hash of the options of the pipeline's parts. It is empty for a converted checkpoint, whose files differ
-        with the version of diffusers that converted it."""
-        return "" if is_converted(self.folder) else configuration_sha256(self.folder)
-
     def identity(self) -> dict[str, Any]:
         identity: dict[str, Any] = {"kind": "teacher", "family": self.family, "path": str(self.folder)}
-        identity["sha256"] = self._sha256
+        identity["sha256"] = self.source.files.sha256
         if self.fine_tune:
             identity["fine_tune"] = self.fine_tune
         if self.overrides:
             identity["settings"] = self.overrides
-        if self.folder not in SHIPPED.values():  # these never change
-            identity[CONFIGURATION] = json_sha256([self._configuration, *self.size, self.frames])
-        identity |= self.resized
+        identity |= self._configuration(self.source.files.configuration_sha256) | self.resized
         if self.no_prompt != self.unstated_prompt:
             identity["negative_prompt"] = self.no_prompt
         return identity
+
+    def earlier_identities(self) -> Iterator[dict[str, Any]]:
+        files = self.source.files
+        configuration = self._configuration(files.earlier_configuration_sha256)
+        yield configuration
+        for sha256 in files.earlier_sha256s():
+            yield configuration | {"sha256": sha256}
+
+    def _configuration(self, options_sha256: str) -> dict[str, Any]:
+        """The identity's key for the options of the parts and the size. Those of a built-in teacher never change."""
+        if self.folder in SHIPPED.values():
+            return {}
+        return {CONFIGURATION: json_sha256([options_sha256, *self.size, self.frames])}
 
     def scheduler(self, grid: Sequence[float]) -> Any:
         """A scheduler with which the stock pipeline samples at these noise levels. The default suits pipelines that
@@ -400,13 +424,17 @@ class PipelineTeacher(Runner):
         """The settings of a student, which needs no guidance and has its own steps."""
         return replace(self.settings, guidance=1.0, steps=len(grid) - 1, shift=shift_of(grid))
 
-    def as_student(
-        self, student: StudentFile, name: str, folder: Path, overrides: Mapping[str, Any]
-    ) -> PipelineTeacher:
-        """A teacher on the same pipeline, with the settings of the LoRA student in `folder`."""
-        teacher = type(self)(self.pipeline, name, folder, replace(self.student_settings(student.grid), **overrides))
-        teacher.encoder_changes = self.encoder_changes
+    def as_student(self, source: ModelSource, overrides: Mapping[str, Any]) -> PipelineTeacher:
+        """A teacher on the same pipeline, with the settings of the LoRA student `source`."""
+        assert source.student
+        settings = replace(self.student_settings(source.student.grid), **overrides)
+        teacher = type(self)(self.pipeline, Path(source.name).name, source.folder, settings)
+        teacher.set_source(source)
+        teacher.pipeline_files, teacher.encoder_changes = self.pipeline_files, self.encoder_changes
         return teacher
+
+    def save_scheduler(self, grid: Sequence[float], folder: Path) -> None:
+        """Write a LoRA student's scheduler into its folder, if `recall` needs it."""
 
     def recall(self, student: StudentFile, folder: Path) -> None:
         """Take from a stored student what `prove` would find out. That is enough to write the student's files again."""

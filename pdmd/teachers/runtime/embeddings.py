@@ -19,11 +19,12 @@ from safetensors import SafetensorError
 from safetensors.torch import load, save
 from torch import Tensor, nn
 
-from pdmd.errors import UserError, first_line
+from pdmd.errors import UserError, explained
 from pdmd.io.checksums import cached_sha256
-from pdmd.io.files import parse_json, write_bytes
+from pdmd.io.files import write_bytes
+from pdmd.io.hub import INDEX
 from pdmd.io.progress import Update
-from pdmd.teachers.sources.pipeline_folder import variant
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder, variant_of
 
 #: Part of every cache key. Increase it when the same prompt and encoder give a different embedding.
 VERSION = 1
@@ -70,26 +71,31 @@ class Embeddings:
     """
 
     def __init__(
-        self, folder: Path, pipeline_folder: Path, encoders: Sequence[str], others: Sequence[str] = ()
+        self, folder: Path, files: PipelineFolder, encoders: Sequence[str], others: Sequence[str] = ()
     ) -> None:
         """`others` are further parts of the pipeline that the embeddings depend on."""
-        self.folder, self.pipeline_folder, self.encoders = folder, pipeline_folder, encoders
-        digest = hashlib.sha256(str(VERSION).encode())
+        self.folder, self.files, self.encoders = folder, files, encoders
+        loaded, present = [], []
         for encoder in (*encoders, *others):
             for part in encoder, encoder.replace("text_encoder", "tokenizer"):
-                for file in sorted(filter(Path.is_file, (pipeline_folder / part).glob("*"))):
-                    digest.update(file.name.encode() + bytes.fromhex(cached_sha256(file)))
-        self.encoder = digest.hexdigest()
+                loaded += sorted(files.path / file for file in (*files.small_files_of(part), *files.weights_of(part)))
+                present += sorted(filter(Path.is_file, (files.path / part).glob("*")))
+        #: The hash of the files that are loaded, and that of earlier versions, over all files of these parts.
+        self.encoder, self.earlier_encoder = _sha256_of(loaded), _sha256_of(present)
         self.in_memory: dict[Path, Rows] = {}
         self.bytes_in_memory = 0
 
     def for_part(self, part: str) -> Embeddings:
         """A cache in the same folder for the outputs of another part of the pipeline, such as the autoencoder."""
-        return Embeddings(self.folder, self.pipeline_folder, (part,))
+        return Embeddings(self.folder, self.files, (part,))
 
     def path(self, prompt: str, dtype: torch.dtype = torch.float32) -> Path:
         """The cache file for a prompt that is encoded in this precision."""
-        key = self.encoder + ("" if dtype == torch.float32 else f"{dtype} ") + prompt
+        path, earlier = (self._path(encoder, prompt, dtype) for encoder in (self.encoder, self.earlier_encoder))
+        return earlier if earlier != path and earlier.exists() else path
+
+    def _path(self, encoder: str, prompt: str, dtype: torch.dtype) -> Path:
+        key = encoder + ("" if dtype == torch.float32 else f"{dtype} ") + prompt
         if not prompt.isascii():  # version 0.1.0 tokenised some characters differently
             key = f"{NON_ASCII_VERSION} {key}"
         return self.folder / f"{hashlib.sha256(key.encode()).hexdigest()}.safetensors"
@@ -141,7 +147,7 @@ class Embeddings:
 
     def load(self, part: str, device: torch.device) -> nn.Module:
         """Load a text encoder onto the device. The GPU report overrides this to use random weights."""
-        return load_encoder(self.pipeline_folder, part, precision(device)).to(device)
+        return load_encoder(self.files, part, precision(device)).to(device)
 
     @contextmanager
     def loaded(self, pipeline: Any, device: torch.device) -> Iterator[None]:
@@ -158,6 +164,13 @@ class Embeddings:
             gc.collect()  # an encoder has reference cycles
             if device.type == "cuda":
                 torch.cuda.empty_cache()
+
+
+def _sha256_of(files: Iterable[Path]) -> str:
+    digest = hashlib.sha256(str(VERSION).encode())
+    for file in files:
+        digest.update(file.name.encode() + bytes.fromhex(cached_sha256(file)))
+    return digest.hexdigest()
 
 
 def _read(path: Path) -> Rows | None:
@@ -195,26 +208,24 @@ def precision(device: torch.device | str) -> torch.dtype:
     return torch.float32 if torch.device(device).type == "cpu" else torch.bfloat16
 
 
-def load_encoder(folder: Path, part: str, dtype: torch.dtype) -> nn.Module:
+def load_encoder(files: PipelineFolder, part: str, dtype: torch.dtype) -> nn.Module:
     """A pipeline's text encoder, frozen, on the CPU. Raises UserError if it cannot be loaded or lacks weights, which
     transformers would initialise randomly."""
-    model_type = encoder_class(folder / "model_index.json", part)
-    try:
-        options = {"dtype": dtype, "variant": variant(folder / part)}
-        encoder, loading_info = model_type.from_pretrained(folder / part, **options, output_loading_info=True)
+    model_type, folder = encoder_class(files, part), files.path / part
+    with explained(f"cannot load {folder}"):
+        options = {"dtype": dtype, "variant": next(map(variant_of, files.weights_of(part)), None)}
+        encoder, loading_info = model_type.from_pretrained(folder, **options, output_loading_info=True)
         if lacking := sorted(loading_info["missing_keys"]):
             raise ValueError(missing_weights_message(lacking))
-    except Exception as error:  # transformers raises many kinds of errors for a damaged folder
-        raise UserError(f"cannot load {folder / part}: {first_line(error)}") from None
     net: nn.Module = encoder.requires_grad_(False).eval()
     return net
 
 
-def empty_encoder(folder: Path, part: str) -> nn.Module:
+def empty_encoder(files: PipelineFolder, part: str) -> nn.Module:
     """A pipeline's encoder on the meta device: it has its configuration, but no weights."""
-    model_type = encoder_class(folder / "model_index.json", part)
+    model_type = encoder_class(files, part)
     with torch.device("meta"):
-        net: nn.Module = model_type._from_config(model_type.config_class.from_pretrained(folder / part))
+        net: nn.Module = model_type._from_config(model_type.config_class.from_pretrained(files.path / part))
     return net.float().requires_grad_(False).eval()
 
 
@@ -232,16 +243,13 @@ def missing_weights_message(names: Sequence[str]) -> str:
     return f"its files lack {len(names)} of its weights: {names[0]}{' and others' if len(names) > 1 else ''}"
 
 
-def encoder_class(index: Path, part: str = "text_encoder") -> Any:
+def encoder_class(files: PipelineFolder, part: str) -> Any:
     """The class of the text encoder that model_index.json names. Raises UserError unless it is a model of transformers,
     because loading any other class would run foreign code."""
-    try:
-        library, name = parse_json(index.read_bytes())[part]
-        kind = model_class(name) if library == "transformers" else None
-    except (OSError, ValueError, KeyError, TypeError):
-        kind = None
+    library, name = files.parts.get(part, ("", ""))
+    kind = model_class(name) if library == "transformers" else None
     if kind is None:
-        raise UserError(f"{index}: its {part.replace('_', ' ')} is not a model of transformers")
+        raise UserError(f"{files.path / INDEX}: its {part.replace('_', ' ')} is not a model of transformers")
     return kind
 
 

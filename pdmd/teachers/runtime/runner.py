@@ -116,7 +116,7 @@ class Runner(Teacher):
             except (RuntimeError, ValueError, ImportError, OSError) as error:
                 raise UserError(
                     f"attention={self.compute.attention} cannot be used here: {first_line(error)}"
-                ) from None
+                ) from error
         if self.compute.checkpointing:
             if not net._supports_gradient_checkpointing:
                 raise UserError(f"{type(net).__name__} has no gradient checkpointing; add --set checkpointing=false")

@@ -1,7 +1,8 @@
 """Where a model comes from, before any weights are loaded.
 
-names.py            resolves a name: a built-in teacher, a folder or a hub id
-pipeline_folder.py  diffusers' files in a model's folder, locally or on the hub
+names.py            resolves a name, once, into the record that everything else takes; start here
+download.py         the small files of a model on the hub
+pipeline_folder.py  diffusers' files in a model's folder: which are loaded, and their checksums
 model_files.py      pdmd's own files in that folder: student.json and pdmd.json
 published.py        the configurations and sampling settings of the published models
 """

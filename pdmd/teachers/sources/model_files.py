@@ -18,6 +18,8 @@ from pdmd.version import __version__, is_newer
 STUDENT_FILE, SETTINGS_FILE = "student.json", "pdmd.json"
 #: The model card in a student's folder. Users may edit it, so it has no checksum.
 CARD = "README.md"
+#: The key under which runs, students and results record a model's commit on the hub, as owner/name@commit.
+PIN = "hub"
 #: The format of student.json. Increase it when older versions would misread the file.
 FORMAT = 1
 #: Defaults for the keys that version 0.1.0 did not write.
@@ -45,7 +47,8 @@ class StudentFile:
 
     grid     the N + 1 noise levels of the student's N steps, from 1 down to 0
     experts  the index of the expert for each step
-    teacher  the teacher's identity, with its guidance in training and its network calls per sample
+    teacher  the teacher's identity, with its guidance in training and its network calls per sample, and under
+             PIN its commit on the hub
     pdmd     the version that wrote the file
     """
 
@@ -61,6 +64,11 @@ class StudentFile:
         return max(self.experts) + 1
 
     @property
+    def teacher_pin(self) -> str:
+        """The teacher as owner/name@commit; empty if it was not on the hub, or if an earlier version trained it."""
+        return str(self.teacher.get(PIN, ""))
+
+    @property
     def bounds(self) -> list[float]:
         """The noise levels below which the next expert takes over, one per boundary between experts. Each lies just
         above the end of a phase, so that the step that starts there belongs to the next expert."""
@@ -71,6 +79,11 @@ class StudentFile:
     def write(self, folder: Path) -> None:
         content = {name: value for name, value in asdict(self).items() if value is not None}
         (folder / STUDENT_FILE).write_text(json.dumps(content, indent=1) + "\n")
+
+
+def pin_record(pin: str) -> dict[str, str]:
+    """What runs, students and results record of a model's commit: nothing if it is not on the hub."""
+    return {PIN: pin} if pin else {}
 
 
 def has_student(folder: Path) -> bool:
@@ -84,9 +97,9 @@ def read_student(folder: Path) -> StudentFile:
     try:
         student = read(StudentFile, MISSING_KEYS | parse_json(path.read_bytes()), str(path))
         _check(student)
-    except (OSError, ValueError, TypeError, UserError):
+    except (OSError, ValueError, TypeError, UserError) as error:
         refuse_newer(folder)
-        raise UserError(f"{path} is damaged; export or train the student again") from None
+        raise UserError(f"{path} is damaged; export or train the student again") from error
     return student
 
 
@@ -173,7 +186,7 @@ def read_overrides(folder: Path) -> dict[str, Any]:
         text = decode(path.read_bytes())
         content = parse_json(text)
     except (OSError, ValueError) as error:
-        raise UserError(f"{path} cannot be read: {first_line(error)}") from None
+        raise UserError(f"{path} cannot be read: {first_line(error)}") from error
     if not isinstance(content, dict):
         raise UserError(f"{path} is damaged: it is not a JSON object")
     overrides: dict[str, Any] = {}

@@ -1,30 +1,35 @@
-"""Resolves a model's name and reads what its folder says about it. It loads no weights, and uses the network only for
-hub ids."""
+"""Resolves a model's name, once, into a `ModelSource`. It loads no weights, and uses the network only for hub ids."""
 
 from __future__ import annotations
 
 import difflib
 import re
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 from shlex import quote
 from typing import Any
 
 from pdmd.errors import UserError
-from pdmd.io.files import parse_json, with_home
-from pdmd.teachers.interface import EMBEDDED, UNCONDITIONAL
+from pdmd.io import hub
+from pdmd.io.checksums import SUMS, check_student, listed_in
+from pdmd.io.files import refuse_pointers, with_home
+from pdmd.io.hub import HUB_ID, INDEX
+from pdmd.teachers.interface import EMBEDDED, MIXTURE, PIPELINE, UNCONDITIONAL
+from pdmd.teachers.sources import single_file
+from pdmd.teachers.sources.download import small_files
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, is_variance_preserving, length_argument, pipeline_class
 from pdmd.teachers.sources.model_files import (
     SETTINGS_FILE,
-    Settings,
+    STUDENT_FILE,
     StudentFile,
-    has_student,
     read_overrides,
-    read_settings,
     read_student,
     recorded_overrides,
 )
-from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder, read_table
+from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, Blueprint
 
 RUNS = Path("runs")  # where runs go without --out
 STUDENT = "student"  # the finished student's folder inside a run's
@@ -33,21 +38,293 @@ SHIPPED = {
     name: Path(__file__).parents[2] / "sprites" / folder
     for name, folder in {"sprites": "teacher", "sprites-i2v": "teacher_i2v"}.items()
 }
-HUB_ID = re.compile(r"[A-Za-z0-9][\w.-]*/[A-Za-z0-9][\w.-]*", re.ASCII)
 #: The classes of pipelines that make images without a prompt, with a U-Net.
 UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
 #: Names of models and LoRA files that were made for a few steps. FLUX.2-klein-4B was, FLUX.2-klein-base-4B was not.
 FEW_STEP = re.compile(r"turbo|lightning|lightx2v|fastwan|schnell|distill|klein-\d", re.IGNORECASE)
-UNKNOWN = Settings(domain="", frames=0, fps=0, height=0, width=0, guidance=0.0, steps=0)
+NEEDS_NO_GPU = "teacher mixture needs no GPU: it trains on a CPU in a minute"
+SCHEDULER_CONFIG = "scheduler/scheduler_config.json"
+#: The configuration files of a Blueprint, in the order of its fields.
+BLUEPRINT_FILES = ("transformer/config.json", "vae/config.json", SCHEDULER_CONFIG, "text_encoder/config.json")
+
+
+@dataclass(frozen=True)
+class Outline:
+    """What a model generates: the `domain` of its prompts, the `frames` of a sample, and whether each prompt needs a
+    first frame."""
+
+    name: str
+    domain: str
+    frames: int
+    first_frames: bool
+
+
+@dataclass(frozen=True)
+class ModelSource:
+    """What a model's name stands for. Everything here comes from small files; `downloaded` gets the weights.
+
+    name        as the user gave it
+    spec        the name that finds the model itself from any working directory
+    kind        MIXTURE, UNCONDITIONAL or PIPELINE
+    files       its folder, and the files that are loaded
+    student     its student.json; None for a teacher
+    settings    the keys of its pdmd.json
+    snapshot    its commit, if it is on the hub
+    stands_for  for a folder with only a pdmd.json: the model that this file names as `base`, and whose settings its
+                other keys, the `overrides`, change. Such a folder is always a teacher
+    planned     for a dry run of a published model, which has no files: its architecture
+    needed_by   the LoRA students whose base it is
+    """
+
+    name: str
+    spec: str
+    kind: str
+    files: PipelineFolder
+    student: StudentFile | None = None
+    settings: Mapping[str, Any] = field(default_factory=dict)
+    snapshot: hub.Snapshot | None = None
+    stands_for: ModelSource | None = None
+    overrides: Mapping[str, Any] = field(default_factory=dict)
+    planned: Blueprint | None = None
+    needed_by: tuple[str, ...] = ()
+
+    @property
+    def folder(self) -> Path:
+        return self.files.path
+
+    @property
+    def pin(self) -> str:
+        """For a model on the hub, owner/name@commit; otherwise empty."""
+        return self.snapshot.pin if self.snapshot else ""
+
+    @property
+    def takes_prompts(self) -> bool:
+        return self.kind == PIPELINE
+
+    @cached_property
+    def base(self) -> ModelSource:
+        """The model that a LoRA student was trained on, at the same commit. Raises UserError if it is gone."""
+        assert self.student
+        assert self.student.lora
+        if self.spec in self.needed_by:
+            raise UserError(f"{self.folder / STUDENT_FILE} is damaged: the student is its own base")
+        try:
+            base = find_model(relocated(self.student.lora.base, self.folder), self.student.teacher_pin)
+        except UserError as error:
+            raise type(error)(f"{self.folder} needs its base, named in {STUDENT_FILE}: {error}") from error
+        return replace(base, needed_by=(*self.needed_by, self.spec))
+
+    @cached_property
+    def pipeline(self) -> ModelSource:
+        """The model whose folder has the networks, with all settings that apply: this one, or else its base."""
+        if self.stands_for:
+            below, changed = self.stands_for.pipeline, self.overrides
+        elif self.student and self.student.lora:
+            below, changed = self.base.pipeline, recorded_overrides(self.student)
+        else:
+            return self
+        return replace(below, settings={**below.settings, **changed})
+
+    @property
+    def makes_only_images(self) -> bool:
+        """Whether its pipeline makes images from prompts."""
+        name = self.files.class_name
+        for model in PUBLISHED.values():
+            if model.blueprint.pipeline == name:
+                return model.settings.frames == 1
+        kind = pipeline_class(name) if name and self.takes_prompts else None
+        return kind is not None and length_argument(kind) is None
+
+    @property
+    def predicts_noise(self) -> bool:
+        """Whether its pipeline is a variance-preserving model, such as Stable Diffusion, and not a flow."""
+        if self.folder.is_file():
+            return True
+        _, scheduler = self.files.parts.get("scheduler", ("", ""))
+        return is_variance_preserving(scheduler, self.files.config(SCHEDULER_CONFIG))
+
+    @property
+    def is_distilled(self) -> bool:
+        """Whether it says that it needs few steps already: by its name, or in its model_index.json."""
+        return bool(self.files.index.get("is_distilled")) or needs_few_steps((self.stands_for or self).name)
+
+    @cached_property
+    def blueprint(self) -> Blueprint:
+        """The architecture of a pipeline with one transformer and one text encoder. Raises UserError for any other."""
+        if self.planned:
+            return self.planned
+        files = self.files
+        if "text_encoder" not in files.parts:
+            raise UserError(f"{self.name} has no text_encoder in its {INDEX}")
+        transformer, vae, scheduler, encoder = (read_table(files.path / name) for name in BLUEPRINT_FILES)
+        encoder["_class_name"] = files.parts["text_encoder"][1]
+        return Blueprint(files.class_name, files.options, transformer, vae, scheduler, encoder)
+
+    @property
+    def published(self) -> str | None:
+        """The key in PUBLISHED of the model with this architecture, which has its makers' defaults; None if there is
+        none. A fine-tune and a copy have the same."""
+        for name, model in PUBLISHED.items():
+            if model.blueprint.pipeline == self.files.class_name and self.blueprint.same_model(model.blueprint):
+                return name
+        return None
+
+    @property
+    def outline(self) -> Outline | None:
+        """What it generates; None if it must be loaded to know."""
+        name = Path(self.name).name
+        if not self.takes_prompts:
+            return Outline(name, domain=self.kind, frames=1, first_frames=False)
+        settings = self.pipeline.settings
+        if "domain" not in settings or "frames" not in settings:
+            return None
+        takes_image = settings.get("image")
+        if takes_image is None:
+            takes_image = bool(TAKES_IMAGE.search(self.pipeline.files.class_name))
+        return Outline(name, settings["domain"], settings["frames"], takes_image)
+
+    def unpacked(self) -> ModelSource:
+        """The model with a folder. A checkpoint in a single file is converted, unless the cache has it."""
+        if not self.folder.is_file():
+            return self
+        return replace(self, files=PipelineFolder.read(single_file.converted(self.folder)))
+
+    @property
+    def large_files(self) -> list[str]:
+        """The files that `downloaded` gets. A student's checksums cover all of its files."""
+        if self.snapshot and self.student:
+            return list(self.snapshot.files)
+        return self.files.unet_weights if self.kind == UNCONDITIONAL else self.files.weights
+
+    @property
+    def needs_download(self) -> bool:
+        return bool(self.snapshot) and not all((self.folder / file).is_file() for file in self.large_files)
+
+    def downloaded(self) -> ModelSource:
+        """The model with its weights on the disk. Raises UserError if they cannot be downloaded, and if a student's
+        files differ from their checksums. The work is done only once."""
+        return self._downloaded
+
+    @cached_property
+    def _downloaded(self) -> ModelSource:
+        if self.snapshot and self.snapshot.failure and (lacking := self._lacking()):
+            raise hub.HubError(f"the cache lacks {lacking[0]} of {self.name}, and pdmd {self.snapshot.failure}")
+        if self.snapshot:
+            self.snapshot.download(self.large_files)
+            self.snapshot.keep_for_offline_use()
+        refuse_pointers(self.folder / file for file in self.large_files)
+        if self.student:
+            check_student(self.folder)
+        return self.unpacked()
+
+    def _lacking(self) -> list[str]:
+        """What the model needs beside the files in its folder."""
+        if self.student and SUMS in self.files.names:
+            return [file for file in listed_in(self.folder / SUMS) if not (self.folder / file).is_file()]
+        if self.student and self.student.lora:
+            return [file for file in self.student.lora.files if file not in self.files.names]
+        if self.kind == UNCONDITIONAL:
+            return [] if self.files.has_all(self.files.unet_weights) else ["the weights"]
+        return self.files.lacking(weights=True)
+
+
+def find_model(name: str, pin: str = "") -> ModelSource:
+    """Resolve a built-in name, a folder, a run, a single file or a hub id. `pin` is the commit that a run or a student
+    has recorded for it. Of a model on the hub, the small files are downloaded.
+
+    Raises UserError if there is no such model, if a run is not finished, if a small file is damaged, and if the hub
+    fails while the cache lacks the model.
+    """
+    check_name(name)
+    if based := _read_base(name):
+        base, overrides = based
+        return _standing_for(_find(base, pin), name, overrides)
+    return _find(name, pin)
+
+
+def find_planned(name: str, pin: str = "") -> ModelSource:
+    """Resolve a name for an estimate. A published model needs no download, and may be given by its key in PUBLISHED."""
+    base, overrides = _read_base(name) or (name, {})
+    keys = {key: key for key in PUBLISHED} | {hub_id: key for key, hub_id in HUB_IDS.items()}
+    if base not in keys or overrides.keys() & {"call", "image"}:  # these two need the pipeline's own loop
+        return find_model(name, pin)
+    blueprint = PUBLISHED[keys[base]].blueprint
+    files = PipelineFolder(Path(base), (), {"_class_name": blueprint.pipeline})
+    model = ModelSource(base, base, PIPELINE, files, planned=blueprint)
+    return model if base == name else _standing_for(model, name, overrides)
+
+
+def _standing_for(model: ModelSource, name: str, overrides: Mapping[str, Any]) -> ModelSource:
+    return replace(model, name=name, student=None, stands_for=model, overrides=overrides)
+
+
+def _find(name: str, pin: str) -> ModelSource:
+    """The model with this name, which is not a folder of settings."""
+    path = Path(name)
+    if name == MIXTURE:
+        return ModelSource(name, name, MIXTURE, PipelineFolder(path, (), {}))
+    if name in SHIPPED:
+        return _described(name, name, PipelineFolder.read(SHIPPED[name]))
+    if not path.exists():
+        snapshot, files = small_files(name, pin)
+        return replace(_described(name, snapshot.repository, files), snapshot=snapshot)
+    if path.is_file():
+        index = {"_class_name": single_file.read_checkpoint(path).architecture.pipeline}
+        return ModelSource(name, str(path.resolve()), PIPELINE, PipelineFolder(path, (), index))
+    folder = _model_folder(path)
+    try:
+        return _described(name, str(folder.resolve()), PipelineFolder.read(folder))
+    except UserError:
+        if (folder / INDEX).is_file() and (folder / STUDENT_FILE).is_file():
+            read_student(folder)
+            check_student(folder)  # a student's checksums say better which file is damaged
+        raise
+
+
+def _model_folder(path: Path) -> Path:
+    """The folder of a run's student; any other folder itself."""
+    if path.parent.name == "checkpoints" and (path.parent.parent / "metrics.jsonl").is_file():
+        raise UserError(f"{path} is a checkpoint, which only --resume reads; name its run, {path.parent.parent}")
+    if not (path / "config.json").is_file() or (path / INDEX).exists():
+        return path
+    if (path / STUDENT / STUDENT_FILE).is_file():
+        return path / STUDENT
+    if "_class_name" in read_table(path / "config.json"):  # a network without its pipeline
+        return path
+    raise UserError(f"run {path} is not finished; resume it with: pdmd train --resume --out {quote(str(path))}")
+
+
+def _described(name: str, spec: str, files: PipelineFolder) -> ModelSource:
+    """The model in a folder whose small files are on the disk."""
+    student = read_student(files.path) if STUDENT_FILE in files.names else None
+    kind = _kind_of(files, student)
+    settings = read_overrides(files.path) if kind == PIPELINE and files.index else {}
+    if "base" in settings:
+        raise UserError(f"{name} is a model itself, so its {SETTINGS_FILE} cannot name a base; remove that key")
+    return ModelSource(name, spec, kind, files, student, settings)
+
+
+def _kind_of(files: PipelineFolder, student: StudentFile | None) -> str:
+    if student and student.teacher.get("kind") == MIXTURE:
+        return MIXTURE
+    if student:
+        is_unet = student.teacher.get("family") == "ddpm"
+    elif files.index:
+        is_unet = files.class_name in UNET_PIPELINES
+    else:  # diffusers' training script leaves a U-Net without its pipeline, in checkpoint-500 and its unet_ema
+        is_unet = any(
+            files.config(f"{folder}config.json").get("_class_name") == "UNet2DModel" for folder in ("", "unet/")
+        )
+    return UNCONDITIONAL if is_unet else PIPELINE
 
 
 def check_name(name: str) -> None:
     """Raises UserError, with suggestions, unless `name` is a built-in teacher, an existing path, or a possible hub id.
     A hub id is owner/name, where the owner is not a local folder."""
     path = Path(name)
-    parent = path.parent
     if name in EMBEDDED or path.exists():
         return
+    parent = Path(hub.split(name)[0] if HUB_ID.fullmatch(name) else name).parent  # a revision may have slashes
     if HUB_ID.fullmatch(name) and parent != RUNS and not parent.is_dir():
         return
     if path.name == name:
@@ -65,24 +342,22 @@ def check_name(name: str) -> None:
 
 def check_planned(name: str) -> None:
     """Raises UserError, with suggestions, unless a dry run can use `name`: a published size or a teacher's name."""
-    if name == "mixture":
-        raise UserError("teacher mixture needs no GPU: it trains on a CPU in a minute")
+    if name == MIXTURE:
+        raise UserError(NEEDS_NO_GPU)
     try:
         if name not in PUBLISHED:
             check_name(name)
     except UserError as error:
-        raise UserError(f"{error}; or a published size: {', '.join(PUBLISHED)}") from None
+        raise UserError(f"{error}; or a published size: {', '.join(PUBLISHED)}") from error
 
 
-def follow_base(name: str) -> tuple[str, dict[str, Any]]:
-    """The model that a name stands for, and the settings that it overrides.
-
-    A folder that holds a pdmd.json but no model stands for that file's `base`: a hub id, a built-in teacher, or a path
-    from that folder. Any other name stands for itself. Raises UserError if the base is missing.
-    """
+def _read_base(name: str) -> tuple[str, dict[str, Any]] | None:
+    """For a folder with a pdmd.json but no model, that file's `base` and its other keys; otherwise None. The base is a
+    hub id, a built-in teacher, or a path from that folder. Raises UserError if it is missing."""
     folder = Path(name)
-    if name in EMBEDDED or not (folder / SETTINGS_FILE).is_file() or (folder / "model_index.json").exists():
-        return name, {}
+    is_model = (folder / INDEX).exists() or (folder / STUDENT_FILE).exists()
+    if name in EMBEDDED or is_model or not (folder / SETTINGS_FILE).is_file():
+        return None
     overrides = read_overrides(folder)
     base = overrides.pop("base", None)
     if not base:
@@ -97,89 +372,8 @@ def follow_base(name: str) -> tuple[str, dict[str, Any]]:
 
 
 def needs_few_steps(name: str) -> bool:
-    """Whether a model or a LoRA file says that it is distilled already: by its name, or in its model_index.json."""
-    try:
-        if parse_json((Path(name) / "model_index.json").read_bytes()).get("is_distilled"):
-            return True
-    except (OSError, ValueError, AttributeError):
-        pass  # loading the model will report the error
+    """Whether the name of a model or a LoRA file says that it is distilled already."""
     return bool(FEW_STEP.search(Path(name).name))
-
-
-def is_unconditional(name: str) -> bool:
-    """Whether a teacher's folder or hub id holds an unconditional U-Net."""
-    return _pipeline_class(name) in UNET_PIPELINES
-
-
-def makes_only_images(name: str) -> bool:
-    """Whether a teacher makes images from prompts."""
-    pipeline = _pipeline_class(name)
-    for model in PUBLISHED.values():
-        if model.blueprint.pipeline == pipeline:
-            return model.settings.frames == 1
-    kind = pipeline_class(pipeline) if pipeline and pipeline not in UNET_PIPELINES else None
-    return kind is not None and length_argument(kind) is None
-
-
-def predicts_noise(name: str) -> bool:
-    """Whether a teacher with prompts is a variance-preserving model, such as Stable Diffusion, and not a flow. False if
-    its scheduler cannot be read: loading the model will say why."""
-    try:
-        name, _ = follow_base(name)
-        if name in EMBEDDED or name in PUBLISHED or name in HUB_IDS.values():
-            return False
-        if Path(name).is_file():
-            return True
-        scheduler = parse_json(_small_file(name, "scheduler/scheduler_config.json").read_bytes(), allow_infinity=True)
-        return is_variance_preserving(parse_json(_small_file(name).read_bytes())["scheduler"][1], scheduler)
-    except (UserError, OSError, ValueError, LookupError, TypeError, AttributeError):
-        return False
-
-
-def _pipeline_class(name: str) -> str:
-    """The class of a teacher's pipeline. Only for unknown models is model_index.json read, from the folder or the hub.
-    Empty for a built-in teacher, and if the file cannot be read: loading the model will say why."""
-    try:
-        name, _ = follow_base(name)
-        if name in EMBEDDED:
-            return ""
-        for short_name, model in PUBLISHED.items():
-            if name in (short_name, HUB_IDS.get(short_name)):
-                return model.blueprint.pipeline
-        if Path(name).is_file():
-            from pdmd.teachers.sources.single_file import read_checkpoint  # it takes a second to import
-
-            return read_checkpoint(Path(name)).architecture.pipeline
-        if _is_lone_unet(Path(name)):
-            return UNET_PIPELINES[0]
-        return str(parse_json(_small_file(name).read_bytes())["_class_name"])
-    except (UserError, OSError, ValueError, KeyError, TypeError):
-        return ""
-
-
-def network_class(folder: Path) -> str:
-    """The class of the diffusers network in a folder; empty if it holds none."""
-    try:
-        return str(parse_json((folder / "config.json").read_bytes())["_class_name"])
-    except (OSError, ValueError, KeyError, TypeError):
-        return ""
-
-
-def _is_lone_unet(folder: Path) -> bool:
-    """Whether a folder holds an unconditional U-Net without its pipeline, as diffusers' training script leaves it in
-    checkpoint-500 and in checkpoint-500/unet_ema."""
-    has_unet = "UNet2DModel" in (network_class(folder), network_class(folder / "unet"))
-    return has_unet and not (folder / "model_index.json").exists()
-
-
-def _small_file(name: str, file: str = "model_index.json") -> Path:
-    """A file of a model's folder, or of a model on the hub. Raises UserError if it cannot be downloaded."""
-    if Path(name).exists():
-        return Path(name) / file
-    check_name(name)
-    from pdmd.teachers.sources.pipeline_folder import fetch_file  # it takes a second to import
-
-    return fetch_file(name, file)
 
 
 def lora_paths(text: str) -> list[str]:
@@ -206,107 +400,3 @@ def relocated(path: str, near: Path) -> str:
 
 def _folders(parent: Path) -> list[str]:
     return [str(path) for path in parent.glob("[!.]*") if path.is_dir()]
-
-
-@dataclass(frozen=True)
-class ModelSource:
-    """A resolved model name: the student in `folder`, or a teacher if `student` is None. For a student on the hub, the
-    folder has only the small files until `whole` downloads the rest."""
-
-    name: str
-    folder: Path
-    student: StudentFile | None = None
-
-    @property
-    def is_mixture(self) -> bool:
-        """Whether it is the teacher `mixture` or a student of it."""
-        return (self.student.teacher.get("kind") if self.student else self.name) == "mixture"
-
-    @property
-    def is_unconditional(self) -> bool:
-        """Whether it is an unconditional U-Net or a student of one."""
-        return self.student.teacher.get("family") == "ddpm" if self.student else is_unconditional(self.name)
-
-    @property
-    def spec(self) -> str:
-        """The name that `load_teacher` takes for this model, from any working directory."""
-        return str(self.folder.resolve()) if self.name not in EMBEDDED and Path(self.name).exists() else self.name
-
-    def whole(self) -> Path:
-        """The model's folder. For a student on the hub, all of its files are downloaded first, and a checkpoint in a
-        single file is converted."""
-        if self.folder.is_file():
-            from pdmd.teachers.sources.single_file import converted
-
-            return converted(self.folder)
-        if not self.student or Path(self.name).exists():
-            return self.folder
-        from pdmd.teachers.sources.pipeline_folder import fetch
-
-        return fetch(self.name)
-
-
-def find_model(name: str) -> ModelSource:
-    """Resolve a model's name. For a hub id, this asks the hub whether the model is a student.
-
-    Raises UserError if there is no such model, if a run is not finished, or if a student cannot be read.
-    """
-    check_name(name)
-    path = Path(name)
-    if name in EMBEDDED:
-        return ModelSource(name, SHIPPED.get(name, path))
-    if not path.exists():
-        from pdmd.teachers.sources.pipeline_folder import find_student  # it takes a second to import
-
-        folder = find_student(name)
-        return ModelSource(name, folder, read_student(folder)) if folder else ModelSource(name, path)
-    if path.parent.name == "checkpoints" and (path.parent.parent / "metrics.jsonl").is_file():
-        raise UserError(f"{path} is a checkpoint, which only --resume reads; name its run, {path.parent.parent}")
-    is_model = (path / "model_index.json").exists() or network_class(path)
-    is_run = (path / "config.json").is_file() and not is_model
-    folder = path / STUDENT if is_run else path
-    if has_student(folder):
-        return ModelSource(name, folder, _with_base_found(read_student(folder), folder))
-    if is_run:
-        raise UserError(f"run {path} is not finished; resume it with: pdmd train --resume --out {quote(str(path))}")
-    return ModelSource(name, folder)
-
-
-def _with_base_found(student: StudentFile, folder: Path) -> StudentFile:
-    """The student, with the current location of its base if it is a LoRA student."""
-    if not student.lora:
-        return student
-    return replace(student, lora=replace(student.lora, base=relocated(student.lora.base, folder)))
-
-
-@dataclass(frozen=True)
-class Outline:
-    """What a model generates: the `domain` of its prompts, the `frames` of a sample, and whether each prompt needs a
-    first frame."""
-
-    name: str
-    domain: str
-    frames: int
-    first_frames: bool
-
-
-def outline(source: ModelSource, overrides: dict[str, Any] | None = None) -> Outline | None:
-    """What a model generates, read from the small files in its folder and from `overrides` of its settings. None if the
-    model must be loaded to know."""
-    name = Path(source.name).name
-    if source.is_mixture:
-        return Outline(name, domain="mixture", frames=1, first_frames=False)
-    if source.is_unconditional:
-        return Outline(name, domain=UNCONDITIONAL, frames=1, first_frames=False)
-    try:
-        if source.student and source.student.lora:
-            base = replace(find_model(source.student.lora.base), name=source.name)
-            return outline(base, recorded_overrides(source.student))
-        settings = replace(read_settings(source.folder, UNKNOWN), **overrides or {})
-        pipeline = str(parse_json((source.folder / "model_index.json").read_bytes())["_class_name"])
-    except (UserError, OSError, ValueError, KeyError, TypeError, RecursionError):
-        return None  # loading the model will report the error
-    if UNKNOWN.domain == settings.domain or UNKNOWN.frames == settings.frames:
-        return None
-    takes_image = bool(TAKES_IMAGE.search(pipeline)) if settings.image is None else settings.image
-    return Outline(name, settings.domain, settings.frames, takes_image)

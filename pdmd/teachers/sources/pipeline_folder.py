@@ -1,238 +1,267 @@
-"""Inspects a pipeline's folder, locally or on the hub, without loading it: its class, parts, configuration and hash."""
+"""diffusers' files in a model's folder: its class and parts, the files that are loaded, and their checksums.
+
+Files are chosen by their names alone, so the choice is the same on the hub, in its cache and in a copy.
+"""
 
 from __future__ import annotations
 
 import hashlib
 import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
 from importlib.util import find_spec
-from pathlib import Path
-
-import huggingface_hub
-from huggingface_hub.errors import (
-    EntryNotFoundError,
-    GatedRepoError,
-    HfHubHTTPError,
-    HFValidationError,
-    LocalEntryNotFoundError,
-    RepositoryNotFoundError,
-)
+from pathlib import Path, PurePosixPath
+from typing import Any
 
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import cached_sha256, json_sha256
-from pdmd.io.files import cache_folder, parse_json, refuse_pointers
-from pdmd.teachers.sources.model_files import SETTINGS_FILE, STUDENT_FILE
-from pdmd.teachers.sources.published import PUBLISHED, Blueprint
+from pdmd.io.files import cache_folder, parse_json
+from pdmd.io.hub import INDEX, shards_in
 
-#: The hub's errors as one line each, the most specific first.
-HUB_ERRORS: dict[type[Exception], str] = {
-    GatedRepoError: "is gated: accept its terms at https://huggingface.co/{0}, then log in with: hf auth login",
-    RepositoryNotFoundError: "is no folder here and no public model on the hub; for a private one: hf auth login",
-    LocalEntryNotFoundError: "is no folder here, not in the cache, and the hub cannot be reached",
-    EntryNotFoundError: "has no model_index.json, so it is not a diffusers model "
-    "(Wan's are named ...-Diffusers on the hub; a LoRA goes into --set teacher_lora=FILE)",
-    HFValidationError: "is no folder here and no valid hub id (owner/name)",
-    HfHubHTTPError: "cannot be downloaded from the hub: it answered with an error",
-}
-#: The small files of a student, which describe it.
-STUDENT_FILES = ["*.json", "*/config.json"]
-#: The files of a pipeline that are not weights.
-SMALL_FILES = ["*.json", "*/*.json", "*/*.txt", "*/*.model", "*/*.jinja"]
 #: The cache of checkpoints that were converted from a single file, each in a folder with that file's checksum as name.
 CONVERTED = "converted"
 #: Libraries that parts of a pipeline may come from. diffusers itself imports any module that model_index.json names.
 LIBRARIES = ("diffusers", "transformers")
 #: The folders of a student's experts that the stock pipeline may have no slot for.
 EXPERT = re.compile(r"transformer_2|expert_\d+")
-#: Weights in another precision, as in model.fp16.safetensors or model.fp16-00001-of-00002.safetensors.
-VARIANT = re.compile(r"[^.]+\.([^.]+?)(-\d+-of-\d+)?\.safetensors")
-#: The list of such weights' shards, as in model.safetensors.index.fp16.json or model.safetensors.fp16.index.json.
-VARIANT_INDEX = re.compile(r"[^.]+\.safetensors(?:\.index)?\.(?!index)([^.]+)(?:\.index)?\.json")
-#: The configuration files of a Blueprint, in the order of its fields.
-PARTS = ("transformer/config.json", "vae/config.json", "scheduler/scheduler_config.json", "text_encoder/config.json")
+#: A safety checker blackens what it flags, which would distort validation and benchmarks. So pdmd's own samples skip an
+#: optional one. An exported pipeline keeps it.
+SAFETY_CHECKER = "safety_checker"
+#: The classes of parts that have no weights.
+WEIGHTLESS = re.compile(r"Tokenizer|Processor|Extractor|Scheduler|Guidance")
+#: The formats of weights that are loaded, the preferred one first.
+WEIGHT_SUFFIXES = (".safetensors", ".bin")
+#: Files of weights, and the lists of their shards, as in model.safetensors.index.json.
+WEIGHTS = re.compile(r"\.(safetensors|bin)(\.(.+\.)?json)?$")
+#: The suffixes of configurations and vocabularies.
+SMALL_SUFFIXES = (".json", ".txt", ".model", ".jinja")
+#: It says how a language model writes text, which an encoder of prompts does not do.
+GENERATION_CONFIG = "generation_config.json"
 
 
-def refusal(spec: str, error: Exception) -> UserError:
-    """The one-line UserError for an exception in HUB_ERRORS."""
-    if status := _proxy_status(error):
-        reason = ": it has no such model, or no model_index.json in it" if status == 404 else ""
-        return UserError(f"{spec} is no folder here, and the hub answered {status}{reason}")
-    message = next(text for kind, text in HUB_ERRORS.items() if isinstance(error, kind))
-    return UserError(f"{spec} {message.format(spec)}")
+def variant_of(file: str) -> str | None:
+    """The variant in the name of a file of weights: "fp16" for model.fp16.safetensors, for its shards such as
+    model.fp16-00001-of-00002.safetensors, and for their list, model.safetensors.index.fp16.json."""
+    _, *words = re.sub(r"-\d+-of-\d+", "", PurePosixPath(file).name).split(".")
+    return ".".join(word for word in words if word not in ("safetensors", "bin", "index", "json")) or None
 
 
-def _proxy_status(error: Exception) -> int | None:
-    """The HTTP status of a reply without the hub's own headers, as from a mirror or proxy; None for other errors."""
-    response = getattr(error.__cause__, "response", None)
-    return response.status_code if response is not None and isinstance(error, LocalEntryNotFoundError) else None
+def chosen_weights(files: Iterable[str], preferred: str | None = None) -> list[str]:
+    """Of the files of one network, the weights that are loaded, with the list of their shards. These are safetensors
+    if there are any, and the `preferred` variant, or else the plain weights, or else the first variant."""
+    weights = sorted(filter(WEIGHTS.search, files))
+    for suffix in WEIGHT_SUFFIXES:
+        if variants := [variant_of(file) for file in weights if file.endswith(suffix)]:
+            chosen = next(name for name in (preferred, None, variants[0]) if name in variants)
+            return [file for file in weights if suffix in PurePosixPath(file).suffixes and variant_of(file) == chosen]
+    return []
 
 
-def find_student(spec: str) -> Path | None:
-    """Download the small files of a student on the hub, and return their folder.
+def variant(folder: Path) -> str | None:
+    """The variant to load from a network's folder, such as "fp16"; None for the plain weights."""
+    return next(map(variant_of, chosen_weights(file.name for file in folder.glob("*"))), None)
 
-    Returns None if the model is not a student, or if it is cached without a student.json and the hub is offline. Raises
-    UserError if the hub gives no usable answer.
-    """
+
+def unet_weights(files: Iterable[str]) -> list[str]:
+    """The weights that are loaded from the files of an unconditional U-Net."""
+    return chosen_weights(file for file in files if PurePosixPath(file).name.startswith("diffusion_pytorch_model"))
+
+
+def read_table(path: Path) -> dict[str, Any]:
+    """The content of a configuration file. Raises UserError if it is damaged."""
     try:
-        huggingface_hub.hf_hub_download(spec, STUDENT_FILE)
-    except tuple(HUB_ERRORS) as error:
-        absent = isinstance(error, EntryNotFoundError) and not isinstance(error, LocalEntryNotFoundError)
-        if cached := _cached(spec, STUDENT_FILE):
-            return cached.parent
-        if absent or _proxy_status(error) == 404 or _cached(spec, "model_index.json"):
-            return None
-        raise refusal(spec, error) from None
-    return fetch(spec, STUDENT_FILES)
+        content = parse_json(path.read_bytes(), allow_infinity=True)
+    except (OSError, ValueError) as error:
+        raise UserError(f"cannot read {path}: {first_line(error)}") from error
+    if not isinstance(content, dict):
+        raise UserError(f"{path} is damaged: it is not a JSON object")
+    return content
 
 
-def fetch(spec: str, patterns: list[str] | None = None) -> Path:
-    """Download a model from the hub, or only the files that match `patterns`, and return its folder."""
-    try:
-        return Path(huggingface_hub.snapshot_download(spec, allow_patterns=patterns))
-    except tuple(HUB_ERRORS) as error:
-        if folder := cached_folder(spec):
-            return folder
-        raise refusal(spec, error) from None
+@dataclass(frozen=True)
+class PipelineFolder:
+    """A model's folder. `names` are the paths of its files, down to those of its parts; of a model on the hub they need
+    not be downloaded yet. `index` is the content of its model_index.json, and empty if it has none."""
 
+    path: Path
+    names: Sequence[str]
+    index: Mapping[str, Any]
 
-def find_index(spec: str | Path) -> Path:
-    """The model_index.json of a folder or a hub id. It is fetched first, to refuse a wrong model before gigabytes
-    arrive."""
-    folder = Path(spec)
-    if folder.exists():
-        if not (folder / "model_index.json").is_file():
-            raise UserError(f"{folder} {HUB_ERRORS[EntryNotFoundError]}")
-        refuse_pointers(_weights(folder))
-        return folder / "model_index.json"
-    return fetch_file(str(spec), "model_index.json")
+    @staticmethod
+    def read(path: Path, names: Iterable[str] | None = None) -> PipelineFolder:
+        """The folder with the files `names`, by default those on the disk. Raises UserError if its model_index.json is
+        damaged."""
+        if names is None:
+            files = [*path.glob("*"), *path.glob("*/*")]
+            names = [file.relative_to(path).as_posix() for file in files if not file.is_dir()]
+        names = tuple(sorted((name for name in names if name.count("/") < 2), key=PurePosixPath))
+        index = read_table(path / INDEX) if INDEX in names else {}
+        if INDEX in names and not isinstance(index.get("_class_name"), str):
+            raise UserError(f"{path / INDEX} is damaged: it names no pipeline class")
+        return PipelineFolder(path, names, index)
 
+    # What the model is
 
-def fetch_file(spec: str, name: str) -> Path:
-    """Download one file of a model on the hub."""
-    try:
-        return Path(huggingface_hub.hf_hub_download(spec, name))
-    except tuple(HUB_ERRORS) as error:
-        if cached := _cached(spec, name):
-            return cached
-        raise refusal(spec, error) from None
+    @property
+    def class_name(self) -> str:
+        """The class of its pipeline; empty if it has no model_index.json."""
+        return str(self.index.get("_class_name", ""))
 
+    @cached_property
+    def parts(self) -> dict[str, tuple[str, str]]:
+        """The library and the class of each part. Raises UserError for a class outside LIBRARIES, because loading it
+        would run foreign code."""
+        parts = {}
+        for part, entry in self.index.items():
+            if not _is_part(entry) or entry[0] is None:
+                continue
+            if entry[0] not in LIBRARIES and not _is_pipeline_module(entry[0]):
+                raise UserError(f"{self.path / INDEX}: its {part} is not a class of {' or '.join(LIBRARIES)}")
+            parts[part] = entry[0], str(entry[1])
+        return parts
 
-def cached_folder(spec: str) -> Path | None:
-    """The folder of a model in the hub's cache, which serves whenever the hub gives no usable answer. It may lack
-    files: loading the model then says which."""
-    cached = _cached(spec, "model_index.json") or _cached(spec, STUDENT_FILE)
-    return cached and cached.parent
+    @property
+    def options(self) -> dict[str, Any]:
+        """The entries of model_index.json that are no parts, such as boundary_ratio."""
+        return {key: value for key, value in self.index.items() if not key.startswith("_") and not _is_part(value)}
 
+    def config(self, name: str) -> dict[str, Any]:
+        """The content of one of its configuration files; empty if there is no such file."""
+        return read_table(self.path / name) if name in self.names else {}
 
-def _cached(spec: str, name: str) -> Path | None:
-    """A model's file in the hub's cache; None if it is not there."""
-    try:
-        file = huggingface_hub.try_to_load_from_cache(spec, name)
-    except HFValidationError:
+    @property
+    def is_converted(self) -> bool:
+        """Whether it is the folder of a checkpoint that was converted from a single file."""
+        return self.path.parent.name == CONVERTED and self.path.parent == cache_folder(CONVERTED)
+
+    # The files that are loaded
+
+    def inside(self, folder: str) -> list[str]:
+        """The files in one of its folders; "" is the top."""
+        return [name for name in self.names if name.rpartition("/")[0] == folder]
+
+    @cached_property
+    def variant(self) -> str | None:
+        """The variant that diffusers is asked for: that of the first part which has no plain weights."""
+        for part in self.parts:
+            weights = chosen_weights(self.inside(part))
+            if weights and variant_of(weights[0]) and part != SAFETY_CHECKER:
+                return variant_of(weights[0])
         return None
-    return Path(file) if isinstance(file, str) else None
+
+    def is_network(self, part: str) -> bool:
+        """Whether a part has weights, or should have."""
+        _, kind = self.parts.get(part, ("", ""))
+        return f"{part}/config.json" in self.names and not WEIGHTLESS.search(kind)
+
+    def weights_of(self, part: str) -> list[str]:
+        """The weights that a part is loaded from. Encoders are loaded one by one, each in its own variant."""
+        is_encoder = part in self.parts and self.parts[part][0] == "transformers"
+        return chosen_weights(self.inside(part), None if is_encoder else self.variant)
+
+    def small_files_of(self, part: str) -> list[str]:
+        """The other files that a part is loaded from: its configuration, or a tokenizer's vocabulary in any format."""
+        files = [file for file in self.inside(part) if not WEIGHTS.search(file) and not file.endswith(".py")]
+        if self.is_network(part):
+            return [file for file in files if file.endswith(SMALL_SUFFIXES) and not file.endswith(GENERATION_CONFIG)]
+        return files
+
+    @cached_property
+    def loaded_folders(self) -> list[str]:
+        """The folders of its parts, and of a student's further experts."""
+        folders = dict.fromkeys(name.rpartition("/")[0] for name in self.names)
+        return [folder for folder in folders if folder in self.parts or EXPERT.fullmatch(folder)]
+
+    @cached_property
+    def weights(self) -> list[str]:
+        """The weights of a pipeline's parts, or all safetensors of a folder without a pipeline, such as LoRA files.
+        Repositories often hold the same weights again: in other precisions and formats, or as a single file."""
+        if not self.index:
+            return [name for name in self.names if name.endswith(".safetensors")]
+        return [file for folder in self.loaded_folders for file in self.weights_of(folder)]
+
+    @property
+    def unet_weights(self) -> list[str]:
+        """The weights of an unconditional U-Net. Early pipelines have them at the top. In a checkpoint of diffusers'
+        training script, those of the EMA count."""
+        folders = ["unet"] if self.index else ["unet_ema", "unet"]
+        return unet_weights(next(filter(None, map(self.inside, folders)), self.inside("")))
+
+    def lacking(self, weights: bool) -> list[str]:
+        """The parts that have no files; with `weights`, also the networks that lack some of their weights."""
+        lacking = []
+        for part in self.parts:
+            if not self.inside(part):
+                lacking.append(part)
+            elif weights and self.is_network(part) and not self.has_all(self.weights_of(part)):
+                lacking.append(f"the weights of {part}")
+        return [what for what in lacking if not what.endswith(SAFETY_CHECKER)]
+
+    def has_all(self, weights: Sequence[str]) -> bool:
+        """Whether these downloaded files are all weights of a network: one whole file, or all shards of a list."""
+        for file in weights:
+            if file.endswith(".json"):
+                return set(shards_in(self.path / file)) <= {PurePosixPath(name).name for name in weights}
+        return any("-of-" not in file for file in weights)
+
+    # Checksums
+
+    @cached_property
+    def sha256(self) -> str:
+        """One hash over the weights that are loaded. A converted checkpoint has the hash of its file, whichever version
+        of diffusers converted it."""
+        if self.is_converted:
+            return self.path.name
+        return self._sha256_of(file for file in self.weights if file.endswith(WEIGHT_SUFFIXES))
+
+    def earlier_sha256s(self) -> Iterator[str]:
+        """The hashes that earlier versions computed: over all safetensors of its parts, and over all in the folder.
+        They saw only the files that were downloaded."""
+        files = [name for name in self.names if name.endswith(".safetensors") and (self.path / name).is_file()]
+        yield self._sha256_of(file for file in files if file.rpartition("/")[0] in self.loaded_folders)
+        yield self._sha256_of(files)
+
+    def has_sha256(self, stated: object) -> bool:
+        """Whether `stated` is its hash, by this version or an earlier one."""
+        return stated == self.sha256 or any(stated == earlier for earlier in self.earlier_sha256s())
+
+    def _sha256_of(self, files: Iterable[str]) -> str:
+        digest = hashlib.sha256()
+        for file in files:
+            digest.update(str(Path(file)).encode() + bytes.fromhex(cached_sha256(self.path / file)))
+        return digest.hexdigest()
+
+    @cached_property
+    def configuration_sha256(self) -> str:
+        """One hash over the options in the configuration files that are loaded."""
+        return self._options_sha256(file for folder in self.loaded_folders for file in self.small_files_of(folder))
+
+    @property
+    def earlier_configuration_sha256(self) -> str:
+        """The hash that earlier versions computed, over the configuration files of all its folders."""
+        return self._options_sha256(name for name in self.names if "/" in name)
+
+    def _options_sha256(self, files: Iterable[str]) -> str:
+        """It is empty for a converted checkpoint, whose files differ with the version of diffusers."""
+        options = {}
+        for file in files:
+            if file.endswith("config.json"):
+                content = self.config(file).items()
+                options[file] = {key: value for key, value in content if key[:1] != "_" and "version" not in key}
+        return "" if self.is_converted else json_sha256(options, sort_keys=True)
 
 
-def class_name(index: Path) -> str:
-    try:
-        return str(parse_json(index.read_bytes())["_class_name"])
-    except (OSError, ValueError, KeyError, TypeError):
-        raise UserError(f"{index} is damaged: it names no pipeline class") from None
+def _is_part(entry: object) -> bool:
+    """Whether an entry of model_index.json is a library and a class, and not an option whose value is a list."""
+    return isinstance(entry, list) and len(entry) == 2 and isinstance(entry[0], str | None)
 
 
-def part_names(index: Path) -> list[str]:
-    """The parts of the pipeline, each a folder of its own. Raises UserError if model_index.json names a class outside
-    LIBRARIES, because loading it would run foreign code."""
-    parts = {name: entry for name, entry in parse_json(index.read_bytes()).items() if isinstance(entry, list)}
-    for part, entry in parts.items():
-        if len(entry) != 2 or not (entry[0] in (None, *LIBRARIES) or _is_pipeline_module(entry[0])):
-            raise UserError(f"{index}: its {part} is not a class of {' or '.join(LIBRARIES)}")
-    return [part for part, entry in parts.items() if entry[0]]
-
-
-def _is_pipeline_module(name: object) -> bool:
+def _is_pipeline_module(name: str) -> bool:
     """Whether a name is that of a package in diffusers.pipelines, as the library of Stable Diffusion's safety checker
     is. diffusers looks there first."""
     spec = find_spec("diffusers")
     assert spec
     assert spec.origin
-    is_word = isinstance(name, str) and re.fullmatch(r"[a-z][a-z0-9_]{0,60}", name)
-    return bool(is_word) and (Path(spec.origin).parent / "pipelines" / str(name) / "__init__.py").is_file()
-
-
-def variant(*folders: Path, suffix: str = ".safetensors") -> str | None:
-    """The weight variant to load, such as "fp16", if one of these folders has only variant weights; else None."""
-    for folder in folders:
-        names = [VARIANT.fullmatch(f"{file.stem}.safetensors") for file in sorted(folder.glob(f"*{suffix}"))]
-        if names and names[0] and all(names):
-            return names[0][1]
-    return None
-
-
-def configuration_sha256(folder: Path) -> str:
-    """One hash over the options in the configuration files of a pipeline's parts."""
-    options = {}
-    for file in sorted(folder.glob("*/*config.json")):
-        content = parse_json(file.read_bytes(), allow_infinity=True)
-        stated = {key: value for key, value in content.items() if not key.startswith("_") and "version" not in key}
-        options[f"{file.parent.name}/{file.name}"] = stated
-    return json_sha256(options, sort_keys=True)
-
-
-def is_converted(folder: Path) -> bool:
-    """Whether a folder is that of a checkpoint which was converted from a single file."""
-    return folder.parent.name == CONVERTED and folder.parent == cache_folder(CONVERTED)
-
-
-def folder_sha256(folder: Path) -> str:
-    """One hash over the weights in a folder. Of a pipeline, only its parts count: repositories such as FLUX.2-klein's
-    hold the same weights once more as a single file, which is not always downloaded. A converted checkpoint has the
-    hash of its file, whichever version of diffusers converted it."""
-    if is_converted(folder):
-        return folder.name
-    index, files = folder / "model_index.json", _weights(folder)
-    if index.is_file():
-        parts = part_names(index)
-        files = [file for file in files if file.parent.name in parts or EXPERT.fullmatch(file.parent.name)]
-    return _sha256_of(folder, files)
-
-
-def has_sha256(folder: Path, stated: object) -> bool:
-    """Whether `stated` is the folder's hash. The hash of earlier versions, over all weight files, is accepted too."""
-    return stated in (folder_sha256(folder), _sha256_of(folder, _weights(folder)))
-
-
-def _weights(folder: Path) -> list[Path]:
-    return sorted([*folder.glob("*.safetensors"), *folder.glob("*/*.safetensors")])
-
-
-def _sha256_of(folder: Path, files: list[Path]) -> str:
-    digest = hashlib.sha256()
-    for file in files:
-        digest.update(str(file.relative_to(folder)).encode() + bytes.fromhex(cached_sha256(file)))
-    return digest.hexdigest()
-
-
-def read_blueprint(spec: str) -> Blueprint:
-    """The blueprint of a published size, a folder or a hub id. Only small files are downloaded. Raises UserError if
-    they cannot be read."""
-    if spec in PUBLISHED:
-        return PUBLISHED[spec].blueprint
-    index = find_index(spec)
-    try:
-        model_index = parse_json(index.read_bytes())
-        folder = Path(spec) if Path(spec).exists() else fetch(spec, list(PARTS))
-        parts = (parse_json((folder / name).read_bytes(), allow_infinity=True) for name in PARTS)
-        options = {name: value for name, value in model_index.items() if name[0] != "_" and not isinstance(value, list)}
-        configs = list(map(dict, parts))
-        configs[-1]["_class_name"] = model_index["text_encoder"][1]
-        return Blueprint(str(model_index["_class_name"]), options, *configs)
-    except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
-        raise UserError(f"cannot read the configuration of {spec}: {first_line(error)}") from None
-
-
-def settings_folder(spec: str) -> Path:
-    """The folder with the pdmd.json of a published size, a folder or a hub id, if it has one. From the hub it is
-    fetched. Raises UserError if the hub does not answer."""
-    if spec in PUBLISHED or Path(spec).exists():
-        return Path(spec)
-    return fetch(spec, [SETTINGS_FILE])
+    is_word = re.fullmatch(r"[a-z][a-z0-9_]{0,60}", name)
+    return bool(is_word) and (Path(spec.origin).parent / "pipelines" / name / "__init__.py").is_file()

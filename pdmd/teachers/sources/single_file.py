@@ -7,10 +7,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from pdmd.errors import UserError, first_line
+from pdmd.errors import UserError, explained
 from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import cache_folder, refuse_pointers, whole_folder
-from pdmd.teachers.sources.pipeline_folder import CONVERTED, SMALL_FILES, fetch
+from pdmd.teachers.sources.download import small_files
+from pdmd.teachers.sources.pipeline_folder import CONVERTED
 
 #: The first layer of a U-Net. It has more than four input channels in a model for inpainting.
 UNET_INPUT = "model.diffusion_model.input_blocks.0.0.weight"
@@ -46,18 +47,15 @@ class Checkpoint:
 
 def read_checkpoint(file: Path) -> Checkpoint:
     """Raises UserError unless the file is a whole text-to-image checkpoint of one of the ARCHITECTURES."""
-    from safetensors import SafetensorError, safe_open
+    from safetensors import safe_open
 
     if file.suffix != ".safetensors":
         raise UserError(f"{file} is not a folder or a .safetensors file; convert a .ckpt first: it can hold code")
     refuse_pointers([file])
-    try:
-        with safe_open(file, "numpy") as opened:
-            names, metadata = set(opened.keys()), opened.metadata() or {}
-            dtypes = {opened.get_slice(name).get_dtype() for name in names if name.endswith(".weight")}
-            channels = opened.get_slice(UNET_INPUT).get_shape()[1] if UNET_INPUT in names else 0
-    except (OSError, SafetensorError, IndexError) as error:
-        raise UserError(f"cannot read {file}, try to download it again: {first_line(error)}") from None
+    with explained(f"cannot read {file}"), safe_open(file, "numpy") as opened:
+        names, metadata = set(opened.keys()), opened.metadata() or {}
+        dtypes = {opened.get_slice(name).get_dtype() for name in names if name.endswith(".weight")}
+        channels = opened.get_slice(UNET_INPUT).get_shape()[1] if UNET_INPUT in names else 0
     known = [kind for kind in ARCHITECTURES if any(name.startswith(kind.prefix) for name in names)]
     if channels != 4 or not known or "edm_mean" in names or "edm_vpred.sigma_max" in names:
         raise UserError(
@@ -92,15 +90,15 @@ def _convert(file: Path, checkpoint: Checkpoint, to: Path) -> None:
 
     kind, dtype = checkpoint.architecture, getattr(torch, checkpoint.dtype)
     try:
-        config = fetch(kind.configured_by, SMALL_FILES)
+        _, config = small_files(kind.configured_by)
     except UserError as error:
-        raise UserError(f"{file} needs the configuration and tokenizer of its base model, but {error}") from None
-    try:
-        pipeline = getattr(diffusers, kind.pipeline).from_single_file(str(file), config=str(config), dtype=dtype)
+        raise UserError(f"{file} needs the configuration and tokenizer of its base model, but {error}") from error
+    with explained(f"cannot convert {file} to a {kind.pipeline} in {to.parent}"):
+        pipeline = getattr(diffusers, kind.pipeline).from_single_file(str(file), config=str(config.path), dtype=dtype)
         if checkpoint.scheduler:  # SD 1.5's own scheduler cannot rescale its betas
             options = checkpoint.scheduler | {"clip_sample": False}
             pipeline.scheduler = diffusers.DDIMScheduler.from_config(pipeline.scheduler.config, **options)
+        for part in pipeline.components.values():
+            if isinstance(part, torch.nn.Module) and any(weight.is_meta for weight in part.parameters()):
+                raise ValueError("it lacks some weights")
         pipeline.save_pretrained(to)
-    except Exception as error:  # the libraries raise many kinds of errors for a damaged file
-        reason = "it lacks some weights" if "meta tensor" in str(error) else first_line(error)
-        raise UserError(f"cannot convert {file} to a {kind.pipeline} in {to.parent}: {reason}") from None

@@ -21,8 +21,9 @@ from torch import Tensor, nn
 from pdmd.io.files import without_path
 from pdmd.teachers.families.ddpm import Ddpm, check_compute, load, read_schedule, read_unet
 from pdmd.teachers.families.ddpm_schedule import Schedule
-from pdmd.teachers.interface import Compute
-from pdmd.teachers.sources.model_files import CARD, StudentFile
+from pdmd.teachers.family import Family, TeacherOptions, copy_weights, student_identity
+from pdmd.teachers.interface import Compute, Teacher, expert_at
+from pdmd.teachers.sources.model_files import CARD, StudentFile, pin_record
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.students.model_card import public_name, remove_private_path, unconditional_card
 
@@ -61,39 +62,44 @@ def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], ste
     }
     (to / "model_index.json").write_text(json.dumps(index, indent=2) + "\n")
     levels = Schedule.read(scheduler.config, None).levels[scheduler.timesteps.numpy()]
-    identity = without_path(teacher.identity()) | {"name": public_name(teacher.spec)}
+    identity = without_path(teacher.identity()) | {"name": public_name(teacher.source.spec)} | pin_record(teacher.pin)
     student = StudentFile([*levels.tolist(), 0.0], list(steps), identity)
     student.write(to)
     card = unconditional_card(student, teacher.shape(1), expert_names(len(experts)))
     (to / CARD).write_text(card, encoding="utf-8")
 
 
-def load_experts(source: ModelSource, compute: Compute) -> tuple[Ddpm, list[nn.Module]]:
-    """The `Ddpm` that runs a student, and the student's experts. Raises UserError if a file is missing or damaged."""
+def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
+    """The `Ddpm` that runs a student, the student's experts, and its identity."""
     assert source.student
-    folder, compute = source.whole(), replace(compute, checkpointing=False)
+    folder, compute = source.folder, replace(compute, checkpointing=False)
     check_compute(source.name, compute)
     experts = [read_unet(folder / name) for name in expert_names(source.student.expert_count)]
-    runner = Ddpm(experts[0], read_schedule(folder, None), source.spec, folder, compute)
-    return runner, [runner.frozen(expert) for expert in experts]
+    runner = Ddpm(experts[0], read_schedule(folder, None), source, compute)
+    return runner, [runner.frozen(expert) for expert in experts], student_identity(source) | {"family": "ddpm"}
 
 
-def trained_weights(teacher: Ddpm, source: ModelSource, expert: int) -> dict[str, Tensor]:
-    """The weights of one of a student's experts as they were in training, with the teacher's timesteps; or those of
-    another teacher. Raises ValueError if the teacher would misread what they predict."""
-    if not source.student:
-        other = load(source, Compute())
+def start_student(teacher: Ddpm, source: ModelSource, net: nn.Module, level: float) -> None:
+    """Give a new expert the weights of another teacher, or those that a student's expert had in training, with the
+    teacher's timesteps. Raises ValueError if the teacher would misread what they predict."""
+    if source.student:
+        schedule, levels = read_schedule(source.folder, None), torch.tensor(source.student.grid[:-1])
+        _check_prediction(schedule, teacher)
+        name = expert_names(source.student.expert_count)[expert_at(level, source.student.bounds)]
+        unet = read_unet(source.folder / name)
+        retime(unet, schedule.timesteps(levels), teacher.schedule.timesteps(levels))
+    else:
+        other = load(source, TeacherOptions(Compute()))
         _check_prediction(other.schedule, teacher)
         if not np.array_equal(other.schedule.levels.round(3), teacher.schedule.levels.round(3)):
             raise ValueError("it has another noise schedule; start from a model with the teacher's betas")
-        return dict(other.unet.state_dict())
-    folder, levels = source.whole(), torch.tensor(source.student.grid[:-1])
-    _check_prediction(read_schedule(folder, None), teacher)
-    unet = read_unet(folder / expert_names(source.student.expert_count)[expert])
-    retime(unet, read_schedule(folder, None).timesteps(levels), teacher.schedule.timesteps(levels))
-    return dict(unet.state_dict())
+        unet = other.unet
+    copy_weights(unet.state_dict(), net)
 
 
 def _check_prediction(schedule: Schedule, teacher: Ddpm) -> None:
     if schedule.prediction != teacher.schedule.prediction:
         raise ValueError(f"its network predicts {schedule.prediction}, the teacher's {teacher.schedule.prediction}")
+
+
+FAMILY = Family(load, load_student, save, start_student)

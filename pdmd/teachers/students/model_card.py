@@ -13,11 +13,12 @@ import numpy as np
 from pdmd.errors import visible
 from pdmd.flow import shift_of, time_grid
 from pdmd.io.files import parse_json
+from pdmd.io.hub import HUB_ID
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.sources.licence import LICENCE_NAME, UNKNOWN, stated_licence
 from pdmd.teachers.sources.model_files import StudentFile
-from pdmd.teachers.sources.names import HUB_ID, SHIPPED, STUDENT
+from pdmd.teachers.sources.names import SHIPPED, STUDENT
 
 #: The first diffusers whose pipelines know `dtype`. Before 0.39 it also samples Z-Image at other noise levels.
 DIFFUSERS = "0.40"
@@ -202,7 +203,7 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
     is_shifted = np.allclose(time_grid(len(grid) - 1, shift_of(grid)), grid)
     values = {
         **_licence(teacher),
-        "diffsynth": "" if isinstance(teacher, StockTeacher) else DIFFSYNTH,
+        "diffsynth": DIFFSYNTH if teacher.lora_formats else "",
         "shift_row": f"| time shift | {shift_of(grid):.4g} |\n" if is_shifted else "",
         "spacing": f"a time shift of {shift_of(grid):.4g}" if is_shifted else "the noise levels above",
         "fine_tune": "",

@@ -16,36 +16,35 @@ from typing import Any
 
 import diffusers
 import torch
-from safetensors import SafetensorError
 from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
 
-from pdmd.errors import UserError, first_line
+from pdmd.errors import UserError, explained
 from pdmd.flow import shift_of
-from pdmd.io.files import parse_json, without_path
+from pdmd.io.files import without_path
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.fine_tune import joined, merge_file
 from pdmd.teachers.interface import Lora
 from pdmd.teachers.runtime.embeddings import load_encoder
 from pdmd.teachers.runtime.lora import Adapted, FineTune, adapt, add_factors, product
-from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, LoraFiles, StudentFile
-from pdmd.teachers.sources.pipeline_folder import VARIANT, VARIANT_INDEX, has_sha256, part_names, variant
-from pdmd.teachers.students.model_card import card, remove_private_path, stated_name
+from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, LoraFiles, StudentFile, pin_record
+from pdmd.teachers.sources.pipeline_folder import SMALL_SUFFIXES, PipelineFolder, variant_of
+from pdmd.teachers.students.model_card import card, public_name, remove_private_path, stated_name
 from pdmd.teachers.students.other_programs import other_programs
 
 #: A tensor in a LoRA file for diffusers: the name of the pipeline's part, and the tensor's name in that part.
 DIFFUSERS_KEY = re.compile(r"(?:(transformer|unet|text_encoder(?:_\d)?)\.)?(.*)", re.DOTALL)
-#: The prefix that DiffSynth-Studio strips from layer names. For all supported families, its names are ComfyUI's.
-DIFFSYNTH = "diffusion_model."
 #: What ComfyUI calls the difference of a layer's weight and bias.
 DIFFERENCES = {"weight": "diff", "bias": "diff_b"}
-#: The suffixes of the files that are copied from a pipeline's parts: configurations, weights and vocabularies.
-COPIED_SUFFIXES = (".json", ".safetensors", ".txt", ".model", ".jinja")
 
 
-def save(teacher: PipelineTeacher, experts: Sequence[Any], student: StudentFile, to: Path) -> None:
+def save(
+    teacher: PipelineTeacher, experts: Sequence[Any], grid: Sequence[float], steps: Sequence[int], to: Path
+) -> None:
     """Write a student's folder. Adapters become LoRA files; fully fine-tuned networks become a pipeline folder."""
+    sampling = {"guidance": teacher.guidance, "network_calls": teacher.network_calls(teacher.steps)}
+    identity = teacher.identity() | {"name": public_name(teacher.spec)} | pin_record(teacher.pin) | sampling
+    student = StudentFile(list(grid), list(steps), identity)
     if not all(isinstance(net, Adapted) for net in experts):
         save_pipeline(teacher, experts, student, to, lambda k, folder: experts[k].save_pretrained(folder))
         return
@@ -80,17 +79,17 @@ def save_pipeline(
     student = _public(student)
     names = teacher.expert_names(len(experts))
     replaced = {"scheduler": teacher.scheduler(student.grid), **teacher.student_parts(experts, student.bounds)}
-    source = Path(teacher.pipeline.name_or_path)
+    source = teacher.pipeline_files
     _write_index(source, replaced, to)
     for name, part in replaced.items():
         if name not in names and hasattr(part, "save_pretrained"):
             part.save_pretrained(to / name)
     changed_encoders = {name for name, _ in teacher.encoder_changes}
-    for name in part_names(source / "model_index.json"):
+    for name in source.parts:
         if name in changed_encoders:
-            _save_changed_encoder(teacher, source, name, to / name)
+            _save_changed_encoder(teacher, name, to / name)
         elif name not in replaced:
-            _copy_part(source / name, to / name)
+            _copy_part(source, name, to / name)
     for k, name in enumerate(names):
         save_expert(k, to / name)
     for file in to.glob("*/*config.json"):
@@ -102,12 +101,12 @@ def save_pipeline(
     (to / CARD).write_text(card(teacher, student, "pipeline" if fits_stock_pipeline else "beside"), encoding="utf-8")
 
 
-def _write_index(source: Path, replaced: Mapping[str, Any], to: Path) -> None:
+def _write_index(source: PipelineFolder, replaced: Mapping[str, Any], to: Path) -> None:
     """Write the model_index.json of the pipeline in `source` with some components or options replaced. Raises UserError
     if the source folder is gone."""
-    if not (source / "model_index.json").is_file():
-        raise UserError(f"{source} is gone, and the student needs its other parts; restore it, then use --resume")
-    index = parse_json((source / "model_index.json").read_bytes())
+    if not (source.path / "model_index.json").is_file():
+        raise UserError(f"{source.path} is gone, and the student needs its other parts; restore it, then use --resume")
+    index = dict(source.index)
     index.pop("_name_or_path", None)
     index["_diffusers_version"] = diffusers.__version__
     for name, value in replaced.items():
@@ -119,25 +118,25 @@ def _write_index(source: Path, replaced: Mapping[str, Any], to: Path) -> None:
     (to / "model_index.json").write_text(json.dumps(index, indent=2, sort_keys=True) + "\n")
 
 
-def _copy_part(source: Path, to: Path) -> None:
+def _copy_part(source: PipelineFolder, part: str, to: Path) -> None:
     """Copy a part of a pipeline. Of its weights only those that pdmd loads are copied, and without the name of their
     variant, such as "fp16": the student's own weights have none, and diffusers takes one variant for all parts."""
     to.mkdir()
-    loaded = variant(source)
-    for file in source.iterdir():
-        stated = VARIANT.fullmatch(file.name) or VARIANT_INDEX.fullmatch(file.name)
-        if file.suffix not in COPIED_SUFFIXES or (stated and stated[1] != loaded):
-            continue
-        copy = to / (file.name.replace(f".{loaded}", "", 1) if stated else file.name)
-        if VARIANT_INDEX.fullmatch(file.name):
-            copy.write_text(file.read_text().replace(f".{loaded}-", "-"))
+    for file in source.small_files_of(part):
+        if file.endswith(SMALL_SUFFIXES):
+            shutil.copyfile(source.path / file, to / Path(file).name)
+    for file in source.weights_of(part):
+        mark = f".{variant_of(file)}" if variant_of(file) else ""
+        copy = to / Path(file).name.replace(mark, "", 1)
+        if file.endswith(".json"):  # it names the shards
+            copy.write_text((source.path / file).read_text().replace(mark, ""))
         else:
-            shutil.copyfile(file, copy)
+            shutil.copyfile(source.path / file, copy)
 
 
-def _save_changed_encoder(teacher: PipelineTeacher, source: Path, name: str, to: Path) -> None:
+def _save_changed_encoder(teacher: PipelineTeacher, name: str, to: Path) -> None:
     """Write a text encoder with the changes of the teacher's own LoRA, in float32."""
-    encoder: Any = load_encoder(source, name, torch.float32)
+    encoder: Any = load_encoder(teacher.pipeline_files, name, torch.float32)
     for changed, factors in teacher.encoder_changes:
         if changed == name:
             add_factors(encoder, factors)
@@ -154,12 +153,8 @@ def save_lora(
     """
     student = _public(student)
     formats = [(f"{teacher.denoiser}.", dict[str, str](), "")]
-    if isinstance(teacher, StockTeacher):  # other programs' names for its layers are not known
-        teacher.scheduler(student.grid).save_pretrained(to / "scheduler")
-    else:
-        formats.append((teacher.comfyui_prefix, teacher.comfyui_names, "_comfyui"))
-        if teacher.comfyui_prefix != DIFFSYNTH:
-            formats.append((DIFFSYNTH, teacher.comfyui_names, "_diffsynth"))
+    formats += [(prefix, teacher.comfyui_names, suffix) for suffix, prefix in teacher.lora_formats.items()]
+    teacher.save_scheduler(student.grid, to)
     for k, (change, base) in enumerate(zip(changes, on, strict=True)):
         description = {
             "grid": student.grid,
@@ -229,7 +224,7 @@ def _renamed(name: str, names: Mapping[str, str]) -> str:
 
 def check_base(base: PipelineTeacher, folder: Path, student: StudentFile) -> None:
     """Raises UserError if the base of the LoRA student in `folder` is not the one that it was trained on."""
-    if not has_sha256(base.folder, student.teacher.get("sha256")):
+    if not base.source.files.has_sha256(student.teacher.get("sha256")):
         raise UserError(f"{folder} is a LoRA for a different base: the weights of {base.spec} have changed since")
 
 
@@ -242,7 +237,7 @@ def attach(base: PipelineTeacher, folder: Path, student: StudentFile) -> list[nn
     experts: list[nn.Module] = []
     base.merged = [FineTune({}, {}) for _ in base.experts]
     for k, (name, on) in enumerate(zip(lora.files, lora.on, strict=True)):
-        try:
+        with explained(f"cannot load {folder / name} on {lora.base}"):
             change = read_lora(folder / name, ())
             if not base.merged[on].others:  # all experts on one transformer have the same dense differences
                 base.merged[on] = merge_file(base.experts[on], folder / name, 1.0, with_factors=False)
@@ -256,7 +251,5 @@ def attach(base: PipelineTeacher, folder: Path, student: StudentFile) -> list[nn
             for path, (a, b) in net.parts().items():
                 a.weight.data.copy_(change.factors[path][0])
                 b.weight.data.copy_(change.factors[path][1])
-        except (OSError, SafetensorError, KeyError, IndexError, ValueError, RuntimeError, StopIteration) as error:
-            raise UserError(f"cannot load {folder / name} on {lora.base}: {first_line(error)}") from None
         experts.append(net.requires_grad_(False).eval())
     return experts

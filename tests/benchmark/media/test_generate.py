@@ -204,7 +204,9 @@ def test_samples_are_made_again_for_another_configuration_but_not_after_an_upgra
         return Generation(SUITE, replace(prompts, prompts=prompts.prompts[:1]), load_model(str(folder), 1), 1)
 
     def write_as_an_earlier_version() -> None:
-        identity = generation().identity(*generation().samples()[0], without=CONFIGURATION)
+        now = generation()
+        earlier = {key: value for key, value in now.model.identity.items() if key != CONFIGURATION}
+        identity = now.identity(*now.samples()[0], earlier)
         (sample,) = read_manifest(out / "manifest.jsonl")
         (out / "manifest.jsonl").write_text(line(replace(sample, identity=identity)))
 

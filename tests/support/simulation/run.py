@@ -39,8 +39,7 @@ from pdmd.memory.estimate import (
 from pdmd.memory.sizes import build_encoder
 from pdmd.plan import Phase
 from pdmd.teachers.interface import Prompts
-from pdmd.teachers.sources.names import SHIPPED
-from pdmd.teachers.sources.pipeline_folder import read_blueprint
+from pdmd.teachers.sources.names import SHIPPED, find_planned
 from pdmd.teachers.sources.published import Blueprint
 from pdmd.trainees import Trainee
 from pdmd.training import state as states
@@ -163,7 +162,10 @@ def tensors_of(trainee: Trainee) -> list[Tensor]:
 def simulate(config: Config) -> dict[str, float]:
     """Bytes of one GPU at each moment of a run, whatever device is set. The teacher may also be a published size."""
     spec = str(SHIPPED.get(config.teacher, config.teacher))
-    blueprint, short = read_blueprint(spec), replace(config, device="cuda", fits=1, image_every=0, compile=False)
+    blueprint, short = (
+        find_planned(spec).blueprint,
+        replace(config, device="cuda", fits=1, image_every=0, compile=False),
+    )
     moments, blocks = memory_outside_steps(spec, blueprint, short), blocks_of(blueprint)
     pieces = [measure(spec, with_blocks(blueprint, min(count, blocks)), short) for count in (FEWER_BLOCKS, MORE_BLOCKS)]
     times = max(0, blocks - FEWER_BLOCKS) / (MORE_BLOCKS - FEWER_BLOCKS)

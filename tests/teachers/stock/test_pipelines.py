@@ -8,6 +8,7 @@ from pdmd.config import make_config
 from pdmd.recipes import recipe_of
 from pdmd.sample import Guided, load_model
 from pdmd.teachers.load import load_teacher
+from pdmd.teachers.sources.names import find_model
 from pdmd.teachers.students import other_programs
 from tests.support.round_trip import card_code, difference, pdmd, round_trip, run_card, train, watched
 from tests.support.stock_pipelines import BUILDERS, PROMPTS, picture
@@ -80,7 +81,7 @@ def test_a_pipeline_gets_the_recipe_and_the_method_of_its_kind(stock, name):
     """PixArt's scheduler has -Infinity in its configuration."""
     is_flow = name not in {"sd15", "sd2", "sdxl", "pixart", "cogvideox", "instruct_pix2pix", "cogvideox_i2v"}
     makes_clips = any(word in name for word in ("video", "ltx", "wan"))
-    assert recipe_of(str(stock(name))) == ("default" if is_flow else "stable-diffusion")
+    assert recipe_of(find_model(str(stock(name)))) == ("default" if is_flow else "stable-diffusion")
     assert make_config(teacher=str(stock(name))).method == ("phased" if makes_clips else "trajectory")
 
 

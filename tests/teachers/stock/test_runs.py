@@ -117,7 +117,7 @@ def test_the_dry_run_counts_a_real_u_net_without_its_weights(tmp_path):
     folder = real_size_pipelines.save(real_size_pipelines.sd15, tmp_path / "sd15")
     size = sizes.find_size(str(folder))
     assert size.parameters == pytest.approx(860e6, rel=0.01)
-    assert size.forward_flops(size.tokens) == pytest.approx(0.80e12, rel=0.03)
+    assert size.forward_flops() == pytest.approx(0.80e12, rel=0.03)
     assert (size.pixels, size.latent, size.guided) == (512 * 512, 4 * 64 * 64, True)
 
 

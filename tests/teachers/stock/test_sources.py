@@ -17,6 +17,7 @@ from pdmd.teachers.layer_names import original_name
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources import single_file
 from pdmd.teachers.sources.licence import stated_licence
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from tests.support.round_trip import difference, pdmd, round_trip, run_card, train
 from tests.support.single_files import original_checkpoint
 from tests.support.stock_pipelines import PROMPTS
@@ -40,7 +41,7 @@ def checkpoint(stock, tmp_path, monkeypatch):
     """A function that writes a tiny pipeline as a single file. The hub's configuration is the tiny one's."""
 
     def write(name: str, **marks: torch.Tensor) -> Path:
-        monkeypatch.setattr(single_file, "fetch", lambda *_: stock(name))
+        monkeypatch.setattr(single_file, "small_files", lambda _: (None, PipelineFolder.read(stock(name))))
         file = tmp_path / f"my-{name}.safetensors"
         save_file(original_checkpoint(CLASSES[name].from_pretrained(stock(name))) | marks, file)
         return file

@@ -4,37 +4,35 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError
-from pdmd.io.files import parse_json
 from pdmd.teachers.families.stock.refusal import refusal
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.runtime.embeddings import model_class
 from pdmd.teachers.sources.kinds import call_parameters, pipeline_class
-from pdmd.teachers.sources.pipeline_folder import class_name, part_names
+from pdmd.teachers.sources.pipeline_folder import SAFETY_CHECKER, PipelineFolder
 
 #: The names of the parts that denoise.
 DENOISER = re.compile(r"unet|transformer")
-#: A safety checker blackens what it flags, which would distort validation and benchmarks. So pdmd's own samples skip an
-#: optional one. An exported pipeline keeps it.
-SAFETY_CHECKER = "safety_checker"
 
 
-def stock_family(index: Path, spec: str) -> type[StockTeacher]:
-    """The teacher's class for the model `spec`, whose model_index.json is `index`. Raises UserError if that file
-    shows that the pipeline cannot be a teacher."""
-    name, parts, entries = class_name(index), part_names(index), parse_json(index.read_bytes())
+def stock_family(files: PipelineFolder, spec: str) -> type[StockTeacher]:
+    """The teacher's class for the model `spec`. Raises UserError if its model_index.json or the names of its files
+    show that the pipeline cannot be a teacher."""
+    name, parts = files.class_name, list(files.parts)
     kind = pipeline_class(name)
     if kind is None:
         raise UserError(f"{spec} is a {name}, which the installed diffusers does not have; try a newer diffusers")
     denoisers = [part for part in parts if DENOISER.search(part)]
     if problem := _problem(kind, parts, denoisers):
         raise refusal(spec, name, problem)
-    encoders = [part for part in parts if entries[part][0] == "transformers" and model_class(str(entries[part][1]))]
+    encoders = [
+        part for part, (library, model) in files.parts.items() if library == "transformers" and model_class(model)
+    ]
     unused = [SAFETY_CHECKER] if SAFETY_CHECKER in parts and SAFETY_CHECKER in kind._optional_components else []
     others = [part for part in parts if part not in (*denoisers, *encoders, *unused, "scheduler")]
+    _refuse_pickles(files, [part for part in parts if part not in unused])
     members = {
         "pipeline_class": kind,
         "denoiser": denoisers[0],
@@ -63,12 +61,12 @@ def _problem(kind: Any, parts: Sequence[str], denoisers: Sequence[str]) -> str:
     return ""
 
 
-def refuse_pickles(folder: Path, parts: Sequence[str]) -> None:
-    """Raises UserError if a part has its weights only as pickles, as old Stable Diffusion models do. pdmd neither
-    identifies nor copies such files."""
+def _refuse_pickles(files: PipelineFolder, parts: Sequence[str]) -> None:
+    """Raises UserError if a part has its weights only as pickles, as old Stable Diffusion models do. A student would
+    pass them on to its users."""
     for part in parts:
-        if any((folder / part).glob("*.bin")) and not any((folder / part).glob("*.safetensors")):
+        if any(file.endswith(".bin") for file in files.weights_of(part)):
             raise UserError(
-                f"{folder / part} has its weights only as .bin files; if you trust them, load the pipeline with "
+                f"{files.path / part} has its weights only as .bin files; if you trust them, load the pipeline with "
                 "diffusers and write it again with save_pretrained"
             )

@@ -40,6 +40,8 @@ from pdmd.teachers.runtime.runner import offloaded
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.licence import stated_licence
 from pdmd.teachers.sources.model_files import Settings, StudentFile
+from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 
 PROOF_PROMPT = "a red fox in the rain"
 #: Layers that get no LoRA adapters, by a part of their names: those that modulate the normalisation of a block.
@@ -52,6 +54,7 @@ class StockTeacher(PipelineTeacher):
     """A teacher whose pipeline computes its velocities. It can run only after `prove`."""
 
     family = "stock"
+    tunable = False  # one block does not show what works for an unknown network
     stock_dtype = "torch.bfloat16"
     #: What `prove` sets: the survey at the teacher's own length, and the encoder of prompts for its loops.
     survey: Survey
@@ -108,9 +111,9 @@ class StockTeacher(PipelineTeacher):
         return super().settings_for(pipeline, arguments.with_call_unpacked(cls.pipeline_class, dict(overrides)))
 
     @staticmethod
-    def absent_encoder(folder: Path, part: str) -> nn.Module | None:
+    def absent_encoder(files: PipelineFolder, part: str) -> nn.Module | None:
         """An encoder without weights, since the pipeline's loop may read its configuration."""
-        return empty_encoder(folder, part)
+        return empty_encoder(files, part)
 
     def run_as(self, compute: Compute) -> None:
         super().run_as(compute)
@@ -145,7 +148,7 @@ class StockTeacher(PipelineTeacher):
 
     def loop(self) -> Loop:
         """The pipeline's loop, still without arguments."""
-        dropped = {part: empty_encoder(Path(self.pipeline.name_or_path), part) for part in self.encoders}
+        dropped = {part: empty_encoder(self.pipeline_files, part) for part in self.encoders}
         return Loop(self.pipeline, self.denoiser, self.levels, self.device, dropped, scheduler=self.levels.scheduler(2))
 
     def _denoise_beside_encoders(self, *args: Any, **kwargs: Any) -> Any:
@@ -306,21 +309,28 @@ class StockTeacher(PipelineTeacher):
     def identity(self) -> dict[str, Any]:
         return super().identity() | {"settings": self.settings.stated, "guidance_off": self.guidance_off}
 
-    def as_student(
-        self, student: StudentFile, name: str, folder: Path, overrides: Mapping[str, Any]
-    ) -> PipelineTeacher:
-        self.pipeline.scheduler = self.scheduler(student.grid)
-        return super().as_student(student, name, folder, overrides)
+    @property
+    def lora_formats(self) -> dict[str, str]:
+        """None, because other programs' names for its layers are not known."""
+        return {}
+
+    def as_student(self, source: ModelSource, overrides: Mapping[str, Any]) -> PipelineTeacher:
+        assert source.student
+        self.pipeline.scheduler = self.scheduler(source.student.grid)
+        return super().as_student(source, overrides)
+
+    def save_scheduler(self, grid: Sequence[float], folder: Path) -> None:
+        self.scheduler(grid).save_pretrained(folder / "scheduler")
 
     def recall(self, student: StudentFile, folder: Path) -> None:
         try:
             self.guidance_off = float(student.teacher["guidance_off"])
             config = parse_json((folder / "scheduler" / "scheduler_config.json").read_bytes())
             self.schedulers[tuple(student.grid)] = SCHEDULERS[config["_class_name"]].from_config(config)
-        except (OSError, ValueError, KeyError, TypeError):
+        except (OSError, ValueError, KeyError, TypeError) as error:
             raise UserError(
                 f"{folder} is damaged: it does not say how it is sampled; train the student again"
-            ) from None
+            ) from error
 
     def for_saving(self, on_cpu: Teacher) -> Teacher:
         """This teacher with the other one's networks. A proof on a CPU would take hours for a large model."""

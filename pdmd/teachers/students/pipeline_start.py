@@ -1,7 +1,5 @@
-"""The setting `start_from`: a new run's experts are initialised from an existing student, not from the teacher.
-
-The student can be a run, a student's folder, a diffusers pipeline of the teacher's architecture, or LoRA files.
-"""
+"""The setting `start_from` for pipelines: a new run's experts get the weights of LoRA files or of another model. The
+functions raise ValueError if those do not fit."""
 
 from __future__ import annotations
 
@@ -9,40 +7,20 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from safetensors import SafetensorError
 from torch import nn
 
-from pdmd.errors import UserError, first_line
-from pdmd.io.checksums import check_student
-from pdmd.teachers.families import ddpm, mixture
 from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.family import copy_weights
 from pdmd.teachers.fine_tune import merge_file
 from pdmd.teachers.interface import Teacher, expert_at
 from pdmd.teachers.runtime.lora import Adapted, FineTune, base_of, product
-from pdmd.teachers.sources.names import ModelSource, find_model, lora_paths
-from pdmd.teachers.sources.pipeline_folder import fetch
-from pdmd.teachers.students import ddpm_students, pipeline_students
+from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.pipeline_folder import variant
+from pdmd.teachers.students import pipeline_students
 
 
-def start_from(spec: str, teacher: Teacher, experts: Sequence[nn.Module], levels: Sequence[float]) -> None:
-    """Give each new expert the weights that the student `spec` has for the expert's noise level.
-
-    Raises UserError if the student does not fit the teacher, or does not fit into adapters of this rank."""
-    try:
-        if spec.endswith(".safetensors"):
-            _from_files(lora_paths(spec), teacher, experts)
-            return
-        source = find_model(spec)
-        if source.student:
-            check_student(source.whole())
-        for net, level in zip(experts, levels, strict=True):
-            _from_model(source, teacher, net, level)
-    except (OSError, SafetensorError, ValueError, KeyError, RuntimeError) as error:
-        reason = "its networks have other layers" if "state_dict" in str(error) else first_line(error)
-        raise UserError(f"start_from {spec} does not fit the teacher {teacher.name}: {reason}") from None
-
-
-def _from_files(files: Sequence[str], teacher: Teacher, experts: Sequence[nn.Module]) -> None:
+def from_files(files: Sequence[str], teacher: Teacher, experts: Sequence[nn.Module]) -> None:
+    """Start all experts from one LoRA file, or each from its own."""
     if not isinstance(teacher, PipelineTeacher):
         raise ValueError("this teacher takes no LoRA files")
     if len(files) not in (1, len(experts)):
@@ -51,29 +29,26 @@ def _from_files(files: Sequence[str], teacher: Teacher, experts: Sequence[nn.Mod
         _add(net, _read(teacher, net, Path(files[k % len(files)])))
 
 
-def _from_model(source: ModelSource, teacher: Teacher, net: nn.Module, level: float) -> None:
+def from_model(teacher: PipelineTeacher, source: ModelSource, net: nn.Module, level: float) -> None:
+    """Start an expert from the network that a student or another pipeline has for its noise level."""
     student = source.student
     expert = expert_at(level, student.bounds if student else teacher.bounds)
-    if isinstance(teacher, mixture.Mixture) and student and source.is_mixture:
-        net.load_state_dict(mixture.load_experts(source)[1][expert].state_dict())
-    elif isinstance(teacher, ddpm.Ddpm) and source.is_unconditional:
-        net.load_state_dict(ddpm_students.trained_weights(teacher, source, expert))
-    elif not isinstance(teacher, PipelineTeacher) or source.is_mixture or source.is_unconditional:
-        raise ValueError("it is not a student of such a teacher")
-    elif student and student.lora:
+    if student and student.lora:
         _from_adapter(source, teacher, net, expert, expert_at(level, teacher.bounds))
     elif isinstance(net, Adapted):
         raise ValueError("it has fully fine-tuned networks, which do not fit into adapters; add --student full")
     else:
         part = teacher.expert_names(expert + 1)[expert]
-        folder = source.whole() if source.whole().exists() else fetch(source.name, [f"{part}/*"])
+        if source.snapshot:
+            source.snapshot.download(source.files.weights_of(part))
+        folder = source.unpacked().folder / part
         architecture: Any = type(teacher.experts[0])
-        net.load_state_dict(architecture.from_pretrained(folder / part).state_dict())
+        copy_weights(architecture.from_pretrained(folder, variant=variant(folder)).state_dict(), net)
 
 
 def _from_adapter(source: ModelSource, teacher: PipelineTeacher, net: nn.Module, expert: int, base: int) -> None:
     """Start from one of a LoRA student's files. `base` is the index of the teacher's transformer under `net`."""
-    student, folder = source.student, source.whole()
+    student, folder = source.student, source.folder
     assert student
     assert student.lora
     pipeline_students.check_base(teacher, folder, student)

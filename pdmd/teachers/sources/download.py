@@ -1,0 +1,55 @@
+"""The small files of a model on the hub: all that it takes to know the model before its weights are downloaded."""
+
+from __future__ import annotations
+
+from pdmd.errors import UserError, warn
+from pdmd.io import hub
+from pdmd.io.checksums import SUMS
+from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, STUDENT_FILE
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
+
+
+def small_files(name: str, pin: str = "") -> tuple[hub.Snapshot, PipelineFolder]:
+    """The snapshot of a hub id, and its folder with the small files downloaded. `pin` is the commit that a run or a
+    student has recorded. If the hub no longer has that commit, the name counts, and checksums decide.
+
+    If the hub refuses or does not answer, the cache serves, with a warning. Raises HubError if the cache lacks a file.
+    """
+    wanted, listed = hub.pinned(name, pin), None
+    try:
+        listed = hub.look_up(wanted)
+        return listed, _download(listed)
+    except hub.HubError as error:
+        if cached := _in_cache(wanted, listed, error):
+            return cached
+        if listed or wanted == name or error.status != hub.NOT_FOUND:
+            raise
+    warn(f"the hub no longer has {wanted}; trying {name} as it is now")
+    return small_files(name)
+
+
+def _download(snapshot: hub.Snapshot) -> PipelineFolder:
+    at_top = [file for file in snapshot.files if "/" not in file]
+    snapshot.download(file for file in at_top if file.endswith(".json") or file in (CARD, SUMS))
+    folder = PipelineFolder.read(snapshot.folder, snapshot.files)
+    snapshot.download(file for file in folder.names if file.endswith("config.json"))
+    for part in folder.parts:
+        snapshot.download(folder.small_files_of(part))
+    if not hub.in_cache(f"{snapshot.repository}@{snapshot.revision}"):  # an older commit there may have its weights
+        snapshot.keep_for_offline_use()
+    return folder
+
+
+def _in_cache(name: str, listed: hub.Snapshot | None, error: UserError) -> tuple[hub.Snapshot, PipelineFolder] | None:
+    """The model in the cache; None unless that has each of its parts, and pdmd's own files if they were `listed`."""
+    snapshot = hub.in_cache(name, str(error))
+    if snapshot is None:
+        return None
+    folder = PipelineFolder.read(snapshot.folder, snapshot.files)
+    own_files = {SETTINGS_FILE, STUDENT_FILE} & set(listed.files if listed else ())
+    has_parts = bool(folder.index) and (not folder.lacking(weights=False) or "config.json" in folder.names)
+    if not own_files <= set(folder.names) or not (has_parts or STUDENT_FILE in folder.names):
+        return None
+    if not hub.is_offline():
+        warn(f"{error}; using commit {snapshot.commit[:8]} from the cache")
+    return snapshot, folder

@@ -1,0 +1,112 @@
+"""A hub on the loopback address, which can fail chosen requests."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from threading import Thread
+from urllib.parse import unquote
+
+import pytest
+from huggingface_hub import constants
+from huggingface_hub.utils import close_session
+
+GATE, CUT = "gate", "cut"
+REQUEST = re.compile(r"(?:/api/models)?/([^/]+/[^/]+)/(revision|resolve)/([^/]+)/?(.*)")
+
+
+class Hub(ThreadingHTTPServer):
+    """`requests` has each request so far, such as "GET /owner/name/resolve/main/file". `faults` maps a regular
+    expression for requests to a status, GATE or CUT. A `mirror` sends none of the hub's error codes."""
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.commits: dict[str, dict[str, bytes]] = {}
+        self.main: dict[str, str] = {}
+        self.requests: list[str] = []
+        self.faults: dict[str, int | str] = {}
+        self.mirror = False
+
+    def publish(self, name: str, folder: Path) -> str:
+        """Make a folder's files the newest commit of a model, and return that commit."""
+        self.main[name] = commit = f"{len(self.commits) + 1:040x}"
+        files = filter(Path.is_file, folder.rglob("*"))
+        self.commits[commit] = {file.relative_to(folder).as_posix(): file.read_bytes() for file in files}
+        return commit
+
+
+class Handler(BaseHTTPRequestHandler):
+    server: Hub
+
+    def do_GET(self) -> None:
+        hub, path = self.server, unquote(self.path.partition("?")[0])
+        request = f"{self.command} {path}"
+        hub.requests.append(request)
+        self.fault = next((fault for pattern, fault in hub.faults.items() if re.search(pattern, request)), None)
+        asked = REQUEST.fullmatch(path)
+        if self.fault == GATE:
+            return self.refuse(403, "GatedRepo")
+        if isinstance(self.fault, int):
+            return self.refuse(self.fault)
+        if not asked or asked[1] not in hub.main:
+            return self.refuse(404, "RepoNotFound")
+        name, action, revision, file = asked.groups()
+        commit = hub.main[name] if revision == "main" else revision
+        if commit not in hub.commits:
+            return self.refuse(404, "RevisionNotFound")
+        files = hub.commits[commit]
+        if action == "revision":
+            about = {"id": name, "sha": commit, "siblings": [{"rfilename": file} for file in files]}
+            return self.answer(json.dumps(about).encode(), commit)
+        return self.answer(files[file], commit) if file in files else self.refuse(404, "EntryNotFound")
+
+    do_HEAD = do_GET  # noqa: N815
+
+    def refuse(self, status: int, code: str = "") -> None:
+        self.send_response(status)
+        if code and not self.server.mirror:
+            self.send_header("X-Error-Code", code)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    def answer(self, content: bytes, commit: str) -> None:
+        if self.fault == CUT and (self.command == "HEAD" or "/resolve/" in self.path):
+            return  # without a word, since huggingface_hub resumes for ever as long as some bytes arrive
+        self.send_response(200)
+        self.send_header("X-Repo-Commit", commit)
+        self.send_header("ETag", f'"{hashlib.sha256(content).hexdigest()}"')
+        self.send_header("Content-Length", str(len(content)))
+        self.end_headers()
+        if self.command == "GET":
+            self.wfile.write(content[: len(content) // 2] if self.fault == CUT else content)
+
+    def log_message(self, *args: object) -> None:
+        pass
+
+
+@contextmanager
+def serving(cache: Path) -> Iterator[Hub]:
+    """A hub that huggingface_hub talks to in this process, with an empty cache and retries that do not wait."""
+    with Hub() as hub, pytest.MonkeyPatch.context() as patch:
+        Thread(target=hub.serve_forever, args=(0.01,), daemon=True).start()
+        endpoint = f"http://127.0.0.1:{hub.server_port}"
+        patch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", endpoint + "/{repo_id}/resolve/{revision}/{filename}")
+        patch.setattr(constants, "ENDPOINT", endpoint)
+        patch.setattr(constants, "HF_HUB_CACHE", str(cache))
+        patch.setattr(constants, "HF_HUB_OFFLINE", False)
+        patch.setattr(constants, "HF_HUB_DISABLE_IMPLICIT_TOKEN", True)
+        patch.setattr(constants, "HF_HUB_DISABLE_TELEMETRY", True)
+        patch.setattr("time.sleep", lambda _: None)
+        for name in "NO_PROXY", "no_proxy":
+            patch.setenv(name, "127.0.0.1")
+        close_session()
+        try:
+            yield hub
+        finally:
+            hub.shutdown()
+            close_session()
