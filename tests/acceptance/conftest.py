@@ -7,10 +7,12 @@ import sys
 from collections.abc import Callable, Iterator
 from functools import cache
 from pathlib import Path
+from threading import Thread
 
 import pytest
 
-from .hub import Hub
+from tests.support.hub import Hub
+
 from .stand_ins import MODELS
 from .terminal import Terminal
 
@@ -26,8 +28,11 @@ def stand_in(tmp_path_factory) -> Callable[[str], Path]:
 
 @pytest.fixture(scope="session")
 def hub(stand_in) -> Iterator[Hub]:
+    """A hub that publishes a stand-in when it is first asked for."""
     with Hub(lambda name: stand_in(name) if name in MODELS else None) as server:
+        Thread(target=server.serve_forever, daemon=True).start()
         yield server
+        server.shutdown()
 
 
 @pytest.fixture(scope="session")

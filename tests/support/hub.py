@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -22,10 +22,12 @@ REQUEST = re.compile(r"(?:/api/models)?/([^/]+/[^/]+)/(revision|resolve)/([^/]+)
 
 class Hub(ThreadingHTTPServer):
     """`requests` has each request so far, such as "GET /owner/name/resolve/main/file". `faults` maps a regular
-    expression for requests to a status, GATE or CUT. A `mirror` sends none of the hub's error codes."""
+    expression for requests to a status, GATE or CUT. A `mirror` sends none of the hub's error codes. A model that is not published
+    yet is published from the folder that `folder_of` returns for its name."""
 
-    def __init__(self) -> None:
+    def __init__(self, folder_of: Callable[[str], Path | None] = lambda _: None) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
+        self.address, self.folder_of = f"http://127.0.0.1:{self.server_port}", folder_of
         self.commits: dict[str, dict[str, bytes]] = {}
         self.main: dict[str, str] = {}
         self.requests: list[str] = []
@@ -53,6 +55,8 @@ class Handler(BaseHTTPRequestHandler):
             return self.refuse(403, "GatedRepo")
         if isinstance(self.fault, int):
             return self.refuse(self.fault)
+        if asked and asked[1] not in hub.main and (folder := hub.folder_of(asked[1])):
+            hub.publish(asked[1], folder)
         if not asked or asked[1] not in hub.main:
             return self.refuse(404, "RepoNotFound")
         name, action, revision, file = asked.groups()
@@ -94,7 +98,7 @@ def serving(cache: Path) -> Iterator[Hub]:
     """A hub that huggingface_hub talks to in this process, with an empty cache and retries that do not wait."""
     with Hub() as hub, pytest.MonkeyPatch.context() as patch:
         Thread(target=hub.serve_forever, args=(0.01,), daemon=True).start()
-        endpoint = f"http://127.0.0.1:{hub.server_port}"
+        endpoint = hub.address
         patch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", endpoint + "/{repo_id}/resolve/{revision}/{filename}")
         patch.setattr(constants, "ENDPOINT", endpoint)
         patch.setattr(constants, "HF_HUB_CACHE", str(cache))

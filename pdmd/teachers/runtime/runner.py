@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from abc import abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -27,6 +28,9 @@ ATTENTION = {"cudnn": "_native_cudnn", "flash3": "_flash_3_hub"}
 #: The most traces that torch.compile keeps for a block.
 RECOMPILE_LIMIT = 64
 T = TypeVar("T")
+
+# Trained weights stay in float32 under autocast, on purpose. torch's RMSNorm warns of that, and computes correctly.
+warnings.filterwarnings("ignore", message="Mismatch dtype between input and weight")
 
 
 def place(net: nn.Module) -> torch.device:
