@@ -7,9 +7,9 @@ from pathlib import Path
 from pdmd._earlier_names import also_accepts
 from pdmd.errors import UserError
 
-from .compare.joint_report import against_base, base_first, write_joint_report
+from .compare.joint_report import compare_and_report
 from .measuring import delete_reports, run_matched
-from .report.markdown import DifferenceInWords
+from .report.overview import Overview
 from .report.terminal import log
 from .request import Request
 
@@ -29,18 +29,16 @@ def run_suite(request: Request) -> list[Path]:
     return paths
 
 
-def run_and_compare(request: Request) -> tuple[list[Path], list[DifferenceInWords]]:
-    """Generate, measure and report. Returns the path of each result.json, and how the results differ from their base if
-    there are several that can be compared."""
+def run_and_compare(request: Request) -> tuple[list[Path], Overview | None]:
+    """Generate, measure and report. Returns the path of each result.json, and the table of all results if there are
+    several that can be compared."""
     paths = run_matched(request, request.match_media())
     if len(paths) < 2 or not request.reports:
-        return paths, []
+        return paths, None
     delete_reports(request.out)  # they may describe other results
     try:
-        saved = base_first(paths)
-        differences = against_base(saved)
-        write_joint_report(saved, differences, request.out)
+        _, overview = compare_and_report(paths, request.out)
     except UserError as error:
         log(f"no joint report: {error}")
-        return paths, []
-    return paths, differences
+        return paths, None
+    return paths, overview

@@ -15,13 +15,21 @@ from pdmd.io.strict import Count, Range, read
 SPEED = "speed"
 #: A part of sampling is named if it takes more than this share of the time. Some models have no text encoder.
 MIN_SHARE_SHOWN = 0.001
+#: A time is unsure if sampling waited for a CPU for more than this share of it, or if the standard deviation of the
+#: batches' times is more than this share of their mean.
+MAX_WAITING_SHARE, MAX_BATCH_SPREAD = 0.1, 0.2
 Seconds = Annotated[float, Range(0, 10**9)]
 
 
 @dataclass(frozen=True)
 class Speed:
     """What one sample costs. The seconds are means over `samples` samples after a warm-up, and `measured` is the date.
-    `first_sample` is the hash of everything that determines the first sample of the suite, including the model."""
+    `first_sample` is the hash of everything that determines the first sample of the suite, including the model.
+
+    `waiting_share` is the share of the denoising time in which other programs had the CPU; it is None on a GPU.
+    `batch_spread` is the standard deviation of the batches' denoising times over their mean; it is None for one batch.
+    Results up to version 0.4.0 have neither.
+    """
 
     network_calls: Count
     denoising_seconds: Annotated[float, Range(1e-9, 10**9)]
@@ -33,6 +41,8 @@ class Speed:
     dtype: str
     measured: str
     first_sample: str
+    waiting_share: Annotated[float, Range(0, 1)] | None = None
+    batch_spread: Annotated[float, Range(0, 10**9)] | None = None
 
     @property
     def seconds(self) -> float:
@@ -44,8 +54,20 @@ class Speed:
         """What has to be equal for two times to be compared."""
         return f"{self.hardware}, {self.dtype}, batches of {self.batch_size}"
 
+    @property
+    def doubt(self) -> str:
+        """Why the seconds are unsure; empty if nothing suggests that they are."""
+        if (self.waiting_share or 0) > MAX_WAITING_SHARE:
+            return "the machine was busy"
+        if (self.batch_spread or 0) > MAX_BATCH_SPREAD:
+            return "the batches took uneven times"
+        return ""
+
     def __str__(self) -> str:
-        return f"{_calls(self.network_calls)} and {_rounded(self.seconds)} s a sample"
+        return _with_doubt(self._cost(), self.doubt)
+
+    def _cost(self) -> str:
+        return f"{_calls(self.network_calls)} and {rounded(self.seconds)} s a sample"
 
     def in_detail(self) -> str:
         """The calls and seconds of a sample, with the seconds of each part and the hardware."""
@@ -55,9 +77,9 @@ class Speed:
             "decoder": self.decoder_seconds,
         }
         listed = [
-            f"{part} {_rounded(seconds)}" for part, seconds in parts.items() if seconds > MIN_SHARE_SHOWN * self.seconds
+            f"{part} {rounded(seconds)}" for part, seconds in parts.items() if seconds > MIN_SHARE_SHOWN * self.seconds
         ]
-        return f"{self} ({', '.join(listed)}) on {self.conditions}"
+        return _with_doubt(f"{self._cost()} ({', '.join(listed)}) on {self.conditions}", self.doubt)
 
 
 def read_speed(record: object) -> Speed | None:
@@ -73,26 +95,28 @@ def read_speed(record: object) -> Speed | None:
 @dataclass(frozen=True)
 class Speedup:
     """The base's cost over the student's: in network calls, in the time of denoising, and in the time from prompt to
-    pixels. The two times are None if the models were timed under different conditions; `problem` then names both."""
+    pixels. The two times are None if the models were timed under different conditions; `problem` then names both.
+    `doubt` says why the two times are unsure, if they are."""
 
     network_calls: float
     denoising: float | None
     end_to_end: float | None
     problem: str = ""
+    doubt: str = ""
 
     def __str__(self) -> str:
         """Such as "20 times fewer calls, 19 times as fast (12 with text encoder and decoder)"."""
         if self.network_calls == 1:
             calls = "as many calls"
         elif self.network_calls > 1:
-            calls = f"{_rounded(self.network_calls)} times fewer calls"
+            calls = f"{rounded(self.network_calls)} times fewer calls"
         else:
-            calls = f"{_rounded(1 / self.network_calls)} times as many calls"
+            calls = f"{rounded(1 / self.network_calls)} times as many calls"
         if self.denoising is None or self.end_to_end is None:
             return f"{calls} ({self.problem})"
-        end_to_end = _rounded(self.end_to_end)
-        note = "" if end_to_end == _rounded(self.denoising) else f" ({end_to_end} with text encoder and decoder)"
-        return f"{calls}, {_rounded(self.denoising)} times as fast{note}"
+        end_to_end = rounded(self.end_to_end)
+        note = "" if end_to_end == rounded(self.denoising) else f" ({end_to_end} with text encoder and decoder)"
+        return _with_doubt(f"{calls}, {rounded(self.denoising)} times as fast{note}", self.doubt)
 
 
 def speedup(base: Speed | None, student: Speed | None) -> Speedup | None:
@@ -102,14 +126,19 @@ def speedup(base: Speed | None, student: Speed | None) -> Speedup | None:
     calls = base.network_calls / student.network_calls
     if base.conditions != student.conditions:
         return Speedup(calls, None, None, f"times are not compared: {student.conditions} against {base.conditions}")
-    return Speedup(calls, base.denoising_seconds / student.denoising_seconds, base.seconds / student.seconds)
+    denoising = base.denoising_seconds / student.denoising_seconds
+    return Speedup(calls, denoising, base.seconds / student.seconds, doubt=base.doubt or student.doubt)
+
+
+def _with_doubt(text: str, doubt: str) -> str:
+    return f"{text}, which is unsure since {doubt}" if doubt else text
 
 
 def _calls(count: int) -> str:
     return f"{count} network call{'s' * (count != 1)}"
 
 
-def _rounded(value: float) -> str:
+def rounded(value: float) -> str:
     """Two digits, or a whole number from 10 on."""
     if value >= 10:
         return f"{value:.0f}"

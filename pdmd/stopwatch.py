@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import platform
 import re
+import statistics
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator
@@ -22,20 +23,36 @@ class Stopwatch:
         self.device = device
         self.seconds: defaultdict[str, float] = defaultdict(float)
         self.samples: Counter[str] = Counter()
+        self.cpu_seconds: defaultdict[str, float] = defaultdict(float)  # in which this thread had a CPU
+        self.batches: list[float] = []  # the denoising seconds of one sample, in each batch
 
     @contextmanager
     def timing(self, part: str, samples: int) -> Iterator[None]:
         """Count the time inside for a part. A GPU works asynchronously, so the clock waits for it at both ends."""
         self._synchronize()
-        start = time.perf_counter()
+        start, cpu_start = time.perf_counter(), time.thread_time()
         yield
         self._synchronize()
-        self.seconds[part] += time.perf_counter() - start
+        seconds = time.perf_counter() - start
+        self.seconds[part] += seconds
+        self.cpu_seconds[part] += time.thread_time() - cpu_start
         self.samples[part] += samples
+        if part == DENOISING:
+            self.batches.append(seconds / samples)
 
     def seconds_a_sample(self) -> dict[str, float]:
         """The mean seconds of one sample in each part. At least one batch must have been timed."""
         return {part: self.seconds[part] / self.samples[part] for part in PARTS}
+
+    def waiting_share(self) -> float | None:
+        """The share of the denoising time in which this thread had no CPU. None on a GPU, for which it has to wait."""
+        if self.device.type != "cpu":
+            return None
+        return max(0.0, 1 - self.cpu_seconds[DENOISING] / self.seconds[DENOISING])
+
+    def batch_spread(self) -> float | None:
+        """The standard deviation of the batches' denoising times over their mean; None for a single batch."""
+        return statistics.stdev(self.batches) / statistics.mean(self.batches) if len(self.batches) > 1 else None
 
     def _synchronize(self) -> None:
         accelerator = torch.accelerator.current_accelerator(check_available=True)

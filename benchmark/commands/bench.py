@@ -185,23 +185,25 @@ def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
     from ..models import how_to_compare
     from ..report.answer import summary
     from ..report.paper import not_run
-    from ..report.terminal import show, show_answers, show_note
+    from ..report.terminal import show, show_answers, show_note, show_overview
     from ..results.result import load
     from ..run import run_and_compare
 
-    paths, differences = run_and_compare(request)
+    paths, overview = run_and_compare(request)
     if not paths:  # rank 0 measures
         return []
     results = [load(path) for path in paths]
-    answers = [f"{difference.heading}: {difference.answer}" for difference in differences]
-    show_answers(answers or [f"{result.model}: {summary(result)}" for result in results])
+    if overview:
+        show_overview(overview)
+    else:
+        show_answers([f"{result.model}: {summary(result)}" for result in results])
     for result, path in zip(results, paths, strict=True):
-        show(result, path)
-        print(f"report: {visible(path.with_name('report.md'))} and report.html")
-        print()
+        if not overview:
+            show(result, path)
+        print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n" if overview else "\n\n")
     for note in filter(None, [not_run(results[0]), how_to_compare(request, sources, results)]):
         show_note(note)
-    if differences:
+    if overview:
         print(f"report: {visible(request.out / 'report.md')} and report.html")
     return paths
 

@@ -18,9 +18,13 @@ def report(
     """Put several results into one table and one page."""
     check_results_exist(results)
 
-    from ..compare.joint_report import joint_report
+    from ..compare.joint_report import compare_and_report
+    from ..report.terminal import show_overview
 
-    for path in joint_report(results, out):
+    paths, overview = compare_and_report(results, out)
+    if overview:
+        show_overview(overview)
+    for path in paths:
         print(visible(path))
 
 

@@ -1,72 +1,130 @@
-"""`pdmd report`: several results in one report, which opens with how they differ from their base."""
+"""`pdmd report`: several results in one report, which opens with a table of how they differ from their base."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pdmd.errors import UserError
 from pdmd.io.files import write_text
 
 from ..metrics.table import LIKENESS, title
-from ..report.markdown import DifferenceInWords, is_teacher, joint
+from ..report.markdown import is_teacher, is_untrained, joint
+from ..report.overview import ABSENT, BASE, Overview, Row
 from ..report.results_page import labelled, results_page
 from ..results.saved import SavedResult, read_all_saved
+from ..speed import speedup
 from .align.values import align_saved
 from .gate_files import Gates
 from .judge.comparison import Comparison
+from .judge.gates import FAILED
 from .judge.verdict import judge
 from .render import words
-from .render.answer import gained_and_kept
+from .render.answer import beside_the_shares, gained_and_kept, shares_kept
 
 NAMED_PROMPTS = 3  # in one line
 NO_GATES = Gates("none", ())
+#: An untrained row keeps as much as a model if none of its shares is lower by more than this.
+SHARE_TOLERANCE = 0.03
 
 
 def joint_report(paths: Sequence[Path], out: Path) -> list[Path]:
-    """Write one report.md and report.html of several results on the same prompts into `out`. They open with the paired
-    differences from the first result, the base; teachers come first.
+    """Write one report.md and report.html of several results on the same prompts into `out`.
 
     Returns the paths of both. Raises UserError if `out` is a file, if a result is named twice, or if the results cannot
     be compared.
     """
-    saved = base_first(paths)
-    one_file = len(paths) == 1  # if it has several results, it is an earlier sets.json, which has no samples to pair
-    return write_joint_report(saved, [] if one_file else against_base(saved), out)
+    return compare_and_report(paths, out)[0]
 
 
-def base_first(paths: Sequence[Path]) -> list[SavedResult]:
-    """Load the results at these paths, with the teachers' results first."""
-    saved = []
-    for path in paths:
-        saved += read_all_saved(path)
-    return sorted(saved, key=lambda entry: not is_teacher(entry.result))
-
-
-def against_base(saved: Sequence[SavedResult]) -> list[DifferenceInWords]:
-    """How each further result differs from the first one. Raises UserError if the results cannot be compared."""
-    base, *others = saved
-    compared = []
-    for entry in others:
-        aligned = align_saved(base, entry, same_noise=False, by_prompt=False)  # their means share one table
-        comparison = judge(aligned, NO_GATES)
-        heading = f"{entry.name} against {base.name}"
-        compared.append(DifferenceInWords(heading, gained_and_kept(comparison), differences(comparison)))
-    return compared
-
-
-def write_joint_report(saved: Sequence[SavedResult], compared: Sequence[DifferenceInWords], out: Path) -> list[Path]:
-    """Write both reports, and return their paths."""
+def compare_and_report(paths: Sequence[Path], out: Path) -> tuple[list[Path], Overview | None]:
+    """As `joint_report`, but also returns the table that the reports open with. A single file has no table."""
     if out.exists() and not out.is_dir():
         raise UserError(f"--out {out} is a file; reports need a folder")
-    by_label = labelled(saved)
+    by_label = labelled(base_first(paths))
+    one_file = len(paths) == 1  # if it has several results, it is an earlier sets.json, which has no samples to pair
+    overview = None if one_file else against_base(by_label)
     reports = {
-        out / "report.md": joint(by_label, out, compared),
-        out / "report.html": results_page(by_label, out, compared),
+        out / "report.md": joint(by_label, out, overview),
+        out / "report.html": results_page(by_label, out, overview),
     }
     for path, text in reports.items():
         write_text(path, text)
-    return list(reports)
+    return list(reports), overview
+
+
+def base_first(paths: Sequence[Path]) -> list[SavedResult]:
+    """Load the results at these paths, in their order, but with the base first: the first teacher that is not an
+    untrained row, or else the first result."""
+    saved = []
+    for path in paths:
+        saved += read_all_saved(path)
+    base = next((entry for entry in saved if is_teacher(entry.result) and not is_untrained(entry.result)), saved[0])
+    return [base, *(entry for entry in saved if entry is not base)]
+
+
+def against_base(by_label: Mapping[str, SavedResult]) -> Overview:
+    """How each further result differs from the first one. Raises UserError if the results cannot be compared."""
+    (base_label, base), *others = by_label.items()
+    rows, sentences = [], {}
+    for label, entry in others:
+        heading = f"{label} against {base_label}"
+        row, comparison = _judged_row(label, heading, base, entry)
+        rows.append(row)
+        sentences[label] = f"{heading}: {gained_and_kept(comparison)}"
+    untrained = [row for row in rows if is_untrained(row.saved.result)]
+    models = [row for row in rows if not is_untrained(row.saved.result)]
+    subjects = models or untrained
+    answers = [sentences[subjects[0].label]] if len(subjects) == 1 else []
+    if untrained:
+        answers += [against_untrained(model, untrained) for model in models]
+    return Overview([Row(base_label, base, BASE), *rows], answers)
+
+
+def _judged_row(label: str, heading: str, base: SavedResult, entry: SavedResult) -> tuple[Row, Comparison]:
+    """A model's row, with the verdict of the default gates. If they do not fit the results, a remark says why."""
+    aligned = align_saved(base, entry, same_noise=False, by_prompt=False)  # their means share one table
+    try:
+        comparison = judge(aligned)
+    except UserError as error:
+        comparison = judge(aligned, NO_GATES)
+        verdict, remarks = ABSENT, [f"no verdict: {error}", *words.headline_artefacts(comparison)]
+    else:
+        verdict, with_reason = words.word(comparison.verdict), words.verdict_words(comparison)
+        remarks = [with_reason] if with_reason != verdict else []
+    remarks += beside_the_shares(comparison)
+    if comparison.speedup and comparison.speedup.problem:
+        remarks.append(comparison.speedup.problem)
+    line = [f"{heading}: {'; '.join(remarks)}"] if remarks else []
+    row = Row(label, entry, verdict, comparison.speedup, shares_kept(comparison), line, differences(comparison))
+    return row, comparison
+
+
+def against_untrained(model: Row, untrained: Sequence[Row]) -> str:
+    """What training gained, in a sentence: the model against the cheapest untrained row that keeps as much."""
+    equals = [row for row in untrained if keeps_as_much(row, model)]
+    if not equals:
+        most = max(map(_calls, untrained))
+        return f"The untrained teacher does not keep as much as {model.label} with up to {most} calls."
+    cheapest = min(equals, key=_calls)
+    gain = speedup(cheapest.speed, model.speed) or "not timed"
+    return f"{model.label} against {cheapest.label}, the cheapest untrained row that keeps as much: {gain}"
+
+
+def keeps_as_much(row: Row, model: Row) -> bool:
+    """Whether a row has each of a model's shares, up to SHARE_TOLERANCE, and fails no gate unless the model fails too.
+    What a model has beyond the base's 100 % does not count."""
+    if row.verdict == words.word(FAILED) != model.verdict:
+        return False
+    for topic, kept in model.kept.items():
+        if topic not in row.kept or row.kept[topic].share < min(kept.share, 1) - SHARE_TOLERANCE:
+            return False
+    return True
+
+
+def _calls(untrained: Row) -> int:
+    """The network calls of an untrained row; 0 if its result does not have them."""
+    return untrained.speed.network_calls if untrained.speed else 0
 
 
 def differences(comparison: Comparison) -> list[str]:

@@ -76,4 +76,6 @@ def speed_of(model: Sampler, stopwatch: Stopwatch, batch_size: int, first_sample
         dtype=identity.get("dtype", DEFAULT_COMPUTE["dtype"]),
         measured=datetime.now(UTC).isoformat(timespec="seconds"),
         first_sample=first_sample,
+        waiting_share=stopwatch.waiting_share(),
+        batch_spread=stopwatch.batch_spread(),
     )

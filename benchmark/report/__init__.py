@@ -1,7 +1,9 @@
 """Reports of results, for people.
 
 answer.py             the sentence that the report of a single result begins with
-terminal.py           a result in the terminal
+overview.py           the table of several models: cost, shares kept, verdict
+tradeoff.py           the plot of what they keep against what they cost
+terminal.py           one result or several in the terminal
 findings.py           a comparison of pairs or of sets, for the terminal, as Markdown and as JUnit XML
 markdown.py           report.md, of one result or of several
 pictures.py           the picture in report.md

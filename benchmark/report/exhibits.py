@@ -29,6 +29,7 @@ from .markup import data_uri, relative_url
 GAP = 2  # pixels between the frames of a strip
 WHEEL = 64  # pixels of the colour wheel's side
 SMALL = 128  # pixels of height: up to here, frames are enlarged without smoothing
+ZOOM = 3  # by which a page enlarges such clips, at most
 FULL_COLOUR = 1 / 32  # of the short side: the flow per frame that gets full colour
 EMBED_LIMIT = 20_000_000  # bytes of all media on a page; if there are more, they are linked, or small copies
 COPY_SIDE = 240  # pixels: largest short side of a small copy
@@ -62,6 +63,10 @@ class Shown:
     @property
     def small(self) -> bool:
         return 0 < self.height <= SMALL
+
+    @property
+    def zoom(self) -> int:
+        return ZOOM if self.small else 1
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from pdmd.errors import visible
@@ -16,6 +15,7 @@ from ..results.result import Metric, Result
 from ..results.saved import SavedResult
 from .answer import blank_note, summary
 from .markup import relative_url
+from .overview import Overview
 from .paper import not_run
 
 #: What a reader has to know about a suite's numbers.
@@ -31,15 +31,6 @@ NOTES = {
 
 #: The start of anything that GitHub turns into a link or a notification: @name, mail and web addresses, issues.
 AUTOLINK = re.compile(r"@(?=\S)|www(?=\.)|:(?=//)|#(?=\d)|GH-(?=\d)", re.IGNORECASE)
-
-
-@dataclass(frozen=True)
-class DifferenceInWords:
-    """How a result differs from its base: who is compared, the answer in one sentence, and a line for each metric."""
-
-    heading: str
-    answer: str
-    changes: Sequence[str]
 
 
 def escape(text: str) -> str:
@@ -129,20 +120,35 @@ def metric_details(metric: Metric) -> str:
     return f"- **{escape(metric.name)}**: {escape('. '.join(sentences))}."
 
 
-def joint(saved: Mapping[str, SavedResult], folder: Path, differences: Sequence[DifferenceInWords]) -> str:
-    """The report of several results, by label: their `differences`, one table, and links to their own
-    reports. It goes into `folder`."""
+def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | None) -> str:
+    """The report of several results, by label: their `overview`, all their metrics, and links to their own reports. It
+    goes into `folder`."""
     results = [entry.result for entry in saved.values()]
     lines = [f"# {escape(results[0].suite)}", ""]
-    for difference in differences:
-        lines += [f"**{escape(f'{difference.heading}: {difference.answer}')}**", ""]
-        lines += [*(f"- {escape(change)}" for change in difference.changes), ""]
+    if overview:
+        lines += [*_overview(overview), "## All metrics", ""]
     lines += [table(results, list(saved)), "", *_below_table(results)]
     for label, entry in saved.items():
         lines.append(f"- [{escape(label)}]({relative_url(entry.path.with_name('report.md'), folder)})")
     if command := next_command([*saved.values()], folder):
         lines += ["", f"Next, in this folder: {code(command)}"]
     return "\n".join(lines) + "\n"
+
+
+def _overview(overview: Overview) -> list[str]:
+    """The answers, the table of all models with its notes, and how each metric changed."""
+    lines = []
+    for answer in overview.answers:
+        lines += [f"**{escape(answer)}**", ""]
+    rows = [list(map(escape, overview.cells(row))) for row in overview.rows]
+    lines += [grid(overview.head, rows), ""]
+    for text in *overview.legend, *overview.remarks:
+        lines += [escape(text), ""]
+    for row in overview.rows:
+        if row.changes:
+            lines += [f"## {escape(f'{row.label} against {overview.base.label}')}", ""]
+            lines += [*(f"- {escape(change)}" for change in row.changes), ""]
+    return lines
 
 
 def next_command(saved: Sequence[SavedResult], folder: Path) -> str:
@@ -158,6 +164,11 @@ def next_command(saved: Sequence[SavedResult], folder: Path) -> str:
 def is_teacher(result: Result) -> bool:
     """Whether a teacher made the samples, so that others are compared with it."""
     return bool(result.generation.get("model", {}).get("kind") == "teacher")
+
+
+def is_untrained(result: Result) -> bool:
+    """Whether the samples are a teacher's with fewer steps, which show what a student has to beat."""
+    return result.generation.get("model", {}).get("untrained") is True
 
 
 def facts(result: Result) -> dict[str, str]:

@@ -21,12 +21,16 @@ from . import charts, markup
 from .answer import blank_note, summary
 from .charts import answer
 from .exhibits import page_media, wheel
-from .markdown import DifferenceInWords, facts, next_command, note
+from .markdown import facts, next_command, note
+from .overview import Overview
 from .paper import CITATION, PAPER_NOTES, not_run, paper_rows
+from .tradeoff import plots
 from .visible_artefacts import artefact_lines, rows_with_artefacts
 
 CLIPS_PER_HEADING = 4  # clips under each heading
 MAX_PROMPTS = 42  # whose images a page shows
+TYPICAL_IMAGES = 2  # prompts that a page of several models shows first
+TYPICAL = "Typical"
 SHOWN_GROUPS = 6  # of samples without prompts
 MAX_SEEDS = 16  # images of one prompt
 
@@ -52,9 +56,9 @@ def labelled(saved: Sequence[SavedResult]) -> dict[str, SavedResult]:
     return by_label
 
 
-def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Sequence[DifferenceInWords] = ()) -> str:
+def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | None = None) -> str:
     """The page of results on the same prompts, by the label that each gets. It goes into `folder`, and begins with
-    their `differences`."""
+    their `overview`."""
     results = {label: entry.result for label, entry in saved.items()}
     first = next(iter(results.values()))
     suite, paper = first.suite, paper_rows(first)
@@ -83,7 +87,8 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, differences: Se
         suite=suite,
         has_prompts=first.has_prompts,
         units=first.units,
-        differences=differences,
+        overview=overview,
+        plots=plots(overview) if overview else [],
         summary=summary(first),
         not_run=not_run(first),
         blank_note=blank_note,
@@ -161,22 +166,27 @@ def gallery(
 
 
 def by_diversity(by_label: Means, texts: Mapping[str, str]) -> list[PromptGroup]:
-    """Prompts from worst to best, by the first metric that sorts them; at most MAX_PROMPTS, evenly spaced."""
+    """Prompts from worst to best, by the first metric that sorts them; at most MAX_PROMPTS, evenly spaced. With
+    several models, the prompts from the middle come first."""
     sort_metric = next((name for name, row in METRICS.items() if row.ends and mean_over_models(by_label, name)), None)
     if sort_metric is None:
         return [PromptGroup("The images of each prompt", list(texts)[:MAX_PROMPTS])]
     scores = mean_over_models(by_label, sort_metric)
     sign = 1 if spec(sort_metric).direction == "higher" else -1
     ranked = sorted(scores, key=lambda key: sign * scores[key])
+    start = (len(ranked) - TYPICAL_IMAGES) // 2
+    typical = ranked[start : start + TYPICAL_IMAGES] if len(by_label) > 1 and start > 0 else []
     ranked += [key for key in texts if key not in scores]
     mean = "the mean over models of " if len(by_label) > 1 else ""
     first, last = spec(sort_metric).ends
-    return [PromptGroup(f"From {first} to {last}, by {mean}{title(sort_metric)}", evenly(ranked, MAX_PROMPTS))]
+    others = evenly([key for key in ranked if key not in typical], MAX_PROMPTS - len(typical))
+    candidates = [(TYPICAL, typical), (f"From {first} to {last}, by {mean}{title(sort_metric)}", others)]
+    return each_once(candidates, MAX_PROMPTS)
 
 
 def by_motion(by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str, Sequence[str]]) -> list[PromptGroup]:
-    """The most informative clips, each once: those with visible `artefacts`, those on which the models differ most, the
-    worst by each guard metric, those with the most and the least motion, and typical clips."""
+    """The most informative clips, each once: typical clips, then those with visible `artefacts`, those on which the
+    models differ most, the worst by each guard metric, and those with the most and the least motion."""
     flows = [name for name in next(iter(by_label.values())) if name.startswith("optical_flow")]
     flow_metric = next((name for name in flows if mean_over_models(by_label, name)), None)
     flow = mean_over_models(by_label, flow_metric) if flow_metric else {}
@@ -194,11 +204,11 @@ def by_motion(by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str,
         if scores:
             candidates.append((f"Lowest {title(name)}: {reason}", sorted(scores, key=scores.__getitem__)))
     candidates += [("Most motion", ranked), ("Least motion", ranked[::-1])]
-    groups = each_once(candidates, CLIPS_PER_HEADING)
-    seen = {key for group in groups for key in group.ids}
+    extreme = {key for group in each_once(candidates, CLIPS_PER_HEADING) for key in group.ids}
     middle = ranked[len(ranked) // 4 : -(len(ranked) // 4) or None] or list(texts)
-    typical = evenly([key for key in evenly(middle, 3 * CLIPS_PER_HEADING) if key not in seen], CLIPS_PER_HEADING)
-    return groups + ([PromptGroup("Typical", typical)] if typical else [])
+    ordinary = [key for key in middle if key not in extreme]  # among few prompts, every one is extreme in some way
+    typical = evenly(ordinary, CLIPS_PER_HEADING) if ordinary else middle[len(middle) // 2 :][:1]
+    return each_once([(TYPICAL, typical), *candidates], CLIPS_PER_HEADING)
 
 
 def each_once(candidates: Iterable[tuple[str, Sequence[str]]], limit: int) -> list[PromptGroup]:

@@ -1,4 +1,4 @@
-"""A result in the terminal: a small table, and which samples are not in it."""
+"""Results in the terminal: a small table of one result or of several, and which samples are not in it."""
 
 from __future__ import annotations
 
@@ -6,20 +6,25 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from rich import box
+from rich.cells import cell_len
 from rich.console import Console, Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
 from pdmd.errors import visible
 
+from ..metrics.table import title
 from ..results.result import NOT_AVERAGED, Result
 from ..results.saved import with_rows
 from .answer import blank_note
 from .charts import figure
+from .overview import Overview
 from .visible_artefacts import artefact_lines
 
 MAX_NAMED_SAMPLES = 3  # of those without a value
 UNWRAPPED_WIDTH = 1_000_000  # characters
+COLUMN_GAP = 2  # characters
+VERDICT_STYLES = {"passed": "green", "FAILED": "bold red", "undecided": "yellow"}
 
 
 def log(line: str) -> None:
@@ -68,6 +73,50 @@ def show(result: Result, path: Path) -> None:
     if result.speed:
         lines.append(Text(visible(result.speed.in_detail())))
     print_for_people(Group(Text(f"{result.suite}: {visible(result.model)}", "bold"), table, *lines))
+
+
+def show_overview(overview: Overview, console: Console | None = None) -> None:
+    """Print the answers, the table of several models, and what is wrong with any model's samples."""
+    console = console or Console()
+    parts: list[RenderableType] = [Text(visible(answer), "bold") for answer in overview.answers]
+    parts += [Text()] * bool(parts)
+    base = overview.base.saved.result
+    parts += [Text(visible(f"{base.suite}: {base.expected} {base.units}"), "bold"), _overview_table(overview, console)]
+    parts += [Text(), *(Text(visible(remark)) for remark in overview.remarks)]
+    for row in overview.rows:
+        result = row.saved.result
+        artefacts = [*artefact_lines(row.saved), *filter(None, map(blank_note, result.metrics))]
+        parts += [Text(visible(f"{row.label}: {line}"), "red") for line in artefacts]
+        omissions = [*_fewer_measured(result), *left_out(result, row.saved.path)]
+        parts += [Text(visible(f"{row.label}: {line}")) for line in omissions]
+    parts += [Text(visible(line), "dim") for line in overview.legend]
+    print_for_people(Group(*parts, Text()), console)
+
+
+def _overview_table(overview: Overview, console: Console) -> Table:
+    """A line for each model. If the terminal is too narrow for that, intervals go below their shares, and long names
+    are folded."""
+    head, rows = overview.head, [overview.cells(row) for row in overview.rows]
+    width = sum(max(map(cell_len, column)) + COLUMN_GAP for column in zip(head, *rows, strict=True)) - COLUMN_GAP
+    if console.is_terminal and width > console.width:
+        head = [name.replace(" ", "\n") for name in head]
+        rows = [overview.cells(row, "\n{}") for row in overview.rows]
+    table = Table(box=box.SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False, show_edge=False)
+    table.add_column(head[0], overflow="fold")
+    for name in head[1:-1]:
+        table.add_column(name, justify="right", overflow="fold")
+    table.add_column(head[-1], overflow="fold")
+    for label, *numbers, verdict in rows:
+        table.add_row(Text(visible(label)), *map(Text, numbers), Text(verdict, VERDICT_STYLES.get(verdict, "")))
+    return table
+
+
+def _fewer_measured(result: Result) -> list[str]:
+    """A line if a metric lacks some of the prompts."""
+    fewest = min(result.metrics, key=lambda metric: metric.n, default=None)
+    if fewest is None or fewest.n >= result.expected:
+        return []
+    return [f"{title(fewest.name)} has {fewest.n} of {result.expected} {result.units}"]
 
 
 def left_out(result: Result, path: Path) -> Iterator[str]:

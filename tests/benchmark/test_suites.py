@@ -94,7 +94,7 @@ def test_seeds_of_different_prompts_never_meet(name: str, count: int) -> None:
 
 
 def test_all_is_every_suite_that_the_models_can_do(renderer, tmp_path, monkeypatch, cli, capsys) -> None:
-    monkeypatch.setattr("pdmd.sample.load_model", lambda name, *_: renderer)
+    monkeypatch.setattr("pdmd.sample.load_source", lambda source, *_: renderer)
     command = "bench", "--suite", "all", "--model", "sprites", "--out", tmp_path, "--limit", 1, "--quiet"
     assert cli(*command) == 0
     said = capsys.readouterr().out

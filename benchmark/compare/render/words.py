@@ -52,6 +52,12 @@ def word(status: str) -> str:
 
 
 def headline(comparison: Comparison) -> str:
+    sides = f"{comparison.student.model} against {comparison.base.model}"
+    return f"{comparison.suite}: {sides}: {verdict_words(comparison)}"
+
+
+def verdict_words(comparison: Comparison) -> str:
+    """The verdict with its reason, such as "FAILED: 5 of 10 clips stand still"."""
     verdict, artefacts = comparison.verdict, " and ".join(headline_artefacts(comparison))
     outcome = f"{verdict}, but {artefacts}" if artefacts else verdict
     if verdict == FAILED:
@@ -60,8 +66,7 @@ def headline(comparison: Comparison) -> str:
         outcome = f"FAILED: {', '.join(filter(None, [artefacts, *metrics]))}"
     if verdict == UNDECIDED:
         outcome += f"{';' if artefacts else ','} {advice(comparison)}"
-    same = f"; {SAME_FILES}" if comparison.same_files else ""
-    return f"{comparison.suite}: {comparison.student.model} against {comparison.base.model}: {outcome}{same}"
+    return f"{outcome}; {SAME_FILES}" if comparison.same_files else outcome
 
 
 def with_gate(metric: str) -> str:

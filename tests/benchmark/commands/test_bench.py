@@ -7,6 +7,7 @@ import re
 import shutil
 from dataclasses import asdict, replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -102,6 +103,18 @@ def test_the_parts_are_timed_apart_after_a_warm_up_and_never_from_the_cache(wan_
     assert clock[0] == before
     elsewhere = replace(slow, hardware="another GPU")
     assert timed.generate_and_time(generation, tmp_path, no_progress, ALONE, elsewhere).denoising_seconds == 3
+
+
+def test_the_stopwatch_notices_a_busy_machine(monkeypatch) -> None:
+    """Two batches need a second of the CPU each, and the second batch waits two more seconds for it."""
+    wall, cpu = iter([0, 1, 1, 4]), iter([0, 1, 1, 2])
+    monkeypatch.setattr(stopwatch, "time", SimpleNamespace(perf_counter=wall.__next__, thread_time=cpu.__next__))
+    watch = stopwatch.Stopwatch(torch.device("cpu"))
+    for _ in range(2):
+        with watch.timing(stopwatch.DENOISING, 4):
+            pass
+    assert watch.waiting_share() == 0.5
+    assert watch.batch_spread() == pytest.approx(2**0.5 / 2)
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ SUITE = get_suite(FIRST_FRAMES)
 
 
 def test_rendered_first_frames_show_what_the_pair_describes(renderer, tmp_path, monkeypatch, cli, capsys) -> None:
-    monkeypatch.setattr("pdmd.sample.load_model", lambda name, *_: renderer)
+    monkeypatch.setattr("pdmd.sample.load_source", lambda source, *_: renderer)
     command = "bench", "prepare-i2v", "--model", "sprites", "--limit", 4, "--out", tmp_path
     assert cli(*command) == 0
     assert str(tmp_path / "manifest.jsonl") in capsys.readouterr().out
@@ -155,7 +155,7 @@ def test_suites_and_models_that_do_not_fit_are_refused(
         prepare(Generation(SUITE, load_prompts(SUITE, "open"), heir), tmp_path / "none")
     assert not (tmp_path / "none").exists()
     heir.domain = "sprites"
-    monkeypatch.setattr("pdmd.sample.load_model", lambda name, *_: heir)
+    monkeypatch.setattr("pdmd.sample.load_source", lambda source, *_: heir)
     command = "bench", "--model", "sprites", "--limit", 1, "--quiet", "--out", tmp_path, "--suite"
     assert cli(*command, "all") == 0
     assert {path.parent.parent.name for path in tmp_path.glob("*/*/result.json")} == {"motion-i2v"}

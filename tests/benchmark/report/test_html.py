@@ -258,6 +258,7 @@ def test_the_clips_worth_a_look_come_once_each() -> None:
     right = dict.fromkeys(keys, 1.0) | {"100": 0.0, "101": 0.5, "102": 0.5, "103": 0.5}
     values = {"x": {"fidelity": right, "optical_flow": flow | {"still": 99.0}}}
     groups = {g.title: g.ids for g in page.by_motion(values, {}, {"stand still": ["still"]})}
+    assert next(iter(groups)) == "Typical"
     assert groups.pop("Clips that stand still") == ["still"]
     assert groups["Most motion"] == ["219", "218", "217", "216"]
     assert groups["Least motion"] == ["000", "001", "002", "003"]
