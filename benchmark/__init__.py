@@ -2,7 +2,7 @@
 
 api.py, commands/                     the Python functions and the commands
 request.py, run.py, measuring.py      one run, from prompts or a folder to result.json
-models.py, speed.py                   loads a student with its teacher; the time that a sample takes
+models.py, untrained.py, speed.py     a student with its teacher; the teacher with fewer steps; the time of a sample
 suites.py, media/                     prompts and seeds; which file belongs to which prompt
 features/                             the networks and the estimators of optical flow
 metrics/                              one file for each metric, with its definition, formula and unit

@@ -1,4 +1,4 @@
-"""Loads the models that `pdmd bench` measures. With --with-teacher it adds the students' own teacher."""
+"""Loads the models that `pdmd bench` measures, with the students' own teacher, sweeps and untrained rows."""
 
 from __future__ import annotations
 
@@ -28,16 +28,21 @@ DEFAULT_TEACHER_CALLS = 80
 
 @dataclass(frozen=True)
 class Sampling:
-    """How models are sampled. `steps`, `guidance` and `negative_prompt` override a teacher's defaults unless None."""
+    """How models are sampled. `steps`, `guidance` and `negative_prompt` override a teacher's defaults if they are
+    given. Several `steps` make a sweep."""
 
     compute: Compute
-    steps: int | None = None
+    steps: Sequence[int] = ()
     guidance: float | None = None
     negative_prompt: str | None = None
 
+    @property
+    def first_steps(self) -> int | None:
+        return self.steps[0] if self.steps else None
+
 
 def load_models(sources: Sequence[ModelSource], sampling: Sampling, with_teacher: bool) -> list[Model]:
-    """Load the models, in order. `with_teacher` appends the students' teacher, unless it is among the models.
+    """Load the models, in order. `with_teacher` puts the students' teacher first, which makes it the base.
 
     Raises UserError if a model cannot be loaded, if the teacher cannot be found, or if the students' teachers differ.
     """
@@ -49,15 +54,51 @@ def load_models(sources: Sequence[ModelSource], sampling: Sampling, with_teacher
     for source in sources:
         # With --with-teacher, the steps, guidance and negative prompt are meant for the teacher alone.
         options = Sampling(sampling.compute) if with_teacher and source.student else sampling
-        models.append(load_source(source, options.steps, options.guidance, options.compute, options.negative_prompt))
-    if origin is None:
-        return models
-    teacher = _load_teacher(origin, students[0], models[sources.index(students[0])], sampling)
-    if any(_same(teacher, model) for model in models):
-        return models
+        models.append(
+            load_source(source, options.first_steps, options.guidance, options.compute, options.negative_prompt)
+        )
+    if origin is not None:
+        teacher = _load_teacher(origin, students[0], models[sources.index(students[0])], sampling)
+        models = _teacher_first(teacher, models)
+    swept = []
+    for model in models:
+        swept += _sweep(model, sampling.steps)
+    return swept
+
+
+def _teacher_first(teacher: Model, models: Sequence[Model]) -> list[Model]:
+    """The teacher, then the other models. If the teacher is among the models, it is measured once."""
+    for model in models:
+        if _same(teacher, model):
+            return [model, *(other for other in models if other is not model)]
     if teacher.name in [model.name for model in models]:
         teacher.name += "-teacher"
-    return [*models, teacher]
+    return [teacher, *models]
+
+
+def _sweep(model: Model, all_steps: Sequence[int]) -> list[Model]:
+    """A teacher with each of several numbers of steps, on the same networks. Otherwise only the model itself."""
+    from pdmd.sample import Guided
+
+    if len(set(all_steps)) < 2 or not isinstance(model, Guided):
+        return [model]
+    sweep: list[Model] = []
+    for steps in dict.fromkeys(all_steps):
+        variant = Guided(model.teacher, steps, model.compute)
+        variant.name = f"{model.name}-{steps}-steps"
+        sweep.append(variant)
+    return sweep
+
+
+def with_untrained(models: Sequence[Model], calls: Sequence[int], solvers: Sequence[str]) -> list[Model]:
+    """The models, of which the first is a teacher, with that teacher's untrained rows after it."""
+    from pdmd.sample import Guided
+
+    from .untrained import untrained_rows
+
+    teacher, *others = models
+    assert isinstance(teacher, Guided)
+    return [teacher, *untrained_rows(teacher, calls, solvers), *others]
 
 
 def _common_origin(students: Sequence[ModelSource], sampling: Sampling) -> Origin:
@@ -87,14 +128,16 @@ def _teacher_identity(student: ModelSource, origin: Origin, overrides: Mapping[s
 def _load_teacher(origin: Origin, source: ModelSource, student: Model, sampling: Sampling) -> Model:
     """The student's teacher, set to the student's size."""
     from pdmd.origin import load_origin
-    from pdmd.sample import Guided, Sampler
+    from pdmd.sample import NO_GUIDANCE, Guided, Sampler
 
     teacher = load_origin(origin, source, sampling.compute)
+    if sampling.guidance in NO_GUIDANCE:
+        teacher.turn_guidance_off()
     assert isinstance(student, Sampler)
     teacher.resize(student.teacher)
     if origin.guidance is None and not origin.from_run:
         log(f"{source.name} does not record its teacher's guidance: using {teacher.guidance}, or add --guidance W")
-    return Guided(teacher, sampling.steps, sampling.compute)
+    return Guided(teacher, sampling.first_steps, sampling.compute)
 
 
 def _same(first: Model, second: Model) -> bool:

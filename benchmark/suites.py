@@ -100,6 +100,9 @@ def shipped_prompt_files(name: str) -> dict[str, str]:
     return {world: f"{world}/{name}" for world in worlds} | {"open": name}
 
 
+#: The solvers with which a benchmark samples the untrained teacher; sets/ladder.py has them.
+EULER, PREDICTOR_CORRECTOR = SOLVERS = ("euler", "pc")
+
 MOTION = Suite(
     name="motion",
     prompt_files=shipped_prompt_files("motion.jsonl"),

@@ -99,21 +99,32 @@ def along_path(
     teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int, shrink: float = SHRINK
 ) -> Tensor:
     """The guided teacher's mean velocity (n, ...) on its own path from x at noise level t down to s, in `points` small
-    steps. The student's velocity v is not used. On the way to s = 0 the steps shrink with the power `shrink`.
+    steps. The student's velocity v is not used. On the way to s = 0 the steps shrink with the power `shrink`."""
+    power = shrink if s == 0 else 1.0
+    levels = [t, *(s + (t - s) * (1 - k / points) ** power for k in range(1, points + 1))]
+    return (x - predict_and_correct(teacher, x, cond, levels)) / (t - s)
+
+
+@torch.no_grad()
+def predict_and_correct(
+    teacher: Teacher, x: Tensor, cond: Cond, levels: Sequence[float], euler_last: bool = False
+) -> Tensor:
+    """The guided teacher's latents (n, ...) at the last of the noise `levels`, from x at the first.
 
     The solver is of second order and calls the teacher once per step. The Adams-Bashforth rule predicts a step. The
     velocity at the predicted point first corrects that step by the trapezoidal rule, and then predicts the next step.
+    Nothing corrects the last step. If that step is long, `euler_last` keeps it from overshooting.
     """
-    power = shrink if s == 0 else 1.0
-    levels = [s + (t - s) * (1 - k / points) ** power for k in range(points + 1)]
-    x_u, v_u = x, teacher.guided(x, x.new_full((len(x),), t), cond)
-    predicted = euler(x_u, v_u, t, levels[1])
+    x_u, v_u = x, teacher.guided(x, x.new_full((len(x),), levels[0]), cond)
+    predicted = euler(x_u, v_u, levels[0], levels[1])
     for u_previous, u, u_next in zip(levels, levels[1:], levels[2:], strict=False):
         v_previous, v_u = v_u, teacher.guided(predicted, x.new_full((len(x),), u), cond)
         x_u = euler(x_u, (v_previous + v_u) / 2, u_previous, u)
+        if euler_last and u_next == levels[-1]:
+            return euler(x_u, v_u, u, u_next)
         slope = (v_u - v_previous) / (u - u_previous)
         predicted = euler(x_u, v_u + slope * (u_next - u) / 2, u, u_next)
-    return (x - predicted) / (t - s)
+    return predicted
 
 
 #: The regression target of a method without a critic, for each value of `Plan.along`.

@@ -16,7 +16,7 @@ from torch import Tensor, nn
 from pdmd.errors import UserError, during, warn
 from pdmd.flow import euler
 from pdmd.io.progress import Update
-from pdmd.rollout import SHRINK, along_path
+from pdmd.rollout import SHRINK, along_path, predict_and_correct
 from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import Compute, Cond, Teacher
 from pdmd.teachers.interface import CONFIGURATION
@@ -26,6 +26,8 @@ from pdmd.teachers.sources.names import ModelSource, find_model
 T = TypeVar("T")
 #: A teacher warms up with this many steps: all of them could take minutes.
 WARM_UP_STEPS = 2
+#: Model cards write either number for sampling without guidance. As a weight w, 0 would drop the prompt.
+NO_GUIDANCE = (0, 1)
 
 
 class Model(Protocol):
@@ -211,7 +213,10 @@ class Sampler(ABC):
 
 
 class Guided(Sampler):
-    """The guided teacher at its own number of steps."""
+    """The guided teacher at its own number of steps. A benchmark sets `untrained` if it measures the teacher with fewer
+    steps, as the rival of a student."""
+
+    untrained = False
 
     def __init__(self, teacher: Teacher, steps: int | None = None, compute: Compute | None = None) -> None:
         super().__init__(teacher, teacher.name)
@@ -222,7 +227,7 @@ class Guided(Sampler):
     def identity(self) -> dict[str, Any]:
         teacher = self.teacher
         sampler = {"sampler": "euler", "steps": self.steps, "shift": teacher.shift, "guidance": teacher.guidance}
-        return teacher.identity() | sampler | self.compute.stated
+        return teacher.identity() | sampler | self.compute.stated | ({"untrained": True} if self.untrained else {})
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         return self._euler_steps(x, cond, self.steps, self.progress)
@@ -241,9 +246,11 @@ class Guided(Sampler):
 
 class PredictorCorrector(Guided):
     """The guided teacher with a second-order solver that evaluates one velocity per step: an Adams-Bashforth predictor
-    and a trapezoidal corrector."""
+    and a trapezoidal corrector. Its steps shrink with the power `shrink`; with None they are the teacher's own."""
 
-    def __init__(self, teacher: Teacher, steps: int, compute: Compute | None = None, shrink: float = SHRINK) -> None:
+    def __init__(
+        self, teacher: Teacher, steps: int, compute: Compute | None = None, shrink: float | None = SHRINK
+    ) -> None:
         super().__init__(teacher, steps, compute)
         self.shrink = shrink
 
@@ -252,6 +259,9 @@ class PredictorCorrector(Guided):
         return super().identity | {"sampler": "predictor-corrector", "shrink": self.shrink}
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
+        if self.shrink is None:
+            grid = self.teacher.grid(self.steps)
+            return predict_and_correct(self.teacher, self.teacher.from_noise(x, grid[0]), cond, grid, euler_last=True)
         return euler(x, along_path(self.teacher, x, x, cond, 1.0, 0.0, self.steps, self.shrink), 1.0, 0.0)
 
 
@@ -318,6 +328,8 @@ def load_source(
     student, compute = source.student, compute or Compute()
     if student is None:
         teacher = load_teacher(source, guidance, compute=compute, negative_prompt=negative_prompt)
+        if guidance in NO_GUIDANCE or teacher.guidance == 0:
+            teacher.turn_guidance_off()
         for difference in teacher.differences():
             warn(difference)
         return Guided(teacher, steps, compute)

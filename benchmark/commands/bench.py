@@ -17,6 +17,7 @@ from ..suites import (
     DIVERSITY,
     FIRST_FRAMES,
     MOTION,
+    SOLVERS,
     SUITES,
     Suite,
     for_editing,
@@ -82,10 +83,13 @@ def _bench(options: Options) -> dict[str, Any]:
         print(f"loading {visible(', '.join(names))}")  # it takes a while
     models: list[Model] = []
     if names:  # folders of media need no torch
-        from ..models import Sampling, load_models
+        from ..models import Sampling, load_models, with_untrained
 
-        sampling = Sampling(compute, options.steps, options.guidance, options.negative_prompt)
-        models = load_models(sources, sampling, options.with_teacher)
+        sampling = Sampling(compute, options.steps or (), options.guidance, options.negative_prompt)
+        needs_teacher = options.wants_untrained and any(source.student for source in sources)
+        models = load_models(sources, sampling, options.with_teacher or needs_teacher)
+        if options.wants_untrained:
+            models = with_untrained(models, options.untrained_calls or (), options.untrained_solver or ())
     if options.action:
         _prepare_i2v(models[0], requests[0], options.out or Path("bench/first-frames"))
         return {}
@@ -116,14 +120,24 @@ def _check(options: Options) -> list[Suite]:
         )
     if options.action and options.with_teacher:
         raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out --with-teacher")
+    if options.action and (options.wants_untrained or len(options.steps or ()) > 1):
+        raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out sweeps and untrained rows")
+    if options.wants_untrained and media and not models:
+        raise UserError("--with-untrained samples a teacher: name a student or a teacher with --model")
+    for solver in options.untrained_solver or ():
+        check_known(f"--untrained-solver {solver}", solver, SOLVERS)
     if options.suite == ALL and (prompts or media):
         raise UserError(f"{'--prompts' if prompts else '--media'} belongs to one suite; name it instead of --suite all")
     if options.names and not media:
         raise UserError("--names says how the files of --media are named; add --media, or leave out --names")
     if media and (options.steps, options.guidance, options.negative_prompt) != (None, None, None):
         raise UserError("--steps, --guidance, --negative-prompt are for sampling a teacher; --media is already there")
-    for option, number in ("--limit", options.limit), ("--batch-size", options.batch_size), ("--steps", options.steps):
-        check_number(option, number)
+    check_number("--limit", options.limit)
+    check_number("--batch-size", options.batch_size)
+    for steps in options.steps or ():
+        check_number("--steps", steps)
+    for calls in options.untrained_calls or ():
+        check_number("--untrained-calls", calls)
     names = SUITES if options.suite == ALL else [options.suite or MOTION.name]
     suites = [get_suite(name, options.clips) for name in names]
     for folder in media:

@@ -35,6 +35,22 @@ class Options:
             "--with-teacher", help="Measure the student's own teacher too, with the same fine-tune, guidance and size."
         ),
     ] = False
+    with_untrained: Annotated[
+        bool,
+        typer.Option(
+            "--with-untrained", help="Measure the teacher too, and the teacher with fewer steps: what comes for free."
+        ),
+    ] = False
+    untrained_calls: Annotated[
+        list[int] | None,
+        typer.Option(metavar="N", help="The network calls of an untrained row; repeatable.  [4, 8, 16, 32]"),
+    ] = None
+    untrained_solver: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME", help="The solver of the untrained rows: euler, or pc (predictor-corrector).  [both]"
+        ),
+    ] = None
     media: Annotated[
         list[Path] | None,
         typer.Option(
@@ -85,10 +101,13 @@ class Options:
     flow: Annotated[
         str | None, typer.Option(help="dis-1 or dis-2, which need no weights.  [RAFT if its weights are there]")
     ] = None
-    steps: Annotated[int | None, typer.Option(help="A teacher's sampling steps; without prompts, the reference's.")] = (
-        None
-    )
-    guidance: Annotated[float | None, typer.Option(help="A teacher's guidance weight w.")] = None
+    steps: Annotated[
+        list[int] | None,
+        typer.Option(
+            metavar="N", help="A teacher's sampling steps; repeat it for a sweep. Without prompts, the reference's."
+        ),
+    ] = None
+    guidance: Annotated[float | None, typer.Option(help="A teacher's guidance weight w; 0 and 1 turn it off.")] = None
     negative_prompt: Annotated[
         str | None, typer.Option(help="A teacher's negative prompt.  [the family's default]")
     ] = None
@@ -108,3 +127,13 @@ class Options:
     json: Annotated[Path | None, typer.Option(help="Write the numbers as JSON to this file; - is standard output.")] = (
         None
     )
+
+    @property
+    def wants_untrained(self) -> bool:
+        """Whether any option asks for the untrained teacher."""
+        return bool(self.with_untrained or self.untrained_calls or self.untrained_solver)
+
+    @property
+    def last_steps(self) -> int | None:
+        """The steps for a benchmark without prompts, which makes no sweep."""
+        return self.steps[-1] if self.steps else None

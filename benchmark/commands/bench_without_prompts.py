@@ -23,7 +23,16 @@ PROMPT_OPTIONS = ("action", "suite", "media", "names", "prompts")
 #: The options that students of the teacher mixture use.
 MIXTURE_OPTIONS = ("model", "steps", "out", "quiet", "json", "with_teacher")
 #: The options that unconditional models use.
-UNCONDITIONAL_OPTIONS = (*MIXTURE_OPTIONS, "limit", "batch_size", "weights", "fetch", "device", "dtype")
+UNCONDITIONAL_OPTIONS = (
+    *MIXTURE_OPTIONS,
+    "with_untrained",
+    "limit",
+    "batch_size",
+    "weights",
+    "fetch",
+    "device",
+    "dtype",
+)
 
 
 def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> dict[str, Any]:
@@ -49,7 +58,7 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> dic
     encoder = features.load("dinov2", weights, options.device, fetch=True)  # nothing can be measured without it
     compute = compute_in(options.device, options.dtype or faster_dtype(options.device))
     images = options.limit or unconditional.IMAGES
-    steps, batch_size = options.steps, options.batch_size
+    steps, batch_size = options.last_steps, options.batch_size
     comparison = unconditional.bench(sources, encoder, compute, out, images, steps, batch_size, options.quiet)
     report.write(comparison, out)
     report.show(comparison)
@@ -70,9 +79,9 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> dict[str
 
     names = [source.name for source in sources]
     _check(options, names, "of the teacher mixture", MIXTURE_OPTIONS)
-    models = [load_source(source, None if options.with_teacher else options.steps) for source in sources]
+    models = [load_source(source, None if options.with_teacher else options.last_steps) for source in sources]
     if options.with_teacher and "mixture" not in names:
-        models.append(load_model("mixture", options.steps))
+        models.append(load_model("mixture", options.last_steps))
     out = options.out or Path("bench") / MIXTURE
     folders = result_folders([model.name for model in models], out, MIXTURE)
     measured = []
@@ -105,5 +114,7 @@ def _check(options: Options, names: Sequence[str], kind: str, used: Sequence[str
     flags = {name: options.action if name == "action" else f"--{name.replace('_', '-')}" for name in changed}
     if refused := [str(flags[name]) for name in changed if name in PROMPT_OPTIONS]:
         raise UserError(f"{names[0]} is {kind}: leave out {', '.join(refused)}")
+    if len(options.steps or ()) > 1:
+        print(f"note: models {kind} make no sweep; only --steps {options.last_steps} is used", file=sys.stderr)
     if unused := [str(flags[name]) for name in changed if name not in used]:
         print(f"note: models {kind} have no use for {', '.join(unused)}", file=sys.stderr)

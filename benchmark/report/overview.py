@@ -28,10 +28,10 @@ class Kept:
     def percent(self) -> str:
         return f"{100 * self.share:.0f} %"
 
-    @property
-    def interval(self) -> str:
+    def interval(self, without_width: str = "all prompts alike") -> str:
+        """Such as "88 to 98", or the words for an interval `without_width`."""
         if math.isclose(self.low, self.high):
-            return "all prompts alike"
+            return without_width
         return f"{100 * self.low:.0f} to {100 * self.high:.0f}"
 
 
@@ -94,7 +94,7 @@ class Overview:
         for topic in self.topics:
             kept = row.kept.get(topic)
             if kept:
-                shares.append(kept.percent + interval.format(kept.interval))
+                shares.append(kept.percent + interval.format(kept.interval("all alike")))
             else:
                 shares.append("100 %" if row is self.base else ABSENT)
         return [row.label, *(row.cost_cells() if self.cost_head else []), *shares, row.verdict]

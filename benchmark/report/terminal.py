@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -97,18 +98,28 @@ def _overview_table(overview: Overview, console: Console) -> Table:
     """A line for each model. If the terminal is too narrow for that, intervals go below their shares, and long names
     are folded."""
     head, rows = overview.head, [overview.cells(row) for row in overview.rows]
-    width = sum(max(map(cell_len, column)) + COLUMN_GAP for column in zip(head, *rows, strict=True)) - COLUMN_GAP
-    if console.is_terminal and width > console.width:
+    labels = [visible(row.label) for row in overview.rows]
+    if console.is_terminal and _room_for_names(console, head, rows) < max(map(cell_len, labels)):
         head = [name.replace(" ", "\n") for name in head]
         rows = [overview.cells(row, "\n{}") for row in overview.rows]
+        room = max(len(head[0]), _room_for_names(console, head, rows))
+        labels = [textwrap.fill(label, room) for label in labels]  # at hyphens, if there are any
     table = Table(box=box.SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False, show_edge=False)
     table.add_column(head[0], overflow="fold")
     for name in head[1:-1]:
         table.add_column(name, justify="right", overflow="fold")
     table.add_column(head[-1], overflow="fold")
-    for label, *numbers, verdict in rows:
-        table.add_row(Text(visible(label)), *map(Text, numbers), Text(verdict, VERDICT_STYLES.get(verdict, "")))
+    for label, (_, *numbers, verdict) in zip(labels, rows, strict=True):
+        table.add_row(Text(label), *map(Text, numbers), Text(verdict, VERDICT_STYLES.get(verdict, "")))
     return table
+
+
+def _room_for_names(console: Console, head: Sequence[str], rows: Sequence[Sequence[str]]) -> int:
+    """The characters that the other columns leave for the first. Cells may have several lines."""
+    room = console.width
+    for column in list(zip(head, *rows, strict=True))[1:]:
+        room -= COLUMN_GAP + max(map(cell_len, "\n".join(column).splitlines()))
+    return room
 
 
 def _fewer_measured(result: Result) -> list[str]:

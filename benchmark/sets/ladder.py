@@ -6,7 +6,20 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import pairwise
 
+from pdmd.errors import check_known
+from pdmd.sample import Guided, PredictorCorrector
+
+from ..suites import EULER, SOLVERS
 from .result import SetScores
+
+
+def rung(teacher: Guided, solver: str, steps: int, shrink: float | None = None) -> Guided:
+    """The teacher with this many steps of one of the SOLVERS. It shares the teacher's networks, and its noise levels
+    unless the predictor-corrector's steps are to `shrink`."""
+    check_known(f"no solver {solver!r}", solver, SOLVERS)
+    if solver == EULER:
+        return Guided(teacher.teacher, steps, teacher.compute)
+    return PredictorCorrector(teacher.teacher, steps, teacher.compute, shrink)
 
 
 @dataclass(frozen=True)

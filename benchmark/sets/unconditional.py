@@ -23,9 +23,9 @@ from pdmd.teachers.sources.names import ModelSource
 
 from ..features.dino import Dinov2
 from ..speed import Speed, speedup
-from ..suites import UNCONDITIONAL
+from ..suites import EULER, PREDICTOR_CORRECTOR, UNCONDITIONAL
 from .images import ImageSet, generated, generated_and_timed
-from .ladder import Ladder, Standing
+from .ladder import Ladder, Standing, rung
 from .reference import SECOND_DRAW, Reference
 from .result import SetComparison, SetScores, measure
 from .saving import result_folders, save
@@ -79,11 +79,11 @@ class SampledSets:
 
 def samplers_of(teacher: Guided, converged: bool = True) -> TeacherSamplers:
     """Unless the reference is to be `converged`, it is the teacher as given, and there is only Euler's ladder."""
-    euler = {rung: Guided(teacher.teacher, rung, teacher.compute) for rung in EULER_RUNGS if rung < teacher.steps}
+    euler = {steps: rung(teacher, EULER, steps) for steps in EULER_RUNGS if steps < teacher.steps}
     euler[teacher.steps] = teacher
     if not converged:
         return TeacherSamplers(teacher, euler, {})
-    best = {rung: PredictorCorrector(teacher.teacher, rung, teacher.compute, SOLVER_SHRINK) for rung in SOLVER_RUNGS}
+    best = {steps: rung(teacher, PREDICTOR_CORRECTOR, steps, SOLVER_SHRINK) for steps in SOLVER_RUNGS}
     return TeacherSamplers(PredictorCorrector(teacher.teacher, CONVERGED_STEPS, teacher.compute), euler, best)
 
 

@@ -29,7 +29,7 @@ def sample(
     out: Annotated[Path | None, typer.Option(help=".mp4, or .png for an image or a contact sheet.")] = None,
     frames: Annotated[int | None, typer.Option(help="1 makes an image.  [the model's default]")] = None,
     steps: Annotated[int | None, typer.Option(help="A teacher's sampling steps.")] = None,
-    guidance: Annotated[float | None, typer.Option(help="A teacher's guidance weight w.")] = None,
+    guidance: Annotated[float | None, typer.Option(help="A teacher's guidance weight w; 0 and 1 turn it off.")] = None,
     negative_prompt: Annotated[
         str | None, typer.Option(help="What guidance steers away from.  [the family's default]")
     ] = None,

@@ -245,6 +245,10 @@ class Teacher(Protocol):
         """How many network calls `guided` makes for one sample at noise level t: two with guidance, otherwise one."""
         return 1
 
+    def turn_guidance_off(self) -> None:
+        """From now on, `guided` follows the prompt without classifier-free guidance."""
+        return
+
     def set_negative_prompt(self, prompt: str) -> None:
         """Use this negative prompt. Raises UserError if the family takes none."""
         raise UserError(f"teacher {self.name} has no conditions and takes no negative prompt")

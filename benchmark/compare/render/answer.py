@@ -27,7 +27,7 @@ def gained_and_kept(comparison: Comparison) -> str:
     for noun, change in _by_noun(comparison, TOPIC_NOUNS).items():
         kept = _share_kept(change)
         if kept:
-            shares.append(f"{kept.percent} of the {noun} ({kept.interval})")
+            shares.append(f"{kept.percent} of the {noun} ({kept.interval()})")
         else:
             other_changes.append(_in_words(change))
         if kept and change.judged.stopped > 0:

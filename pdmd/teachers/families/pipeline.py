@@ -235,6 +235,9 @@ class PipelineTeacher(Runner):
             return self.velocity(net, x, t, cond)
         return guide(self.velocity(net, x, t, cond), self.velocity(net, x, t, self.unprompted(len(x))), w)
 
+    def turn_guidance_off(self) -> None:
+        self.guidance, self.weights = 1.0, [1.0] * len(self.weights)
+
     def unprompted(self, n: int) -> Any:
         """The negative prompt's condition, repeated for n samples."""
         return self._no_prompt[torch.zeros(n, dtype=torch.long)]

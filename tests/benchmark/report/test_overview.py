@@ -75,6 +75,7 @@ def test_the_table_fits_80_columns_without_cutting_a_name_or_a_number(results) -
     show_overview(overview_of(*results.values()), console)
     lines = console.file.getvalue().splitlines()
     assert max(map(len, lines)) <= 80
+    assert any(line.startswith(("sprites-euler-16-calls", "euler-16-calls")) for line in lines if "FAILED" not in line)
     (row,) = [line.split() for line in lines if line.startswith("student  ")]
     assert row == ["student", "4", "0.4", "20x", "96", "%", "100", "%", "passed"]
 

@@ -27,6 +27,13 @@ def test_a_run_says_what_was_proved(stock, tmp_path, capsys):
     ) in capsys.readouterr().out
 
 
+def test_guidance_can_be_turned_off_after_loading(stock):
+    """`--guidance 0` and `1` need this for pipelines that are still guided at one of the two."""
+    teacher = load_teacher(str(stock("sd15")))
+    teacher.turn_guidance_off()
+    assert teacher.network_calls(3) == 3
+
+
 def test_a_teacher_without_guidance_says_so(stock):
     teacher = load_teacher(str(stock("flux1")))
     assert teacher.proof.endswith("FluxPipeline, which has no classifier-free guidance at true_cfg_scale=1")

@@ -168,6 +168,12 @@ class StockTeacher(PipelineTeacher):
         if self.resized:
             self.prove()
 
+    def turn_guidance_off(self) -> None:
+        """Pipelines differ in the number that turns guidance off; the survey has found it."""
+        if self.survey.guided.passes > 1:
+            self.guidance, self.weights = self.guidance_off, [self.guidance_off] * len(self.weights)
+            self.prove()
+
     def set_negative_prompt(self, prompt: str) -> None:
         if "negative_prompt" not in call_parameters(self.pipeline_class):
             raise UserError(f"teacher {self.name}: {self.pipeline_class.__name__} takes no negative prompt")
