@@ -118,13 +118,12 @@ def cache_of(repository: str) -> Path:
 
 def look_up(name: str) -> Snapshot:
     """The snapshot that a hub id stands for now. Raises HubError if the hub does not say."""
-    import huggingface_hub
+    from huggingface_hub import HfApi, constants
 
     repository, revision = split(name)
     try:
         with _asking(repository, name):
-            timeout = huggingface_hub.constants.HF_HUB_ETAG_TIMEOUT
-            about = huggingface_hub.HfApi().model_info(repository, revision=revision, timeout=timeout)
+            about = HfApi().model_info(repository, revision=revision, timeout=constants.HF_HUB_ETAG_TIMEOUT)
             if not COMMIT.fullmatch(about.sha or "") or about.siblings is None:
                 raise ValueError("its answer names no commit or no files")
     except HubError as error:
@@ -172,13 +171,13 @@ def _without_listing(repository: str, revision: str) -> Snapshot | None:
 
 def _commit_of_file(repository: str, revision: str, file: str) -> str | None:
     """The commit of a revision, if it has this file; None if the file is absent."""
-    import huggingface_hub
+    from huggingface_hub import errors, get_hf_file_metadata, hf_hub_url
 
     with _asking(repository, f"{file} of {repository}"):
         try:
-            url = huggingface_hub.hf_hub_url(repository, file, revision=revision)
-            commit = huggingface_hub.get_hf_file_metadata(url).commit_hash
-        except huggingface_hub.errors.HfHubHTTPError as error:
+            url = hf_hub_url(repository, file, revision=revision)
+            commit = get_hf_file_metadata(url).commit_hash
+        except errors.HfHubHTTPError as error:
             if error.response.status_code == NOT_FOUND:
                 return None
             raise
@@ -219,7 +218,7 @@ def _asking(repository: str, what: str) -> Iterator[None]:
     """Turn the failure of a request for `what` into a HubError."""
     try:
         yield
-    except MemoryError:
+    except (MemoryError, ImportError, AttributeError):  # these say nothing about the hub
         raise
     except Exception as error:  # huggingface_hub also passes on the errors of its HTTP client and of the disk
         reason, status = _reason(repository, error)

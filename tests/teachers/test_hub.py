@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -124,6 +127,17 @@ def test_a_hub_id_its_snapshot_and_a_copy_are_one_model(hub, wan_folder, tmp_pat
     assert not [request for request in hub.requests if request.endswith(".bin")]
     for other in teacher.folder, folder:
         assert without_path(load_teacher(str(other)).identity()) == without_path(teacher.identity())
+
+
+def test_a_new_process_finds_a_model(hub, tmp_path) -> None:
+    """huggingface_hub imports its parts lazily, and the other tests have imported them all."""
+    commit = hub.publish(MODEL, unet(tmp_path / "files"))
+    hub.mirror, hub.faults = True, {"/api/": 404}
+    program = f"from pdmd.teachers.sources.names import find_model; print(find_model({MODEL!r}).downloaded().pin)"
+    env = os.environ | {"HF_ENDPOINT": constants.ENDPOINT, "HF_HUB_OFFLINE": "0", "HF_HUB_CACHE": str(tmp_path / "new")}
+    env |= {"HF_HUB_DISABLE_IMPLICIT_TOKEN": "1", "HF_HUB_DISABLE_TELEMETRY": "1"}
+    done = subprocess.run([sys.executable, "-c", program], env=env, capture_output=True, text=True)
+    assert done.stdout == f"{MODEL}@{commit}\n", done.stderr
 
 
 def test_a_mirror_without_a_listing_serves_the_same_model(hub, wan_folder, tmp_path) -> None:
