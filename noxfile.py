@@ -25,7 +25,6 @@ Without a GPU, set PIP_EXTRA_INDEX_URL as README.md says: the package index's ow
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import re
 import shutil
@@ -50,9 +49,10 @@ ALL_CORES = ["--numprocesses", "auto", "--maxprocesses", "4", "--dist", "workste
 #: What a comparison is written as, and its file's ending.
 REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
 
-#: The demo uses DEMO_PROMPTS of the motion suite's 220 prompts, and the whole diversity suite. Large batches are faster
-#: for the built-in model, and DEMO_BATCH divides the number of samples in both suites.
-DEMO_PROMPTS, DEMO_BATCH = 48, 24
+#: The demo's suites in their order, each with its folder and a batch size that divides its number of samples. Large
+#: batches are faster for the built-in model.
+DEMO_SUITES = {"diversity": (Path("bench/demo/diversity"), 24), "motion": (Path("bench/demo"), 20)}
+ALL_METHODS = "--all-methods"
 #: RAFT takes seconds for a clip on a CPU, so the regression session limits it to this number of prompts.
 RAFT_PROMPTS = 64
 
@@ -328,32 +328,30 @@ def site(session: nox.Session) -> None:
 
 @nox.session
 def demo(session: nox.Session) -> None:
-    """Distil the built-in teacher with Phased DMD, measure both on two suites, and judge the student as CI would.
+    """Distil the built-in teacher with Phased DMD, and judge the student and the untrained teacher as CI would.
 
-    Further arguments go to `pdmd bench`: `nox -s demo -- --fetch` downloads the weights of the paper's metrics. Only
-    `--set KEY=VALUE` goes to `pdmd train`, as in the sessions `site` and `regression`.
+    `nox -s demo -- --all-methods` also trains DMD and DMD with SGTS. `--set KEY=VALUE` goes to `pdmd train`, as in the
+    sessions `site` and `regression`. Other arguments go to `pdmd bench`: `--fetch` gets the paper's metrics.
     """
-    session.log("on one core: 2 minutes to install, 8 to train a student, 2 to compare it with its teacher")
+    session.log("on one core: 2 minutes to install, 7 to train a student, 5 to measure")
     install(session, "")
-    run, out = Path("runs/demo"), Path("bench/demo")
-    train(session, run, str(out), "sprites", "phased", "--set=probe_every=0")  # the benchmark validates it
-    folders = {"motion": out, "diversity": out / "diversity"}
     _, arguments = split_arguments(session)
+    runs = {"phased": Path("runs/demo")}
+    if ALL_METHODS in arguments:
+        arguments.remove(ALL_METHODS)
+        runs |= {method: Path(f"runs/demo-{method}") for method in ("sgts", "dmd")}
+    for method, run in runs.items():
+        train(session, run, "bench/demo", "sprites", method, "--set=probe_every=0")  # the benchmark validates it
+
+    rows = [*(f"--model={run}" for run in runs.values()), "--untrained-calls=4", "--untrained-solver=euler"]
     env = {} if "--fetch" in arguments else ENV
-    for suite, folder in folders.items():
-        options = [f"--suite={suite}", f"--model={run}", "--with-teacher", f"--out={folder}"]
-        options += [f"--limit={DEMO_PROMPTS}", f"--batch-size={DEMO_BATCH}"]
+    for suite, (folder, batch_size) in DEMO_SUITES.items():
+        options = [f"--suite={suite}", *rows, f"--out={folder}", f"--batch-size={batch_size}"]
         session.run("pdmd", "bench", *options, *arguments, env=env)
-    lines = []
-    for suite, folder in folders.items():
         files = [f"--{kind}={folder / 'regression'}.{end}" for kind, end in REPORTS.items()]
-        sides = str(folder / "sprites"), str(folder / run.name)
-        session.run("pdmd", "compare", *sides, *files, env=ENV, success_codes=[0, 1], silent=True)
-        comparison = json.loads((folder / "regression.json").read_text(encoding="utf-8"))
-        lines.append(f"{suite}: {comparison['answer']}")
-        verdict = comparison["summary"][0].partition(" against sprites: ")[2]
-        lines.append(f"  regression report: {verdict} ({folder / 'regression.html'})")
-    print("", "The 4-step student against its teacher", *lines, f"Open {out / 'report.html'}", sep="\n", flush=True)
+        sides = str(folder / "sprites"), str(folder / "demo")
+        session.run("pdmd", "compare", *sides, *files, env=ENV, success_codes=[0, 1], silent=True, log=False)
+    print(f"Open {folder / 'report.html'}", flush=True)
 
 
 @nox.session

@@ -121,8 +121,9 @@ def reproduce(shown: Shown, folder: Path) -> None:
 def demo(shown: Shown, folder: Path) -> None:
     for pattern in r"^phase 1, step" + BAR, r"^phase 2, step" + BAR, LOSSES:
         assert shown.had_row(pattern), shown
-    ending = " ".join(shown.text.rpartition("The 4-step student against its teacher")[2].split())
-    assert re.search(r"keeps \d+ % of the motion", ending), shown
+    table = shown.text.rpartition("pdmd bench")[2]
+    for row in r"sprites +80 .* base", r"sprites-euler-4-calls +4 ", r"demo +4 .* (passed|undecided|FAILED)":
+        assert re.search(rf"^ *{row}", table, re.MULTILINE), shown
     (page,) = re.findall(r"^Open (.*)", shown.text, re.MULTILINE)
     assert (folder / page).is_file(), shown
 
