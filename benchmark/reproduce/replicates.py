@@ -151,10 +151,10 @@ def measure_and_save(replicate: Replicate, weights: Mapping[str, Path]) -> None:
         }
 
     checksums = {name: features.load(name, weights).digest for name in NETWORKS}
-    for row, model in (teachers | students).items():
+    for row, identified in (teachers | students).items():
         calls = models[row].network_calls
         content = {"limit": options.limit, "network_calls": calls, "values": values[row], "weights": checksums}
-        save_line(options, THREE_METHODS, model, content | {"commit": provenance.commit_text()})
+        save_line(options, THREE_METHODS, identified, content | {"commit": provenance.commit_text()})
 
 
 def _sample(replicate: Replicate, name: str, suite: Suite, model: Sampler, weights: Mapping[str, Path]) -> Path:

@@ -19,6 +19,7 @@ from pdmd.io.progress import add_bar, progress_bars
 from pdmd.origin import origin_of
 from pdmd.sample import Guided, PredictorCorrector, Sampler, load_source
 from pdmd.teachers import Compute
+from pdmd.teachers.sources.model_files import pin_record
 from pdmd.teachers.sources.names import ModelSource
 
 from ..features.dino import Dinov2
@@ -129,7 +130,7 @@ def bench(
     against = Reference(sets.reference, twins, samplers.reference.identity, encoder)
     for row, name, folder in zip(rows, models, folders, strict=True):
         save(against.as_result(row, name, sets.identities[name], sets.speeds[name]), folder)
-    teacher_identity = without_path(teacher.identity)
+    teacher_identity = without_path(teacher.identity) | pin_record(teacher.pin)
     save(against.as_result(teacher_rows[teacher], teacher.name, teacher_identity, sets.teacher_speed), teacher_folder)
 
     # Put the result into words.
@@ -172,7 +173,7 @@ def _sample_sets(
         for name, source in models.items():
             model = load_source(source, compute=teacher.compute)
             assert isinstance(model, Sampler)
-            identities[name] = without_path(model.identity)
+            identities[name] = without_path(model.identity) | pin_record(model.pin)
             image_set, speeds[name] = generated_and_timed(model, name, seeds, encoder, batch_size, add_bar(bars, name))
             model_sets.append(image_set)
         for name, sampler in samplers.by_name().items():

@@ -47,7 +47,7 @@ def test_every_file_is_there_and_the_numbers_agree(ran) -> None:
         assert not metric.comparable_with_paper
     assert {m.metric for m in made.missing} == {"optical_flow", "dynamic_degree", "steadiness", "frechet_sprites"}
     flow = [m for m in made.missing if m.metric != "frechet_sprites"]
-    assert all("raft_large_C_T_V1-22a6c225.pth" in m.command for m in flow)
+    assert all(m.command.startswith("pdmd doctor --fetch raft && ") for m in flow)
     assert all(len(row.split()) == 4 for row in items["pair_scores"])  # 5 frames
     assert "upscaled x2" in made.metric("optical_flow_dis").estimator
     assert len(made.generation["prompts"]["sha256"]) == 64

@@ -81,7 +81,7 @@ def test_a_resumed_run_does_not_measure_the_teacher_again(tmp_path, monkeypatch)
     ],
 )
 def test_memory_that_runs_out_is_one_line_with_the_moment(tmp_path, monkeypatch, place, moment):
-    def full(*_):
+    def full(*_, **__):
         raise torch.OutOfMemoryError("CUDA out of memory. Tried to allocate 2.00 GiB.")
 
     monkeypatch.setattr(trainer, "CHECKPOINT_SECONDS", 0)

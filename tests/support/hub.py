@@ -22,8 +22,10 @@ REQUEST = re.compile(r"(?:/api/models)?/([^/]+/[^/]+)/(revision|resolve)/([^/]+)
 
 class Hub(ThreadingHTTPServer):
     """`requests` has each request so far, such as "GET /owner/name/resolve/main/file". `faults` maps a regular
-    expression for requests to a status, GATE or CUT. A `mirror` sends none of the hub's error codes. A model that is not published
-    yet is published from the folder that `folder_of` returns for its name."""
+    expression for requests to a status, GATE or CUT. A `mirror` sends none of the hub's error codes.
+
+    A model that is not published yet is published from the folder that `folder_of` returns for its name.
+    """
 
     def __init__(self, folder_of: Callable[[str], Path | None] = lambda _: None) -> None:
         super().__init__(("127.0.0.1", 0), Handler)

@@ -25,7 +25,7 @@ def share_of(path, colour: str) -> float:
 
 
 def next_lines(out: str) -> list[str]:
-    return [line.removeprefix("next:").strip() for line in out[out.index("next:") :].splitlines()]
+    return [line.strip() for line in out.partition("next:\n")[2].splitlines()]
 
 
 def test_a_run_ends_with_its_metric_its_plot_and_commands_that_lead_to_a_comparison(tmp_path, cli, capsys):
