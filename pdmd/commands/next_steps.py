@@ -13,6 +13,8 @@ from pdmd.training.training_prompts import ImageFiles
 
 #: A benchmark on the prompts of the training takes at most this many of them.
 OWN_PROMPTS = 64
+#: The suggested prompt has about this many characters: it says something, and the command fits on a line.
+PROMPT_LENGTH = 30
 
 
 def sample_and_bench(run: Path, task: Task) -> list[str]:
@@ -25,13 +27,13 @@ def sample_and_bench(run: Path, task: Task) -> list[str]:
 
 
 def _sample_options(run: Path, task: Task) -> list[str]:
-    """The shortest prompt of the training, with its image if the teacher takes one."""
+    """A prompt of the training, with its image if the teacher takes one."""
     teacher = task.teacher
     if teacher.domain == UNCONDITIONAL:
         return ["--out", "sheet.png"]
     prompts = task.batches.encoded_prompts[teacher.frames].prompts
     printable = [row for row, text in enumerate(prompts.texts) if text.isprintable()]
-    row = min(printable, key=lambda row: len(prompts.texts[row]), default=0)
+    row = min(printable, key=lambda row: abs(len(prompts.texts[row]) - PROMPT_LENGTH), default=0)
     options = ["--prompt", " ".join(prompts.texts[row].split())]
     if isinstance(prompts.images, ImageFiles):
         _, file = prompts.images.files[row]
