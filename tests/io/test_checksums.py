@@ -70,7 +70,8 @@ def test_only_the_weights_that_are_loaded_count(tmp_path) -> None:
     """Other programs add variants to a shared cache. Weights that exist only as .bin files are loaded, too."""
     folder = pipeline(tmp_path / "sd")
     before = folder_sha256(folder)
-    for name in "model.fp16.safetensors", "model.fp16-00001-of-00002.safetensors", "model.bin":
+    variants = "model.fp16.safetensors", "model.fp16-00001-of-00002.safetensors", "model.bin"
+    for name in *variants, "model (copy).safetensors", "old_model.safetensors":
         (folder / "vae" / name).write_bytes(b"not loaded")
     assert folder_sha256(folder) == before
     for file in folder.glob("vae/*.safetensors"):

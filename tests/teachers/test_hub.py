@@ -169,6 +169,8 @@ def test_later_commands_use_the_commit_of_the_run(hub, wan_folder, tmp_path, cli
     assert cli("bench", "--model=run", "--with-teacher", "--limit=1", "--steps=1", "--batch-size=1", "--quiet") == 0
     result = json.loads((tmp_path / "bench/motion/model/result.json").read_text())
     assert result["generation"]["model"]["hub"] == pin
+    assert cli("export", "run", "lora", "--format=lora") == 0
+    assert f"({MODEL!r}, revision={pin.partition('@')[2]!r}, " in (tmp_path / "lora/README.md").read_text()
 
     del hub.commits[pin.partition("@")[2]]  # the owner has rewritten the history
     shutil.rmtree(tmp_path / "cache")

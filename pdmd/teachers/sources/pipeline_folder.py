@@ -34,6 +34,8 @@ WEIGHTLESS = re.compile(r"Tokenizer|Processor|Extractor|Scheduler|Guidance")
 WEIGHT_SUFFIXES = (".safetensors", ".bin")
 #: Files of weights, and the lists of their shards, as in model.safetensors.index.json.
 WEIGHTS = re.compile(r"\.(safetensors|bin)(\.(.+\.)?json)?$")
+#: How the names of weights begin that diffusers and transformers look for. A backup such as "model (copy)" does not.
+LOADED_NAME = re.compile(r"(diffusion_pytorch_model|pytorch_model|model)(-\d+-of-\d+)?\.")
 #: The suffixes of configurations and vocabularies.
 SMALL_SUFFIXES = (".json", ".txt", ".model", ".jinja")
 #: It says how a language model writes text, which an encoder of prompts does not do.
@@ -51,6 +53,9 @@ def chosen_weights(files: Iterable[str], preferred: str | None = None) -> list[s
     """Of the files of one network, the weights that are loaded, with the list of their shards. These are safetensors
     if there are any, and the `preferred` variant, or else the plain weights, or else the first variant."""
     weights = sorted(filter(WEIGHTS.search, files))
+    usual = [file for file in weights if LOADED_NAME.match(PurePosixPath(file).name)]
+    if any(file.endswith(WEIGHT_SUFFIXES) for file in usual):  # a list of shards may also name other files
+        weights = usual
     for suffix in WEIGHT_SUFFIXES:
         if variants := [variant_of(file) for file in weights if file.endswith(suffix)]:
             chosen = next(name for name in (preferred, None, variants[0]) if name in variants)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from pdmd.flow import shift_of
-from pdmd.io.hub import HUB_ID
+from pdmd.io.hub import HUB_ID, split
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.runtime.lora import FineTune
@@ -92,6 +92,8 @@ def _for_diffusers(teacher: PipelineTeacher, name: str, student: StudentFile, on
         return MERGE
     kind, scheduler = teacher.pipeline_class.__name__, teacher.scheduler(student.grid)
     base = repr(name) if HUB_ID.fullmatch(name) else "BASE"
+    if student.teacher_pin:
+        base += f", revision={split(student.teacher_pin)[1]!r}"
     load = "from_single_file" if name.endswith(".safetensors") else "from_pretrained"
     lines = [
         "import torch",
