@@ -33,11 +33,14 @@ class Process:
     def __init__(self, work: Callable[[], object], fatal: int | None = None, alone: bool = False) -> None:
         self.alive, write_end = os.pipe()  # each process of the group keeps the write end open until it ends
         self.shared = memoryview(mmap.mmap(-1, 8)).cast("Q")  # the number of changes
+        threads = cv2.getNumThreads()
+        cv2.setNumThreads(1)  # ends OpenCV's workers: a fork does not have them, and would wait for them for ever
         self.id = os.fork()
         if self.id == 0:
             os.setpgid(0, 0)
             _count_changes(self.shared, fatal, alone)
             _end_with(work)
+        cv2.setNumThreads(threads)
         os.close(write_end)
         with suppress(OSError):
             os.setpgid(self.id, self.id)
