@@ -333,7 +333,7 @@ def demo(session: nox.Session) -> None:
     `nox -s demo -- --all-methods` also trains DMD and DMD with SGTS. `--set KEY=VALUE` goes to `pdmd train`, as in the
     sessions `site` and `regression`. Other arguments go to `pdmd bench`: `--fetch` gets the paper's metrics.
     """
-    session.log("on one core: 2 minutes to install, 7 to train a student, 5 to measure")
+    session.log("on one core: 2 minutes to install, 7 to train a student, 6 to measure")
     install(session, "")
     _, arguments = split_arguments(session)
     runs = {"phased": Path("runs/demo")}
