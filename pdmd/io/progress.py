@@ -98,6 +98,9 @@ class Lines(Progress):
         super().__init__(*columns, console=console, get_time=get_time, disable=True)
         self.written: dict[TaskID, tuple[float, str]] = {}  # the time and the count of each bar's last line
 
+    def stop(self) -> None:
+        """There is no live display to stop. rich 13 would write an empty line."""
+
     def update(self, task_id: TaskID, **changes: Any) -> None:
         super().update(task_id, **changes)
         task = self._tasks[task_id]
