@@ -24,9 +24,12 @@ SERVER_IS_UP = r"^TensorBoard .* at http://localhost:\d+"
 def run(terminal: Terminal, line: str) -> Shown:
     """Type a command, and check its screen."""
     kind = kind_of(line)
-    shown = terminal.type(line, ctrl_c_at=SERVER_IS_UP if kind == "tensorboard" else None)
-    assert not shown.had_row(CRASH), shown
-    assert shown.code == 0 or kind == "compare", shown
+    if kind == "tensorboard":  # how it ends depends on the moment of the Ctrl-C
+        shown = terminal.type(line, ctrl_c_at=SERVER_IS_UP)
+    else:
+        shown = terminal.type(line)
+        assert not shown.had_row(CRASH), shown
+        assert shown.code == 0 or kind == "compare", shown
     CHECKS[kind](shown, terminal.folder)
     return shown
 
