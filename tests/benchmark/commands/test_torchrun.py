@@ -43,7 +43,7 @@ def test_two_processes_make_the_result_of_one(tmp_path) -> None:
         if a.name == "result.json":
             made = [json.loads(p.read_text()) for p in (a, b)]
             for result in made:
-                result["provenance"].pop("created")
+                del result["provenance"]["created"], result["provenance"]["speed"]
             assert made[0] == made[1]
         elif a.suffix in (".mp4", ".csv", ".jsonl"):
             assert a.read_bytes() == b.read_bytes(), a.name
