@@ -29,7 +29,7 @@ FOLDER_SHIFT = 3.0
 def scheduler_shift(pipeline: Any) -> float:
     """The time shift that a Wan pipeline's scheduler has: Euler's `shift`, or UniPC's `flow_shift`."""
     config = pipeline.scheduler.config
-    return float(config.get("shift") or config.flow_shift)
+    return float(config.get("shift") or config.get("flow_shift", 1.0))
 
 
 def settings_of(pipeline: Any, names: Sequence[str]) -> Settings:

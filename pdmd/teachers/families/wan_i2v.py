@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import math
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
@@ -23,6 +23,7 @@ from pdmd.teachers.compat import Pictured
 from pdmd.teachers.families.wan import TIMESTEP_SCALE, Wan, settings_of
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows
 from pdmd.teachers.sources.model_files import Settings
+from pdmd.teachers.sources.published import WAN21_I2V, WAN_HEADS
 
 #: Small clips are encoded in batches of up to this many pixels.
 PIXELS_AT_ONCE = 2**20
@@ -76,7 +77,11 @@ class WanI2V(Wan):
 
     @staticmethod
     def defaults(pipeline: Any) -> Settings:
-        return settings_of(pipeline, ("wan2.2-i2v-a14b", "wan2.2-ti2v-5b-i2v"))
+        """They also cover Wan2.1, which has an image encoder and runs as a stock teacher."""
+        net = pipeline.transformer.config
+        if net.image_dim is None:
+            return settings_of(pipeline, ("wan2.2-i2v-a14b", "wan2.2-ti2v-5b-i2v"))
+        return WAN21_I2V if net.num_attention_heads == WAN_HEADS else replace(WAN21_I2V, negative_prompt="")
 
     @property
     def conditioning_channels(self) -> int:

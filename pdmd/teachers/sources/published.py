@@ -119,6 +119,9 @@ WAN_NEGATIVE = (
 CLIP = Settings("open", frames=81, fps=16, height=480, width=832, guidance=5.0, steps=50, negative_prompt=WAN_NEGATIVE)
 IMAGE = Settings(domain="open", frames=1, fps=1, height=1024, width=1024, guidance=4.0, steps=50)
 TI2V = replace(CLIP, frames=121, fps=24, height=704, width=1280, shift=5.0)
+#: Wan2.1 for image to video, whose makers also guide away from a shaking camera (`wan/configs/wan_i2v_14B.py`). Its
+#: folders for 480P and 720P have their own shifts.
+WAN21_I2V = replace(CLIP, steps=40, negative_prompt=f"镜头晃动，{WAN_NEGATIVE}")
 
 #: By the names that `--dry-run` takes.
 PUBLISHED = {

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Any
 
 from pdmd.errors import UserError, suggest, without_logged_warnings
 from pdmd.io.strict import check
+from pdmd.teachers.families.wan import Wan
+from pdmd.teachers.families.wan_i2v import WanI2V
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, call_parameters, length_argument
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 
@@ -27,7 +30,14 @@ DEFAULT_FPS = 16
 
 
 def default_settings(pipeline: Any) -> Settings:
-    """The defaults of the stock call. Its size and length are 0, because most pipelines decide them only in a call."""
+    """The defaults of the stock call. Its size and length are 0, because most pipelines decide them only in a call.
+
+    Wan gets its makers' settings, as it does in its own family. They may have a shift, and a weight of guidance for each
+    expert.
+    """
+    for family in Wan, WanI2V:
+        if isinstance(pipeline, family.pipeline_class):
+            return replace(family.defaults(pipeline), image=family.first_frames, call={})
     kind = type(pipeline)
     parameters = call_parameters(kind)
     image = parameters.get("image")
@@ -84,8 +94,9 @@ def _argument_names(kind: Any) -> dict[str, str]:
     return {setting: name for setting, name in names.items() if name and name in parameters}
 
 
-def with_call_unpacked(kind: Any, overrides: dict[str, Any]) -> dict[str, Any]:
+def with_call_unpacked(kind: Any, overrides: dict[str, Any], allowed: Collection[str] = ()) -> dict[str, Any]:
     """The keys of a pdmd.json, in which arguments of `call` that have a setting of their own are moved to that setting.
+    `allowed` names arguments that pdmd otherwise sets itself, such as "timesteps".
 
     Raises UserError for an argument that the pipeline does not take, that pdmd sets, or that contradicts its setting.
     """
@@ -93,7 +104,7 @@ def with_call_unpacked(kind: Any, overrides: dict[str, Any]) -> dict[str, Any]:
     for name in call:
         if name not in parameters:
             raise UserError(f"{SETTINGS_FILE}, call: {kind.__name__} takes no {name!r}; {suggest(name, parameters)}")
-        if RESERVED.fullmatch(name):
+        if RESERVED.fullmatch(name) and name not in allowed:
             raise UserError(f"{SETTINGS_FILE}, call: pdmd sets {name} itself; remove it")
     if overrides.get("image") and "image" not in parameters:
         raise UserError(f"{SETTINGS_FILE}: {kind.__name__} takes no image; remove that key")
@@ -101,6 +112,8 @@ def with_call_unpacked(kind: Any, overrides: dict[str, Any]) -> dict[str, Any]:
     for setting, name in _argument_names(kind).items():
         if name in call:
             value = call.pop(name)
+            if value is None:  # as in the stock call, it stands for the default
+                continue
             if overrides.get(setting, value) != value:
                 raise UserError(f"{SETTINGS_FILE}: {setting} and the call's {name} differ; remove one of them")
             unpacked |= check(Settings, {setting: value}, f"{SETTINGS_FILE}, call")
@@ -114,6 +127,8 @@ def stock_arguments(kind: Any, settings: Settings) -> Arguments:
         value = getattr(settings, setting)
         if setting == "guidance" or (value and setting != "steps"):
             arguments[name] = value
+    if isinstance(settings.guidance, Sequence):
+        arguments |= _guidance_of_experts(kind, settings.guidance)
     if arguments.get("true_cfg_scale", 1) > 1:  # without a negative prompt, such a pipeline would not guide
         arguments.setdefault("negative_prompt", " ")
     if "use_kv_cache" in parameters:  # the cache would be filled in the first step, in which no network runs
@@ -122,6 +137,14 @@ def stock_arguments(kind: Any, settings: Settings) -> Arguments:
         takes_tuple = "tuple" in str(parameters[name].annotation).lower()
         arguments[name] = tuple(value) if takes_tuple and isinstance(value, list) else value
     return arguments
+
+
+def _guidance_of_experts(kind: Any, weights: Sequence[float]) -> Arguments:
+    """The arguments for one weight of guidance per expert. Raises UserError if the pipeline takes fewer weights."""
+    names = [name for name in (guidance_argument(kind), "guidance_scale_2") if name in call_parameters(kind)]
+    if len(weights) > len(names):
+        raise UserError(f"{kind.__name__} does not take {len(weights)} guidance weights; give one")
+    return {str(name): weight for name, weight in zip(names, weights, strict=False)}
 
 
 def stock_parts(pipeline: Any, guidance: float) -> dict[str, Any]:
