@@ -5,6 +5,8 @@ Each command has a file in commands/ or in benchmark/commands/.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Annotated
 
@@ -20,6 +22,8 @@ from pdmd.commands.doctor import doctor
 from pdmd.commands.export import export
 from pdmd.commands.sample import sample
 from pdmd.commands.train import train
+from pdmd.errors import UserError
+from pdmd.teachers.sources.single_file import MayBeLora
 from pdmd.version import __version__
 
 #: The manual: in the package, or beside it in a checkout.
@@ -33,8 +37,23 @@ app = typer.Typer(
     help="Distil image and video diffusion models into few steps, and measure what was kept.",
     epilog=f"The pages docs/... that messages name are in {DOCS}",
 )
+#: How each command that takes a LoRA is given one.
+LORA_OPTIONS = {"train": "--set teacher_lora=FILE", "sample": "--lora FILE", "bench": "--lora FILE"}
+
+
+@contextmanager
+def _advice_on_loras(command: str) -> Iterator[None]:
+    """Name the command's own option for a LoRA that was given as a model."""
+    try:
+        yield
+    except MayBeLora as error:
+        if command not in LORA_OPTIONS:
+            raise
+        raise UserError(f"{error}; a LoRA goes into {LORA_OPTIONS[command]}, beside its base model") from error
+
+
 for command in train, sample, bench, report, compare, history, prompts, reproduce, export, doctor:
-    app.command()(command)
+    app.command()(_advice_on_loras(command.__name__)(command))
 
 
 def _version(value: bool) -> None:

@@ -10,7 +10,7 @@ import json
 import math
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -25,7 +25,7 @@ from pdmd.io.checksums import sha256
 from pdmd.io.files import parse_json
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.layer_names import TEXT_ENCODER, LayerNames, UnknownLayer, encoder_layer
-from pdmd.teachers.runtime.lora import Factors, FineTune
+from pdmd.teachers.runtime.lora import Factors, FineTune, add_factors
 
 #: The prefixes that programs put before a transformer's layer names. After a prefix that ends in "_", all dots in the
 #: name are underscores.
@@ -55,29 +55,74 @@ DIFFUSERS_CONFIG = "lora_adapter_metadata"  # in the header of a file that diffu
 Convert = Callable[[dict[str, Tensor]], Any]
 
 
-def merge(teacher: PipelineTeacher, files: list[str], strength: float) -> None:
-    """Merge LoRA files into the teacher's transformers, one file for each transformer.
+def merge(teacher: PipelineTeacher, files: Sequence[str], strength: float) -> None:
+    """Merge adapter files into a teacher. One denoiser takes any number of files; several denoisers take one each.
 
     The files may use the layer names of diffusers, ComfyUI, PEFT, kohya, DiffSynth-Studio or OneTrainer. Raises
     UserError if any part of a file does not fit.
     """
-    count = len(teacher.experts)
-    if len(files) != count:
+    teacher.merged = _merge_files(
+        teacher.pipeline, teacher.experts, teacher.tunable_encoders, files, strength, teacher.name
+    )
+    for merged in teacher.merged:
+        teacher.change_encoders(merged.encoders)
+    checksums: dict[str, str] = {}
+    for number, file in enumerate(map(Path, files), start=1):  # PEFT gives all its files one name
+        checksums[f"{number}/{file.name}" if file.name in checksums else file.name] = sha256(file)
+    teacher.fine_tune = {"strength": strength, "files": checksums}
+
+
+def merge_into_pipeline(
+    pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str], strength: float, name: str
+) -> None:
+    """Merge adapter files into the `denoisers` and text encoders of a loaded diffusers pipeline, as `merge` does for a
+    teacher. `name` is the model's name in messages. Raises UserError if any part of a file does not fit."""
+    encoders = {}
+    for part, net in pipeline.components.items():
+        if part.startswith("text_encoder") and isinstance(net, nn.Module):
+            encoders[part] = net
+    for merged in _merge_files(pipeline, denoisers, encoders, files, strength, name):
+        for part, factors in merged.encoders.items():
+            add_factors(encoders[part], factors)
+
+
+def _merge_files(
+    pipeline: Any,
+    denoisers: Sequence[nn.Module],
+    encoders: Mapping[str, nn.Module],
+    files: Sequence[str],
+    strength: float,
+    name: str,
+) -> list[FineTune]:
+    """Merge files into the denoisers, and return what changed for each. Changes of `encoders` are only returned."""
+    if len(denoisers) > 1 and len(files) != len(denoisers):
         raise UserError(
-            f"teacher {teacher.name} has {count} transformer(s), teacher_lora names {len(files)} file(s); "
-            "it takes one for each, with a comma between them"
+            f"{name} has {len(denoisers)} transformers and got {len(files)} LoRA file(s); give one for each, "
+            "beginning with the transformer for high noise"
         )
-    for net, file in zip(teacher.experts, files, strict=True):
+    convert = getattr(pipeline, "lora_state_dict", None) if hasattr(pipeline, "transformer") else None
+    merged = [FineTune({}, {}) for _ in denoisers]
+    for index, file in enumerate(files):
+        k = index % len(denoisers)
         try:
-            merged = merge_file(net, Path(file), strength, teacher=teacher)
+            change = merge_file(denoisers[k], Path(file), strength, encoders=encoders, convert=convert)
         except (OSError, SafetensorError, ValueError, KeyError, TypeError, RuntimeError) as error:
             raise UserError(
-                f"teacher_lora {file} does not fit {teacher.name}: {first_line(error)}; give a LoRA for this model, in "
-                "the names of diffusers, ComfyUI, PEFT, kohya, DiffSynth-Studio or OneTrainer"
+                f"the LoRA {file} does not fit {name}: {first_line(error)}; give a LoRA for this model, in the names "
+                "of diffusers, ComfyUI, PEFT, kohya, DiffSynth-Studio or OneTrainer"
             ) from error
-        teacher.merged.append(merged)
-        teacher.change_encoders(merged.encoders)
-    teacher.fine_tune = {"strength": strength, "files": {Path(file).name: sha256(Path(file)) for file in files}}
+        merged[k] = _sum(merged[k], change)
+    return merged
+
+
+def _sum(first: FineTune, second: FineTune) -> FineTune:
+    others = first.others | second.others
+    for name in first.others.keys() & second.others.keys():
+        others[name] = first.others[name] + second.others[name]
+    encoders = {}
+    for name in first.encoders | second.encoders:
+        encoders[name] = joined(first.encoders.get(name, {}), second.encoders.get(name, {}))
+    return FineTune(_stacked(first.factors, second.factors), others, encoders)
 
 
 def merge_file(
@@ -86,21 +131,20 @@ def merge_file(
     strength: float,
     with_factors: bool = True,
     dry: bool = False,
-    teacher: PipelineTeacher | None = None,
+    encoders: Mapping[str, nn.Module] | None = None,
+    convert: Convert | None = None,
 ) -> FineTune:
     """Merge a LoRA file into a denoiser's weights, and return what changed.
 
     Without `with_factors`, the low-rank factors are skipped and only the rest of the file is merged. With `dry`, the
-    weights stay unchanged. If the denoiser's `teacher` is given, the file may change its text encoders too; these
+    weights stay unchanged. The file may change the text `encoders` too; these
     changes are only returned. Raises ValueError if any part of the file does not fit.
     """
     merged, names = FineTune({}, {}), LayerNames(net)
-    encoders = teacher.tunable_encoders if teacher else {}
-    convert = teacher.lora_converter if teacher else None
     if convert and _has_known_names(file, names):
         convert = None
     for layer, part, change in read_lora(file, with_factors, convert):
-        if in_encoder := encoder_layer(layer, encoders):
+        if in_encoder := encoder_layer(layer, encoders or {}):
             encoder, path, module = in_encoder
             if not change.factors or change.x.shape != module.weight.shape:
                 raise ValueError(f"its change of {layer} is no LoRA of that layer's size")
@@ -139,12 +183,17 @@ def _has_known_names(file: Path, names: LayerNames) -> bool:
     return True
 
 
-def joined(first: Factors, second: Factors) -> Factors:
-    """The factors of the sum of two low-rank changes. All layers are padded to the same rank, as loaders expect."""
+def _stacked(first: Factors, second: Factors) -> Factors:
     stacked = {}
     for path in {**first, **second}:
         pairs = [factors[path] for factors in (first, second) if path in factors]
         stacked[path] = torch.cat([a.cpu() for a, _ in pairs]), torch.cat([b.cpu() for _, b in pairs], dim=1)
+    return stacked
+
+
+def joined(first: Factors, second: Factors) -> Factors:
+    """The factors of the sum of two low-rank changes. All layers are padded to the same rank, as loaders expect."""
+    stacked = _stacked(first, second)
     rank = max((len(a) for a, _ in stacked.values()), default=0)
     padded = {}
     for path, (a, b) in stacked.items():

@@ -37,6 +37,7 @@ from pdmd.teachers.sources.kinds import pipeline_class
 from pdmd.teachers.sources.model_files import recorded_overrides, refuse_newer
 from pdmd.teachers.sources.names import SHIPPED, ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
+from pdmd.teachers.sources.single_file import MayBeLora
 from pdmd.teachers.students import pipeline_start, pipeline_students
 
 #: The pipeline classes of diffusers that have a family of their own.
@@ -59,9 +60,9 @@ def family_of(source: ModelSource, overrides: Mapping[str, Any]) -> type[Pipelin
     """
     files = source.files
     if not files.index:
-        raise UserError(
+        raise MayBeLora(
             f"{source.name} has no model_index.json, so it is not a diffusers model (Wan's are named ...-Diffusers on "
-            "the hub; a LoRA goes into --set teacher_lora=FILE)"
+            "the hub)"
         )
     hide_bars()
     family = FAMILIES.get(files.class_name)

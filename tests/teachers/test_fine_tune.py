@@ -220,11 +220,12 @@ def test_a_file_that_does_not_fit_is_one_line(tiny, tmp_path, refused):
         "it has no blocks.0.attn1.to_q.lora_B": other["lora_A.weight"],
         "it has blocks.0.attn1.to_q.dora_scale, which does not go with the rest": other["dora_scale"],
         "there is no such file": tmp_path / "gone.safetensors",
-        "has 1 transformer(s), teacher_lora names 2 file(s)": f"{file},{file}",
     }
     for message, named in cases.items():
         assert message in refused("train", "--teacher", tiny("wan2.1"), "--set", f"teacher_lora={named}")
     assert "a LoRA goes into --set teacher_lora=FILE" in refused("train", "--teacher", file)
+    assert "a LoRA goes into --lora FILE" in refused("sample", file, "--prompt", "a fox")
+    assert "2 transformers and got 1" in refused("train", "--teacher", tiny("wan2.2"), "--set", f"teacher_lora={file}")
     assert "takes no LoRA files" in refused("train", "--teacher", "mixture", "--set", f"teacher_lora={file}")
 
 

@@ -17,6 +17,10 @@ from pdmd.teachers.sources.pipeline_folder import CONVERTED
 UNET_INPUT = "model.diffusion_model.input_blocks.0.0.weight"
 
 
+class MayBeLora(UserError):  # noqa: N818 - says what is wrong
+    """What was named as a model is none, and may be a LoRA. The command line adds where a LoRA goes."""
+
+
 @dataclass(frozen=True)
 class Architecture:
     """A kind of checkpoint. It is known by the `prefix` of its text encoder's weights. A checkpoint holds no
@@ -58,9 +62,9 @@ def read_checkpoint(file: Path) -> Checkpoint:
         channels = opened.get_slice(UNET_INPUT).get_shape()[1] if UNET_INPUT in names else 0
     known = [kind for kind in ARCHITECTURES if any(name.startswith(kind.prefix) for name in names)]
     if channels != 4 or not known or "edm_mean" in names or "edm_vpred.sigma_max" in names:
-        raise UserError(
+        raise MayBeLora(
             f"{file} is not a whole text-to-image checkpoint of Stable Diffusion 1.5 or SDXL; give other models as a "
-            "folder in diffusers' format; a LoRA goes into --set teacher_lora=FILE"
+            "folder in diffusers' format"
         )
     # These marks are how kohya's scripts and ComfyUI tell a fine-tune that predicts v. diffusers ignores them.
     scheduler: dict[str, object] = {}

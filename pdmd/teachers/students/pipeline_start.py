@@ -63,7 +63,9 @@ def _from_adapter(source: ModelSource, teacher: PipelineTeacher, net: nn.Module,
 
 
 def _read(teacher: PipelineTeacher, net: nn.Module, file: Path) -> FineTune:
-    return merge_file(base_of(net), file, 1.0, dry=True, teacher=teacher)
+    return merge_file(
+        base_of(net), file, 1.0, dry=True, encoders=teacher.tunable_encoders, convert=teacher.lora_converter
+    )
 
 
 def _without(change: FineTune, fine_tune: FineTune) -> FineTune:
