@@ -24,6 +24,7 @@ from pdmd.teachers.interface import (
     Guidance,
     Lora,
     Prompts,
+    References,
     Teacher,
     check_device,
     compute_in,

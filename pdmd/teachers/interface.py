@@ -6,7 +6,7 @@ from abc import abstractmethod
 from collections.abc import Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, get_args
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, TypeVar, get_args
 
 from pdmd.errors import UserError, check_choices, check_known, first_line
 
@@ -17,6 +17,8 @@ if TYPE_CHECKING:  # commands refuse bad input before they load torch
 
     from pdmd.io.progress import Update
 
+#: What comes with one prompt: an image, uint8 (H, W, 3) of any size, or a tuple of several reference images.
+References: TypeAlias = "np.ndarray | tuple[np.ndarray, ...]"
 #: The built-in teachers, which need no download.
 EMBEDDED = ("sprites", "sprites-i2v", "mixture")
 #: The kinds of models. The first two take no prompts, and their `domain` is their kind.
