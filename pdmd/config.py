@@ -108,6 +108,7 @@ class Config:
     image_every: CountOr0 = 4  # Train every n-th step on single frames; 0: never.
     image_fits: CountOr0 | None = None  # Critic updates in such a step; by default `fits`.
     prompts: str = ""  # A file of prompts: [text, JSON or a table](train.md#prompts).
+    aspect_ratio: NotNegative = 0.0  # Width / height of [edited images](train.md#images); 0: that of the file's images.
     prompt_count: Annotated[int, Range(1, 10**6)] = 2048  # Number of built-in prompts to use without a file.
     embeddings: str = ""  # Cache for prompt embeddings; by default `~/.cache/pdmd/embeddings`.
     pool: Samples = 512  # Cached outputs of earlier phases that a later phase starts from; 0: no cache.

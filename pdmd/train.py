@@ -28,6 +28,7 @@ from pdmd.training import checkpoints, compat
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
 from pdmd.training.ema import update_ema
+from pdmd.training.prompt_images import in_shape_of_images
 from pdmd.training.reporter import Reporter
 from pdmd.training.schedule import WARM_START, stage_name, stage_of
 from pdmd.training.signals import Signals
@@ -80,6 +81,7 @@ def prepare(
         with during("loading the teacher"):
             teacher = teacher_of(config, config.compute, source=source)
         teacher.shape(teacher.frames)  # raises UserError if the family makes no clips of this length
+        config = in_shape_of_images(config, teacher, bool(resumed_sha256), warn)
         config = on_teachers_grid(config, teacher)
         teacher.check_student(config.plan().grid, lora="lora" in (config.student, config.fake))
         if warn:

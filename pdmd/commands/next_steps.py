@@ -8,8 +8,9 @@ from pathlib import Path
 from pdmd.domains import domain_of
 from pdmd.media import write_png
 from pdmd.teachers import UNCONDITIONAL
+from pdmd.teachers.interface import only_image
 from pdmd.train import Task
-from pdmd.training.training_prompts import ImageFiles
+from pdmd.training.prompt_images import ImageFiles
 
 #: A benchmark on the prompts of the training takes at most this many of them.
 OWN_PROMPTS = 64
@@ -36,11 +37,12 @@ def _sample_options(run: Path, task: Task) -> list[str]:
     row = min(printable, key=lambda row: abs(len(prompts.texts[row]) - PROMPT_LENGTH), default=0)
     options = ["--prompt", " ".join(prompts.texts[row].split())]
     if isinstance(prompts.images, ImageFiles):
-        _, file = prompts.images.files[row]
-        options += ["--image", str(file)]
+        _, files = prompts.images.files[row]
+        for file in files:
+            options += ["--image", str(file)]
     elif prompts.images:  # the built-in world renders its first frames, so they have no file yet
         file = run / "previews" / "first-frame.png"
-        write_png(file, prompts.images[row])
+        write_png(file, only_image(prompts.images[row], teacher.name))
         options += ["--image", str(file)]
     return options
 

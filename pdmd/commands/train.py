@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from pdmd.errors import INTERRUPTED, Stopped, UserError, visible
+from pdmd.errors import INTERRUPTED, Stopped, UserError, visible, warn
 from pdmd.plan import METHODS
 from pdmd.teachers import MIXTURE, PIPELINE, UNCONDITIONAL
 
@@ -134,6 +134,14 @@ def train(
             write(as_json(_dry_run(choice.recipe.teacher, choice.config, gpus)))
 
 
+def _warn(text: str) -> None:
+    """Warn once, however many processes train."""
+    from pdmd.distributed import processes
+
+    if processes.rank() == 0:
+        warn(text)
+
+
 def _dry_run(source: ModelSource, config: Config, gpus: int) -> dict[str, Any]:
     """Print what a run would need, and return the numbers."""
     from pdmd.distributed import processes
@@ -142,7 +150,7 @@ def _dry_run(source: ModelSource, config: Config, gpus: int) -> dict[str, Any]:
     if source.kind not in DRY_RUNS:
         raise UserError(NEEDS_NO_GPU)
     if sharing := processes.check_shares(config.batch, config.context, gpus):
-        print(f"warning: {sharing}", file=sys.stderr)
+        _warn(sharing)
     return DRY_RUNS[source.kind](source, config, gpus)
 
 
@@ -257,16 +265,11 @@ def _load(
 
     from pdmd.distributed import processes
     from pdmd.memory import advice
-    from pdmd.memory.estimate import read_prompts
     from pdmd.memory.sizes import read_size
-    from pdmd.prompt_files.prompt_summary import short_warning
     from pdmd.teachers import check_device
     from pdmd.teachers.sources.names import needs_few_steps
     from pdmd.train import prepare
     from pdmd.training.schedule import share_of_start
-
-    def warn(text: str) -> None:
-        print(f"warning: {visible(text)}")
 
     is_tiny = source.kind == MIXTURE
     if is_tiny:  # on its tiny networks two threads mostly wait for each other
@@ -275,18 +278,18 @@ def _load(
     processes.check_own_device(config.device)
     distilled = [(source.stands_for or source).name] if source.is_distilled else []
     for model in (*distilled, *filter(needs_few_steps, config.lora_files)):
-        warn(f"{model} is distilled already and needs few steps; distil its base model instead")
+        _warn(f"{model} is distilled already and needs few steps; distil its base model instead")
     share = 0.0 if resumed_sha256 else share_of_start(config)
     if share > MAX_TEACHER_IN_EMA:
         initial = "those of start_from" if config.start_from else "the teacher's"
-        warn(
+        _warn(
             f"the run is short for ema={config.plan().ema:g}: {share:.0%} of the exported weights would be "
             f"{initial}; add --set ema=0, or train more steps"
         )
-    size = read_size(source, warn)
+    size = read_size(source, _warn)
     memory_warning = size and advice.check(size, config)
     if memory_warning:
-        warn(memory_warning)
+        _warn(memory_warning)
     if folder and config.device == "cpu" and not is_tiny and torch.cuda.is_available():
         print("a GPU stands idle: add --device cuda to train on it")
     if folder and size:
@@ -295,17 +298,15 @@ def _load(
         if student := advice.free_student(config):
             print(student)
         for warning in filter(None, (advice.check_disk(size, config, folder), advice.check_download(source, size))):
-            warn(warning)
-        if config.prompts and size.domain == "open":
-            prompt_warning = short_warning(read_prompts(config.prompts))
-            if prompt_warning:
-                warn(prompt_warning)
+            _warn(warning)
     worth_tuning = bool(folder and size and config.tune and advice.long_run_seconds(size, config))
     tuning_log = (lambda text: print(visible(text))) if processes.broadcast(worth_tuning) else None
     if tuning_log and size and not processes.any_rank(not advice.should_keep_attention(size, config)):
         config = replace(config, keep_attention=True)
         print("there is room to keep attention's output: training with keep_attention=true")
-    task = prepare(config, warn, resumed_sha256, checkpointed, tuning_log, source)
+    task = prepare(config, _warn, resumed_sha256, checkpointed, tuning_log, source)
+    if folder:
+        _advise_longer_prompts(task)
     if task.teacher.proof:
         print(visible(task.teacher.proof))
     if task.config.grid:
@@ -314,6 +315,20 @@ def _load(
     if size:
         task.teacher.roomy = advice.fits_all_experts(size, config)
     return task
+
+
+def _advise_longer_prompts(task: Task) -> None:
+    """Warn of a file of short prompts, if the teacher makes its samples from long captions. Instructions for an image
+    are short by nature, and CLIP reads no long caption."""
+    from pdmd.prompt_files.prompt_summary import LONG_CAPTION_TOKENS, short_warning
+
+    teacher = task.teacher
+    if not task.config.prompts or teacher.domain != "open" or teacher.first_frames:
+        return
+    reads_long_captions = all(limit.tokens >= LONG_CAPTION_TOKENS for limit in teacher.token_limits())
+    warning = short_warning(task.batches.encoded_prompts[teacher.frames].prompts.texts)
+    if reads_long_captions and warning:
+        _warn(warning)
 
 
 def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | None = None) -> None:
@@ -337,10 +352,7 @@ def _train(run: Run, task: Task, resume: bool, settings: str, recipe: Path | Non
             label = f"{stage_name(stage)}, step"
             progress.update(bar, completed=step, total=total, description=label, metrics=_metric_lines(latest))
 
-        def warn(text: str) -> None:
-            log_line(progress, f"warning: {text}")
-
-        report = Reporter(on_step, warn, log=partial(log_line, progress), bars=partial(add_joint_bar, progress))
+        report = Reporter(on_step, _warn, log=partial(log_line, progress), bars=partial(add_joint_bar, progress))
         try:
             trainer.train(run, task, resume, report)
         except (trainer.Interrupted, Stopped) as stop:

@@ -1,13 +1,13 @@
 """The captions that a run trains on if it has no file of prompts.
 
 prompts/scenes.txt has scenes whose parts belong together: what happens, the place, the light, how it is seen. A caption
-is a scene with some of its parts.
+is a scene with some of its parts, and with fewer of them for a text encoder that reads little.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cache
 from importlib.resources import files
 from itertools import count
@@ -35,7 +35,14 @@ SECOND_ACTION_OPENINGS = (
 )
 
 
+#: The parts of a caption, in the order in which a short caption keeps them.
+ACTION, MOVE, VIEW, LIGHT, PLACE, SECOND_ACTION = range(6)
+
 Scene = dict[str, list[str]]
+#: A sentence of a caption, after the part that it is.
+Sentence = tuple[int, str]
+#: Whether a teacher reads all of a caption.
+Fits = Callable[[str], bool]
 T = TypeVar("T")
 
 
@@ -52,41 +59,69 @@ def read_scenes() -> list[Scene]:
     return scenes
 
 
-def compose(n: int, seed: int, clips: bool) -> list[str]:
+def compose(n: int, seed: int, clips: bool, fits: Fits | None = None) -> list[str]:
     """At most n distinct captions, deterministic for a seed. Captions for images have no camera moves.
 
     Every scene is used before a scene is repeated. There are fewer than n captions once most new ones are duplicates.
+    A caption for which `fits` is false loses sentences.
     """
     rng, captions = Random(seed), dict[str, None]()
     scenes = [(scene, shuffled(scene["main"], rng)) for scene in read_scenes()]
     for turn in count():
         before = len(captions)
         for scene, actions in shuffled(scenes, rng):
-            captions[_caption(scene, actions[turn % len(actions) :] + actions, rng, clips)] = None
+            sentences = _sentences(scene, actions[turn % len(actions) :] + actions, rng, clips)
+            caption = _joined(sentences)
+            if fits and not fits(caption):
+                caption = _shortened(sentences, fits) or _short_line(scene, caption)
+            captions[caption] = None
         if len(captions) >= n or len(captions) - before < len(scenes) / 2:
             break
     return list(captions)[:n]
 
 
-def _caption(scene: Scene, actions: list[str], rng: Random, clips: bool) -> str:
+def _sentences(scene: Scene, actions: list[str], rng: Random, clips: bool) -> list[Sentence]:
     """A caption about the first of the `actions`, sometimes with the second."""
     if rng.random() < P_SHORT:
-        return fill_choices(pick(scene["short"], rng), rng)
+        return [(ACTION, fill_choices(pick(scene["short"], rng), rng))]
     places = scene.get("place", [])
     chosen = set(shuffled(range(len(places)), rng)[: pick(PLACE_SENTENCES, rng)])
-    parts = [actions[0]]
+    lines = [(ACTION, actions[0])]
     if "together" in scene and rng.random() < P_SECOND_ACTION:
         second = fill_choices(actions[1], rng)
-        parts.append(pick(SECOND_ACTION_OPENINGS, rng) + second[0].lower() + second[1:])
-    parts += [place for i, place in enumerate(places) if i in chosen]
+        lines.append((SECOND_ACTION, pick(SECOND_ACTION_OPENINGS, rng) + second[0].lower() + second[1:]))
+    lines += [(PLACE, place) for i, place in enumerate(places) if i in chosen]
     if rng.random() < P_LIGHT:
-        parts.append(pick(scene["light"], rng))
+        lines.append((LIGHT, pick(scene["light"], rng)))
     moves = clips and "move" in scene and rng.random() < P_CAMERA_MOVE
     if "drawn" in scene or not moves or rng.random() < P_VIEW:
-        parts.insert(0 if rng.random() < P_VIEW_FIRST else len(parts), pick(scene["view"], rng))
+        lines.insert(0 if rng.random() < P_VIEW_FIRST else len(lines), (VIEW, pick(scene["view"], rng)))
     if moves:
-        parts.append(pick(scene["move"], rng))
-    return " ".join(fill_choices(part, rng) for part in parts).replace("。 ", "。")
+        lines.append((MOVE, pick(scene["move"], rng)))
+    return [(part, fill_choices(line, rng)) for part, line in lines]
+
+
+def _joined(sentences: Iterable[Sentence]) -> str:
+    return " ".join(text for _, text in sentences).replace("。 ", "。")
+
+
+def _shortened(sentences: Sequence[Sentence], fits: Fits) -> str:
+    """The action with as many of the other sentences as fit, in their order; empty if the action alone is too long."""
+    chosen: list[Sentence] = []
+    for part, text in sorted(sentences, key=lambda sentence: sentence[0]):
+        longer = [sentence for sentence in sentences if sentence in (*chosen, (part, text))]
+        if fits(_joined(longer)):
+            chosen = longer
+        elif part == ACTION:
+            break
+    return _joined(chosen)
+
+
+def _short_line(scene: Scene, caption: str) -> str:
+    """A short line of the scene, in the place of a caption. It has a generator of its own, so that the other captions
+    are the same for all teachers."""
+    rng = Random(caption)
+    return fill_choices(pick(scene["short"], rng), rng)
 
 
 def fill_choices(line: str, rng: Random) -> str:

@@ -75,6 +75,9 @@ class Domain:
     def check_prompts(self, texts: Sequence[str], where: str) -> None:
         """Raises UserError, starting with `where`, if a model of this domain cannot understand one of the texts."""
 
-    def training_prompts(self, n: int, seed: int, image: bool, clips: bool) -> list[str]:
-        """Up to n prompts for training. `clips`: the model makes clips. `image`: the prompts are for single frames."""
-        return captions.compose(n, seed, clips)
+    def training_prompts(
+        self, n: int, seed: int, image: bool, clips: bool, fits: captions.Fits | None = None
+    ) -> list[str]:
+        """Up to n prompts for training. `clips`: the model makes clips. `image`: the prompts are for single frames.
+        `fits` says whether the model reads all of a prompt."""
+        return captions.compose(n, seed, clips, fits)

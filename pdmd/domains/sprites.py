@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 import numpy as np
 
+from pdmd.domains.captions import Fits
 from pdmd.domains.open import Domain
 from pdmd.sprites import grammar, reader, world
 
@@ -54,5 +55,5 @@ class Sprites(Domain):
     def check_prompts(self, texts: Sequence[str], where: str) -> None:
         grammar.check_words(texts, where)
 
-    def training_prompts(self, n: int, seed: int, image: bool, clips: bool) -> list[str]:
+    def training_prompts(self, n: int, seed: int, image: bool, clips: bool, fits: Fits | None = None) -> list[str]:
         return grammar.training_prompts(n, seed, image)

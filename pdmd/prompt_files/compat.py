@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from pathlib import Path
 
 from pdmd.prompt_files.caption_folder import folder_rows
@@ -57,6 +58,11 @@ def _all_lines(path: Path) -> list[Row]:
     """The first release trained on each line of a table, with its byte order mark."""
     lines = prompt_content(path).decode(errors="replace").replace("\r\n", "\n").replace("\r", "\n").split("\n")
     return [("", {"text": line.strip()}) for line in lines if line.strip()]
+
+
+def with_only_image(rows: Sequence[Row]) -> list[Row]:
+    """Up to 0.4.0, a prompt's image was its `image`, or else its `file_name`, whatever other columns there were."""
+    return [(where, {"text": row["text"], "image": row.get("image") or row.get("file_name")}) for where, row in rows]
 
 
 #: Today's reader, then the earlier readers from the newest to the oldest.

@@ -21,6 +21,12 @@ PROMPT = re.compile(r"--prompt[\s=]+(.*)", re.DOTALL)
 NOTE = re.compile(r"^\s*(?:Negative prompt:|Steps: \d+, )", re.IGNORECASE | re.MULTILINE)
 #: A command of Stable Diffusion web UI within a prompt, such as <lora:ink:0.8>.
 TAG = re.compile(r"<(?:lora|lyco|hypernet):[^<>]*>", re.IGNORECASE)
+#: The emphasis of web UIs and of Compel: (red:1.2), ((red)), (red)1.2, (red)++, and [fox:dog:0.5]. A time such as
+#: (at 9:05) and a ratio such as (16:9) are no weights.
+WEIGHT = re.compile(
+    r"\([^()]+:\s*-?\d?\.\d+\s*\)|\([^()]*[^()\d]:\s*-?[0-2]\s*\)|\(\([^()]+\)\)|\([^()]+\)(?:\d?\.\d+|\+\+)"
+    r"|\[[^\[\]:]*:[^\[\]:]*:\s*\d?\.\d+\]"
+)
 #: `clip.mp4|what it shows`.
 MEDIA = (".mp4", ".mov", ".mkv", ".avi", ".webm", ".gif", ".png", ".jpg", ".jpeg", ".webp")
 #: The same with any separator. Flickr's lists number the captions of an image, as in `image.jpg#0`.

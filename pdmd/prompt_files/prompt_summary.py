@@ -10,6 +10,8 @@ from statistics import median_high
 UNSPACED = re.compile("[\u3040-\u30ff\u3400-\u9fff]")
 #: A student whose prompts have a lower median of words knows only short ones.
 MIN_MEDIAN_WORDS = 30
+#: The tokens of the longest captions that `short_warning` advises.
+LONG_CAPTION_TOKENS = 200
 
 
 def summary(prompts: Sequence[str], draws: int) -> str:

@@ -31,10 +31,22 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
         names = file.schema_arrow.names
         header = [column.casefold() for column in names]
         column = names[header.index(_prompt_column(header, names, name))]
-        values = file.read([column]).column(0).to_pylist()
+        files = [field.name for field in file.schema_arrow if _names_files(field)]
+        records = file.read([column, *files]).to_pylist()
     except (OSError, ValueError) as error:
         raise UserError(f"cannot read prompts {name}: {first_line(error)}") from error
-    return [(f"{name}, row {i}", {"text": text}) for i, text in enumerate(values, start=1) if isinstance(text, str)]
+    rows: list[Row] = []
+    for i, record in enumerate(records, start=1):
+        if isinstance(record[column], str):
+            cells = {key.casefold(): record[key] for key in files if record[key]}
+            rows.append((f"{name}, row {i}", cells | {"text": record[column]}))
+    return rows
+
+
+def _names_files(field: Any) -> bool:
+    """Whether a column of Parquet may hold the names of images. Other columns are not read, since they can be large."""
+    is_text = re.fullmatch(r"(\w*list<\w+: )?\w*string>?", str(field.type))
+    return bool(is_text and re.search("image|video|file_name|control_path", field.name.casefold()))
 
 
 def title_lines(text: str, separators: str) -> int:

@@ -6,6 +6,7 @@ family.py         what load.py asks of each kind of model
 load_pipeline.py  loads diffusers pipelines, and has the table of families
 load_empty.py     loads them without weights, for exports and estimates
 fine_tune.py      merges the user's own LoRA files into a teacher; layer_names.py finds the layers that they name
+prompt_text.py    warnings about prompts that are cut, or that have a web UI's weights
 compat.py         what programs and runs of earlier versions need
 families/         one file for each model family
 runtime/          precision, offloading, gradient checkpointing, LoRA adapters, the cache of prompt embeddings

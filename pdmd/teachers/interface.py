@@ -43,10 +43,10 @@ C = TypeVar("C", bound="Cond")
 
 @dataclass(frozen=True)
 class Prompts:
-    """Prompt texts. For an image-to-video teacher, `images` has each clip's first frame: uint8 (H, W, 3), any size."""
+    """Prompt texts. For editing and for image to video, `images` has what each sample starts from."""
 
     texts: list[str]
-    images: Sequence[np.ndarray] | None = None
+    images: Sequence[References] | None = None
 
     def __len__(self) -> int:
         return len(self.texts)
@@ -54,6 +54,39 @@ class Prompts:
     def __getitem__(self, rows: Sequence[int]) -> Prompts:
         images = None if self.images is None else [self.images[i] for i in rows]
         return Prompts([self.texts[i] for i in rows], images)
+
+
+def each_image(references: References) -> tuple[np.ndarray, ...]:
+    """A prompt's images as a tuple, also if there is only one."""
+    return references if isinstance(references, tuple) else (references,)
+
+
+def only_image(references: References, model: str) -> np.ndarray:
+    """A prompt's image, for a model that takes only one. Raises UserError if there are several."""
+    images = each_image(references)
+    if len(images) > 1:
+        raise UserError(f"model {model} takes one image with a prompt, not {len(images)}")
+    return images[0]
+
+
+def aspect_ratio(references: References) -> float:
+    """The width of a prompt's first image, divided by its height."""
+    height, width = each_image(references)[0].shape[:2]
+    return float(width / height)
+
+
+@dataclass(frozen=True)
+class TokenLimit:
+    """How many `tokens` of a prompt the text encoder with this name reads, including its tokenizer's own marks."""
+
+    encoder: str
+    tokenizer: Any
+    tokens: int
+
+    def cuts(self, prompt: str) -> bool:
+        if not prompt or len(prompt.encode(errors="replace")) + 3 <= self.tokens:  # at most one token per byte
+            return False
+        return len(self.tokenizer(prompt, verbose=False).input_ids) > self.tokens
 
 
 @dataclass(frozen=True)
@@ -179,8 +212,13 @@ class Teacher(Protocol):
     pin: str = ""
     #: Whether the timing of one block shows the fastest attention backend for the whole network.
     tunable: bool = False
-    #: Whether each prompt needs an image, the first frame of its clip. Then all clips have `frames` frames.
+    #: Whether each prompt needs an image: the image to edit, or the first frame of a clip of `frames` frames.
     first_frames: bool = False
+    #: Whether a prompt may have several images.
+    several_references: bool = False
+    #: The height and width of the samples, if the prompts have images, and whether the model's settings state them.
+    size: tuple[int, int] = (0, 0)
+    size_is_set: bool = True
     #: The teacher's networks, if it has any. Each expert covers its own range of noise levels.
     experts: Sequence[nn.Module] = ()
     #: The boundaries between the experts, in descending order.
@@ -189,6 +227,11 @@ class Teacher(Protocol):
     roomy: bool = False
     #: What `prove` has shown, as a line for the log.
     proof: str = ""
+
+    @property
+    def edits(self) -> bool:
+        """Whether it makes an image from a prompt's images."""
+        return self.first_frames and self.frames == 1
 
     def prove(self) -> None:
         """Check the loaded teacher against the program that it stands for. Raises UserError if they differ."""
@@ -251,25 +294,31 @@ class Teacher(Protocol):
         """From now on, `guided` follows the prompt without classifier-free guidance."""
         return
 
+    @property
+    def no_prompt(self) -> str:
+        """The negative prompt."""
+        return ""
+
     def set_negative_prompt(self, prompt: str) -> None:
         """Use this negative prompt. Raises UserError if the family takes none."""
         raise UserError(f"teacher {self.name} has no conditions and takes no negative prompt")
 
     @abstractmethod
-    def encode(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None = None) -> Any:
+    def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> Any:
         """The conditions of the prompts (a `Cond`), one row per prompt. They are in host memory, because all prompts
-        together would fill a GPU. `images` are the first frames, if the family needs them."""
+        together would fill a GPU. `images` has each prompt's images, if the family needs them. Raises UserError if a
+        prompt has several, unless the teacher takes `several_references`."""
 
     def encode_ahead(self, batches: Sequence[Sequence[str]]) -> None:
         """Encode batches of prompts in advance, for later calls of `encode`. They replace earlier batches."""
         return
 
-    def store(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None, progress: Update | None) -> bool:
+    def store(self, prompts: Sequence[str], images: Sequence[References] | None, progress: Update | None) -> bool:
         """Add the missing prompts to the disk cache. Returns whether `encode` reads from that cache."""
         return False
 
-    def too_long(self, prompts: Sequence[str]) -> list[str]:
-        """The prompts that the text encoder would truncate."""
+    def token_limits(self) -> list[TokenLimit]:
+        """How much of a prompt each of its text encoders reads."""
         return []
 
     @abstractmethod
@@ -302,6 +351,10 @@ class Teacher(Protocol):
 
     def resize(self, like: Any) -> None:
         """Make samples of the same size, length and frame rate as another teacher of this kind, if they can change."""
+        return
+
+    def set_aspect_ratio(self, ratio: float) -> None:
+        """Make samples of about this width / height and of the present area, if the teacher `edits` at any size."""
         return
 
     def for_saving(self, on_cpu: Teacher) -> Teacher:

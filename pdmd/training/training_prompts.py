@@ -1,4 +1,4 @@
-"""The prompts that a run trains on, with their first frames and their encoded conditions."""
+"""The prompts that a run trains on, with their images and their encoded conditions."""
 
 from __future__ import annotations
 
@@ -9,21 +9,20 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import numpy as np
 from torch import Tensor
 
 from pdmd.config import Config
 from pdmd.domains import domain_of
+from pdmd.domains.captions import compose
 from pdmd.domains.compat import earlier_captions
 from pdmd.errors import UserError, during
-from pdmd.io.files import typed_path
 from pdmd.io.progress import Update, add_bar, progress_bars
-from pdmd.prompt_files.compat import READINGS
+from pdmd.prompt_files.compat import READINGS, with_only_image
 from pdmd.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher
-
-#: A warning lists at most this many captions that are too long.
-MAX_LISTED = 5
+from pdmd.teachers.interface import each_image
+from pdmd.teachers.prompt_text import prompt_warnings
+from pdmd.training.prompt_images import column_warning, images_for
 
 
 class EncodedPrompts:
@@ -60,40 +59,83 @@ class LazyConditions:
 def prompts_of(
     config: Config, teacher: Teacher, lengths: Sequence[int], warn: Log | None = None, resumed_sha256: str = ""
 ) -> dict[int, Prompts]:
-    """A run's prompts for each number of frames in `lengths`. `warn` reports text that is not trained on.
+    """A run's prompts for each number of frames in `lengths`. `warn` reports text and images that are not trained on.
 
     For a resumed run, `resumed_sha256` is the checksum of the prompts that it began with. The run continues with these
-    prompts, even if an earlier version read their file differently. Raises UserError if the file cannot be used.
+    prompts, even if an earlier version made or read them differently. Raises UserError if the file cannot be used.
     """
     if not config.prompts:
-        count, seed = config.prompt_count, config.seed
-        built_in = {frames: teacher.training_prompts(count, seed, frames < teacher.frames) for frames in lengths}
-        if resumed_sha256 and teacher.domain == "open" and checksum(built_in.values()) != resumed_sha256:
-            return dict.fromkeys(lengths, Prompts(earlier_captions(count, seed)))
-        fewest = min(map(len, built_in.values()))
-        if warn and teacher.domain == "open" and fewest < count:
-            warn(f"pdmd has only {fewest:,} different captions, not prompt_count={count}; for more, --set prompts=FILE")
-        return built_in
+        return _default_prompts(config, teacher, lengths, warn, resumed_sha256)
     if teacher.domain == UNCONDITIONAL:
         raise UserError(f"teacher {teacher.name} takes no prompts: leave out --set prompts")
     path = Path(config.prompts)
-
-    def read(rows: Sequence[Row]) -> dict[int, Prompts]:
-        prompts = with_first_frames(rows, path.parent) if teacher.first_frames else Prompts(texts(rows))
-        return dict.fromkeys(lengths, prompts)
-
-    for read_as in READINGS if resumed_sha256 else ():
-        with contextlib.suppress(UserError):  # reading the file below reports the error
-            prompts = read(read_as(path))
-            if checksum(prompts.values()) == resumed_sha256:
-                return prompts
+    if resumed_sha256 and (begun := _as_begun(path, teacher, lengths, warn, resumed_sha256)):
+        return begun
     rows = read_rows(path, warn)
-    prompts = read(rows)
-    domain_of(teacher.domain).check_prompts(texts(rows), f"prompts {path}")
-    truncation_warning = too_long(teacher, rows) if warn else ""
-    if warn and truncation_warning:
-        warn(truncation_warning)
-    return prompts
+    prompts = _prompts_in(rows, path, teacher)
+    domain_of(teacher.domain).check_prompts(prompts.texts, f"prompts {path}")
+    if warn:
+        placed = [(where, row["text"]) for where, row in rows]
+        warnings = prompt_warnings(placed, teacher.token_limits(), teacher.no_prompt)
+        for warning in filter(None, [column_warning(teacher, rows, path), *warnings]):
+            warn(warning)
+    return dict.fromkeys(lengths, prompts)
+
+
+def _prompts_in(rows: Sequence[Row], path: Path, teacher: Teacher) -> Prompts:
+    return Prompts([row["text"] for _, row in rows], images_for(teacher, rows, path.parent))
+
+
+def _as_begun(
+    path: Path, teacher: Teacher, lengths: Sequence[int], warn: Log | None, sha256: str
+) -> dict[int, Prompts] | None:
+    """The prompts of a file as the version read them that gives this checksum; None if no version does."""
+
+    def matching(rows: Sequence[Row]) -> dict[int, Prompts] | None:
+        with contextlib.suppress(UserError):  # the caller reads the file again, and reports the error
+            prompts = dict.fromkeys(lengths, _prompts_in(rows, path, teacher))
+            if checksum(prompts.values()) == sha256:
+                return prompts
+        return None
+
+    for read_as in READINGS:
+        try:
+            rows = read_as(path)
+        except UserError:
+            continue
+        if prompts := matching(rows):
+            return prompts
+        if teacher.first_frames and (prompts := matching(with_only_image(rows))):
+            if warn:
+                warn(
+                    f"begun with an older pdmd, which took the results in {path} for the images to edit: the run "
+                    "continues with them; to train on the sources, start it again with another --out"
+                )
+            return prompts
+    return None
+
+
+def _default_prompts(
+    config: Config, teacher: Teacher, lengths: Sequence[int], warn: Log | None, resumed_sha256: str
+) -> dict[int, Prompts]:
+    """The teacher's own prompts, or those of the earlier version with which a resumed run began."""
+    count, seed = config.prompt_count, config.seed
+    built_in = {frames: teacher.training_prompts(count, seed, frames < teacher.frames) for frames in lengths}
+    if resumed_sha256 and checksum(built_in.values()) != resumed_sha256:
+        whole_captions = compose(count, seed, clips=teacher.frames > 1)  # 0.4.0 did not shorten them
+        for captions in whole_captions, earlier_captions(count, seed):
+            earlier = dict.fromkeys(lengths, Prompts(captions))
+            if checksum(earlier.values()) == resumed_sha256:
+                return earlier
+    if not warn:
+        return built_in
+    texts = built_in[teacher.frames].texts
+    if teacher.domain == "open" and len(texts) < count:
+        warn(f"pdmd has only {len(texts):,} different captions, not prompt_count={count}; for more, --set prompts=FILE")
+    placed = [(f"pdmd's caption {i}", text) for i, text in enumerate(texts, start=1)]
+    for warning in prompt_warnings(placed, teacher.token_limits(), teacher.no_prompt):
+        warn(warning)
+    return built_in
 
 
 def encoded(teacher: Teacher, prompts: Prompts, show_progress: bool) -> EncodedPrompts:
@@ -110,57 +152,11 @@ def encoded(teacher: Teacher, prompts: Prompts, show_progress: bool) -> EncodedP
 
 
 def checksum(prompt_sets: Iterable[Prompts]) -> str:
-    """The sha256 of prompts and their first frames."""
+    """The sha256 of prompts and their images."""
     digest = hashlib.sha256()
     for prompts in prompt_sets:
         for i, text in enumerate(prompts.texts):
             digest.update(f"{len(text)} {text}".encode())
-            if prompts.images:
-                digest.update(prompts.images[i].tobytes())
+            for image in each_image(prompts.images[i]) if prompts.images else ():
+                digest.update(image.tobytes())
     return digest.hexdigest()
-
-
-def too_long(teacher: Teacher, rows: Sequence[Row]) -> str:
-    """A warning about captions that the teacher's text encoder truncates; empty if there are none."""
-    long = set(teacher.too_long(texts(rows)))
-    places = [where for where, row in rows if row["text"] in long]
-    if not places:
-        return ""
-    remainder = f" and {len(places) - MAX_LISTED:,} more" * (len(places) > MAX_LISTED)
-    return (
-        f"{'; '.join(places[:MAX_LISTED])}{remainder}: longer than the text encoder reads, so the end is not trained on"
-    )
-
-
-def texts(rows: Sequence[Row]) -> list[str]:
-    return [row["text"] for _, row in rows]
-
-
-def with_first_frames(rows: Sequence[Row], folder: Path) -> Prompts:
-    """The prompts and first frames of a file's rows. Each row's `image`, or else its `file_name`, is an image or a
-    clip, relative to `folder`. Raises UserError with the line if a row names no file. The files are read only later."""
-    files = [(where, row.get("image") or row.get("file_name")) for where, row in rows]
-    for where, file in files:
-        if not isinstance(file, str):
-            raise UserError(f"{where}: 'image' is missing; image to video needs a file for each prompt")
-    return Prompts(texts(rows), ImageFiles([(where, typed_path(str(file), folder)) for where, file in files]))
-
-
-@dataclass(frozen=True)
-class ImageFiles(Sequence[np.ndarray]):
-    """Images, uint8 (H, W, 3), that are read on demand: 200 images in full HD would take 1.2 GB of memory. `files` has
-    the line that names each image, and the image's path."""
-
-    files: Sequence[tuple[str, Path]]
-
-    def __len__(self) -> int:
-        return len(self.files)
-
-    def __getitem__(self, index: Any) -> Any:
-        from pdmd.media import read_video
-
-        where, path = self.files[index]
-        try:
-            return read_video(path).frames[0]
-        except UserError as error:
-            raise UserError(f"{where}: {error}") from error

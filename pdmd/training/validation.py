@@ -39,7 +39,8 @@ class StageValidator:
         self.critic_monitor = CriticMonitor()
         self.guidance_progress = None
         if validation_set and task.teacher.experts:
-            self.guidance_progress = GuidanceProgress(validation_set, task.config.plan(), state, stage)
+            progress = GuidanceProgress(validation_set, task.config.plan(), state, stage)
+            self.guidance_progress = progress if progress.has_guidance else None
         self.stuck = ""
 
     def after_step(self, row: dict[str, float]) -> dict[str, float]:

@@ -217,7 +217,12 @@ class GuidanceProgress:
         self.t, self.x = phase.start, validation_set.run(plan, plan.before(phase), state)
         initial_net = self.teacher.experts[expert_at(plan.level(phase.expert), self.teacher.bounds)]
         self.unguided = self._velocity(partial(self.teacher.velocity, initial_net))
-        self.guidance_norm = float((self._velocity(self.teacher.guided) - self.unguided).norm())
+        self.guidance_norm = processes.broadcast(float((self._velocity(self.teacher.guided) - self.unguided).norm()))
+
+    @property
+    def has_guidance(self) -> bool:
+        """Whether guidance changes the teacher's velocity. Without it, progress has no scale."""
+        return self.guidance_norm >= MIN_GUIDANCE_NORM
 
     def _velocity(self, velocity: Callable[[Tensor, Tensor, Cond], Tensor]) -> Tensor:
         def flow(x: Tensor, cond: Cond) -> Tensor:
@@ -229,12 +234,12 @@ class GuidanceProgress:
     def measure(self) -> float:
         """The distance that the student's velocity has moved, as a fraction of the change that guidance makes."""
         now = self._velocity(partial(self.teacher.velocity, self.net))
-        return processes.broadcast(float((now - self.unguided).norm()) / max(self.guidance_norm, MIN_GUIDANCE_NORM))
+        return processes.broadcast(float((now - self.unguided).norm()) / self.guidance_norm)
 
     def warning(self, moved: float, remaining: int) -> str:
         """The warning after FIRST_CHECK updates, if the student is too slow for the `remaining` updates; else empty."""
         at_end = moved * (FIRST_CHECK + remaining) / FIRST_CHECK
-        if at_end >= MIN_PROGRESS or self.guidance_norm < MIN_GUIDANCE_NORM:
+        if at_end >= MIN_PROGRESS:
             return ""
         return (
             f"the student has moved {moved:.2%} of the distance that guidance alone requires; at this speed it will "

@@ -60,4 +60,4 @@ def test_a_check_that_could_not_run_says_so(cli, capfd, monkeypatch) -> None:
     monkeypatch.setattr(sizes, "size_in", raising(KeyError("z_dim")))
     monkeypatch.setattr("pdmd.train.prepare", raising(SystemExit(0)))
     assert cli("train") == 0
-    assert "warning: memory, disk space and time were not checked: cannot read the size" in capfd.readouterr().out
+    assert "warning: memory, disk space and time were not checked: cannot read the size" in capfd.readouterr().err

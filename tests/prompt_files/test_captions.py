@@ -72,7 +72,7 @@ def test_a_run_resumes_with_the_prompts_that_it_began_with(tmp_path):
     for prompts in compose(5, 0, clips=True), earlier_captions(5, 0):
         begun = checksum([Prompts(prompts)])
         assert Batches(teacher, config, resumed_sha256=begun).encoded_prompts[teacher.frames].prompts.texts == prompts
-    assert Batches(teacher, config).encoded_prompts[teacher.frames].prompts.texts == compose(5, 0, clips=True)
+    assert Batches(teacher, config).encoded_prompts[teacher.frames].prompts == teacher.training_prompts(5, 0, False)
 
 
 def test_the_summary_has_how_long_the_prompts_are_and_how_often_each_is_used():
@@ -88,7 +88,7 @@ def test_chinese_is_counted_too(text, words):
 
 
 def test_a_run_that_asks_for_more_captions_than_there_are_is_warned():
-    teacher, said = SimpleNamespace(domain="open", frames=1), []
+    teacher, said = SimpleNamespace(domain="open", frames=1, token_limits=list, no_prompt=""), []
     teacher.training_prompts = lambda n, seed, image: Prompts(compose(n, seed, clips=False))
     prompts = prompts_of(Config(prompt_count=10_000), teacher, [1], said.append)[1]
     assert said == [

@@ -21,7 +21,7 @@ from pdmd.config import Config, make_config
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.run import Run
 from pdmd.teachers.sources.model_files import Settings, read_settings, read_student
-from pdmd.training.training_prompts import with_first_frames
+from pdmd.training.prompt_images import image_files
 from tests.support.hostile_inputs import image_file, weight_files
 
 FOLDER = Path(tempfile.mkdtemp())
@@ -60,7 +60,7 @@ def run_folder(path: Path) -> None:
 
 
 def pictured_prompts(path: Path) -> None:
-    list(with_first_frames(read_rows(path), path.parent).images or ())
+    list(image_files(read_rows(path), path.parent))
 
 
 def log(path: Path) -> None:

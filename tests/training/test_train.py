@@ -292,7 +292,7 @@ def test_a_run_that_is_short_for_its_ema_gets_a_warning(tmp_path, monkeypatch, c
     settings = [f"--set={text}" for text in ("ema=0.98", "generator_steps=360", *settings)]
     cli("train", "--teacher", "mixture", *settings, "--out", tmp_path / "run")
     warning = f"{share} of the exported weights would be the teacher's; add --set ema=0"
-    assert (warning in capsys.readouterr().out) == bool(share)
+    assert (warning in capsys.readouterr().err) == bool(share)
 
 
 def test_a_signal_while_a_run_starts_or_its_student_is_written_is_one_line(tmp_path, monkeypatch, cli, capsys):

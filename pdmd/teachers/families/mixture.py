@@ -26,7 +26,7 @@ from pdmd.errors import UserError, explained
 from pdmd.flow import time_grid
 from pdmd.io.checksums import check_sums
 from pdmd.teachers.family import Family, TeacherOptions, copy_weights
-from pdmd.teachers.interface import MIXTURE, Compute, Lora, Prompts, Teacher, expert_at
+from pdmd.teachers.interface import MIXTURE, Compute, Lora, Prompts, References, Teacher, expert_at
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
 from pdmd.teachers.sources.names import ModelSource
 
@@ -182,7 +182,7 @@ class Mixture(Teacher):
         """The exact velocity. There are no conditions, so there is no guidance."""
         return self.exact_velocity(x, t)
 
-    def encode(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None = None) -> Tensor:
+    def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> Tensor:
         return torch.zeros(len(prompts), 1, 1)
 
     def decode(self, x: Tensor) -> np.ndarray:

@@ -17,6 +17,8 @@ from pdmd.teachers.runtime.embeddings import Rows
 
 #: The name of the tensor that holds the structure of the recordings, as JSON.
 STRUCTURE = "structure"
+#: What a pipeline gets as its `image`: one image, a list of references, or None if its prompts have none.
+PromptImage = Image.Image | list[Image.Image] | None
 
 
 @dataclass(frozen=True)
@@ -25,7 +27,7 @@ class Condition:
     call also encodes the negative prompt."""
 
     prompt: str
-    image: Image.Image | None
+    image: PromptImage
     recordings: Mapping[str, Recording]
 
 

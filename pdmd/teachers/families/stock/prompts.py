@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Iterator, Sequence
 from functools import partial
 
@@ -14,14 +15,21 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
 from pdmd.io.progress import Update
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.families.stock.conditions import Condition, Conditions, pack, unpack
+from pdmd.teachers.families.stock.conditions import Condition, Conditions, PromptImage, pack, unpack
 from pdmd.teachers.families.stock.refusal import refusing
 from pdmd.teachers.families.stock.survey import Survey
+from pdmd.teachers.interface import References, each_image, only_image
 from pdmd.teachers.runtime.embeddings import Rows
 from pdmd.teachers.sources.kinds import call_parameters
 
-#: The images of some prompts, uint8 (H, W, 3); None if the prompts have none.
-Images = Sequence[np.ndarray] | None
+#: The images of some prompts; None if the prompts have none.
+Images = Sequence[References] | None
+#: The pipelines that take a list of images as the references of one prompt. For the others, a list is a batch.
+SEVERAL_REFERENCES = re.compile(r"Flux2|QwenImageEditPlus|QwenImage21|ZImageOmni")
+
+
+def takes_several_references(pipeline_class: type) -> bool:
+    return bool(SEVERAL_REFERENCES.match(pipeline_class.__name__))
 
 
 class PromptEncoder:
@@ -34,7 +42,7 @@ class PromptEncoder:
         self.call_sha256 = _call_sha256(teacher, survey)
 
     def encode(self, prompts: Sequence[str], images: Images) -> Conditions:
-        """Raises UserError if the prompts need images and have none."""
+        """Raises UserError if the prompts need images and have none, or have more than the pipeline takes."""
         teacher, keys = self.teacher, self._keys(prompts, images)
         embed = partial(self._embed_missing, keys, prompts, images)
         if teacher.embeddings is not None:
@@ -50,12 +58,12 @@ class PromptEncoder:
         embed = partial(self._embed_missing, keys, prompts, images)
         self.teacher.embeddings.add(keys, embed, self.teacher.device, progress)
 
-    def embed(self, prompt: str, image: Image.Image | None) -> Rows:
+    def embed(self, prompt: str, image: PromptImage) -> Rows:
         """What the encoders make of a prompt and its image, as it is cached. They must be on the device."""
         with refusing(self.teacher.name, self.teacher.pipeline):
             return pack(self.survey.record(prompt, image).recordings, self.example)
 
-    def condition(self, prompt: str, image: Image.Image | None, embedded: Rows) -> Condition:
+    def condition(self, prompt: str, image: PromptImage, embedded: Rows) -> Condition:
         return Condition(prompt, image, unpack(embedded, self.example))
 
     def _embed_missing(
@@ -74,16 +82,27 @@ class PromptEncoder:
         if images is None or len(images) != len(prompts):
             raise UserError(f"teacher {self.teacher.name} needs an image with every prompt")
         keys = []
-        for prompt, image in zip(prompts, map(np.asarray, images), strict=True):
-            keys.append(f"{self.call_sha256} {image.shape} {hashlib.sha256(image.tobytes()).hexdigest()} {prompt}")
+        for index, prompt in enumerate(prompts):
+            arrays = self._arrays(images[index])
+            checksums = " ".join(f"{x.shape} {hashlib.sha256(x.tobytes()).hexdigest()}" for x in arrays)
+            keys.append(f"{self.call_sha256} {checksums} {prompt}")
         return keys
 
-    def _image(self, images: Images, index: int) -> Image.Image | None:
-        """A prompt's image. It is resized if the pipeline takes no size, because its sample then has the image's."""
+    def _arrays(self, references: References) -> list[np.ndarray]:
+        """A prompt's images. Raises UserError if the pipeline takes fewer."""
+        if not takes_several_references(self.teacher.pipeline_class):
+            references = only_image(references, self.teacher.name)
+        return [np.asarray(image) for image in each_image(references)]
+
+    def _image(self, images: Images, index: int) -> PromptImage:
+        """A prompt's images. They are resized if the pipeline takes no size, because its sample then has theirs."""
         if images is None or not self.teacher.first_frames:
             return None
-        image, (height, width) = Image.fromarray(np.asarray(images[index])), self.teacher.size
-        return image if "height" in call_parameters(self.teacher.pipeline_class) else image.resize((width, height))
+        references = [Image.fromarray(x) for x in self._arrays(images[index])]
+        if "height" not in call_parameters(self.teacher.pipeline_class):
+            height, width = self.teacher.size
+            references = [image.resize((width, height)) for image in references]
+        return references if len(references) > 1 else references[0]
 
 
 def _call_sha256(teacher: PipelineTeacher, survey: Survey) -> str:

@@ -3,6 +3,7 @@ turns its guidance off. That takes a few passes of its denoiser and one of its d
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
@@ -18,9 +19,9 @@ from pdmd.teachers.families.stock.arguments import (
     stock_parts,
     with_guidance,
 )
-from pdmd.teachers.families.stock.conditions import Condition
+from pdmd.teachers.families.stock.conditions import Condition, PromptImage
 from pdmd.teachers.families.stock.loop import Loop, Network
-from pdmd.teachers.sources.kinds import length_argument
+from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 
 EXAMPLE_PROMPT = "a photo"
@@ -28,6 +29,8 @@ EXAMPLE_PROMPT = "a photo"
 DEFAULT_SIDE = 1024
 #: Latents with more elements are decoded in tiles. This is just above a clip of Wan with 81 frames of 480 x 832.
 UNTILED_ELEMENTS = 2**21
+#: How many sizes `with_aspect_ratio` tries. Some pipelines answer a size with another, which they then keep.
+SIZE_ATTEMPTS = 4
 
 
 @dataclass(frozen=True)
@@ -56,7 +59,7 @@ class Survey:
         negative = "its default negative prompt" if negative_prompt is None else f"negative_prompt={negative_prompt!r}"
         return f"without guidance and with {weight} and {negative}"
 
-    def record(self, prompt: str, image: Image.Image | None) -> Condition:
+    def record(self, prompt: str, image: PromptImage) -> Condition:
         """The condition of a prompt and its image. The pipeline must have its encoders."""
         return _record([self.guided, self.unguided], prompt, image)
 
@@ -97,6 +100,24 @@ def at_length(known: Survey, frames: int, network: Network) -> Survey:
     return replace(known, settings=settings, guided=guided, unguided=unguided)
 
 
+def with_aspect_ratio(known: Survey, ratio: float, network: Network) -> Settings:
+    """The settings of an editing pipeline for samples of about this width / height, with the area that they have now.
+    The pipeline must have its encoders. Raises ValueError if it keeps no such size."""
+    pipeline, settings = known.guided.pipeline, known.settings
+    takes_size = "height" in call_parameters(type(pipeline))
+    multiple = getattr(pipeline, "vae_scale_factor", 8) * (2 if takes_size else 1)  # transformers have patches of 2 x 2
+    side = math.sqrt(settings.height * settings.width)
+    height, width = (multiple * max(1, round(side * ratio**power / multiple)) for power in (-0.5, 0.5))
+    for _ in range(SIZE_ATTEMPTS):
+        if (height, width) == (settings.height, settings.width):
+            return settings
+        settings = replace(settings, height=height, width=width)
+        loop = _calling(known.guided, "guided", settings)
+        example = _record([loop], EXAMPLE_PROMPT, example_image(pipeline, settings, seed=0))
+        _, height, width = _decoded_size(loop.measured(network, example), example)
+    raise ValueError(f"it keeps no size with an aspect ratio of {ratio:.2f}; give a size in {SETTINGS_FILE}")
+
+
 def example_image(pipeline: Any, settings: Settings, seed: int) -> Image.Image | None:
     """Random patches of colour in the size of the samples; None if the prompts have no image."""
     if not settings.image:
@@ -115,18 +136,24 @@ def _calling(loop: Loop, name: str, settings: Settings) -> Loop:
     return replace(loop, name=name, arguments=arguments, parts=parts)
 
 
-def _record(loops: Sequence[Loop], prompt: str, image: Image.Image | None) -> Condition:
+def _record(loops: Sequence[Loop], prompt: str, image: PromptImage) -> Condition:
     by_name = {loop.name: loop for loop in loops}
     return Condition(prompt, image, {name: loop.record(prompt, image) for name, loop in by_name.items()})
+
+
+def _decoded_size(loop: Loop, example: Condition) -> tuple[int, int, int]:
+    """The frames, height and width of the samples that the loop decodes."""
+    latent = torch.zeros(1, *loop.latent, device=loop.device)
+    if latent.numel() > UNTILED_ELEMENTS and hasattr(loop.pipeline.vae, "enable_tiling"):
+        loop.pipeline.vae.enable_tiling()
+    frames, _, height, width = loop.decode(latent, example).shape
+    return frames, height, width
 
 
 def _with_size(settings: Settings, loop: Loop, example: Condition) -> Settings:
     """The settings with the size and length of the samples that the loop decodes. Raises ValueError if the settings
     ask for another."""
-    latent = torch.zeros(1, *loop.latent, device=loop.device)
-    if latent.numel() > UNTILED_ELEMENTS and hasattr(loop.pipeline.vae, "enable_tiling"):
-        loop.pipeline.vae.enable_tiling()
-    frames, _, height, width = loop.decode(latent, example).shape
+    frames, height, width = _decoded_size(loop, example)
     size = {"frames": frames, "height": height, "width": width}
     for key, actual in size.items():
         asked = getattr(settings, key)

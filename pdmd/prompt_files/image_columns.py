@@ -1,0 +1,86 @@
+"""Which columns of a file of prompts name the images that a model starts from.
+
+Trainers for editing keep the result of an edit in `image`, and what is edited in a column of their own. A student
+learns from its teacher, so it needs only the latter.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+from pdmd.errors import UserError
+from pdmd.prompt_files.foreign_prompts import MEDIA
+from pdmd.prompt_files.prompt_table import TEXT, Row
+
+#: The images to edit, as DiffSynth-Studio, musubi-tuner and diffusers' scripts name them. Several references may have
+#: numbered columns, such as control_path_0 and control_path_1.
+SOURCES = ("edit_image", "kontext_images", "control_path", "input_image", "original_image", "source_image")
+#: The image or clip that a prompt describes. A row's first column in this order counts.
+DESCRIBED = ("image", "file_name", "images", "input_image", "image_path", "video", "video_path")
+#: A name in a list that a table has as text, such as ["a.png", "b.png"].
+QUOTED = re.compile(r"\"([^\"]+)\"|'([^']+)'")
+
+
+def image_columns(rows: Sequence[Row], edits: bool) -> list[list[str]]:
+    """For each row, the columns that name its images. `edits`: the model edits images, and makes no clips.
+
+    If any row has a source to edit, every row needs one: its `image` would be the result. Raises UserError with the
+    line if a row names no image.
+    """
+    source = _source_name(rows) if edits else None
+    columns = []
+    for where, row in rows:
+        candidates = _numbered(source, row) if source else DESCRIBED
+        filled = [column for column in candidates if file_names(row.get(column))]
+        if not filled:
+            raise UserError(f"{where}: {source or 'image'!r} is missing; the model needs an image with each prompt")
+        columns.append(filled if source else filled[:1])
+    return columns
+
+
+def row_images(row: Mapping[str, Any], columns: Sequence[str]) -> list[str]:
+    """The file names in these columns of a row."""
+    names = []
+    for column in columns:
+        names += file_names(row[column])
+    return names
+
+
+def file_names(cell: Any) -> list[str]:
+    """The file names in a cell: one name, or a list of names. Empty if the cell holds anything else."""
+    if isinstance(cell, list):
+        return cell if all(isinstance(name, str) and name for name in cell) else []
+    if not isinstance(cell, str) or not cell:
+        return []
+    if cell.startswith("[") and cell.endswith("]"):
+        return [double or single for double, single in QUOTED.findall(cell)]
+    return [cell]
+
+
+def unused_columns(rows: Sequence[Row], used: Collection[str]) -> list[str]:
+    """The columns that name images or clips, besides those that are `used`."""
+    unused: dict[str, None] = {}
+    for _, row in rows:
+        for column, cell in row.items():
+            if column in used or column in TEXT or column in unused:
+                continue
+            if any(name.lower().endswith(MEDIA) for name in file_names(cell)):
+                unused[column] = None
+    return list(unused)
+
+
+def _source_name(rows: Sequence[Row]) -> str | None:
+    """The first of the SOURCES that the rows have; None if they have none."""
+    columns: set[str] = set()
+    for _, row in rows:
+        columns.update(column for column, cell in row.items() if file_names(cell))
+    return next((name for name in SOURCES if _numbered(name, columns)), None)
+
+
+def _numbered(name: str, columns: Collection[str]) -> list[str]:
+    """The columns that are called `name`, with or without a number, in the order of their numbers."""
+    matches = [re.fullmatch(rf"{name}_?(\d{{0,4}})", column) for column in columns]
+    numbers = {match[0]: int(match[1] or -1) for match in matches if match}
+    return sorted(numbers, key=numbers.__getitem__)

@@ -1,0 +1,77 @@
+"""What a model does not read of a prompt: the tokens past its encoders' limits, and the syntax of web UIs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from pdmd.prompt_files.foreign_prompts import TAG, WEIGHT
+from pdmd.prompt_files.prompt_file import count
+from pdmd.teachers.interface import TokenLimit
+from pdmd.teachers.sources.kinds import call_parameters
+
+#: A warning lists at most this many prompts.
+MAX_LISTED = 5
+#: Where a prompt stands, such as "--prompt" or "p.csv, line 3", and its text.
+Placed = tuple[str, str]
+
+
+def pipeline_limits(pipeline: Any, call: Mapping[str, Any]) -> list[TokenLimit]:
+    """The limit of each text encoder of a diffusers pipeline that is called with the arguments `call`.
+
+    CLIP reads as many tokens as its tokenizer states. The other encoders read the call's `max_sequence_length`.
+    """
+    parameter = call_parameters(type(pipeline)).get("max_sequence_length")
+    sequence_length = call.get("max_sequence_length") or (parameter and parameter.default)
+    limits = []
+    for name, part in pipeline.components.items():
+        tokenizer = getattr(part, "tokenizer", part)  # a processor holds its tokenizer
+        if "tokenizer" not in name or not hasattr(tokenizer, "model_max_length"):
+            continue
+        encoder = name.replace("tokenizer", "text_encoder")
+        tokens = tokenizer.model_max_length
+        if "CLIP" not in type(getattr(pipeline, encoder, None)).__name__:
+            fixed_length = getattr(pipeline, "tokenizer_max_length", None) if name == "tokenizer" else None
+            tokens = sequence_length or fixed_length or tokens
+        limits.append(TokenLimit(encoder, tokenizer, tokens))
+    return limits
+
+
+def prompt_warnings(prompts: Sequence[Placed], limits: Sequence[TokenLimit], negative_prompt: str = "") -> list[str]:
+    """Warnings about the prompts, and about the negative prompt, that are cut at these `limits` or that have a web UI's
+    weights or tags."""
+    warnings = []
+    for group in prompts, [("the negative prompt", negative_prompt)]:
+        warnings += _cut_warnings(group, limits) + _syntax_warnings(group)
+    return warnings
+
+
+def _cut_warnings(prompts: Sequence[Placed], limits: Sequence[TokenLimit]) -> list[str]:
+    """One warning for each limit that cuts a prompt. Encoders that cut the same prompts at one length share it."""
+    encoders: dict[tuple[int, tuple[str, ...]], list[str]] = {}
+    for limit in limits:
+        places = tuple(where for where, text in prompts if limit.cuts(text))
+        if places:
+            encoders.setdefault((limit.tokens, places), []).append(limit.encoder)
+    warnings = []
+    for (tokens, places), names in encoders.items():
+        reader = "the text encoder" if len(limits) == 1 else " and ".join(names)
+        warnings.append(f"{_listed(places)}: longer than the {count(tokens, 'token')} of {reader}, so the end is cut")
+    return warnings
+
+
+def _syntax_warnings(prompts: Sequence[Placed]) -> list[str]:
+    places, example = [], ""
+    for where, text in prompts:
+        match = WEIGHT.search(text) or TAG.search(text)
+        if match:
+            places.append(where)
+            example = example or match[0]
+    if not places:
+        return []
+    return [f"{_listed(places)}: a web UI's syntax such as {example} is read as plain text; remove the brackets"]
+
+
+def _listed(places: Sequence[str]) -> str:
+    remainder = f" and {len(places) - MAX_LISTED:,} more" if len(places) > MAX_LISTED else ""
+    return "; ".join(places[:MAX_LISTED]) + remainder
