@@ -90,7 +90,7 @@ def cache_folder(name: str) -> Path:
     if the cache there belongs to another user.
     """
     cache = Path(os.path.expanduser(os.environ.get("PDMD_CACHE") or "~/.cache/pdmd"))
-    if os.environ.get("PDMD_CACHE") or (cache.is_absolute() and os.access(_nearest_existing(cache), os.W_OK)):
+    if os.environ.get("PDMD_CACHE") or (cache.is_absolute() and os.access(nearest_existing(cache), os.W_OK)):
         return cache / name
     cache = Path(tempfile.gettempdir(), f"pdmd-{os.getuid()}")
     cache.mkdir(mode=0o700, exist_ok=True)
@@ -99,7 +99,7 @@ def cache_folder(name: str) -> Path:
     return cache / name
 
 
-def _nearest_existing(path: Path) -> Path:
+def nearest_existing(path: Path) -> Path:
     """The path itself or the nearest folder above it that exists."""
     return next(place for place in [path, *path.parents] if place.exists())
 
@@ -235,7 +235,7 @@ def check_place(option: str, path: Path, folder: bool = False) -> None:
     try:
         if path.is_dir() and not folder:
             raise IsADirectoryError(errno.EISDIR, os.strerror(errno.EISDIR))
-        with tempfile.TemporaryDirectory(dir=_nearest_existing(path if folder else path.parent)) as place:
+        with tempfile.TemporaryDirectory(dir=nearest_existing(path if folder else path.parent)) as place:
             test_file = Path(place, "tried")
             test_file.touch()
             os.replace(test_file, Path(place, "renamed"))

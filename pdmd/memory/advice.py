@@ -21,7 +21,19 @@ from pdmd.errors import UserError, visible
 from pdmd.io import hub
 from pdmd.io.files import relative_path
 from pdmd.memory import estimate
-from pdmd.memory.machine import GB, GPU, GPUS, HOUR, SHORT_RUN_FLOPS, disk_room, duration, read_gpus, room, speed
+from pdmd.memory.machine import (
+    GB,
+    GPU,
+    GPUS,
+    HOUR,
+    SHORT_RUN_FLOPS,
+    disk_of,
+    disk_room,
+    duration,
+    read_gpus,
+    room,
+    speed,
+)
 from pdmd.memory.passes import updates_in_words
 from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_summary import summary
@@ -92,6 +104,19 @@ def check_disk(size: Size, config: Config, folder: Path) -> str | None:
     return f"{message}; make room, or add --set keep=1"
 
 
+def check_embeddings(size: Size, config: Config, folder: Path) -> str | None:
+    """A warning if the encoded prompts may not fit into their cache, beside the run if its `folder` is on that disk."""
+    cache, needed = config.embeddings_folder, estimate.embedding_bytes(size, config)
+    free = disk_room(cache)
+    beside_run = disk_needs(size, config) if disk_of(cache) == disk_of(folder) else 0
+    if beside_run > free or needed + beside_run <= free:  # check_disk reports the first case
+        return None
+    return (
+        f"the encoded prompts take up to {needed / GB:.3g} GB in {cache}, where {(free - beside_run) / GB:.3g} GB are "
+        "left for them; make room, or name another disk with --set embeddings=DIR"
+    )
+
+
 def disk_needs(size: Size, config: Config) -> float:
     """A run's peak bytes on disk. A new checkpoint is written before the oldest is deleted, and a run with validation
     also keeps its best student."""
@@ -160,7 +185,8 @@ def outlook(size: Size, config: Config) -> list[str]:
     seconds = long_run_seconds(size, config)
     if seconds is None:
         return []
-    memory = estimate.needs(size, config, distributed.processes.world_size()) | {"the disk": disk_needs(size, config)}
+    disk = disk_needs(size, config) + estimate.embedding_bytes(size, config)
+    memory = estimate.needs(size, config, distributed.processes.world_size()) | {"the disk": disk}
     validation = "; validation comes on top, first before step 1: hours for a large model" if config.probe_every else ""
     return [
         f"trains: a {config.method} student of {visible(config.teacher)} on {_prompts(size, config)}",
@@ -207,6 +233,16 @@ def settings_that_save(size: Size, config: Config, processes: int, room: Room) -
     return changed
 
 
+def largest_micro_batch(size: Size, config: Config, processes: int, usable: float) -> int:
+    """The largest micro-batch that divides a process's share of the batch, and with which a training step takes at most
+    `usable` bytes. 1 if no larger one does."""
+    rows = replace(config, accumulate=1).rows_at_once(processes)
+    for parts in range(1, rows):
+        if rows % parts == 0 and estimate.total(size, replace(config, accumulate=parts), processes) <= usable:
+            return rows // parts
+    return 1
+
+
 def processes_that_fit(size: Size, config: Config, processes: int, room: Room) -> int | None:
     """The smallest number of processes on which a run fits: `processes` or a larger power of two. None if none does."""
     for count in (processes, *(2**k for k in range(1, 11) if 2**k > processes)):
@@ -241,8 +277,8 @@ def what_would_fit(size: Size, config: Config, processes: int, local: int) -> st
 
 def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
     """The JSON of a dry run: the peak memory on each of `processes` GPUs and the memory of each activity, the disk
-    space, the FLOPs of a training step, and time and cost on each kind of GPU. "dollars" is None if the price is not
-    known."""
+    space of the run and of its encoded prompts, the FLOPs of a training step, and micro-batch, time and cost on each
+    kind of GPU. "dollars" is None if the price is not known."""
     config = replace(config, device="cuda")
     gpus, utilisation = read_gpus()
     flops, peak = estimate.step_flops(size, config), estimate.peak(size, config, processes)
@@ -253,6 +289,7 @@ def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
         dollars = None if gpu.price is None else hours * gpu.price
         by_gpu[gpu.name] = {
             "enough_memory": peak <= gpu.room,
+            "micro_batch": largest_micro_batch(size, config, processes, SAFE_SHARE * gpu.room),
             "step_seconds": step,
             "gpu_hours": hours,
             "dollars": dollars,
@@ -263,6 +300,7 @@ def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
         "memory_bytes": peak,
         "moments": estimate.memory_by_stage(size, config, processes),
         "disk_bytes": disk_needs(size, config),
+        "embedding_bytes": estimate.embedding_bytes(size, config),
         "step_flops": flops,
         "on": by_gpu,
     }
@@ -287,6 +325,7 @@ def dry_run(size: Size, config: Config, processes: int) -> str:
             lines += [f"    {what:52}{x / GB:7.1f}" for what, x in step_parts]
     lines += [
         f"{'GB on the disk':56}{needed['disk_bytes'] / GB:7.1f}",
+        f"{'GB in the cache of encoded prompts, at most':56}{needed['embedding_bytes'] / GB:7.1f}",
         "",
         f"A training step has {updates} on {config.batch} samples (batch={config.batch}): {flops / 1e12:,.0f} TFLOP",
         *([f"That is the mean over the updates: {shares}"] if shares else []),
@@ -310,6 +349,9 @@ def dry_run(size: Size, config: Config, processes: int) -> str:
     if peak > typical.room:
         options = _to_fit(size, config, processes, typical)
         lines += _section(f"To fit GPUs of {typical.memory:.0f} GB, add one of these lines:", options)
+    if options := _larger_micro_batches(size, config, processes, needed["on"]):
+        title = f"Samples run {config.rows_at_once(processes)} at a time. To keep a GPU busier, add its line:"
+        lines += _section(title, options)
     options = _cheaper(size, config, processes, typical, hours[typical]) if hours[typical] > CHEAP_GPU_HOURS else {}
     if options:
         which = "All but bfloat16" if config.dtype == "float32" else "Each"
@@ -354,6 +396,20 @@ def _to_fit(size: Size, config: Config, processes: int, gpu: GPU) -> dict[str, s
             option = [f"--gpus {count}"] * (count > processes) + [as_options(changed)] * bool(changed)
             peak = estimate.peak(size, candidate, count)
             options[" ".join(option)] = f"{peak / GB:.0f} GB{' on each GPU' * (count > 1)}"
+    return options
+
+
+def _larger_micro_batches(size: Size, config: Config, processes: int, by_gpu: Mapping[str, Any]) -> dict[str, str]:
+    """Options for the largest micro-batches that fit, each with its GPUs. `by_gpu` is "on" in the dry run's JSON."""
+    if not size.gains_from_batches:
+        return {}
+    gpus_by_micro_batch: dict[int, list[str]] = {}
+    for name, on_gpu in by_gpu.items():
+        if on_gpu["enough_memory"] and on_gpu["micro_batch"] > config.rows_at_once(processes):
+            gpus_by_micro_batch.setdefault(on_gpu["micro_batch"], []).append(name)
+    rows, options = replace(config, accumulate=1).rows_at_once(processes), {}
+    for micro_batch, names in sorted(gpus_by_micro_batch.items()):
+        options[as_options({"accumulate": rows // micro_batch})] = f"{micro_batch} at a time on {', '.join(names)}"
     return options
 
 

@@ -18,11 +18,15 @@ from torch.utils._pytree import tree_leaves, tree_map_only
 from torch.utils.flop_counter import flop_registry
 
 from pdmd.errors import explained
+from pdmd.memory.machine import GB
 from pdmd.teachers.families.stock.survey import Survey, survey
 from pdmd.teachers.families.stock.teacher import StockTeacher
+from pdmd.teachers.families.stock.tiles import enable_tiles
 
 #: A new tensor with up to this many elements gets real values, even if it is asked for on the meta device.
 SMALL = 2**20
+#: A sample that takes more bytes to decode is counted in tiles, as a GPU of 24 GB would have to decode it.
+MOST_UNTILED_BYTES = 20 * GB
 aten = torch.ops.aten
 #: The result of the first depends on a mask's values, and that of the second shares its input's memory.
 UNCACHED = (aten.index.Tensor, aten._unsafe_view.default)
@@ -120,9 +124,11 @@ class Weightless(TorchDispatchMode):
 
     def peak_of(self, run: Callable[[], object]) -> int:
         """The most bytes that a function takes at a time."""
+        earlier_peak = self.peak
         before = self.peak = self.live
         run()
-        return self.peak - before
+        taken, self.peak = self.peak - before, max(earlier_peak, self.peak)
+        return taken
 
 
 def _layout(x: Tensor) -> Layout:
@@ -161,6 +167,59 @@ def weightless() -> Iterator[Weightless]:
         yield counter
 
 
+@dataclass(frozen=True)
+class _Blank:
+    """What is remembered of a tensor."""
+
+    shape: torch.Size
+    dtype: torch.dtype
+
+
+class _CountedOnce:
+    """Takes the place of a network's `forward`, and runs it once for each shape of its arguments. A later call takes
+    the same memory, and gets blank tensors. An autoencoder calls its networks for each of hundreds of tiles."""
+
+    def __init__(self, net: nn.Module, counter: Weightless) -> None:
+        self.forward, self.weight, self.counter = net.forward, next(net.parameters()), counter
+        #: By the arguments: a call's peak bytes, its result, and its lists afterwards, in which Wan caches frames.
+        self.calls: dict[str, tuple[int, Any]] = {}
+
+    def __call__(self, x: Tensor, *args: Any, **kwargs: Any) -> Any:
+        if not x.is_meta:  # CogVideoX would enlarge a latent with values to the size of the clip
+            x = self._new(_blank(x))
+        key = str(tree_map_only(Tensor, _blank, (x, args, kwargs)))
+        lists = [argument for argument in (*args, *kwargs.values()) if isinstance(argument, list)]
+        if key not in self.calls:
+            results = []
+            peak = self.counter.peak_of(lambda: results.append(self.forward(x, *args, **kwargs)))
+            self.calls[key] = peak, tree_map_only(Tensor, _blank, (results[0], lists))
+            return results[0]
+        peak, outcome = self.calls[key]
+        self.counter.peak = max(self.counter.peak, self.counter.live + peak)
+        for argument in lists:
+            argument.clear()  # first, because the network frees each entry when it replaces it
+        result, contents = tree_map_only(_Blank, self._new, outcome)
+        for argument, content in zip(lists, contents, strict=True):
+            argument.extend(content)
+        return result
+
+    def _new(self, blank: _Blank) -> Tensor:
+        return self.weight.new_empty(blank.shape, dtype=blank.dtype)
+
+
+def _blank(x: Tensor) -> _Blank:
+    return _Blank(x.shape, x.dtype)
+
+
+def _skip_repeated_work(vae: nn.Module, counter: Weightless) -> None:
+    """Count each size of an autoencoder's tiles once, and do not blend them. It would do that row by row, in place."""
+    for name, net in vae.named_children():
+        if name in ("encoder", "decoder"):
+            vars(net)["forward"] = _CountedOnce(net, counter)
+    for name in "blend_h", "blend_v", "blend_t":
+        vars(vae)[name] = lambda neighbour, tile, extent: tile
+
+
 def count(teacher: StockTeacher) -> Counts:
     """Count what a sample takes. The teacher's networks are on the meta device. Raises UserError if its pipeline
     cannot run without weights."""
@@ -170,11 +229,14 @@ def count(teacher: StockTeacher) -> Counts:
         weightless() as counter,
         torch.no_grad(),
     ):
+        _skip_repeated_work(teacher.pipeline.vae, counter)
         known = survey(teacher.loop(), teacher.settings, net)
         loop, example = known.unguided, known.example
         latent = torch.zeros(1, *loop.latent)
         encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))
         decoding = counter.peak_of(lambda: loop.decode(latent, example))
+        if decoding > MOST_UNTILED_BYTES and enable_tiles(teacher.pipeline.vae):
+            decoding = counter.peak_of(lambda: loop.decode(latent, example))
         forward = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
     prompt = sum(x.numel() for x in tree_leaves(example.recordings[loop.name]) if isinstance(x, Tensor))
     return Counts(known, *forward, encoding, decoding, prompt)

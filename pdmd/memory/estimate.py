@@ -13,7 +13,7 @@ from pdmd.memory.passes import passes
 from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.teachers import expert_at
-from pdmd.teachers.runtime.embeddings import IN_MEMORY
+from pdmd.teachers.runtime.embeddings import IN_MEMORY, precision
 
 #: Bytes for each pixel of a clip in validation, which holds the device's output and a copy as uint8.
 CLIP_BYTES_PER_PIXEL = 6
@@ -221,6 +221,12 @@ def on_disk(size: Size, config: Config) -> tuple[float, float]:
     # Adapters are saved in two formats; a fully fine-tuned student is saved with the other parts of its pipeline.
     student = 2 * experts if lora else experts + 2 * size.encoder + 4 * size.autoencoder
     return experts + adam_state + ema + pool, student
+
+
+def embedding_bytes(size: Size, config: Config) -> int:
+    """The most bytes that a run's encoded prompts take in their cache. Padding is not stored, so short prompts may take
+    less."""
+    return precision(config.device).itemsize * size.prompt * count_prompts(config)
 
 
 def step_flops(size: Size, config: Config) -> float:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Annotated
 
 from pdmd.errors import UserError, first_line
-from pdmd.io.files import parse_toml
+from pdmd.io.files import nearest_existing, parse_toml
 from pdmd.io.strict import NotNegative, Positive, Range, read
 
 GPUS = Path(__file__).with_name("gpus.toml")
@@ -100,9 +100,14 @@ def free(device: str) -> float:
     return available()
 
 
+def disk_of(folder: Path) -> int:
+    """The number of the disk of a folder, which need not exist yet."""
+    return nearest_existing(folder.absolute()).stat().st_dev
+
+
 def disk_room(folder: Path) -> float:
     """Bytes that are free on the disk of a folder, which need not exist yet. Infinite if the disk reports no size."""
-    usage = shutil.disk_usage(next(place for place in folder.absolute().parents if place.is_dir()))
+    usage = shutil.disk_usage(nearest_existing(folder.absolute()))
     return float(usage.free) if usage.total else math.inf
 
 

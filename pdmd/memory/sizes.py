@@ -77,6 +77,7 @@ class Size:
     domain: str = ""  # what its prompts are about
     frames: int = 1  # of a clip
     guided: bool = True  # whether a step of the teacher takes two passes
+    gains_from_batches: bool = False  # whether it is a stock teacher whose samples are small enough to be joined
 
     def forward_flops(self, length: float = 1.0) -> float:
         """Floating-point operations of a forward pass, for a sample with `length` times the usual tokens."""
@@ -195,7 +196,7 @@ def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> 
 def counted_size(teacher: StockTeacher, counts: Counts) -> Size:
     """The sizes of a stock teacher. Only what it saves in float32 is counted; its other activations are taken to be in
     the same proportion to that as in a usual transformer block."""
-    net, settings = teacher.experts[0], counts.survey.settings
+    net, settings, latent = teacher.experts[0], counts.survey.settings, math.prod(counts.survey.guided.latent)
     hidden = counts.block_saved / block_activations("float32", 1, 4, 1).saved
     blocks = counts.saved / counts.block_saved
     adapted = [layer.weight for name, layer in net.named_modules() if re.fullmatch(teacher.adapted_layers, name)]
@@ -207,7 +208,7 @@ def counted_size(teacher: StockTeacher, counts: Counts) -> Size:
         block_inputs=counts.between_blocks,
         linear_flops=counts.linear_flops,
         attention_flops=counts.attention_flops,
-        latent=math.prod(counts.survey.guided.latent),
+        latent=latent,
         prompt=counts.prompt,
         encoder=sum(count_parameters(getattr(teacher.pipeline, part)) for part in teacher.encoders),
         autoencoder=count_parameters(teacher.pipeline.vae),

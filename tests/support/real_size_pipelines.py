@@ -68,6 +68,25 @@ def ltx() -> Any:
     return diffusers.LTXPipeline(dynamic_flow(), vae, t5_xxl(), tokenizer(128), net)
 
 
+def cogvideox() -> Any:
+    """CogVideoX-2b."""
+    vae, net = diffusers.AutoencoderKLCogVideoX(), diffusers.CogVideoXTransformer3DModel()
+    scheduler = diffusers.CogVideoXDDIMScheduler(
+        prediction_type="v_prediction", timestep_spacing="trailing", rescale_betas_zero_snr=True
+    )
+    return diffusers.CogVideoXPipeline(tokenizer(226), t5_xxl(), vae, net, scheduler)
+
+
+def hunyuan_video() -> Any:
+    """Its text encoder has the sizes of Llama 3 8B."""
+    sizes = {"vocab_size": 128_320, "intermediate_size": 14_336, "num_key_value_heads": 8}
+    llama = transformers.LlamaModel(transformers.LlamaConfig(**sizes))
+    net, vae = diffusers.HunyuanVideoTransformer3DModel(), diffusers.AutoencoderKLHunyuanVideo()
+    return diffusers.HunyuanVideoPipeline(
+        llama, tokenizer(512), net, vae, shifted_flow(7.0), clip_text(), tokenizer(77)
+    )
+
+
 def wan21(net: Any = None) -> Any:
     """Wan2.1-14B, whose sizes the Wan family computes by formulas."""
     parts = tokenizer(512), t5_xxl(transformers.UMT5EncoderModel), diffusers.AutoencoderKLWan(), shifted_flow()

@@ -1,0 +1,109 @@
+"""The dry run of a stock teacher: its autoencoder's tiles, the cache of its prompts, and its micro-batches."""
+
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import torch
+from safetensors.torch import load_file
+
+from pdmd.config import make_config
+from pdmd.memory import advice, counting, estimate, sizes
+from pdmd.memory.machine import GB
+from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
+from pdmd.teachers.load import load_teacher
+from tests.support import real_size_pipelines, stock_pipelines
+
+
+def tiled_decoding(vae, latent: tuple[int, ...], skip_repeats: bool) -> tuple[torch.Size, int, int]:
+    """The shape of the pixels, the peak bytes, and how often the decoder's first layer runs."""
+    calls = []
+    vae.to("meta").enable_tiling(32, 32)
+    vae.decoder.conv_in.register_forward_hook(lambda *_: calls.append(None))
+    pixels = []
+    with counting.weightless() as counter, torch.no_grad():
+        if skip_repeats:
+            counting._skip_repeated_work(vae, counter)
+        peak = counter.peak_of(lambda: pixels.append(vae.decode(next(vae.parameters()).new_empty(latent)).sample))
+    return pixels[0].shape, peak, len(calls)
+
+
+@pytest.mark.parametrize("name", ["cogvideox", "wan21_i2v"])
+def test_counting_equal_tiles_once_gives_the_same_clip_and_memory(name):
+    """CogVideoX's decoder returns the frames that it caches, and Wan's writes them into a list."""
+
+    def decoding(skip_repeats: bool) -> tuple[torch.Size, int, int]:
+        vae = stock_pipelines.BUILDERS[name]()[0].vae
+        if name == "wan21_i2v":
+            vae.tile_sample_stride_height = vae.tile_sample_stride_width = 24
+        channels = vae.config.get("latent_channels") or vae.config.z_dim
+        return tiled_decoding(vae, (1, channels, 5, 4, 13), skip_repeats)
+
+    (shape, peak, calls), (all_shape, all_peak, all_calls) = decoding(True), decoding(False)
+    assert shape == all_shape
+    assert peak == pytest.approx(all_peak, rel=0.1)
+    assert calls <= all_calls / 2
+
+
+@pytest.mark.long
+def test_cogvideox_2b_fits_24_gb_with_tiles(tmp_path):
+    folder = str(real_size_pipelines.save(real_size_pipelines.cogvideox, tmp_path / "cogvideox"))
+    size = sizes.find_size(folder)
+    assert size.pixels == 49 * 480 * 720
+    assert advice.requirements(size, make_config(None, folder), 1)["on"]["RTX 4090"]["enough_memory"]
+
+
+def test_a_sample_that_does_not_fit_the_gpu_is_decoded_in_tiles(capsys):
+    vae = SimpleNamespace(use_tiling=False, enable_tiling=lambda: setattr(vae, "use_tiling", True))
+    latent = torch.ones(1)
+
+    def decode_only_tiles() -> torch.Tensor:
+        return latent if vae.use_tiling else never_fits()
+
+    def never_fits() -> torch.Tensor:
+        raise torch.OutOfMemoryError
+
+    assert in_tiles_if_needed(vae, latent, lambda: latent) is latent
+    assert not vae.use_tiling
+    assert in_tiles_if_needed(vae, latent, decode_only_tiles) is latent
+    assert "decoded in tiles" in capsys.readouterr().err
+    with pytest.raises(torch.OutOfMemoryError):
+        in_tiles_if_needed(vae, latent, never_fits)
+
+
+def test_the_stated_cache_of_prompts_is_a_close_upper_bound(tmp_path):
+    folder = str(stock_pipelines.save(stock_pipelines.flux1, tmp_path / "flux"))
+    prompts = ["a red fox", "a dog in the rain"]
+    teacher = load_teacher(folder, embeddings=tmp_path / "cache")
+    teacher.store(prompts, None, None)
+    stored = 0
+    for rows in map(load_file, (tmp_path / "cache").glob("*.safetensors")):
+        stored += sum(x.nbytes for x in rows.values() if x.is_floating_point())
+    config = make_config(None, folder, None, ["prompt_count=2"])
+    assert stored <= estimate.embedding_bytes(sizes.find_size(folder), config) < 1.25 * stored
+
+
+def test_encoded_prompts_that_may_not_fit_their_disk_are_warned_of(monkeypatch, tmp_path):
+    """On a GPU, Wan's encoder gives at most 512 x 4096 numbers of two bytes."""
+    size = sizes.find_size("wan2.1-1.3b")
+    config = make_config(None, "wan2.1-1.3b", None, ["device=cuda", "prompt_count=100000", f"embeddings={tmp_path}"])
+    needed = 100_000 * 512 * 4096 * 2
+    assert advice.requirements(size, config, 1)["embedding_bytes"] == needed
+    monkeypatch.setattr(advice, "disk_room", lambda _: needed + GB)
+    assert "up to 419 GB" in advice.check_embeddings(size, config, tmp_path / "run")
+    monkeypatch.setattr(advice, "disk_of", lambda folder: folder)
+    assert advice.check_embeddings(size, config, Path("another disk")) is None
+
+
+def test_the_dry_run_names_the_largest_micro_batch_of_each_gpu():
+    size = replace(sizes.find_size("z-image"), gains_from_batches=True)
+    config = make_config(None, "z-image", None, ["device=cuda", "batch=16", "accumulate=16"])
+    bytes_for_four = estimate.total(size, replace(config, accumulate=4))
+    assert advice.largest_micro_batch(size, config, 1, bytes_for_four) == 4
+    assert advice.largest_micro_batch(size, config, 1, bytes_for_four - 1) == 2
+    assert advice.largest_micro_batch(size, config, 8, 1000 * GB) == 2
+    on_h100 = advice.requirements(size, config, 1)["on"]["H100"]["micro_batch"]
+    (line,) = [line for line in advice.dry_run(size, config, 1).splitlines() if "time on" in line and "H100" in line]
+    assert line.split()[:3] == ["--set", f"accumulate={16 // on_h100}", str(on_h100)]
+    assert "at a time" not in advice.dry_run(replace(size, gains_from_batches=False), config, 1)
