@@ -71,6 +71,9 @@ def explained(failure: str) -> Iterator[None]:
 def without_logged_warnings() -> Iterator[None]:
     """Hide the warnings that libraries log in this block, because they would repeat."""
     disabled = logging.root.manager.disable
+    if disabled >= logging.WARNING:  # each change visits every logger, which is slow inside a loop
+        yield
+        return
     logging.disable(logging.WARNING)
     try:
         yield

@@ -1,11 +1,12 @@
 """Recipes: a run's settings as TOML. This folder has a recipe for each kind of teacher, and a user's file overrides it.
 
-compat.py has the defaults of earlier versions.
+micro_batch.py knows how many samples fit a GPU at once, and compat.py has the defaults of earlier versions.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+import math
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ from typing import Any
 from pdmd.errors import UserError, first_line
 from pdmd.io.files import parse_toml, read_content, with_home
 from pdmd.recipes import compat
+from pdmd.recipes.micro_batch import images_at_once
 from pdmd.teachers import EMBEDDED
 from pdmd.teachers.sources.names import ModelSource, find_planned
 
@@ -36,13 +38,21 @@ PATHS = ("teacher", "teacher_lora", "start_from", "prompts", "embeddings")
 @dataclass(frozen=True)
 class Recipe:
     """The settings `stated` in the user's file, and the recipe `base` from this folder that they override. `name`
-    describes both in words. With `for_images` the default method for the `teacher` is FOR_IMAGES."""
+    describes both in words. With `for_images` the default method for the `teacher` is FOR_IMAGES. A
+    `micro_batch` is the number of its samples that fit a GPU at once; None if `base` alone decides `accumulate`."""
 
     name: str
     teacher: ModelSource
     base: dict[str, Any]
     stated: dict[str, Any]
     for_images: bool = False
+    micro_batch: int | None = None
+
+    def with_accumulate_for(self, defaults: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
+        """The recipe's `defaults` with as many micro-batches as the `user`'s batch needs."""
+        if self.micro_batch is None:
+            return dict(defaults)
+        return {**defaults, "accumulate": math.ceil(user.get("batch", defaults["batch"]) / self.micro_batch)}
 
     def default_method(self, overridden: Collection[str]) -> tuple[str, str]:
         """The method of a run whose command line names none and sets the keys `overridden`. Also returns a sentence
@@ -79,11 +89,12 @@ def find_recipe(recipe: Path | None, teacher: str | None, find: Callable[[str], 
     name = str(recipe) if str(recipe) in shipped else recipe_of(model)
     base = _read(shipped[name], name)
     for_images = name in ("default", "stable-diffusion") and compat.has_default_for_images(model)
+    micro_batch = images_at_once(model) if name == "stable-diffusion" else None
     if not stated:
-        return Recipe(f"the recipe {name}", model, base, {}, for_images)
+        return Recipe(f"the recipe {name}", model, base, {}, for_images, micro_batch)
     if compat.is_complete(stated, base):
         return Recipe(f"{recipe}, a complete recipe", model, compat.complete_recipe_defaults(stated), stated)
-    return Recipe(f"{recipe} over the recipe {name}", model, base, stated, for_images)
+    return Recipe(f"{recipe} over the recipe {name}", model, base, stated, for_images, micro_batch)
 
 
 def _read(path: Path, name: str) -> dict[str, Any]:

@@ -3,6 +3,8 @@
 teacher.py       the teacher; read it first
 family.py        finds the parts of a pipeline, and refuses those that cannot be teachers
 loop.py          calls the pipeline with a scripted scheduler, to get one velocity or to decode
+batches.py       sends the samples of a batch through the network together
+joining.py       joins the arguments of their calls, and splits the output
 noise_levels.py  translates between the pipeline's scheduler and pdmd's flow
 arguments.py     translates pdmd's settings into the arguments of the stock call
 recording.py     records what the pipeline's encoders return, and replays it without them

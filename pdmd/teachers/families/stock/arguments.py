@@ -32,8 +32,8 @@ DEFAULT_FPS = 16
 def default_settings(pipeline: Any) -> Settings:
     """The defaults of the stock call. Its size and length are 0, because most pipelines decide them only in a call.
 
-    Wan gets its makers' settings, as it does in its own family. They may have a shift, and a weight of guidance for each
-    expert.
+    Wan gets its makers' settings, as it does in its own family. They may have a shift, and a weight of guidance for
+    each expert.
     """
     for family in Wan, WanI2V:
         if isinstance(pipeline, family.pipeline_class):

@@ -38,6 +38,14 @@ class Step(NamedTuple):
     pred_original_sample: Tensor
 
 
+class Calls(NamedTuple):
+    """The pipeline's calls to its denoiser in one step. `arguments` has the args and the kwargs of each call. With
+    `unchanged`, the scheduler gets the first call's prediction as it is."""
+
+    arguments: list[tuple[tuple[Any, ...], dict[str, Any]]]
+    unchanged: bool
+
+
 class _Stop(Exception):  # noqa: N818 - no error
     """Leaves the pipeline's loop."""
 
@@ -95,9 +103,14 @@ class Loop:
     scheduler: Any = None
 
     @property
+    def rows(self) -> list[int]:
+        """The batch size of each call of the denoiser in one step."""
+        return [len(_first_tensors(output)) for output in self.outputs]
+
+    @property
     def passes(self) -> int:
         """How many samples go through the denoiser in one step: two with classifier-free guidance."""
-        return sum(len(_first_tensors(output)) for output in self.outputs)
+        return sum(self.rows)
 
     def model_output(self, network: Network, sample: Tensor, t: Tensor, condition: Condition) -> Tensor:
         """What the pipeline hands to its scheduler for one latent (1, ...) at noise level t (1,). It carries the
@@ -117,6 +130,21 @@ class Loop:
 
         scheduler.step = step
         return self._until_stopped(condition, scheduler, denoise, steps=2)[0]
+
+    def calls(self, sample: Tensor, t: Tensor, condition: Condition) -> Calls:
+        """The calls that the pipeline makes for one latent (1, ...) at noise level t (1,). No network runs."""
+        idle_network, arguments, predictions = self._idle_network(), [], []
+
+        def collect(*args: Any, **kwargs: Any) -> Any:
+            arguments.append((args, kwargs))
+            output = idle_network()
+            predictions.append(tree_leaves(output)[0])
+            return output
+
+        model_output = self.model_output(collect, sample, t, condition)
+        if len(arguments) != len(self.outputs):
+            raise ValueError("the number of its network's calls depends on the noise level")
+        return Calls(arguments, unchanged=model_output is predictions[0] and model_output._version == 0)
 
     def decode(self, sample: Tensor, condition: Condition) -> Tensor:
         """The pixels (frames, 3, H, W) in [0, 1] that the pipeline makes of its last latent (1, ...)."""
@@ -211,6 +239,8 @@ class Loop:
         attributes.update(vars(self.pipeline))
         attributes.update({name: copy.copy(part) for name, part in self.parts.items()})
         attributes.update({self.denoiser: denoiser, "scheduler": scheduler, "_progress_bar_config": {"disable": True}})
+        if "watermark" in attributes:  # SDXL has one if invisible-watermark is installed; it would distort measurements
+            attributes["watermark"] = None
         try:
             with without_logged_warnings():
                 yield pipeline

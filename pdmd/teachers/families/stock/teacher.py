@@ -1,13 +1,14 @@
 """A teacher for any stock pipeline that has no family of its own.
 
 A family knows how its pipeline packs latents, conditions the network and guides. This teacher knows none of that: it
-lets the pipeline's own loop do it (loop.py), one sample at a time. Latents have the shape in which the pipeline's
-scheduler gets them.
+lets the pipeline's own loop do it (loop.py), and joins the samples of a batch for the network (batches.py). Latents
+have the shape in which the pipeline's scheduler gets them.
 """
 
 from __future__ import annotations
 
 import copy
+import math
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -20,13 +21,15 @@ import torch
 from torch import Tensor, nn
 from torch.utils._pytree import tree_map_only
 
-from pdmd.errors import UserError
+from pdmd.distributed import processes
+from pdmd.distributed.sharding import is_sharded
+from pdmd.errors import UserError, first_line
 from pdmd.flow import shift_of
 from pdmd.io.files import parse_json
 from pdmd.io.progress import Update
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.families.stock import arguments
-from pdmd.teachers.families.stock.conditions import Conditions
+from pdmd.teachers.families.stock import arguments, batches
+from pdmd.teachers.families.stock.conditions import Condition, Conditions
 from pdmd.teachers.families.stock.loop import Loop
 from pdmd.teachers.families.stock.noise_levels import SCHEDULERS, DiffusionLevels, noise_levels
 from pdmd.teachers.families.stock.prompts import Images, PromptEncoder
@@ -36,6 +39,7 @@ from pdmd.teachers.families.stock.refusal import refusing
 from pdmd.teachers.families.stock.survey import Survey, at_length, example_image, survey
 from pdmd.teachers.interface import Compute, Teacher
 from pdmd.teachers.runtime.embeddings import Rows, empty_encoder
+from pdmd.teachers.runtime.lora import base_of
 from pdmd.teachers.runtime.runner import offloaded
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.licence import stated_licence
@@ -69,6 +73,9 @@ class StockTeacher(PipelineTeacher):
         self.schedulers: dict[tuple[float, ...], Any] = {}
         #: The setting `guidance` that turns classifier-free guidance off.
         self.guidance_off = 1.0
+        #: Whether the samples of a batch go through the network together, and the warnings that `prove` has found.
+        self.joins_samples = False
+        self.warnings: list[str] = []
         self.first_frames = bool(settings.image)
         with refusing(self.name, self.pipeline):
             self.levels = noise_levels(pipeline.scheduler, settings.shift)
@@ -84,11 +91,20 @@ class StockTeacher(PipelineTeacher):
 
     def _velocity(self, loop: Loop, net: nn.Module, x: Tensor, t: Tensor, cond: Conditions) -> Tensor:
         level = t.view(-1, *[1] * (x.ndim - 1))
-        samples, outputs = x / self.levels.scale(level), []
+        latents = (x / self.levels.scale(level)).split(1)
+        samples = [batches.Sample(*sample) for sample in zip(latents, t.split(1), cond, strict=True)]
         with self.hold(net):
-            for sample, sample_t, condition in zip(samples.split(1), t.split(1), cond, strict=True):
-                outputs.append(loop.model_output(partial(self._denoise, net), sample, sample_t, condition))
+            outputs = self._model_outputs(loop, net, samples)
         return self.levels.velocity(torch.cat(outputs).float(), x, level)
+
+    def _model_outputs(self, loop: Loop, net: nn.Module, samples: Sequence[batches.Sample]) -> list[Tensor]:
+        """What the pipeline hands to its scheduler for each sample. All ranks must call a sharded network equally
+        often, so then they join their samples only if all of them can."""
+        network, sharded = partial(self._denoise, net), is_sharded(net) or is_sharded(base_of(net))
+        singly = len(samples) == 1 or not self.joins_samples
+        if processes.any_rank(singly) if sharded else singly:
+            return batches.one_by_one(loop, network, samples)
+        return batches.together(loop, network, samples, sharded)
 
     def _denoise(self, net: nn.Module, *args: Any, **kwargs: Any) -> Any:
         """The network's output in float32, so that the pipeline guides in float32."""
@@ -143,8 +159,33 @@ class StockTeacher(PipelineTeacher):
 
             check_steps(self.survey.guided, guided, prompt, image, self.steps)
             check_steps(self.survey.unguided, partial(self.velocity, cond=cond), prompt, image, self.steps)
+        self.warnings = []
+        self.joins_samples = self._takes_batches([self.survey.example, *cond])
         kind = self.pipeline_class.__name__
         self.proof = f"the teacher reproduces all {self.steps} steps of {kind}, {self.survey.guidance_in_words}"
+
+    def _takes_batches(self, conditions: Sequence[Condition]) -> bool:
+        """Whether samples are small enough to gain from a batch, and get the same outputs in it as alone."""
+        if math.prod(self.survey.guided.latent) > batches.LARGEST_JOINED_LATENT:
+            return False
+        net = self.experts[0]
+        try:
+            with self.hold(net):
+                for loop in self._loops:
+                    batches.check_batch(loop, partial(self._denoise, net), conditions, self.compute.dtype)
+        except Exception as error:  # a network can raise any kind of error, and may lack the memory for two samples
+            reason = first_line(error)
+            self.warnings.append(f"teacher {self.name} takes one sample at a time, which is slower: {reason}")
+            return False
+        return True
+
+    @property
+    def _loops(self) -> list[Loop]:
+        guided, unguided = self.survey.guided, self.survey.unguided
+        return [guided] if guided is unguided else [guided, unguided]
+
+    def differences(self) -> list[str]:
+        return super().differences() + self.warnings
 
     def loop(self) -> Loop:
         """The pipeline's loop, still without arguments."""

@@ -1,0 +1,116 @@
+"""Sends the samples of a batch through the denoiser together, although the pipeline's loop takes one at a time.
+
+The loop runs twice for each sample. The first run only collects the denoiser's arguments. These are joined, and the
+denoiser runs once for each call of a step. The second run gets the sample's outputs, and guides as it always does. It
+is skipped if the first run has shown that the pipeline hands the denoiser's output to its scheduler unchanged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any, NamedTuple
+
+import torch
+from torch import Tensor
+from torch.utils._pytree import tree_leaves
+
+from pdmd.distributed import processes
+from pdmd.errors import without_logged_warnings
+from pdmd.teachers.families.stock.conditions import Condition
+from pdmd.teachers.families.stock.joining import can_join, join, split
+from pdmd.teachers.families.stock.loop import Calls, Loop, Network
+
+#: Samples with larger latents fill a GPU alone, and are never joined. This is FLUX.1's latent for 1024 x 1024 pixels.
+LARGEST_JOINED_LATENT = 2**18
+#: By the networks' dtype, the relative difference between a batch and a single sample that counts as rounding. Their
+#: kernels differ, and a GPU runs the convolutions of float32 with ten bits.
+TOLERANCE = {"float32": 5e-3, "bfloat16": 5e-2}
+
+
+class Sample(NamedTuple):
+    """A latent (1, ...) as the pipeline's scheduler steps it, its noise level (1,), and its condition."""
+
+    latent: Tensor
+    t: Tensor
+    condition: Condition
+
+
+def one_by_one(loop: Loop, network: Network, samples: Iterable[Sample]) -> list[Tensor]:
+    """What the pipeline hands to its scheduler for each sample, with the network's gradient."""
+    return [loop.model_output(network, *sample) for sample in samples]
+
+
+def together(loop: Loop, network: Network, samples: Sequence[Sample], sharded: bool = False) -> list[Tensor]:
+    """The result of `one_by_one`, from as few calls of the network as the shapes of the conditions allow."""
+    with without_logged_warnings():  # once, and not in each run of the loop
+        calls = [loop.calls(*sample) for sample in samples]
+    groups = _groups(loop, calls)
+    if sharded and processes.any_rank(len(groups) > 1):  # all ranks must call a sharded network equally often
+        return one_by_one(loop, network, samples)
+    answers: dict[int, list[Any]] = {}
+    for group in groups:
+        answers.update(zip(group, _answers(loop, network, [calls[i] for i in group]), strict=True))
+    with without_logged_warnings():
+        return [_model_output(loop, sample, calls[i], answers[i]) for i, sample in enumerate(samples)]
+
+
+def check_batch(loop: Loop, network: Network, conditions: Sequence[Condition], dtype: str) -> None:
+    """Check that the second sample of a batch gets the outputs from the real `network` that it gets alone. The samples
+    differ in their latents and noise levels, and in their two `conditions` if these can be joined.
+
+    Raises ValueError if the outputs differ. A network that takes no such batch may raise any error.
+    """
+    latents = torch.randn(2, 1, *loop.latent, generator=torch.Generator().manual_seed(0)).to(loop.device)
+    levels = torch.tensor([[0.8], [0.4]], device=loop.device)
+    first, second = map(Sample, latents, levels, conditions)
+    calls = [loop.calls(*first), loop.calls(*second)]
+    if len(_groups(loop, calls)) > 1:
+        calls[0] = loop.calls(first.latent, first.t, second.condition)
+    if len(_groups(loop, calls)) > 1:
+        raise ValueError("its network takes one noise level for a whole batch")
+    _, in_batch = _answers(loop, network, calls)
+
+    def compare(*args: Any, **kwargs: Any) -> Any:
+        alone = network(*args, **kwargs)
+        expected, actual = _flattened(alone), _flattened(in_batch.pop(0))
+        error = float((actual - expected).norm() / expected.norm().clamp(min=1e-12))
+        if not error < TOLERANCE[dtype]:
+            raise ValueError(f"its network's output differs by {error:.1%} in a batch")
+        return alone
+
+    loop.model_output(compare, *second)
+
+
+def _groups(loop: Loop, calls: Sequence[Calls]) -> list[list[int]]:
+    """The indices of the samples, in groups whose calls can be joined. Prompts of different lengths may not be."""
+    groups: list[list[int]] = []
+    rows = loop.rows
+    for i, sample_calls in enumerate(calls):
+        for group in groups:
+            if all(map(can_join, calls[group[0]].arguments, sample_calls.arguments, rows)):
+                group.append(i)
+                break
+        else:
+            groups.append([i])
+    return groups
+
+
+def _answers(loop: Loop, network: Network, calls: Sequence[Calls]) -> list[list[Any]]:
+    """For each sample of a group, the network's output for each of its calls."""
+    answers: list[list[Any]] = [[] for _ in calls]
+    for k, rows in enumerate(loop.rows):
+        args, kwargs = join([sample_calls.arguments[k] for sample_calls in calls], rows)
+        for answer, output in zip(answers, split(network(*args, **kwargs), len(calls), rows), strict=True):
+            answer.append(output)
+    return answers
+
+
+def _model_output(loop: Loop, sample: Sample, calls: Calls, answers: list[Any]) -> Tensor:
+    """What the pipeline hands to its scheduler if the network gives these answers."""
+    if calls.unchanged:
+        return tree_leaves(answers)[0]
+    return loop.model_output(lambda *args, **kwargs: answers.pop(0), *sample)
+
+
+def _flattened(output: Any) -> Tensor:
+    return torch.cat([y.flatten().float() for y in tree_leaves(output) if isinstance(y, Tensor)])
