@@ -28,17 +28,12 @@ NO_GATES = Gates("none", ())
 SHARE_TOLERANCE = 0.03
 
 
-def joint_report(paths: Sequence[Path], out: Path) -> list[Path]:
+def compare_and_report(paths: Sequence[Path], out: Path) -> tuple[list[Path], Overview | None]:
     """Write one report.md and report.html of several results on the same prompts into `out`.
 
-    Returns the paths of both. Raises UserError if `out` is a file, if a result is named twice, or if the results cannot
-    be compared.
+    Returns the paths of both, and the table that they open with; a single file has no table. Raises UserError if `out`
+    is a file, if a result is named twice, or if the results cannot be compared.
     """
-    return compare_and_report(paths, out)[0]
-
-
-def compare_and_report(paths: Sequence[Path], out: Path) -> tuple[list[Path], Overview | None]:
-    """As `joint_report`, but also returns the table that the reports open with. A single file has no table."""
     if out.exists() and not out.is_dir():
         raise UserError(f"--out {out} is a file; reports need a folder")
     by_label = labelled(base_first(paths))

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError, first_line
-from pdmd.io.files import name_on_disk, parse_json, relative_path, write_text
+from pdmd.io.files import name_on_disk, parse_json, refuse_pointers, relative_path, write_text
 from pdmd.io.strict import CountOr0, read
 
 from .. import stats
@@ -132,10 +132,7 @@ def _parse(path: Path) -> Any:
     except OSError as error:
         raise UserError(f"cannot read the result {path}: {error.strerror or error}") from error
     except ValueError as error:
-        from pdmd.media import lfs_pointer_problem  # slow to import
-
-        if pointer := lfs_pointer_problem(path):
-            raise UserError(f"{path} {pointer}") from error
+        refuse_pointers([path])
         raise UserError(f"{path} is not valid JSON ({first_line(error)}); run the benchmark again") from error
 
 

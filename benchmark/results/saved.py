@@ -12,8 +12,8 @@ from pathlib import Path
 from pdmd.errors import UserError
 from pdmd.io.checksums import digest
 from pdmd.io.csv_file import read_csv
-from pdmd.io.files import parse_json
-from pdmd.media import lfs_pointer_problem, path_inside
+from pdmd.io.files import parse_json, refuse_pointers
+from pdmd.media import path_inside
 
 from ..media.manifest import MANIFEST, Sample, grouped
 from ..media.matching.pairing import own_table
@@ -204,11 +204,7 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
         raise UserError(f"{file} is not a complete result; run the benchmark again")
     if file.name == SETS_FILE:
         return SavedResult(file, loaded, (), ())
-    for name in COMPANION_FILES:
-        beside = file.with_name(name)
-        pointer = lfs_pointer_problem(beside) if beside.is_file() else None
-        if pointer:
-            raise UserError(f"{beside} {pointer}")
+    refuse_pointers(filter(Path.is_file, map(file.with_name, COMPANION_FILES)))
     unescaped = compat.has_unescaped_cells(loaded.provenance)
     items = read_csv(file.with_name("items.csv"), ITEM_COLUMNS, unescaped)
     prompts_file = file.with_name("prompts.csv")

@@ -25,11 +25,9 @@ SECOND_DRAW = 1_000_000
 
 @dataclass(frozen=True)
 class Reference:
-    """The reference's `images`, and the `identity` of the sampler that made them. `twins` are the embeddings of what
-    that sampler makes of the models' own noises, if the kernel distance is paired."""
+    """The reference's `images`, and the `identity` of the sampler that made them."""
 
     images: ImageSet
-    twins: np.ndarray | None
     identity: Mapping[str, Any]
     encoder: Dinov2
 

@@ -85,9 +85,9 @@ class SetScores:
         """The metrics for a table. Two estimates of the kernel distance would only confuse."""
         return [name for name in self.metrics if name != KERNEL or name == self.kernel]
 
-    def minus(self, other: SetScores, metric: str | None = None) -> Estimate:
-        """How much larger a metric, by default the kernel distance, is than that of another set from the same seeds."""
-        name = metric or self.kernel
+    def minus(self, other: SetScores) -> Estimate:
+        """How much larger the kernel distance is than that of another set from the same seeds."""
+        name = self.kernel
         difference = self.metrics[name].value - other.metrics[name].value
         return SET_METRICS[name].jackknife.interval(difference, self.replicates[name] - other.replicates[name])
 

@@ -127,7 +127,7 @@ def bench(
         standings[key] = {row.images.name: ladder.standing(row) for row in rows}
 
     # Save a result for each model, which can be compared with that of another benchmark.
-    against = Reference(sets.reference, twins, samplers.reference.identity, encoder)
+    against = Reference(sets.reference, samplers.reference.identity, encoder)
     for row, name, folder in zip(rows, models, folders, strict=True):
         save(against.as_result(row, name, sets.identities[name], sets.speeds[name]), folder)
     teacher_identity = without_path(teacher.identity) | pin_record(teacher.pin)

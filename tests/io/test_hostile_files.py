@@ -21,7 +21,7 @@ from hypothesis import strategies as st
 
 from pdmd import media
 from pdmd.benchmark.compare import compare
-from pdmd.benchmark.compare.joint_report import joint_report
+from pdmd.benchmark.compare.joint_report import compare_and_report
 from pdmd.benchmark.features import weights
 from pdmd.benchmark.media.matching.prompts import match
 from pdmd.benchmark.run import Request, run_suite
@@ -156,7 +156,7 @@ def with_result(measured: Path, folder: Path, result: bytes, items: bytes) -> No
     (folder / "new" / "result.json").write_bytes(result)
     (folder / "new" / "items.csv").write_bytes(items)
     refused_or_read(lambda: compare(measured, folder / "new"))
-    refused_or_read(lambda: joint_report([folder / "new"], folder / "report"))
+    refused_or_read(lambda: compare_and_report([folder / "new"], folder / "report"))
 
 
 @settings(fuzz, max_examples=EXAMPLES // 2)  # two pages an input are slow to render

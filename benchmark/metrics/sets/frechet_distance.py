@@ -20,7 +20,12 @@ SPEC = MetricSpec(
 
 def frechet_distance(reference: np.ndarray, samples: np.ndarray) -> float:
     """The squared Fréchet distance between Gaussians fitted to both sets, as in FID (arXiv 1706.08500). Small sets make
-    it larger, so read it against a second draw of the same size."""
+    it larger, so read it against a second draw of the same size.
+
+    It is |mean difference|^2 + tr(A + B - 2 (A B)^(1/2)) for the covariances A and B (Dowson & Landau 1982). The trace
+    of the root is the sum of the singular values of the product of their triangular factors. So no root is taken of a
+    matrix that rounding may have made indefinite.
+    """
     means, roots = [], []
     for vectors in reference.astype(np.float64), samples.astype(np.float64):
         means.append(vectors.mean(0))

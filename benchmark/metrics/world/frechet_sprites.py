@@ -14,6 +14,7 @@ from scipy import special
 from ... import stats
 from ..common.similarity import BySeed
 from ..common.spec import MetricSpec
+from ..sets.frechet_distance import frechet_distance
 
 NAME = "frechet_sprites"
 GROUPS = 20  # of prompts, at most: the jackknife leaves out one at a time
@@ -28,22 +29,6 @@ def with_deviations(samples: BySeed) -> np.ndarray:
     """
     x = np.stack([samples[seed] for seed in sorted(samples)])
     return np.concatenate([x, x - x.mean(0)], axis=1)
-
-
-def frechet(x: np.ndarray, y: np.ndarray) -> float:
-    """Squared Frechet distance between the Gaussians fitted to x (n, d) and y (m, d):
-    |mean difference|^2 + tr(A + B - 2 (A B)^(1/2)), A and B the covariances (Dowson & Landau 1982).
-
-    With A = X^T X and B = Y^T Y, the trace of the root is the sum of the singular values of X Y^T. Those are also the
-    singular values of the product of the triangular factors of X and Y, which are small. So no root is taken of a
-    matrix that rounding may have made indefinite.
-    """
-    x, y = x.astype(np.float64), y.astype(np.float64)
-    means = x.mean(0) - y.mean(0)
-    a = (x - x.mean(0)) / np.sqrt(len(x) - 1)
-    b = (y - y.mean(0)) / np.sqrt(len(y) - 1)
-    small_a, small_b = np.asarray(np.linalg.qr(a, mode="r")), np.asarray(np.linalg.qr(b, mode="r"))
-    return float(means @ means + (a**2).sum() + (b**2).sum() - 2 * np.linalg.svdvals(small_a @ small_b.T).sum())
 
 
 def jackknife(groups: Sequence[np.ndarray], statistic: Callable[[np.ndarray], float]) -> tuple[float, stats.Interval]:
@@ -80,8 +65,8 @@ def frechet_sprites(model: Sequence[BySeed], base: Sequence[BySeed]) -> Distance
     prompt_of_row = np.repeat(np.arange(len(model)), [len(samples) for samples in model])
     count = min(GROUPS, len(model))
     groups = [np.flatnonzero(prompt_of_row % count == k) for k in range(count)]
-    value, interval = jackknife(groups, lambda rows: frechet(x[rows], y[rows]))
-    return Distance(value, interval, frechet(x, y), len(x))
+    value, interval = jackknife(groups, lambda rows: frechet_distance(x[rows], y[rows]))
+    return Distance(value, interval, frechet_distance(x, y), len(x))
 
 
 SPEC = MetricSpec(

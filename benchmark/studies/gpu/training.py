@@ -6,10 +6,6 @@ Published networks have random weights: what a step costs does not depend on the
 from __future__ import annotations
 
 import json
-import os
-import socket
-import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -24,6 +20,7 @@ from torch import nn
 from transformers import AutoTokenizer
 
 from pdmd.config import Config, make_config
+from pdmd.distributed.launcher import launch
 from pdmd.draw import draw, random_stream
 from pdmd.memory.estimate import GB, step_flops, total
 from pdmd.memory.machine import room
@@ -131,26 +128,13 @@ def two_processes(device: str, **_: object) -> Iterator[Row]:
 
     def measure() -> Row:
         with tempfile.TemporaryDirectory() as folder:
-            train_together([*SHORT_RUN, f"device={device}"], Path(folder) / "run")
-            together = logged(Path(folder) / "run" / "metrics.jsonl")
+            run, settings = Path(folder) / "run", [f"--set={setting}" for setting in SHORT_RUN]
+            if launch(["train", "--teacher", "sprites", "--device", device, "--out", str(run), *settings], 2):
+                raise RuntimeError("a process failed; its output is in the log")
+            together = logged(run / "metrics.jsonl")
         return within(together, alone, abs(alone), ALLOWED["float32"])
 
     yield attempt("phased", measure)
-
-
-def train_together(settings: Sequence[str], out: Path) -> None:
-    """Run `pdmd train` in two processes. Without torchrun, whose processes would outlive this one if it is killed."""
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        port = server.getsockname()[1]
-    command = [sys.executable, "-m", "pdmd", "train", "--teacher", "sprites", "--out", str(out)]
-    command += [f"--set={setting}" for setting in settings]
-    shared = {"WORLD_SIZE": "2", "LOCAL_WORLD_SIZE": "2", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(port)}
-    started = [
-        subprocess.Popen(command, env={**os.environ, **shared, "RANK": rank, "LOCAL_RANK": rank}) for rank in "01"
-    ]
-    codes = [process.wait() for process in started]
-    if any(codes):
-        raise RuntimeError("a process failed; its output is in the log")
 
 
 class RandomEncoder(Embeddings):

@@ -20,7 +20,7 @@ import pdmd
 from pdmd import cli
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.compare.accept import accept
-from pdmd.benchmark.compare.joint_report import joint_report
+from pdmd.benchmark.compare.joint_report import compare_and_report
 from pdmd.benchmark.compare.judge.comparison import Comparison
 from pdmd.benchmark.compare.judge.gates import FAILED, NOT_MEASURED
 from pdmd.benchmark.compare.render import comparison_page as page
@@ -481,7 +481,7 @@ def test_a_joint_report_suggests_a_comparison_with_the_base_first(tmp_path) -> N
         write(tmp_path / name, flow(1), change=lambda row, kind=kind: put("generation", "model", "kind")(row, kind))
         for name, kind in kinds.items()
     ]
-    report = joint_report(results, tmp_path / "both")[0].read_text()
+    report = compare_and_report(results, tmp_path / "both")[0][0].read_text()
     assert "student against teacher:" in report
     assert report.endswith("`pdmd compare ../teacher ../student`\n")
 

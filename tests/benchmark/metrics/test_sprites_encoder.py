@@ -14,7 +14,8 @@ import torch
 
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.features.sprites import SpritesEncoder
-from pdmd.benchmark.metrics.world.frechet_sprites import frechet, jackknife
+from pdmd.benchmark.metrics.sets.frechet_distance import frechet_distance
+from pdmd.benchmark.metrics.world.frechet_sprites import jackknife
 from pdmd.benchmark.results import embeddings, result
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.scores import world as sprites
@@ -91,11 +92,11 @@ def test_frechet_is_the_textbook_formula() -> None:
     a, b = np.cov(x.T), np.cov(y.T)
     root = scipy.linalg.sqrtm(a @ b).real
     plain = ((x.mean(0) - y.mean(0)) ** 2).sum() + np.trace(a + b - 2 * root)
-    assert frechet(x, y) == pytest.approx(plain)
-    assert frechet(x, x[::-1]) == pytest.approx(0, abs=1e-9)
-    assert frechet(x, x + 2) == pytest.approx(4 * 6)
+    assert frechet_distance(x, y) == pytest.approx(plain)
+    assert frechet_distance(x, x[::-1]) == pytest.approx(0, abs=1e-9)
+    assert frechet_distance(x, x + 2) == pytest.approx(4 * 6)
     few = rng.normal(size=(4, 6))  # fewer than dimensions: a singular covariance is no error
-    assert frechet(few, few) == pytest.approx(0, abs=1e-9)
+    assert frechet_distance(few, few) == pytest.approx(0, abs=1e-9)
 
 
 def test_the_jackknife_takes_off_the_bias_and_knows_the_spread() -> None:
@@ -111,8 +112,8 @@ def test_the_jackknife_takes_off_the_bias_and_knows_the_spread() -> None:
     for seed in range(20):  # two draws of one Gaussian: no distance
         a, b = np.random.default_rng([2, seed]).normal(size=(2, 100, 8))
         groups = [np.arange(k, 100, 20) for k in range(20)]
-        corrected.append(jackknife(groups, lambda index, a=a, b=b: frechet(a[index], b[index]))[0])
-        plain.append(frechet(a, b))
+        corrected.append(jackknife(groups, lambda index, a=a, b=b: frechet_distance(a[index], b[index]))[0])
+        plain.append(frechet_distance(a, b))
     assert np.mean(plain) > 0.4
     assert abs(np.mean(corrected)) < 0.06
 

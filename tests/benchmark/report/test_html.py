@@ -17,7 +17,7 @@ import cv2
 import numpy as np
 import pytest
 
-from pdmd.benchmark.compare.joint_report import joint_report
+from pdmd.benchmark.compare.joint_report import compare_and_report
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.measuring import measure
 from pdmd.benchmark.media.sample_folder import read_media
@@ -311,10 +311,10 @@ def test_the_paper_s_numbers_come_with_the_warning_that_the_prompts_differ(image
 
 def test_several_results_of_other_prompts_are_refused(images, hostile, tmp_path) -> None:
     with pytest.raises(UserError, match=r"suite differs, diversity in .*, motion in") as caught:
-        joint_report([images / "one", hostile], tmp_path / "no")
+        compare_and_report([images / "one", hostile], tmp_path / "no")
     assert "\n" not in str(caught.value)
     with pytest.raises(UserError, match="named twice"):
-        joint_report([images / "one", images / "one"], tmp_path / "no")
+        compare_and_report([images / "one", images / "one"], tmp_path / "no")
     assert not (tmp_path / "no").exists()
 
 
