@@ -13,14 +13,13 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_png
 from pdmd.memory import sizes
-from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.run import Run
 from pdmd.sample import load_model, noise
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers import Pictured, load_teacher
 from pdmd.train import prepare, train
 from pdmd.training.batches import Batches
-from pdmd.training.training_prompts import checksum, with_first_frames
+from pdmd.training.training_prompts import checksum, prompts_of
 from tests.support import tiny_pipelines
 from tests.support.hostile_formats import pictured_prompts
 
@@ -127,7 +126,7 @@ def test_first_frames_are_not_kept_in_memory(folder, pairs, tmp_path, monkeypatc
     tracemalloc.stop()
     assert kept < 512 * 512 * 3
     assert most < 5 * 512 * 512 * 3
-    assert batches.sha256 == checksum([with_first_frames(read_rows(pairs), pairs.parent)])
+    assert batches.sha256 == checksum(prompts_of(config, teacher, [teacher.frames]).values())
 
 
 def test_an_open_teacher_needs_pairs(tmp_path):

@@ -21,6 +21,7 @@ from pdmd.flow import velocity_from_x0
 from pdmd.io.progress import Update
 from pdmd.teachers.compat import Pictured
 from pdmd.teachers.families.wan import TIMESTEP_SCALE, Wan, settings_of
+from pdmd.teachers.interface import References, only_image
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.published import WAN21_I2V, WAN_HEADS
@@ -94,13 +95,12 @@ class WanI2V(Wan):
         return super().shape(frames)
 
     @torch.no_grad()
-    def encode(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None = None) -> FirstFrames:
+    def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> FirstFrames:
         """Raises UserError unless there is an image for each prompt."""
         if images is None:
             images = [prompt.image for prompt in prompts if isinstance(prompt, Pictured)]
         if len(images) != len(prompts):
             raise UserError(f"teacher {self.name} needs a first frame with every prompt")
-        images = [np.asarray(image) for image in images]  # PIL images are accepted too
         if self.embeddings is None:
             rows = list(self._first_frames(images, range(len(images))))
         else:
@@ -108,7 +108,7 @@ class WanI2V(Wan):
         return FirstFrames(super().encode(prompts), torch.stack([row["given"] for row in rows]))
 
     @torch.no_grad()
-    def store(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None, progress: Update | None) -> bool:
+    def store(self, prompts: Sequence[str], images: Sequence[References] | None, progress: Update | None) -> bool:
         """Cache the encoded first frames as well as the prompts, since the autoencoder takes seconds for each frame."""
         if self.embeddings is not None and images is not None:
             self._frame_cache.add(*self._by_key(images), self.device, progress)
@@ -120,20 +120,24 @@ class WanI2V(Wan):
         assert self.embeddings
         return self.embeddings.for_part("vae")
 
-    def _by_key(self, images: Sequence[np.ndarray]) -> tuple[list[str], Callable[[list[str]], Iterator[Rows]]]:
+    def _by_key(self, images: Sequence[References]) -> tuple[list[str], Callable[[list[str]], Iterator[Rows]]]:
         """The cache key of each first frame, and a function that encodes the frames with given keys."""
         geometry = f"{self.frames} {self.size} {self.is_5b}"
-        keys = [f"{geometry} {image.shape} {hashlib.sha256(image.tobytes()).hexdigest()}" for image in images]
+        keys = [f"{geometry} {x.shape} {hashlib.sha256(x.tobytes()).hexdigest()}" for x in map(self._array, images)]
         indices = {key: i for i, key in enumerate(keys)}
         return keys, lambda missing: self._first_frames(images, [indices[key] for key in missing])
 
-    def _first_frames(self, images: Sequence[np.ndarray], indices: Sequence[int]) -> Iterator[Rows]:
+    def _first_frames(self, images: Sequence[References], indices: Sequence[int]) -> Iterator[Rows]:
         """Encode the images at these indices, in batches if they are small. `images` may load each image lazily,
         because all of them together would fill the memory."""
         batch_size = max(1, PIXELS_AT_ONCE // (self.frames * math.prod(self.size)))
         for i in range(0, len(indices), batch_size):
-            batch = [images[index] for index in indices[i : i + batch_size]]
+            batch = [self._array(images[index]) for index in indices[i : i + batch_size]]
             yield from ({"given": x} for x in self.retry_offloaded(partial(self._encode_frames, batch)))
+
+    def _array(self, image: References) -> np.ndarray:
+        """A prompt's first frame. PIL images are accepted too. Raises UserError if the prompt has several images."""
+        return np.asarray(only_image(image, self.name))
 
     def _encode_frames(self, images: Sequence[np.ndarray]) -> Tensor:
         """Encode first frames as WanImageToVideoPipeline does. Each is uint8 (H, W, 3) of any size, and the result is

@@ -18,12 +18,11 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import torch
-from PIL import Image
 from torch import Tensor
 from torch.utils._pytree import tree_leaves, tree_map_only
 
 from pdmd.errors import without_logged_warnings
-from pdmd.teachers.families.stock.conditions import Condition
+from pdmd.teachers.families.stock.conditions import Condition, PromptImage
 from pdmd.teachers.families.stock.noise_levels import NoiseLevels
 from pdmd.teachers.families.stock.recording import Recording, record, replay
 
@@ -161,7 +160,7 @@ class Loop:
         self._until_stopped(condition, scheduler, _stop, steps)
         return self.levels.grid(scheduler)
 
-    def record(self, prompt: str, image: Image.Image | None) -> Recording:
+    def record(self, prompt: str, image: PromptImage) -> Recording:
         """Run the pipeline with its encoders, up to the first call of its denoiser, and return what they made."""
         with self._copy(copy.copy(self.scheduler), _stop) as pipeline:
             recording = record(pipeline)
@@ -193,9 +192,7 @@ class Loop:
             replay(pipeline, condition.recordings[self.name], self.device)
             return self._call(pipeline, condition.prompt, condition.image, steps)
 
-    def run_with_encoders(
-        self, prompt: str, image: Image.Image | None, scheduler: Any, network: Network, steps: int
-    ) -> None:
+    def run_with_encoders(self, prompt: str, image: PromptImage, scheduler: Any, network: Network, steps: int) -> None:
         """Run the pipeline with its own encoders, and do not decode."""
         with self._copy(scheduler, network) as pipeline:
             record(pipeline)  # for its conversion to float32
@@ -247,7 +244,7 @@ class Loop:
         finally:
             attributes.clear()  # its reference cycles would keep tensors alive
 
-    def _call(self, pipeline: Any, prompt: str, image: Image.Image | None, steps: int, output_type: str = "pt") -> Any:
+    def _call(self, pipeline: Any, prompt: str, image: PromptImage, steps: int, output_type: str = "pt") -> Any:
         call = inspect.unwrap(type(pipeline).__call__)  # without its torch.no_grad
         inputs = {"prompt": prompt} if image is None else {"prompt": prompt, "image": image}
         rng = torch.Generator(self.device if self.device.type == "cuda" else "cpu").manual_seed(0)

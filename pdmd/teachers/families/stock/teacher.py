@@ -32,12 +32,14 @@ from pdmd.teachers.families.stock import arguments, batches
 from pdmd.teachers.families.stock.conditions import Condition, Conditions
 from pdmd.teachers.families.stock.loop import Loop
 from pdmd.teachers.families.stock.noise_levels import SCHEDULERS, DiffusionLevels, noise_levels
-from pdmd.teachers.families.stock.prompts import Images, PromptEncoder
+from pdmd.teachers.families.stock.prompts import Images, PromptEncoder, takes_several_references
 from pdmd.teachers.families.stock.proof import check_steps
 from pdmd.teachers.families.stock.recording import in_float32
 from pdmd.teachers.families.stock.refusal import refusing
-from pdmd.teachers.families.stock.survey import Survey, at_length, example_image, survey
-from pdmd.teachers.interface import Compute, Teacher
+from pdmd.teachers.families.stock.survey import Survey, at_length, example_image, survey, with_aspect_ratio
+from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
+from pdmd.teachers.interface import Compute, Teacher, TokenLimit
+from pdmd.teachers.prompt_text import pipeline_limits
 from pdmd.teachers.runtime.embeddings import Rows, empty_encoder
 from pdmd.teachers.runtime.lora import base_of
 from pdmd.teachers.runtime.runner import offloaded
@@ -77,6 +79,8 @@ class StockTeacher(PipelineTeacher):
         self.joins_samples = False
         self.warnings: list[str] = []
         self.first_frames = bool(settings.image)
+        self.several_references = takes_several_references(self.pipeline_class)
+        self.size_is_set = bool(settings.height or settings.width)
         with refusing(self.name, self.pipeline):
             self.levels = noise_levels(pipeline.scheduler, settings.shift)
 
@@ -209,6 +213,14 @@ class StockTeacher(PipelineTeacher):
         if self.resized:
             self.prove()
 
+    @torch.no_grad()
+    def set_aspect_ratio(self, ratio: float) -> None:
+        with refusing(self.name, self.pipeline), offloaded(self.movable, self.device), self.encoders_on_device():
+            settings = with_aspect_ratio(self.survey, ratio, self._denoise_beside_encoders)
+        if (settings.height, settings.width) != self.size:
+            self.settings = replace(self.settings, height=settings.height, width=settings.width)
+            self.prove()
+
     def turn_guidance_off(self) -> None:
         """Pipelines differ in the number that turns guidance off; the survey has found it."""
         if self.survey.guided.passes > 1:
@@ -293,19 +305,8 @@ class StockTeacher(PipelineTeacher):
     def lora_converter(self) -> Callable[[dict[str, Tensor]], Any] | None:
         return getattr(self.pipeline_class, "lora_state_dict", None) if self.denoiser == "transformer" else None
 
-    @property
-    def tokenizer(self) -> Any:
-        """The tokenizer that reads the most tokens; None if the pipeline has only a processor."""
-        tokenizers = [part for name, part in self.pipeline.components.items() if "tokenizer" in name and part]
-        return max(tokenizers, key=lambda tokenizer: tokenizer.model_max_length, default=None)
-
-    @cached_property
-    def length(self) -> int:
-        default = arguments.default(self.pipeline_class, "max_sequence_length") or self.tokenizer.model_max_length
-        return (self.settings.call or {}).get("max_sequence_length", default)
-
-    def too_long(self, prompts: Sequence[str]) -> list[str]:
-        return super().too_long(prompts) if self.tokenizer else []
+    def token_limits(self) -> list[TokenLimit]:
+        return pipeline_limits(self.pipeline, self.settings.call or {})
 
     def decode(self, x: Tensor) -> np.ndarray:
         """Raises UserError if the prompts have images, because the pipeline may put these into its samples."""
@@ -317,7 +318,8 @@ class StockTeacher(PipelineTeacher):
     def pixels(self, x: Tensor, cond: Conditions) -> np.ndarray:
         loop, clips = self._survey_of(x).unguided, []
         for sample, condition in zip(x.split(1), cond, strict=True):
-            frames = self.retry_offloaded(partial(loop.decode, sample, condition))
+            decode = partial(self.retry_offloaded, partial(loop.decode, sample, condition))
+            frames = in_tiles_if_needed(self.pipeline.vae, sample, decode)
             self.check_pixels(frames)
             clips.append((255 * frames.float().clamp(0, 1)).round().to(torch.uint8).permute(0, 2, 3, 1).cpu())
         return torch.stack(clips).numpy()
