@@ -22,7 +22,7 @@ from pdmd.errors import UserError
 from pdmd.flow import guide, shift_of, time_grid
 from pdmd.io.checksums import json_sha256
 from pdmd.io.progress import Update
-from pdmd.teachers.interface import CONFIGURATION, Compute, Prompts
+from pdmd.teachers.interface import CONFIGURATION, Compute, Prompts, References, TokenLimit
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows, Text, on_cpu
 from pdmd.teachers.runtime.lora import Factors, FineTune, add_factors
 from pdmd.teachers.runtime.runner import Runner, offloaded, place
@@ -251,13 +251,11 @@ class PipelineTeacher(Runner):
         embeds = [row["embeds"] for row in rows]
         return Text(pad_sequence(embeds, batch_first=True), torch.tensor([len(row) for row in embeds]))
 
-    def too_long(self, prompts: Sequence[str]) -> list[str]:
-        room = self.length - self.template_tokens
-        long = [prompt for prompt in prompts if len(prompt.encode()) > room - 2]  # at most one token per byte
-        return [prompt for prompt in long if len(self.tokenizer(prompt, verbose=False).input_ids) > room]
+    def token_limits(self) -> list[TokenLimit]:
+        return [TokenLimit("text_encoder", self.tokenizer, self.length - self.template_tokens)]
 
     @torch.no_grad()
-    def store(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None, progress: Update | None) -> bool:
+    def store(self, prompts: Sequence[str], images: Sequence[References] | None, progress: Update | None) -> bool:
         if self.embeddings is None:
             return False
         self.embeddings.add([*prompts, self.no_prompt], self._embed_alone, self.device, progress)
@@ -265,7 +263,7 @@ class PipelineTeacher(Runner):
         return True
 
     @torch.no_grad()
-    def encode(self, prompts: Sequence[str], images: Sequence[np.ndarray] | None = None) -> Any:
+    def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> Any:
         """The conditions of the prompts, read from the disk cache if there is one. Otherwise the text encoder stays in
         memory, and encodes every batch that `encode_ahead` has not encoded."""
         if self.embeddings is not None:
@@ -376,7 +374,12 @@ class PipelineTeacher(Runner):
         """If the prompts need images, only a test world has any: it renders what each prompt describes."""
         domain = domain_of(self.domain)
         if not self.first_frames:
-            return Prompts(domain.training_prompts(n, seed, image, clips=self.frames > 1))
+            limits = self.token_limits()
+
+            def fits(caption: str) -> bool:
+                return not any(limit.cuts(caption) for limit in limits)
+
+            return Prompts(domain.training_prompts(n, seed, image, self.frames > 1, fits))
         if domain.renderer is None:
             images = "first frames" if self.frames > 1 else "images"
             raise UserError(
