@@ -40,6 +40,13 @@ def image_columns(rows: Sequence[Row], edits: bool) -> list[list[str]]:
     return columns
 
 
+def source_images(rows: Sequence[Row]) -> list[list[str]]:
+    """The names of each row's images to edit; empty if the rows have no column for such sources."""
+    if _source_name(rows) is None:
+        return []
+    return [row_images(row, columns) for (_, row), columns in zip(rows, image_columns(rows, edits=True), strict=True)]
+
+
 def row_images(row: Mapping[str, Any], columns: Sequence[str]) -> list[str]:
     """The file names in these columns of a row."""
     names = []
