@@ -297,7 +297,8 @@ def _load(
             print(line)
         if student := advice.free_student(config):
             print(student)
-        for warning in filter(None, (advice.check_disk(size, config, folder), advice.check_download(source, size))):
+        disk_warnings = advice.check_disk(size, config, folder), advice.check_embeddings(size, config, folder)
+        for warning in filter(None, (*disk_warnings, advice.check_download(source, size))):
             _warn(warning)
     worth_tuning = bool(folder and size and config.tune and advice.long_run_seconds(size, config))
     tuning_log = (lambda text: print(visible(text))) if processes.broadcast(worth_tuning) else None

@@ -21,14 +21,13 @@ from pdmd.teachers.families.stock.arguments import (
 )
 from pdmd.teachers.families.stock.conditions import Condition, PromptImage
 from pdmd.teachers.families.stock.loop import Loop, Network
+from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 
 EXAMPLE_PROMPT = "a photo"
 #: The side of the example image if neither the settings nor the pipeline have a size.
 DEFAULT_SIDE = 1024
-#: Latents with more elements are decoded in tiles. This is just above a clip of Wan with 81 frames of 480 x 832.
-UNTILED_ELEMENTS = 2**21
 #: How many sizes `with_aspect_ratio` tries. Some pipelines answer a size with another, which they then keep.
 SIZE_ATTEMPTS = 4
 
@@ -144,9 +143,7 @@ def _record(loops: Sequence[Loop], prompt: str, image: PromptImage) -> Condition
 def _decoded_size(loop: Loop, example: Condition) -> tuple[int, int, int]:
     """The frames, height and width of the samples that the loop decodes."""
     latent = torch.zeros(1, *loop.latent, device=loop.device)
-    if latent.numel() > UNTILED_ELEMENTS and hasattr(loop.pipeline.vae, "enable_tiling"):
-        loop.pipeline.vae.enable_tiling()
-    frames, _, height, width = loop.decode(latent, example).shape
+    frames, _, height, width = in_tiles_if_needed(loop.pipeline.vae, latent, lambda: loop.decode(latent, example)).shape
     return frames, height, width
 
 
