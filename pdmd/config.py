@@ -251,6 +251,7 @@ def choose(
     defaults = for_method(layers.base, options["method"], layers.name)
     defaults = _with_learning_rates_for(defaults, user)
     defaults = _with_warm_start_for(defaults, user)
+    defaults = layers.with_accumulate_for(defaults, user)
     if user.keys() & {"steps", "phases"}:  # a recipe's boundary holds only for its own numbers of steps and phases
         defaults.pop("boundary", None)
     if user.keys() & {"attention", "compile", "keep_attention"}:
