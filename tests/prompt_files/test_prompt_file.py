@@ -18,10 +18,10 @@ from pdmd.errors import UserError
 from pdmd.io.csv_file import csv_text, read_csv, spreadsheet_text
 from pdmd.io.files import decode, parse_json, parse_toml
 from pdmd.prompt_files.compat import READINGS
-from pdmd.prompt_files.prompt_file import parse_rows, prompt_content, read_rows
+from pdmd.prompt_files.prompt_file import Row, parse_rows, prompt_content, read_rows
 from pdmd.teachers import Prompts, load_teacher
 from pdmd.training.batches import Batches
-from pdmd.training.training_prompts import checksum, texts
+from pdmd.training.training_prompts import checksum
 
 TEXTS = ["A cat asleep, two dogs", "Ein Hund; müde", "two\u2028rings"]
 LINES = "".join(json.dumps({"text": text}) + "\n" for text in TEXTS)
@@ -47,6 +47,10 @@ SAVED = {
     "CRLF": lambda text: text.replace("\n", "\r\n").encode(),
     "CR": lambda text: text.replace("\n", "\r").encode(),
 }
+
+
+def texts(rows: list[Row]) -> list[str]:
+    return [row["text"] for _, row in rows]
 
 
 def read_prompts(path: Path) -> list[str]:
