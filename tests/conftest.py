@@ -109,7 +109,8 @@ def cli(tmp_path, monkeypatch) -> Callable[..., int]:
 
 @pytest.fixture
 def refused(tmp_path, cli, capfd) -> Callable[..., str]:
-    """A function that runs a command which must fail with one line, exit code 2 and no new files. Returns the line."""
+    """A function that runs a command which must fail with one line besides any warnings, exit code 2 and no new
+    files. Returns the line."""
 
     def run(*words: object) -> str:
         before = sorted(tmp_path.rglob("*"))
@@ -117,7 +118,7 @@ def refused(tmp_path, cli, capfd) -> Callable[..., str]:
         code = cli(*words)
         out, err = capfd.readouterr()
         assert code == 2, out + err
-        (line,) = err.splitlines()
+        (line,) = [line for line in err.splitlines() if not line.startswith("warning: ")]
         assert line.startswith("pdmd: ")
         assert sorted(tmp_path.rglob("*")) == before
         return line
