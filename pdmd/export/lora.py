@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
+from pdmd.errors import warn
 from pdmd.export.stored import Export, base_of, read_change
 from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.sources.model_files import read_student
 from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.students.other_programs import obstacle_in_diffusers
 from pdmd.teachers.students.pipeline_students import save_lora
 
 #: Each LoRA file is written up to this many times, with the layer names of different programs.
@@ -25,7 +28,9 @@ def as_lora(source: ModelSource) -> Export:
     changes = [read_change(file, teacher.experts[0].state_dict()) for file in files]
     teacher.merged = [FineTune({}, {}) for _ in teacher.experts]
     for base, change in zip(on, changes, strict=True):
-        teacher.merged[base].others.update(change.others)
+        teacher.merged[base] = replace(change, factors={})
+    if obstacle := obstacle_in_diffusers(teacher, student, on):
+        warn(f"diffusers cannot use these files, because {obstacle}; --format diffusers merges them into the base")
     size = sum(file.stat().st_size for file in files)
     has_dense = any(change.others for change in changes)  # ComfyUI needs the factors folded into these
 

@@ -6,27 +6,27 @@ import json
 import shutil
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import torch
 from diffusers.utils import SAFE_WEIGHTS_INDEX_NAME, SAFETENSORS_WEIGHTS_NAME
 from huggingface_hub import split_torch_state_dict_into_shards
-from safetensors import safe_open
 from safetensors.torch import save_file
 from torch import Tensor
 
 from pdmd.errors import UserError, first_line, out_of_memory
 from pdmd.export.stored import ERRORS, Export, base_of, read_change, without_weights
-from pdmd.io.files import parse_json
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.interface import Compute
 from pdmd.teachers.load_empty import empty_network
-from pdmd.teachers.load_pipeline import check_weights_loaded
 from pdmd.teachers.runtime.lora import FineTune, in_dtype, product
+from pdmd.teachers.runtime.stored_weights import load_network, read_weight
+from pdmd.teachers.sources.headers import scales_in, tensor_files
 from pdmd.teachers.sources.model_files import CARD, STUDENT_FILE
 from pdmd.teachers.sources.names import ModelSource
-from pdmd.teachers.sources.pipeline_folder import variant
+from pdmd.teachers.sources.pipeline_folder import chosen_weights
 from pdmd.teachers.students.pipeline_students import save_pipeline
 
 #: diffusers' file name pattern for the shards of a network, and the largest size of a shard in bytes.
@@ -43,7 +43,7 @@ def as_pipeline(source: ModelSource, compute: Compute) -> Export:
     teacher.recall(student, source.folder)
     folder, parts = teacher.pipeline_files.path, [teacher.experts[0]] * student.expert_count
     experts = [_find_expert(source, k, teacher) for k in range(student.expert_count)]
-    for file in experts[0].loras if teacher.tunable_encoders else ():
+    for file in experts[0].loras:
         teacher.change_encoders(read_change(file, teacher.experts[0].state_dict()).encoders)
     memory, written = zip(*(expert.sizes(compute.dtype) for expert in experts), strict=True)
     other_bytes = sum(_folder_bytes(folder / part) for part in ("vae", *teacher.encoders))
@@ -132,25 +132,10 @@ def _split(weights: dict[str, Tensor]) -> Any:
 
 def _reader(net: Any, folder: Path) -> Callable[[str], Tensor]:
     """A function that reads a network's weights by name. Raises ValueError if weights are missing."""
-    single, index = folder / SAFETENSORS_WEIGHTS_NAME, folder / SAFE_WEIGHTS_INDEX_NAME
-    file_of_weight: dict[str, str] = {}
-    if index.is_file():
-        file_of_weight = parse_json(index.read_bytes())["weight_map"]
-    elif single.is_file():
-        with safe_open(single, "pt") as file:
-            file_of_weight = dict.fromkeys(file.keys(), single.name)
-    if (
-        not net.state_dict().keys() <= file_of_weight.keys()
-    ):  # a variant, or an older format, which diffusers can convert
-        loaded = type(net).from_pretrained(folder, variant=variant(folder))
-        check_weights_loaded(loaded)
-        return loaded.state_dict().__getitem__
-
-    def read(name: str) -> Tensor:
-        with safe_open(folder / Path(file_of_weight[name]).name, "pt") as file:
-            return file.get_tensor(name)
-
-    return read
+    stored = tensor_files(folder / name for name in chosen_weights(file.name for file in folder.glob("*")))
+    if not net.state_dict().keys() <= stored.keys():  # an older format, which diffusers can convert
+        return load_network(type(net), folder).state_dict().__getitem__
+    return partial(read_weight, stored=stored, scales=scales_in(stored))
 
 
 def _merged(name: str, x: Tensor, changes: Sequence[FineTune]) -> Tensor:

@@ -5,7 +5,9 @@ load.py           loads a teacher or a student by name, and saves and starts stu
 family.py         what load.py asks of each kind of model
 load_pipeline.py  loads diffusers pipelines, and has the table of families
 load_empty.py     loads them without weights, for exports and estimates
-fine_tune.py      merges the user's own LoRA files into a teacher; layer_names.py finds the layers that they name
+fine_tune.py      merges the user's own LoRA files into a teacher
+adapter_files.py  reads such a file as changes of parameters
+layer_names.py    finds the layers that it names; original_names.py has the makers' names of some networks
 prompt_text.py    warnings about prompts that are cut, or that have a web UI's weights
 compat.py         what programs and runs of earlier versions need
 families/         one file for each model family

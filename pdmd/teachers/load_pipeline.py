@@ -29,10 +29,11 @@ from pdmd.teachers.runtime.embeddings import (
     Embeddings,
     follow_tokenizer_file,
     load_encoder,
-    missing_weights_message,
     precision,
 )
 from pdmd.teachers.runtime.lora import in_dtype, plain
+from pdmd.teachers.runtime.stored_weights import complete_network, load_network
+from pdmd.teachers.sources.headers import warn_once
 from pdmd.teachers.sources.kinds import pipeline_class
 from pdmd.teachers.sources.model_files import recorded_overrides, refuse_newer
 from pdmd.teachers.sources.names import SHIPPED, ModelSource
@@ -120,6 +121,9 @@ def _load_pipeline(source: ModelSource, options: TeacherOptions) -> PipelineTeac
             settings = replace(settings, guidance=options.guidance)
         teacher = family(pipeline, Path(source.name).name, files.path, settings)
     teacher.set_source(source)
+    clip_skip = (source.settings.get("call") or {}).get("clip_skip")
+    if clip_skip and "clip_skip" not in (settings.call or {}):  # another "call" has replaced the model's own
+        warn_once(f'{source.name} states a clip skip, which is not used: "call" lacks "clip_skip": {clip_skip}')
     if options.embeddings is not None:
         teacher.embeddings = Embeddings(options.embeddings, files, family.encoders, family.conditioning_parts)
     if source.student:
@@ -139,18 +143,11 @@ def _read_pipeline(
     pipeline = family.pipeline_class.from_pretrained(files.path, dtype=dtypes, variant=files.variant, **given)
     for name, part in pipeline.components.items():
         if isinstance(part, nn.Module) and name not in given:
-            check_weights_loaded(part)
+            complete_network(part, [files.path / file for file in files.weights_of(name)])
     for encoder in family.encoders:
         tokenizer = encoder.replace("text_encoder", "tokenizer")
         follow_tokenizer_file(getattr(pipeline, tokenizer, None), files.path / tokenizer)
     return pipeline
-
-
-def check_weights_loaded(net: nn.Module) -> None:
-    """Raises ValueError if weights are missing in a network's files. diffusers leaves such weights on the meta
-    device."""
-    if lacking := [name for name, p in net.named_parameters() if p.is_meta]:
-        raise ValueError(f"{type(net).__name__}: {missing_weights_message(lacking)}")
 
 
 def _full_experts(teacher: PipelineTeacher, count: int, dtype: torch.dtype) -> list[nn.Module]:
@@ -160,9 +157,7 @@ def _full_experts(teacher: PipelineTeacher, count: int, dtype: torch.dtype) -> l
         net = getattr(teacher.pipeline, name, None)
         if net is None:  # the stock pipeline has no slot for this expert
             with explained(f"cannot load expert {teacher.folder / name}"):
-                architecture = type(getattr(teacher.pipeline, teacher.denoiser))
-                net = architecture.from_pretrained(teacher.folder / name, dtype=dtype)
-                check_weights_loaded(net)
+                net = load_network(type(getattr(teacher.pipeline, teacher.denoiser)), teacher.folder / name, dtype)
         experts.append(net.requires_grad_(False).eval())
     return experts
 

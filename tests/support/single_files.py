@@ -6,7 +6,7 @@ from typing import Any
 import torch
 from torch import Tensor
 
-from pdmd.teachers.layer_names import original_name
+from pdmd.teachers.original_names import original_name
 
 #: From diffusers' names of the autoencoder's layers to the original ones, in this order.
 AUTOENCODER = {

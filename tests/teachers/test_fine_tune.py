@@ -238,4 +238,4 @@ def test_a_distilled_teacher_gets_a_warning(wan_folder, tmp_path, cli, capsys, m
     (tmp_path / "Wan2.2-Lightning.safetensors").touch()
     monkeypatch.setattr("pdmd.train.prepare", lambda *_: sys.exit(3))
     assert cli("train", "--teacher", wan_folder, "--set", "teacher_lora=Wan2.2-Lightning.safetensors") == 3
-    assert "warning: Wan2.2-Lightning.safetensors is distilled already" in capsys.readouterr().out
+    assert "warning: Wan2.2-Lightning.safetensors is distilled already" in capsys.readouterr().err

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from abc import abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
@@ -24,7 +24,7 @@ from pdmd.io.checksums import json_sha256
 from pdmd.io.progress import Update
 from pdmd.teachers.interface import CONFIGURATION, Compute, Prompts, References, TokenLimit
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows, Text, on_cpu
-from pdmd.teachers.runtime.lora import Factors, FineTune, add_factors
+from pdmd.teachers.runtime.lora import Factors, FineTune, change_encoder, changes_sha256
 from pdmd.teachers.runtime.runner import Runner, offloaded, place
 from pdmd.teachers.sources.model_files import Settings, StudentFile
 from pdmd.teachers.sources.names import SHIPPED, ModelSource, find_planned
@@ -116,8 +116,10 @@ class PipelineTeacher(Runner):
         self.resized: dict[str, int] = {}
         #: The settings that come from elsewhere than the model's own folder, for the identity.
         self.overrides: dict[str, Any] = {}
-        #: What LoRA files have changed in the text encoders: the encoder's name and the factors, in their order.
-        self.encoder_changes: list[tuple[str, Factors]] = []
+        #: What LoRA files have changed in the text encoders: the encoder's name and the change, in their order.
+        self.tuned_encoders: list[tuple[str, FineTune]] = []
+        #: The hash of these changes, for the cache of embeddings; empty if there are none.
+        self.tuned_encoders_sha256 = ""
         self.domain, self.frames, self.fps = settings.domain, settings.frames, settings.fps
         self.size = (settings.height, settings.width)
         self.guidance, self.steps = settings.guidance, settings.steps
@@ -258,8 +260,9 @@ class PipelineTeacher(Runner):
     def store(self, prompts: Sequence[str], images: Sequence[References] | None, progress: Update | None) -> bool:
         if self.embeddings is None:
             return False
-        self.embeddings.add([*prompts, self.no_prompt], self._embed_alone, self.device, progress)
-        self._check_width(*self.embeddings.rows([self.no_prompt], self._embed_alone, self.device))
+        changes = self.tuned_encoders_sha256
+        self.embeddings.add([*prompts, self.no_prompt], self._embed_alone, self.device, progress, changes)
+        self._check_width(*self.embeddings.rows([self.no_prompt], self._embed_alone, self.device, changes))
         return True
 
     @torch.no_grad()
@@ -267,7 +270,8 @@ class PipelineTeacher(Runner):
         """The conditions of the prompts, read from the disk cache if there is one. Otherwise the text encoder stays in
         memory, and encodes every batch that `encode_ahead` has not encoded."""
         if self.embeddings is not None:
-            rows = self.embeddings.rows([*prompts, self.no_prompt], self._embed_alone, self.device)[:-1]
+            changes = self.tuned_encoders_sha256
+            rows = self.embeddings.rows([*prompts, self.no_prompt], self._embed_alone, self.device, changes)[:-1]
         elif encoded := self.encoded.get(tuple(prompts)):
             rows = encoded
         else:
@@ -301,27 +305,22 @@ class PipelineTeacher(Runner):
             else:
                 stack.enter_context(offloaded(self.movable, self.device))
                 stack.enter_context(self.embeddings.loaded(self.pipeline, self.device))
-                for name, factors in self.encoder_changes:
-                    add_factors(getattr(self.pipeline, name), factors)
+                for name, change in self.tuned_encoders:
+                    change_encoder(getattr(self.pipeline, name), change)
             yield
 
-    def change_encoders(self, changes: Mapping[str, Factors]) -> None:
-        """Merge low-rank changes into the text encoders: now, or whenever they are loaded."""
-        for name, factors in changes.items():
-            self.encoder_changes.append((name, factors))
+    def change_encoders(self, changes: Mapping[str, FineTune]) -> None:
+        """Merge changes into the text encoders: now, or whenever they are loaded."""
+        for name, change in changes.items():
+            self.tuned_encoders.append((name, change))
+            self.tuned_encoders_sha256 = changes_sha256(self.tuned_encoders)
             encoder = getattr(self.pipeline, name)
-            if place(encoder).type != "meta":
-                add_factors(encoder, factors)
+            if encoder is not None and place(encoder).type != "meta":
+                change_encoder(encoder, change)
 
     @property
-    def tunable_encoders(self) -> dict[str, nn.Module]:
-        """The text encoders that a LoRA file may change, by name."""
-        return {}
-
-    @property
-    def lora_converter(self) -> Callable[[dict[str, Tensor]], Any] | None:
-        """What translates a LoRA file whose names pdmd does not know into diffusers' names."""
-        return None
+    def encoder_changes(self) -> list[tuple[str, Factors]]:
+        return [(name, change.factors) for name, change in self.tuned_encoders]
 
     def _embed_batches(self, batches: Sequence[Sequence[str]]) -> list[list[Rows]]:
         """The embeddings of batches of prompts, on the CPU."""
@@ -436,7 +435,8 @@ class PipelineTeacher(Runner):
         settings = replace(self.student_settings(source.student.grid), **overrides)
         teacher = type(self)(self.pipeline, Path(source.name).name, source.folder, settings)
         teacher.set_source(source)
-        teacher.pipeline_files, teacher.encoder_changes = self.pipeline_files, self.encoder_changes
+        teacher.pipeline_files = self.pipeline_files
+        teacher.tuned_encoders, teacher.tuned_encoders_sha256 = self.tuned_encoders, self.tuned_encoders_sha256
         return teacher
 
     def save_scheduler(self, grid: Sequence[float], folder: Path) -> None:

@@ -24,6 +24,7 @@ from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import write_bytes
 from pdmd.io.hub import INDEX
 from pdmd.io.progress import Update
+from pdmd.teachers.runtime.stored_weights import complete_encoder
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, variant_of
 
 #: Part of every cache key. Increase it when the same prompt and encoder give a different embedding.
@@ -101,11 +102,16 @@ class Embeddings:
         return self.folder / f"{hashlib.sha256(key.encode()).hexdigest()}.safetensors"
 
     def rows(
-        self, prompts: Sequence[str], embed: Callable[[list[str]], Iterable[Rows]], device: torch.device
+        self,
+        prompts: Sequence[str],
+        embed: Callable[[list[str]], Iterable[Rows]],
+        device: torch.device,
+        changes: str = "",
     ) -> list[Rows]:
         """The embedding of each prompt, float32 on the CPU. Prompts that are not cached are encoded by `embed` on the
-        device. Raises UserError if the cache cannot be written."""
-        paths = {prompt: self.path(prompt, precision(device)) for prompt in prompts}
+        device. `changes` identifies what adapters have changed in the encoders. Raises UserError if the cache
+        cannot be written."""
+        paths = {prompt: self.path(changes + prompt, precision(device)) for prompt in prompts}
         cached = {prompt: self._read_cached(path) for prompt, path in paths.items()}
         embeddings = {prompt: rows for prompt, rows in cached.items() if rows is not None}
         missing = {prompt: path for prompt, path in paths.items() if prompt not in embeddings}
@@ -118,9 +124,10 @@ class Embeddings:
         embed: Callable[[list[str]], Iterable[Rows]],
         device: torch.device,
         progress: Update | None = None,
+        changes: str = "",
     ) -> None:
         """Encode and cache the prompts that are missing, without holding all of their embeddings in memory."""
-        paths = {prompt: self.path(prompt, precision(device)) for prompt in prompts}
+        paths = {prompt: self.path(changes + prompt, precision(device)) for prompt in prompts}
         missing = {prompt: path for prompt, path in paths.items() if not path.exists()}
         for i, _ in enumerate(self._encode(missing, embed), start=1):
             if progress:
@@ -215,10 +222,17 @@ def load_encoder(files: PipelineFolder, part: str, dtype: torch.dtype) -> nn.Mod
     with explained(f"cannot load {folder}"):
         options = {"dtype": dtype, "variant": next(map(variant_of, files.weights_of(part)), None)}
         encoder, loading_info = model_type.from_pretrained(folder, **options, output_loading_info=True)
-        if lacking := sorted(loading_info["missing_keys"]):
-            raise ValueError(missing_weights_message(lacking))
+        complete_encoder(encoder, [files.path / file for file in files.weights_of(part)], loading_info)
+    if lacks_text_model(encoder):
+        vars(encoder)["text_model"] = encoder  # as a plain attribute, so that it is no module of itself
     net: nn.Module = encoder.requires_grad_(False).eval()
     return net
+
+
+def lacks_text_model(encoder: nn.Module) -> bool:
+    """Whether an encoder is CLIP without the module `text_model`. transformers 5 has removed that module, but Stable
+    Diffusion's pipelines still ask for it if they get a `clip_skip`."""
+    return type(encoder).__name__ == "CLIPTextModel" and "text_model" not in dict(encoder.named_children())
 
 
 def empty_encoder(files: PipelineFolder, part: str) -> nn.Module:
@@ -237,10 +251,6 @@ def follow_tokenizer_file(tokenizer: Any, folder: Path) -> None:
     file = folder / TOKENIZER_FILE
     if isinstance(tokenizer, transformers.T5TokenizerFast) and file.is_file():
         tokenizer._tokenizer = type(tokenizer.backend_tokenizer).from_file(str(file))
-
-
-def missing_weights_message(names: Sequence[str]) -> str:
-    return f"its files lack {len(names)} of its weights: {names[0]}{' and others' if len(names) > 1 else ''}"
 
 
 def encoder_class(files: PipelineFolder, part: str) -> Any:

@@ -7,8 +7,9 @@ PEFT's own switch is not used, because it also turns gradients on and off.
 from __future__ import annotations
 
 import copy
+import hashlib
 import math
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
@@ -27,12 +28,35 @@ Factors = dict[str, tuple[Tensor, Tensor]]
 
 @dataclass
 class FineTune:
-    """What LoRA files changed in a transformer. `factors` has the low-rank changes of layers, and `others` the dense
-    differences of parameters, by name. `encoders` has the low-rank changes of text encoders, by their names."""
+    """What adapter files changed in a network. `factors` has the low-rank changes of layers, and `others` the dense
+    differences of parameters, by name. For a denoiser, `encoders` has the changes of the text encoders, by name."""
 
     factors: Factors
     others: dict[str, Tensor]
-    encoders: dict[str, Factors] = field(default_factory=dict)
+    encoders: dict[str, FineTune] = field(default_factory=dict)
+
+    def add(self, change: FineTune) -> None:
+        """Add another change. Its factors follow those that a layer has already."""
+        for path, (a, b) in change.factors.items():
+            if path in self.factors:
+                first_a, first_b = self.factors[path]
+                a, b = torch.cat([first_a.cpu(), a.cpu()]), torch.cat([first_b.cpu(), b.cpu()], dim=1)
+            self.factors[path] = a, b
+        for name, x in change.others.items():
+            self.others[name] = self.others[name] + x if name in self.others else x
+        for name, of_encoder in change.encoders.items():
+            self.encoders.setdefault(name, FineTune({}, {})).add(of_encoder)
+
+
+def padded(factors: Factors) -> Factors:
+    """The same changes with one rank for all layers, as loaders expect."""
+    rank = max((len(a) for a, _ in factors.values()), default=0)
+    same_rank = {}
+    for path, (a, b) in factors.items():
+        spare = rank - len(a)
+        zeros_a, zeros_b = a.new_zeros(spare, *a.shape[1:]), b.new_zeros(len(b), spare, *b.shape[2:])
+        same_rank[path] = torch.cat([a, zeros_a]), torch.cat([b, zeros_b], dim=1)
+    return same_rank
 
 
 def product(a: Tensor, b: Tensor) -> Tensor:
@@ -40,12 +64,34 @@ def product(a: Tensor, b: Tensor) -> Tensor:
     return (b.flatten(1) @ a.flatten(1)).reshape(len(b), *a.shape[1:])
 
 
-def add_factors(net: nn.Module, factors: Factors) -> None:
-    """Merge low-rank changes into a text encoder's weights. Each is added in float32."""
-    for path, (a, b) in factors.items():
-        layer = path if hasattr(net, "text_model") else path.removeprefix("text_model.")  # transformers 5 drops it
-        weight = net.get_parameter(f"{layer}.weight")
-        weight.data = (weight.float() + product(a, b).to(weight.device)).to(weight.dtype)
+def change_encoder(encoder: nn.Module, change: FineTune) -> None:
+    """Merge a change into a text encoder's weights. Each difference is added in float32."""
+
+    def add(name: str, difference: Tensor) -> None:
+        weight = encoder_parameter(encoder, name)
+        weight.data = (weight.float() + difference.to(weight.device)).to(weight.dtype)
+
+    for path, (a, b) in change.factors.items():
+        add(f"{path}.weight", product(a, b))
+    for name, difference in change.others.items():
+        add(name, difference)
+
+
+def encoder_parameter(encoder: nn.Module, name: str) -> nn.Parameter:
+    """A parameter by its name in a checkpoint. CLIPTextModel has lost the prefix "text_model" in transformers 5."""
+    has_prefix = "text_model" in dict(encoder.named_children())
+    return encoder.get_parameter(name if has_prefix else name.removeprefix("text_model."))
+
+
+def changes_sha256(changes: Iterable[tuple[str, FineTune]]) -> str:
+    """One hash over changes of text encoders, each with its encoder's name."""
+    digest = hashlib.sha256()
+    for encoder, change in changes:
+        for layer, (a, b) in sorted(change.factors.items()):
+            digest.update(f"{encoder} {layer}".encode() + a.numpy().tobytes() + b.numpy().tobytes())
+        for name, x in sorted(change.others.items()):
+            digest.update(f"{encoder} {name}".encode() + x.float().numpy().tobytes())
+    return digest.hexdigest()
 
 
 class Adapted(nn.Module):

@@ -3,18 +3,35 @@ folder in pdmd's cache, and from then on it is a folder like any other."""
 
 from __future__ import annotations
 
+import json
+import re
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from safetensors import safe_open
 
 from pdmd.errors import UserError, explained
-from pdmd.io.checksums import cached_sha256
-from pdmd.io.files import cache_folder, refuse_pointers, whole_folder
+from pdmd.io.checksums import cached_sha256, json_sha256
+from pdmd.io.files import cache_folder, parse_json, refuse_pointers, whole_folder, write_text
+from pdmd.teachers.sources.checkpoint_sampling import Sampling, read_sampling
 from pdmd.teachers.sources.download import small_files
+from pdmd.teachers.sources.headers import listed, scales_in, warn_of_unused, warn_once
 from pdmd.teachers.sources.pipeline_folder import CONVERTED
 
+#: The prefixes of the U-Net's tensors, and of those of the other networks.
+UNET = "model.diffusion_model."
+NETWORKS = ("first_stage_model.", "cond_stage_model.", "conditioner.")
+#: Tensors that hold no weights of a pipeline: marks, the noise schedule, and constants of CLIP.
+NOT_WEIGHTS = re.compile(
+    r"^(v_pred|ztsnr|betas|logvar|denoiser\.sigmas|model_ema\.(decay|num_updates)|posterior_\w+|\w*alphas_cumprod\w*)$"
+    r"|\.(position_ids|logit_scale)$"
+)
+UNUSED_FILE = "unused_tensors.json"  # in a converted folder
 #: The first layer of a U-Net. It has more than four input channels in a model for inpainting.
-UNET_INPUT = "model.diffusion_model.input_blocks.0.0.weight"
+UNET_INPUT = f"{UNET}input_blocks.0.0.weight"
 
 
 class MayBeLora(UserError):  # noqa: N818 - says what is wrong
@@ -41,23 +58,27 @@ ARCHITECTURES = (
 
 @dataclass(frozen=True)
 class Checkpoint:
-    """What a file's header says. `dtype` is the precision that loses nothing, and `scheduler` has the options in which
-    its scheduler differs from the base model's."""
+    """What a file's header says. `dtype` is the precision that loses nothing. With `has_scales`, weights in eight bits
+    are stored with scales."""
 
     architecture: Architecture
     dtype: str
-    scheduler: dict[str, object]
+    has_scales: bool
+    sampling: Sampling
+
+    @property
+    def settings(self) -> dict[str, Any]:
+        """What it says about its pipeline's call, as the keys of a pdmd.json."""
+        return {"call": {"clip_skip": self.sampling.clip_skip}} if self.sampling.clip_skip else {}
 
 
 def read_checkpoint(file: Path) -> Checkpoint:
     """Raises UserError unless the file is a whole text-to-image checkpoint of one of the ARCHITECTURES."""
-    from safetensors import safe_open
-
     if file.suffix != ".safetensors":
         raise UserError(f"{file} is not a folder or a .safetensors file; convert a .ckpt first: it can hold code")
     refuse_pointers([file])
     with explained(f"cannot read {file}"), safe_open(file, "numpy") as opened:
-        names, metadata = set(opened.keys()), opened.metadata() or {}
+        names = set(opened.keys())
         dtypes = {opened.get_slice(name).get_dtype() for name in names if name.endswith(".weight")}
         channels = opened.get_slice(UNET_INPUT).get_shape()[1] if UNET_INPUT in names else 0
     known = [kind for kind in ARCHITECTURES if any(name.startswith(kind.prefix) for name in names)]
@@ -66,43 +87,85 @@ def read_checkpoint(file: Path) -> Checkpoint:
             f"{file} is not a whole text-to-image checkpoint of Stable Diffusion 1.5 or SDXL; give other models as a "
             "folder in diffusers' format"
         )
-    # These marks are how kohya's scripts and ComfyUI tell a fine-tune that predicts v. diffusers ignores them.
-    scheduler: dict[str, object] = {}
-    if "v_pred" in names or metadata.get("modelspec.prediction_type") == "v":
-        scheduler["prediction_type"] = "v_prediction"
-    if "ztsnr" in names:
-        scheduler["rescale_betas_zero_snr"] = True
+    if "U8" in dtypes:
+        raise UserError(f"{file} is quantised to fewer than eight bits; give the model in 8, 16 or 32 bits")
+    with safe_open(file, "numpy") as opened:
+        sampling = read_sampling(file, opened, is_xl="XL" in known[0].pipeline)
     dtype = "float16" if dtypes == {"F16"} else "bfloat16" if dtypes == {"BF16"} else "float32"
-    return Checkpoint(known[0], dtype, scheduler)
+    return Checkpoint(known[0], dtype, bool(scales_in(names)), sampling)
 
 
 def converted(file: Path) -> Path:
-    """The pipeline's folder for a checkpoint, named by the file's checksum. Raises UserError if the file is not such
-    a checkpoint, or if the configuration cannot be downloaded."""
+    """The pipeline's folder for a checkpoint. Warns of what the file holds or states and the pipeline does not use.
+
+    Raises UserError if the file is not such a checkpoint, if its U-Net has more layers than its base's, or if the
+    configuration cannot be downloaded.
+    """
     checkpoint = read_checkpoint(file)
-    folder = cache_folder(CONVERTED) / cached_sha256(file)
+    folder = cache_folder(CONVERTED) / _checksum(file, checkpoint)
     if not folder.is_dir():
         # Another process may finish the same conversion first.
         with suppress(FileExistsError), whole_folder(folder) as temporary:
             _convert(file, checkpoint, temporary)
+            _unused_tensors(file, checkpoint, temporary)
+    unused = _unused_tensors(file, checkpoint, folder)
+    if in_unet := [name for name in unused if name.startswith(UNET)]:
+        raise UserError(
+            f"{file} has {listed(in_unet)}, for which its base's U-Net has no place; give the model as a folder in "
+            "diffusers' format"
+        )
+    if unused:
+        warn_of_unused(file, unused)
+    for sentence in checkpoint.sampling.ignored:
+        warn_once(sentence)
     return folder
+
+
+def _checksum(file: Path, checkpoint: Checkpoint) -> str:
+    """The name of the converted folder, which identifies the model. It is the file's checksum, unless earlier versions
+    made another model of the same file."""
+    sha256, scheduler = cached_sha256(file), checkpoint.sampling.scheduler
+    if checkpoint.has_scales or scheduler != checkpoint.sampling.marked:
+        return json_sha256([sha256, scheduler], sort_keys=True)
+    return sha256
 
 
 def _convert(file: Path, checkpoint: Checkpoint, to: Path) -> None:
     import diffusers
     import torch
+    from safetensors.torch import load_file, save_file
+
+    from pdmd.teachers.runtime.quantised import dequantised
 
     kind, dtype = checkpoint.architecture, getattr(torch, checkpoint.dtype)
     try:
         _, config = small_files(kind.configured_by)
     except UserError as error:
         raise UserError(f"{file} needs the configuration and tokenizer of its base model, but {error}") from error
-    with explained(f"cannot convert {file} to a {kind.pipeline} in {to.parent}"):
-        pipeline = getattr(diffusers, kind.pipeline).from_single_file(str(file), config=str(config.path), dtype=dtype)
-        if checkpoint.scheduler:  # SD 1.5's own scheduler cannot rescale its betas
-            options = checkpoint.scheduler | {"clip_sample": False}
+    with explained(f"cannot convert {file} to a {kind.pipeline} in {to.parent}"), TemporaryDirectory(dir=to) as scratch:
+        plain = Path(scratch, file.name) if checkpoint.has_scales else file
+        if checkpoint.has_scales:  # diffusers would drop them, and reads a pipeline only from a file
+            save_file(dequantised(load_file(file)), plain)
+        pipeline = getattr(diffusers, kind.pipeline).from_single_file(str(plain), config=str(config.path), dtype=dtype)
+        if checkpoint.sampling.scheduler:  # SD 1.5's own scheduler cannot rescale its betas
+            options = checkpoint.sampling.scheduler | {"clip_sample": False}
             pipeline.scheduler = diffusers.DDIMScheduler.from_config(pipeline.scheduler.config, **options)
         for part in pipeline.components.values():
             if isinstance(part, torch.nn.Module) and any(weight.is_meta for weight in part.parameters()):
                 raise ValueError("it lacks some weights")
         pipeline.save_pretrained(to)
+
+
+def _unused_tensors(file: Path, checkpoint: Checkpoint, folder: Path) -> list[str]:
+    """The checkpoint's tensors that the pipeline in `folder` does not have. The list is kept in that folder."""
+    record = folder / UNUSED_FILE
+    with explained(f"cannot compare {file} with {folder}"):
+        if record.is_file():
+            return list(parse_json(record.read_bytes()))
+        from pdmd.teachers.runtime.stored_weights import left_out
+
+        lost = left_out(file, sorted(folder.glob("*/*.safetensors")), checkpoint.dtype, first=(UNET, *NETWORKS))
+    unused = [name for name in lost if not NOT_WEIGHTS.search(name)]
+    with suppress(OSError, UserError):  # the cache may be read-only
+        write_text(record, json.dumps(unused))
+    return unused

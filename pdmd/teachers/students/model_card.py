@@ -16,6 +16,7 @@ from pdmd.io.files import parse_json
 from pdmd.io.hub import HUB_ID
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.stock.teacher import StockTeacher
+from pdmd.teachers.runtime.embeddings import lacks_text_model
 from pdmd.teachers.sources.licence import LICENCE_NAME, UNKNOWN, stated_licence
 from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.teachers.sources.names import SHIPPED, STUDENT
@@ -157,9 +158,17 @@ def remove_private_path(config: Path) -> None:
 def saved(teacher: PipelineTeacher, call: str) -> list[str]:
     """Lines of code that save the result of `call`, a call of the stock pipeline, as an image or a clip."""
     if teacher.frames == 1:
-        return [f'{call}.images[0].save("image.png")']
+        return [*_for_clip_skip(teacher), f'{call}.images[0].save("image.png")']
     written = f'export_to_video({call}.frames[0], "clip.mp4", fps={teacher.fps})'
     return ["from diffusers.utils import export_to_video", written]
+
+
+def _for_clip_skip(teacher: PipelineTeacher) -> list[str]:
+    """The line without which Stable Diffusion's pipeline fails on a `clip_skip`, if the call has one."""
+    is_needed = teacher.stock_arguments.get("clip_skip") is not None and "text_encoder_2" not in teacher.encoders
+    if not (is_needed and lacks_text_model(teacher.pipeline.text_encoder)):
+        return []
+    return ['vars(pipe.text_encoder)["text_model"] = pipe.text_encoder  # for clip_skip, with transformers 5']
 
 
 def install(teacher: PipelineTeacher, *packages: str) -> str:

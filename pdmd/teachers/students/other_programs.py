@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Any
 
@@ -38,7 +39,16 @@ First run `{1}`. Then, with diffusers {0} or newer:
 MERGE = """
 ### diffusers
 
-It has no place for these files. `pdmd export FOLDER DIR --format diffusers` merges them into the base.
+It has no place for these files, because {}.
+`pdmd export FOLDER DIR --format diffusers` merges them into the base.
+"""
+#: The key in a student's record of its teacher which says that the base's weights are stored with scales.
+SCALED = "scaled_weights"
+#: The layers of a text encoder that diffusers loads a LoRA into.
+CLIP_LAYER = re.compile(r"text_model\.encoder\..+\.([qkv]_proj|out_proj|fc1|fc2)")
+#: ComfyUI's workflow loads a LoRA only into the denoiser, and so does LightX2V.
+ENCODERS = """ComfyUI's workflow and LightX2V leave out what the teacher's own LoRA changes in the text encoder, so
+their samples differ from pdmd's.
 """
 LIGHTX2V = """
 ### LightX2V
@@ -58,7 +68,8 @@ def other_programs(teacher: PipelineTeacher, student: StudentFile, on: Sequence[
     if name not in SHIPPED and teacher.comfyui:  # other programs do not have the built-in teachers
         files["comfyui.json"] = workflow(teacher, name, student, on)
         tables = any(_changes_tables(tuned) for tuned in teacher.merged)
-        text = COMFYUI + TABLES * tables + text
+        encoders = any(tuned.encoders for tuned in teacher.merged)
+        text = COMFYUI + TABLES * tables + ENCODERS * encoders + text
         if teacher.in_lightx2v and _one_expert_each(teacher, on):
             files["lightx2v.json"] = _lightx2v(teacher, student)
             kind = "wan2.1_distill" if len(on) == 1 else "wan2.2_moe_distill"
@@ -84,12 +95,31 @@ def _one_expert_each(teacher: PipelineTeacher, on: Sequence[int]) -> bool:
     return list(on) == list(range(len(teacher.experts)))
 
 
+def obstacle_in_diffusers(teacher: PipelineTeacher, student: StudentFile, on: Sequence[int]) -> str:
+    """Why the stock pipeline would not be the student after loading its LoRA files; empty if it would be."""
+    kind = teacher.pipeline_class
+    if not hasattr(kind, "load_lora_weights"):
+        return f"{kind.__name__} loads no LoRA files"
+    if len(teacher.experts) > 1 and not _one_expert_each(teacher, on):
+        return "the base's transformers do not carry one expert each"
+    if teacher.source.student and teacher.source.student.lora:
+        return "their base is a LoRA student itself"
+    if student.teacher.get(SCALED):
+        return "it drops the scales of the base's weights"
+    for tuned in teacher.merged:
+        if tuned.others:
+            return "the teacher's own LoRA changes more than low-rank factors hold"
+        for name, change in tuned.encoders.items():
+            is_loadable = name in kind._lora_loadable_modules and all(map(CLIP_LAYER.fullmatch, change.factors))
+            if change.others or not is_loadable:
+                return f"it would leave out changes of {name} by the teacher's own LoRA"
+    return ""
+
+
 def _for_diffusers(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequence[int]) -> str:
     """Lines that sample the student with the stock pipeline."""
-    has_slots = _one_expert_each(teacher, on) or len(teacher.experts) == 1
-    has_dense_changes = any(tuned.others for tuned in teacher.merged)
-    if has_dense_changes or not has_slots or not hasattr(teacher.pipeline_class, "load_lora_weights"):
-        return MERGE
+    if obstacle := obstacle_in_diffusers(teacher, student, on):
+        return MERGE.format(obstacle)
     kind, scheduler = teacher.pipeline_class.__name__, teacher.scheduler(student.grid)
     base = repr(name) if HUB_ID.fullmatch(name) else "BASE"
     if student.teacher_pin:

@@ -5,17 +5,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 from torch import nn
 
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.family import copy_weights
-from pdmd.teachers.fine_tune import merge_file
+from pdmd.teachers.fine_tune import changes_encoders, converter, merge_file
 from pdmd.teachers.interface import Teacher, expert_at
 from pdmd.teachers.runtime.lora import Adapted, FineTune, base_of, product
+from pdmd.teachers.runtime.stored_weights import load_network
 from pdmd.teachers.sources.names import ModelSource
-from pdmd.teachers.sources.pipeline_folder import variant
 from pdmd.teachers.students import pipeline_students
 
 
@@ -25,6 +24,8 @@ def from_files(files: Sequence[str], teacher: Teacher, experts: Sequence[nn.Modu
         raise ValueError("this teacher takes no LoRA files")
     if len(files) not in (1, len(experts)):
         raise ValueError(f"name one file, or one for each of the student's {len(experts)} experts")
+    if any(changes_encoders(Path(file)) for file in files):
+        raise ValueError("it changes a text encoder, which a student leaves alone; give it as teacher_lora")
     for k, net in enumerate(experts):
         _add(net, _read(teacher, net, Path(files[k % len(files)])))
 
@@ -42,8 +43,7 @@ def from_model(teacher: PipelineTeacher, source: ModelSource, net: nn.Module, le
         if source.snapshot:
             source.snapshot.download(source.files.weights_of(part))
         folder = source.unpacked().folder / part
-        architecture: Any = type(teacher.experts[0])
-        copy_weights(architecture.from_pretrained(folder, variant=variant(folder)).state_dict(), net)
+        copy_weights(load_network(type(teacher.experts[0]), folder).state_dict(), net)
 
 
 def _from_adapter(source: ModelSource, teacher: PipelineTeacher, net: nn.Module, expert: int, base: int) -> None:
@@ -63,9 +63,7 @@ def _from_adapter(source: ModelSource, teacher: PipelineTeacher, net: nn.Module,
 
 
 def _read(teacher: PipelineTeacher, net: nn.Module, file: Path) -> FineTune:
-    return merge_file(
-        base_of(net), file, 1.0, dry=True, encoders=teacher.tunable_encoders, convert=teacher.lora_converter
-    )
+    return merge_file(base_of(net), file, 1.0, dry=True, convert=converter(teacher.pipeline))
 
 
 def _without(change: FineTune, fine_tune: FineTune) -> FineTune:
@@ -82,8 +80,6 @@ def _without(change: FineTune, fine_tune: FineTune) -> FineTune:
 
 def _add(net: nn.Module, change: FineTune) -> None:
     """Add a change to a network's weights, or copy it into a new adapter."""
-    if change.encoders:
-        raise ValueError("it changes a text encoder, which a student leaves alone; give it as teacher_lora")
     if isinstance(net, Adapted):
         _fill(net, change)
         return

@@ -23,14 +23,15 @@ from pdmd.errors import UserError, explained
 from pdmd.flow import shift_of
 from pdmd.io.files import without_path
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.fine_tune import joined, merge_file
+from pdmd.teachers.fine_tune import merge_file
 from pdmd.teachers.interface import Lora
 from pdmd.teachers.runtime.embeddings import load_encoder
-from pdmd.teachers.runtime.lora import Adapted, FineTune, adapt, add_factors, product
+from pdmd.teachers.runtime.lora import Adapted, FineTune, adapt, change_encoder, padded, product
+from pdmd.teachers.sources.headers import has_scales
 from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, LoraFiles, StudentFile, pin_record
 from pdmd.teachers.sources.pipeline_folder import SMALL_SUFFIXES, PipelineFolder, variant_of
 from pdmd.teachers.students.model_card import card, public_name, remove_private_path, stated_name
-from pdmd.teachers.students.other_programs import other_programs
+from pdmd.teachers.students.other_programs import SCALED, other_programs
 
 #: A tensor in a LoRA file for diffusers: the name of the pipeline's part, and the tensor's name in that part.
 DIFFUSERS_KEY = re.compile(r"(?:(transformer|unet|text_encoder(?:_\d)?)\.)?(.*)", re.DOTALL)
@@ -44,6 +45,8 @@ def save(
     """Write a student's folder. Adapters become LoRA files; fully fine-tuned networks become a pipeline folder."""
     sampling = {"guidance": teacher.guidance, "network_calls": teacher.network_calls(teacher.steps)}
     identity = teacher.identity() | {"name": public_name(teacher.spec)} | pin_record(teacher.pin) | sampling
+    if _has_scaled_weights(teacher):
+        identity[SCALED] = True
     student = StudentFile(list(grid), list(steps), identity)
     if not all(isinstance(net, Adapted) for net in experts):
         save_pipeline(teacher, experts, student, to, lambda k, folder: experts[k].save_pretrained(folder))
@@ -52,9 +55,18 @@ def save(
     tuned = [teacher.merged[base] if teacher.merged else FineTune({}, {}) for base in on]
     changes = []
     for fine_tune, net in zip(tuned, experts, strict=True):
-        factors = joined(fine_tune.factors, net.factors()) if fine_tune.factors else net.factors()
-        changes.append(replace(fine_tune, factors=factors))
+        change = replace(fine_tune, factors=dict(fine_tune.factors))
+        change.add(FineTune(net.factors(), {}))
+        changes.append(change)
     save_lora(teacher, changes, on, student, to)
+
+
+def _has_scaled_weights(teacher: PipelineTeacher) -> bool:
+    source = teacher.source.pipeline
+    files = (
+        [Path(source.spec)] if source.files.is_converted else [source.folder / file for file in source.files.weights]
+    )
+    return has_scales(filter(Path.is_file, files))
 
 
 def _public(student: StudentFile) -> StudentFile:
@@ -84,9 +96,10 @@ def save_pipeline(
     for name, part in replaced.items():
         if name not in names and hasattr(part, "save_pretrained"):
             part.save_pretrained(to / name)
-    changed_encoders = {name for name, _ in teacher.encoder_changes}
+    changed_encoders = {name for name, _ in teacher.tuned_encoders}
     for name in source.parts:
-        if name in changed_encoders:
+        is_scaled = name in teacher.encoders and has_scales(source.path / file for file in source.weights_of(name))
+        if name in changed_encoders or is_scaled:  # transformers would drop the scales
             _save_changed_encoder(teacher, name, to / name)
         elif name not in replaced:
             _copy_part(source, name, to / name)
@@ -135,11 +148,11 @@ def _copy_part(source: PipelineFolder, part: str, to: Path) -> None:
 
 
 def _save_changed_encoder(teacher: PipelineTeacher, name: str, to: Path) -> None:
-    """Write a text encoder with the changes of the teacher's own LoRA, in float32."""
+    """Write a text encoder with its scales and the changes of the teacher's own LoRA, in float32."""
     encoder: Any = load_encoder(teacher.pipeline_files, name, torch.float32)
-    for changed, factors in teacher.encoder_changes:
+    for changed, change in teacher.tuned_encoders:
         if changed == name:
-            add_factors(encoder, factors)
+            change_encoder(encoder, change)
     encoder.save_pretrained(to)
 
 
@@ -170,8 +183,8 @@ def save_lora(
         for prefix, names, suffix in formats:
             tensors = _lora_tensors(change, fold_factors=bool(suffix))
             renamed = {prefix + _renamed(key, names): x.cpu().contiguous() for key, x in tensors.items()}
-            for encoder, factors in change.encoders.items():
-                of_encoder = _lora_tensors(FineTune(factors, {}), fold_factors=False)
+            for encoder, encoder_change in change.encoders.items():
+                of_encoder = _lora_tensors(encoder_change, fold_factors=bool(suffix))
                 renamed |= {f"{encoder}.{key}": x.contiguous() for key, x in of_encoder.items()}
             save_file(renamed, to / f"expert_{k + 1}{suffix}.safetensors", metadata=metadata)
     files = [f"expert_{k}.safetensors" for k in range(1, len(on) + 1)]
@@ -186,7 +199,7 @@ def save_lora(
 def _lora_tensors(change: FineTune, fold_factors: bool) -> dict[str, Tensor]:
     """The tensors of a LoRA file: low-rank factors, and dense differences in ComfyUI's format. ComfyUI accepts only one
     change per parameter, so `fold_factors` adds a weight's factors to its dense difference."""
-    tensors, factors, others = dict[str, Tensor](), change.factors, change.others
+    tensors, factors, others = dict[str, Tensor](), padded(change.factors), change.others
     for path, (a, b) in factors.items():
         if not (fold_factors and f"{path}.weight" in others):
             tensors |= {f"{path}.lora_A.weight": a, f"{path}.lora_B.weight": b}
@@ -207,12 +220,13 @@ def read_lora(file: Path, names: Collection[str]) -> FineTune:
     for stored, x in tensors.items():
         network, key = DIFFUSERS_KEY.fullmatch(stored).groups("")  # type: ignore[union-attr]
         layer, _, part = key.rpartition(".")
+        is_of_encoder = "encoder" in network
+        of_network = change.encoders.setdefault(network, FineTune({}, {})) if is_of_encoder else change
         if key.endswith(".lora_A.weight"):
-            factors = change.encoders.setdefault(network, {}) if "encoder" in network else change.factors
-            factors[key.removesuffix(".lora_A.weight")] = x, tensors[stored.replace(".lora_A.", ".lora_B.")]
+            of_network.factors[key.removesuffix(".lora_A.weight")] = x, tensors[stored.replace(".lora_A.", ".lora_B.")]
         elif ".lora_" not in key:
             name = f"{layer}.{parts[part]}"
-            change.others[name if name in names else layer] = x
+            of_network.others[name if is_of_encoder or name in names else layer] = x
     return change
 
 

@@ -13,8 +13,8 @@ from torch import nn
 
 from pdmd.config import make_config
 from pdmd.sample import Guided, load_model
-from pdmd.teachers.layer_names import original_name
 from pdmd.teachers.load import load_teacher
+from pdmd.teachers.original_names import original_name
 from pdmd.teachers.sources import single_file
 from pdmd.teachers.sources.licence import stated_licence
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder

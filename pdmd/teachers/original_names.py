@@ -1,0 +1,111 @@
+"""The names that layers have in their makers' code, for the networks whose converters in diffusers cannot translate a
+single layer: Stable Diffusion's U-Net, FLUX.1 and Stable Diffusion 3."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+#: The names of a U-Net's layers in Stable Diffusion's original code, which kohya's scripts use for SDXL: those outside
+#: of its blocks, and those inside a residual block.
+ORIGINAL_OUTER = {
+    "conv_in": "input_blocks.0.0", "conv_norm_out": "out.0", "conv_out": "out.2",
+    "time_embedding.linear_1": "time_embed.0", "time_embedding.linear_2": "time_embed.2",
+    "add_embedding.linear_1": "label_emb.0.0", "add_embedding.linear_2": "label_emb.0.2",
+}  # fmt: skip
+ORIGINAL_RESIDUAL = {
+    "norm1": "in_layers.0", "conv1": "in_layers.2", "time_emb_proj": "emb_layers.1", "norm2": "out_layers.0",
+    "conv2": "out_layers.3", "conv_shortcut": "skip_connection",
+}  # fmt: skip
+#: A layer's original name -> the layers of diffusers that its rows go to, in their order.
+Layers = dict[str, tuple[str, ...]]
+
+IMAGE_QKV = ("attn.to_q", "attn.to_k", "attn.to_v")
+TEXT_QKV = ("attn.add_q_proj", "attn.add_k_proj", "attn.add_v_proj")
+OUTPUT: Layers = {"final_layer.linear": ("proj_out",), "final_layer.adaLN_modulation.1": ("norm_out.linear",)}
+FLUX_OUTER: Layers = OUTPUT | {
+    "img_in": ("x_embedder",),
+    "txt_in": ("context_embedder",),
+    "time_in.in_layer": ("time_text_embed.timestep_embedder.linear_1",),
+    "time_in.out_layer": ("time_text_embed.timestep_embedder.linear_2",),
+    "vector_in.in_layer": ("time_text_embed.text_embedder.linear_1",),
+    "vector_in.out_layer": ("time_text_embed.text_embedder.linear_2",),
+    "guidance_in.in_layer": ("time_text_embed.guidance_embedder.linear_1",),
+    "guidance_in.out_layer": ("time_text_embed.guidance_embedder.linear_2",),
+}
+FLUX_DOUBLE: Layers = {
+    "img_mod.lin": ("norm1.linear",), "txt_mod.lin": ("norm1_context.linear",),
+    "img_attn.qkv": IMAGE_QKV, "txt_attn.qkv": TEXT_QKV,
+    "img_attn.norm.query_norm": ("attn.norm_q",), "txt_attn.norm.query_norm": ("attn.norm_added_q",),
+    "img_attn.norm.key_norm": ("attn.norm_k",), "txt_attn.norm.key_norm": ("attn.norm_added_k",),
+    "img_attn.proj": ("attn.to_out.0",), "txt_attn.proj": ("attn.to_add_out",),
+    "img_mlp.0": ("ff.net.0.proj",), "txt_mlp.0": ("ff_context.net.0.proj",),
+    "img_mlp.2": ("ff.net.2",), "txt_mlp.2": ("ff_context.net.2",),
+}  # fmt: skip
+FLUX_SINGLE: Layers = {
+    "modulation.lin": ("norm.linear",), "linear1": (*IMAGE_QKV, "proj_mlp"), "linear2": ("proj_out",),
+    "norm.query_norm": ("attn.norm_q",), "norm.key_norm": ("attn.norm_k",),
+}  # fmt: skip
+SD3_OUTER: Layers = OUTPUT | {
+    "x_embedder.proj": ("pos_embed.proj",),
+    "t_embedder.mlp.0": ("time_text_embed.timestep_embedder.linear_1",),
+    "t_embedder.mlp.2": ("time_text_embed.timestep_embedder.linear_2",),
+    "y_embedder.mlp.0": ("time_text_embed.text_embedder.linear_1",),
+    "y_embedder.mlp.2": ("time_text_embed.text_embedder.linear_2",),
+}
+SD3_JOINT: Layers = {
+    "x_block.adaLN_modulation.1": ("norm1.linear",), "context_block.adaLN_modulation.1": ("norm1_context.linear",),
+    "x_block.attn.qkv": IMAGE_QKV, "context_block.attn.qkv": TEXT_QKV,
+    "x_block.attn.ln_q": ("attn.norm_q",), "context_block.attn.ln_q": ("attn.norm_added_q",),
+    "x_block.attn.ln_k": ("attn.norm_k",), "context_block.attn.ln_k": ("attn.norm_added_k",),
+    "x_block.attn.proj": ("attn.to_out.0",), "context_block.attn.proj": ("attn.to_add_out",),
+    "x_block.mlp.fc1": ("ff.net.0.proj",), "context_block.mlp.fc1": ("ff_context.net.0.proj",),
+    "x_block.mlp.fc2": ("ff.net.2",), "context_block.mlp.fc2": ("ff_context.net.2",),
+    "x_block.attn2.qkv": ("attn2.to_q", "attn2.to_k", "attn2.to_v"), "x_block.attn2.proj": ("attn2.to_out.0",),
+    "x_block.attn2.ln_q": ("attn2.norm_q",), "x_block.attn2.ln_k": ("attn2.norm_k",),
+}  # fmt: skip
+#: The lists of blocks: the original name, diffusers' name, and the layers of one block.
+FLUX_BLOCKS = (
+    ("double_blocks", "transformer_blocks", FLUX_DOUBLE),
+    ("single_blocks", "single_transformer_blocks", FLUX_SINGLE),
+)
+SD3_BLOCKS = (("joint_blocks", "transformer_blocks", SD3_JOINT),)
+TRANSFORMERS = {
+    "FluxTransformer2DModel": (FLUX_OUTER, FLUX_BLOCKS),
+    "ChromaTransformer2DModel": (FLUX_OUTER, FLUX_BLOCKS),
+    "SD3Transformer2DModel": (SD3_OUTER, SD3_BLOCKS),
+}
+
+
+def original_layers(transformer: Any) -> Layers:
+    """The layers that a transformer of this class may have; empty unless it is one of TRANSFORMERS."""
+    outer, block_lists = TRANSFORMERS.get(type(transformer).__name__, ({}, ()))
+    layers = dict(outer)
+    for original_list, block_list, block in block_lists:
+        for index in range(len(getattr(transformer, block_list))):
+            for original, targets in block.items():
+                layers[f"{original_list}.{index}.{original}"] = tuple(f"{block_list}.{index}.{x}" for x in targets)
+    return layers
+
+
+def original_name(unet: Any, name: str) -> str:
+    """A U-Net's parameter in Stable Diffusion's original code, which numbers the blocks of all resolutions in a row."""
+    layer, _, part = name.rpartition(".")
+    inside = re.fullmatch(r"(down_blocks|mid_block|up_blocks)\.(?:(\d+)\.)?(\w+)\.(\d+)\.(.+)", layer)
+    if not inside:
+        return f"{ORIGINAL_OUTER.get(layer, layer)}.{part}"
+    side, level, kind, index, rest = inside[1], int(inside[2] or 0), inside[3], int(inside[4]), inside[5]
+    is_attention = int(kind == "attentions")
+    if kind == "resnets":
+        rest = ORIGINAL_RESIDUAL.get(rest, rest)
+    if side == "mid_block":
+        return f"middle_block.{2 * index + is_attention}.{rest}.{part}"
+    per_level = len(unet.up_blocks[0].resnets)
+    if kind == "downsamplers":
+        return f"input_blocks.{(level + 1) * per_level}.0.op.{part}"
+    if kind == "upsamplers":
+        place = 1 + hasattr(unet.up_blocks[level], "attentions")
+        return f"output_blocks.{(level + 1) * per_level - 1}.{place}.{rest}.{part}"
+    if side == "down_blocks":
+        return f"input_blocks.{1 + level * per_level + index}.{is_attention}.{rest}.{part}"
+    return f"output_blocks.{level * per_level + index}.{is_attention}.{rest}.{part}"

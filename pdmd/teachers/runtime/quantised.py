@@ -1,0 +1,41 @@
+"""Weights in eight bits, which are stored with a scale for each matrix, row or block."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+
+import torch
+from torch import Tensor
+
+from pdmd.teachers.sources.headers import QUANTISATION_MARK, scales_in
+
+#: The side of a block that shares a scale, if the blocks do not divide the matrix evenly.
+BLOCK = 128
+
+
+def scaled(x: Tensor, scale: Tensor) -> Tensor:
+    """A stored weight times its scale, in float32. Raises ValueError if the scale's shape does not fit."""
+    scale = scale.float().reshape(*scale.shape, *[1] * (x.ndim - scale.ndim))
+    if x.dtype == torch.uint8:
+        raise ValueError("its weights are packed into fewer than eight bits; give the model in 8, 16 or 32 bits")
+    for dim, (size, blocks) in enumerate(zip(x.shape, scale.shape, strict=True)):
+        if blocks not in (1, size):
+            side = size // blocks if size % blocks == 0 else BLOCK
+            if math.ceil(size / side) != blocks:
+                raise ValueError(f"a scale of shape {tuple(scale.shape)} does not fit a weight of {tuple(x.shape)}")
+            scale = scale.repeat_interleave(side, dim).narrow(dim, 0, size)
+    return x.float() * scale
+
+
+def dequantised(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
+    """A file's tensors with their scales applied, and without the scales and the marks of quantisation."""
+    scales = scales_in(tensors.keys())
+    spent = set(scales.values())
+    whole = {}
+    for name, x in tensors.items():
+        if name in scales:
+            whole[name] = scaled(x, tensors[scales[name]])
+        elif name not in spent and not QUANTISATION_MARK.search(name):
+            whole[name] = x
+    return whole

@@ -1,0 +1,89 @@
+"""What a .safetensors file says about itself: the scales of its weights, and how it is sampled. This needs no torch."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+
+from safetensors import safe_open
+
+from pdmd.errors import warn
+
+#: Tensors that only say how a program should compute in eight bits. pdmd computes in 16 or 32.
+QUANTISATION_MARK = re.compile(r"(^|\.)(scaled_fp8|scale_input|input_scale|comfy_quant)$")
+#: diffusers' name of what a network predicts, by the names in headers and in the original code's configurations.
+PREDICTIONS = {
+    "epsilon": "epsilon", "eps": "epsilon", "v": "v_prediction", "v_prediction": "v_prediction", "x0": "sample",
+}  # fmt: skip
+
+
+def tensor_files(files: Iterable[Path]) -> dict[str, Path]:
+    """The file that holds each tensor. Files of other formats, such as a list of shards, are skipped."""
+    file_of_tensor = {}
+    for file in files:
+        if file.suffix == ".safetensors":
+            with safe_open(file, "numpy") as opened:
+                file_of_tensor |= dict.fromkeys(opened.keys(), file)
+    return file_of_tensor
+
+
+def scales_in(names: Collection[str]) -> dict[str, str]:
+    """The name of the scale of each weight that has one. Despite its name, a `weight_scale_inv` multiplies too."""
+    scales = {}
+    for name in names:
+        if name.endswith("weight"):
+            for scale in f"{name.removesuffix('weight')}scale_weight", f"{name}_scale", f"{name}_scale_inv":
+                if scale in names:
+                    scales[name] = scale
+    return scales
+
+
+def listed(names: Iterable[str]) -> str:
+    """The first of some tensors' names, and the number of the others."""
+    first, *others = sorted(names)
+    return f"{first} and {len(others)} more" if others else first
+
+
+def has_scales(files: Iterable[Path]) -> bool:
+    return bool(scales_in(tensor_files(files)))
+
+
+def warn_of_unused(place: Path, names: Iterable[str]) -> None:
+    warn_once(f"{place} has tensors that are not used: {listed(names)}")
+
+
+@cache
+def warn_once(text: str) -> None:
+    """A command may read a model several times."""
+    warn(text)
+
+
+@dataclass(frozen=True)
+class Training:
+    """What a header says about the training of a Stable Diffusion model or its adapter.
+
+    prediction  in diffusers' words if it has any for it; None if the header does not say
+    zero_snr    whether the last timestep was pure noise
+    clip_skip   how many of CLIP's last layers were skipped. Other programs' "clip skip 2" is 1, as in diffusers
+    """
+
+    prediction: str | None
+    zero_snr: bool
+    clip_skip: int
+
+
+def stated_training(metadata: Mapping[str, str]) -> Training:
+    """Read the keys of Stability AI's model specification and of kohya's scripts, which write "None" for no value."""
+    prediction = metadata.get("modelspec.prediction_type", "None")
+    if metadata.get("ss_v_parameterization", "").lower() == "true":
+        prediction = "v"
+    layers = [metadata.get(key, "") for key in ("modelspec.encoder_layer", "ss_clip_skip")]
+    layer = next((int(text) for text in layers if text.isdecimal()), 1)
+    return Training(
+        prediction=None if prediction in ("None", "") else PREDICTIONS.get(prediction, prediction),
+        zero_snr=metadata.get("ss_zero_terminal_snr", "").lower() == "true",
+        clip_skip=max(layer - 1, 0),
+    )
