@@ -234,11 +234,12 @@ def settings_that_save(size: Size, config: Config, processes: int, room: Room) -
 
 
 def largest_micro_batch(size: Size, config: Config, processes: int, usable: float) -> int:
-    """The largest micro-batch that divides a process's share of the batch, and with which a training step takes at most
-    `usable` bytes. 1 if no larger one does."""
+    """The largest micro-batch that divides a process's share of the batch, and with which training steps and sampling
+    take at most `usable` bytes. 1 if no larger one does."""
     rows = replace(config, accumulate=1).rows_at_once(processes)
     for parts in range(1, rows):
-        if rows % parts == 0 and estimate.total(size, replace(config, accumulate=parts), processes) <= usable:
+        needed = estimate.memory_by_stage(size, replace(config, accumulate=parts), processes)
+        if rows % parts == 0 and max(needed[estimate.STEP], needed[estimate.SAMPLING]) <= usable:
             return rows // parts
     return 1
 

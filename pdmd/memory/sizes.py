@@ -196,6 +196,8 @@ def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> 
 def counted_size(teacher: StockTeacher, counts: Counts) -> Size:
     """The sizes of a stock teacher. Only what it saves in float32 is counted; its other activations are taken to be in
     the same proportion to that as in a usual transformer block."""
+    from pdmd.teachers.families.stock.batches import LARGEST_JOINED_LATENT
+
     net, settings, latent = teacher.experts[0], counts.survey.settings, math.prod(counts.survey.guided.latent)
     hidden = counts.block_saved / block_activations("float32", 1, 4, 1).saved
     blocks = counts.saved / counts.block_saved
@@ -218,6 +220,7 @@ def counted_size(teacher: StockTeacher, counts: Counts) -> Size:
         domain=settings.domain,
         frames=settings.frames,
         guided=counts.survey.guided.passes > 1,
+        gains_from_batches=latent <= LARGEST_JOINED_LATENT,
     )
 
 

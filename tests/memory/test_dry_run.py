@@ -1,9 +1,11 @@
 """The dry run of a stock teacher: its autoencoder's tiles, the cache of its prompts, and its micro-batches."""
 
+import sys
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
+import diffusers
 import pytest
 import torch
 from safetensors.torch import load_file
@@ -52,6 +54,18 @@ def test_cogvideox_2b_fits_24_gb_with_tiles(tmp_path):
     size = sizes.find_size(folder)
     assert size.pixels == 49 * 480 * 720
     assert advice.requirements(size, make_config(None, folder), 1)["on"]["RTX 4090"]["enough_memory"]
+
+
+def test_sdxl_is_counted_if_invisible_watermark_is_installed(monkeypatch, tmp_path):
+    """Its watermarker reads the pixels, which have no values in a dry run."""
+    folder = str(stock_pipelines.save(stock_pipelines.sdxl, tmp_path / "sdxl"))
+    module = sys.modules[diffusers.StableDiffusionXLPipeline.__module__]
+    watermarker = SimpleNamespace(apply_watermark=lambda images: torch.from_numpy(images.numpy()))
+    monkeypatch.setattr(module, "is_invisible_watermark_available", lambda: True)
+    monkeypatch.setattr(module, "StableDiffusionXLWatermarker", lambda: watermarker, raising=False)
+    size = sizes.find_size(folder)
+    assert size.decoding > 0
+    assert size.gains_from_batches
 
 
 def test_a_sample_that_does_not_fit_the_gpu_is_decoded_in_tiles(capsys):
