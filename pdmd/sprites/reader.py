@@ -36,14 +36,12 @@ class Reading:
     `radius` is area-equivalent, in pixels.
     `track` is the mean centroid of the objects in each frame, (frames, 2); NaN if a frame does not show them.
     `speed` is in pixels per frame.
-    `overlap` in [0, 1] is the mean overlap with the best shape template.
     """
 
     factors: Mapping[str, str | None]
     radius: float
     track: np.ndarray
     speed: float
-    overlap: float
 
 
 @dataclass(frozen=True)
@@ -87,7 +85,7 @@ def read(video: np.ndarray) -> Reading:
     factors["ground"] = ground
     track = np.full((len(video), 2), np.nan)
     if len(seen) < MIN_FRAMES * len(video):
-        return Reading(factors, float("nan"), track, float("nan"), 0.0)
+        return Reading(factors, float("nan"), track, float("nan"))
     share_with_two = np.mean([len(frame) == 2 for frame in seen])
     count = 2 if share_with_two > 0.5 else 1
     if max(share_with_two, 1 - share_with_two) >= MIN_FRAMES:
@@ -105,7 +103,7 @@ def read(video: np.ndarray) -> Reading:
     factors["motion"] = motion
     if motion not in (None, "still"):
         factors["speed"] = "quickly" if speed > SPEED_BORDER else "slowly"
-    return Reading(factors, radius, track, speed, float(overlaps.max()))
+    return Reading(factors, radius, track, speed)
 
 
 def _nearest_ground(pixels: np.ndarray) -> str:

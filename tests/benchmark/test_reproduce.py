@@ -117,7 +117,7 @@ def test_students_without_prompts_are_judged_over_training_seeds() -> None:
 def test_a_clean_render_is_at_no_distance_from_itself_and_noise_shows() -> None:
     scene = world.sample_scene(np.random.default_rng(3), {"count": "one"})
     clip = world.render(scene)
-    exact = reader.Reading(scene.factors, scene.radius, scene.track[:, 0], 0.0, 1.0)
+    exact = reader.Reading(scene.factors, scene.radius, scene.track[:, 0], 0.0)
     assert readings.clean_distance(clip, exact) == 0
     noise = np.random.default_rng(0).normal(0, 10, clip.shape)
     noisy = np.clip(clip + noise, 0, 255).astype(np.uint8)
