@@ -18,10 +18,11 @@ from pdmd.prompt_files.prompt_file import parse_rows, prompt_content
 
 @dataclass(frozen=True)
 class FirstFrame:
-    """The image that a clip starts from, and the sha256 of its file."""
+    """The image that a sample starts from, the `further` references of an edit, and the sha256 of their files."""
 
     path: Path
     sha256: str
+    further: tuple[Path, ...] = ()
 
 
 @dataclass(frozen=True)

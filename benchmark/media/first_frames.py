@@ -24,6 +24,8 @@ from pdmd.io.checksums import digest
 from pdmd.io.files import claim, typed_path
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import read_video
+from pdmd.prompt_files.image_columns import source_images
+from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.teachers.sources.published import HUB_IDS
 
 from ..suites import FIRST_FRAMES, FirstFrame, Prompt, PromptSet, Suite, load_prompts
@@ -111,11 +113,17 @@ def _with_descriptions(generation: Generation) -> PromptSet:
     return replace(prompts, prompts=tuple(replace(p, image=p.image or p.text) for p in prompts.prompts))
 
 
-def named_files(prompts: PromptSet, file: Path | None) -> PromptSet | None:
+def named_files(prompts: PromptSet, file: Path | None, edits: bool = False) -> PromptSet | None:
     """The prompts with their images, if the user's prompt `file` names images as a file of training prompts does; None
-    if it describes them. Raises UserError if only some of the images exist, or if one is unreadable."""
+    if it describes them. A model that `edits` gets the file's sources, if it has any, and not their results.
+
+    Raises UserError if only some of the images exist, or if one is unreadable.
+    """
     if file is None:
         return None
+    if edits and (sources := source_images(read_rows(file))):
+        with_sources = [_with_sources(prompt, sources[prompt.number], file.parent) for prompt in prompts.prompts]
+        return replace(prompts, prompts=tuple(with_sources))
     paths = [typed_path(prompt.image or "", file.parent) for prompt in prompts.prompts]
     if not any(map(os.path.isfile, paths)):
         return None
@@ -126,6 +134,14 @@ def named_files(prompts: PromptSet, file: Path | None) -> PromptSet | None:
         read_video(path)  # raises for an unreadable file
         with_images.append(replace(prompt, first_frame=FirstFrame(path, digest(path))))
     return replace(prompts, prompts=tuple(with_images))
+
+
+def _with_sources(prompt: Prompt, names: Sequence[str], folder: Path) -> Prompt:
+    paths = [typed_path(name, folder) for name in names]
+    for path in paths:
+        read_video(path)  # raises for a missing or unreadable file
+    images = FirstFrame(paths[0], " ".join(map(digest, paths)), tuple(paths[1:]))
+    return replace(prompt, image=", ".join(names), first_frame=images)
 
 
 def attach(prompts: PromptSet, folder: Path, command: str = "") -> PromptSet:
@@ -173,7 +189,7 @@ def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path |
         raise UserError(f"model {model.name} starts from a first frame, but suite {suite.name} has none")
     if not suite.first_frames or folder is not None or domain_of(model.domain).renderer:
         return
-    if not named_files(load_prompts(suite, model.domain, prompts, limit=1), prompts):
+    if not named_files(load_prompts(suite, model.domain, prompts, limit=1), prompts, edits=model.frames == 1):
         command = prepare_command(suite, model, prompts, Path(FOLDER))
         raise UserError(
             f"suite {suite.name} needs --first-frames {FOLDER} for {model.name}; make them with any text-to-image or "
@@ -199,7 +215,7 @@ def with_first_frames(
 ) -> Generation:
     """The generation with a first frame for each prompt: from `folder`, from the files that `prompt_file` names, or
     rendered into `out`/first-frames."""
-    if folder is None and (prompts := named_files(generation.prompts, prompt_file)):
+    if folder is None and (prompts := named_files(generation.prompts, prompt_file, generation.model.frames == 1)):
         return replace(generation, prompts=prompts)
     if folder is None:
         renders = Renders(generation.prompts.domain)

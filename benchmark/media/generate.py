@@ -33,11 +33,11 @@ from pdmd.io.checksums import digest, json_sha256, sha256
 from pdmd.io.files import PART, without_path, write_text
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import CODEC, Codec, as_fraction, codec_record, read_video, write_png, write_video
-from pdmd.teachers import Pictured
-from pdmd.teachers.interface import CONFIGURATION
+from pdmd.teachers import Pictured, References
+from pdmd.teachers.interface import CONFIGURATION, only_image
 from pdmd.teachers.sources.model_files import pin_record
 
-from ..suites import Prompt, PromptSet, Suite, first_frames_record, prompts_record
+from ..suites import FirstFrame, Prompt, PromptSet, Suite, first_frames_record, prompts_record
 from .manifest import Sample, is_file, line, read_manifest
 
 if TYPE_CHECKING:
@@ -207,11 +207,11 @@ def _texts(rows: Sequence[tuple[Prompt, int]]) -> list[str]:
 def _call(method: Callable[..., Any], generation: Generation, rows: Sequence[tuple[Prompt, int]]) -> Any:
     """Call a method with the arguments of `Model.generate` for these prompts and seeds."""
     texts, seeds = _texts(rows), [seed for _, seed in rows]
-    images = [read_video(prompt.first_frame.path).frames[0] for prompt, _ in rows if prompt.first_frame]
+    images = [_read_images(prompt.first_frame) for prompt, _ in rows if prompt.first_frame]
     if images and "images" in signature(method).parameters:
         return method(texts, seeds, generation.suite.frames, images=images)
     if images:  # a model that was written for version 0.1.0
-        texts = list(map(Pictured, texts, images))
+        texts = [Pictured(text, only_image(x, generation.model.name)) for text, x in zip(texts, images, strict=True)]
     return method(texts, seeds, generation.suite.frames)
 
 
@@ -278,3 +278,8 @@ def _append(path: Path, text: str) -> None:
             os.fsync(f.fileno())
     except OSError as error:
         raise UserError(f"cannot write {path}: {error.strerror or error}") from error
+
+
+def _read_images(files: FirstFrame) -> References:
+    images = [read_video(path).frames[0] for path in (files.path, *files.further)]
+    return tuple(images) if files.further else images[0]

@@ -7,12 +7,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from pdmd.errors import UserError, check_number, visible
+from pdmd.errors import UserError, check_number, visible, warn
 from pdmd.io.files import check_place
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
-    from pdmd.teachers.sources.names import Outline
+    from pdmd.teachers import References, Teacher
+    from pdmd.teachers.sources.names import ModelSource, Outline
 
 #: The number of samples on an unconditional model's sheet, and in each of its rows.
 SHEET_SAMPLES, SHEET_COLUMNS = 64, 8
@@ -73,6 +74,10 @@ def sample(
     loaded = load_source(source, steps, guidance, compute, negative_prompt)
     path = _output_path(loaded, prompt, image, frames, len(seeds), out)
     images = None if image is None else [read_video(image).frames[0]] * len(seeds)
+    if isinstance(loaded, Sampler):
+        _warn_of_unread_text(loaded.teacher, source, prompt)
+        if images:
+            _follow_shape(loaded.teacher, source, images[0])
     if source.kind == MIXTURE and not seed:
         from pdmd.modes import plot_samples
 
@@ -95,6 +100,27 @@ def sample(
     else:
         write_video(path, pixels[0], loaded.fps)
     print(visible(path))
+
+
+def _warn_of_unread_text(teacher: Teacher, source: ModelSource, prompt: str) -> None:
+    from pdmd.teachers.prompt_text import prompt_warnings
+
+    negative_prompt = "" if source.student else teacher.no_prompt
+    for warning in prompt_warnings([("--prompt", prompt)], teacher.token_limits(), negative_prompt):
+        warn(warning)
+
+
+def _follow_shape(teacher: Teacher, source: ModelSource, images: References) -> None:
+    """Make an edit in the shape of its image, unless the user has set a size. A student always has a size, which is
+    that of its training; only a pdmd.json beside LoRA files is the user's."""
+    from pdmd.teachers.interface import aspect_ratio
+
+    if source.student:
+        size_is_set = bool(source.student.lora and source.settings.keys() & {"height", "width"})
+    else:
+        size_is_set = teacher.size_is_set
+    if teacher.edits and not size_is_set:
+        teacher.set_aspect_ratio(aspect_ratio(images))
 
 
 def _write_sheet(model: Model, seeds: list[int], frames: int | None, path: Path) -> None:
