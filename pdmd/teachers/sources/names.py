@@ -269,8 +269,9 @@ def _find(name: str, pin: str) -> ModelSource:
         snapshot, files = small_files(name, pin)
         return replace(_described(name, snapshot.repository, files), snapshot=snapshot)
     if path.is_file():
-        index = {"_class_name": single_file.read_checkpoint(path).architecture.pipeline}
-        return ModelSource(name, str(path.resolve()), PIPELINE, PipelineFolder(path, (), index))
+        checkpoint = single_file.read_checkpoint(path)
+        files = PipelineFolder(path, (), {"_class_name": checkpoint.architecture.pipeline})
+        return ModelSource(name, str(path.resolve()), PIPELINE, files, settings=checkpoint.settings)
     folder = _model_folder(path)
     try:
         return _described(name, str(folder.resolve()), PipelineFolder.read(folder))
