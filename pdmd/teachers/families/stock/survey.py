@@ -12,6 +12,7 @@ import numpy as np
 import torch
 from PIL import Image
 
+from pdmd.errors import first_line
 from pdmd.teachers.families.stock.arguments import (
     GUIDANCE_OFF,
     guidance_argument,
@@ -112,7 +113,13 @@ def with_aspect_ratio(known: Survey, ratio: float, network: Network) -> Settings
             return settings
         settings = replace(settings, height=height, width=width)
         loop = _calling(known.guided, "guided", settings)
-        example = _record([loop], EXAMPLE_PROMPT, example_image(pipeline, settings, seed=0))
+        try:
+            example = _record([loop], EXAMPLE_PROMPT, example_image(pipeline, settings, seed=0))
+        except ValueError as error:
+            advice = f"give a size in {SETTINGS_FILE}, or crop the images"
+            raise ValueError(
+                f"in the shape of its images, {width} x {height}: {first_line(error)}; {advice}"
+            ) from error
         _, height, width = _decoded_size(loop.measured(network, example), example)
     raise ValueError(f"it keeps no size with an aspect ratio of {ratio:.2f}; give a size in {SETTINGS_FILE}")
 
