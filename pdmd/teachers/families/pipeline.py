@@ -24,7 +24,7 @@ from pdmd.io.checksums import json_sha256
 from pdmd.io.progress import Update
 from pdmd.teachers.interface import CONFIGURATION, Compute, Prompts, References, TokenLimit
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows, Text, on_cpu
-from pdmd.teachers.runtime.lora import Factors, FineTune, change_encoder, changes_sha256
+from pdmd.teachers.runtime.lora import FineTune, change_encoder, changes_sha256
 from pdmd.teachers.runtime.runner import Runner, offloaded, place
 from pdmd.teachers.sources.model_files import Settings, StudentFile
 from pdmd.teachers.sources.names import SHIPPED, ModelSource, find_planned
@@ -317,10 +317,6 @@ class PipelineTeacher(Runner):
             encoder = getattr(self.pipeline, name)
             if encoder is not None and place(encoder).type != "meta":
                 change_encoder(encoder, change)
-
-    @property
-    def encoder_changes(self) -> list[tuple[str, Factors]]:
-        return [(name, change.factors) for name, change in self.tuned_encoders]
 
     def _embed_batches(self, batches: Sequence[Sequence[str]]) -> list[list[Rows]]:
         """The embeddings of batches of prompts, on the CPU."""

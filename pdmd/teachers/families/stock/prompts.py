@@ -20,6 +20,7 @@ from pdmd.teachers.families.stock.refusal import refusing
 from pdmd.teachers.families.stock.survey import Survey
 from pdmd.teachers.interface import References, each_image, only_image
 from pdmd.teachers.runtime.embeddings import Rows
+from pdmd.teachers.runtime.lora import changes_sha256
 from pdmd.teachers.sources.kinds import call_parameters
 
 #: The images of some prompts; None if the prompts have none.
@@ -113,9 +114,5 @@ def _call_sha256(teacher: PipelineTeacher, survey: Survey) -> str:
     for config in options, getattr(pipeline, teacher.denoiser).config:
         configs.append({key: value for key, value in config.items() if not key.startswith("_")})
     calls = {loop.name: loop.arguments for loop in (survey.guided, survey.unguided)}
-    changes = hashlib.sha256()
-    for encoder, factors in teacher.encoder_changes:
-        for layer, (a, b) in sorted(factors.items()):
-            changes.update(f"{encoder} {layer}".encode() + a.numpy().tobytes() + b.numpy().tobytes())
     code = [diffusers.__version__, type(pipeline).__name__, survey.example.prompt]
-    return json_sha256([code, configs, calls, teacher.size, changes.hexdigest()], sort_keys=True)
+    return json_sha256([code, configs, calls, teacher.size, changes_sha256(teacher.tuned_encoders)], sort_keys=True)
