@@ -29,8 +29,8 @@ from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 EXAMPLE_PROMPT = "a photo"
 #: The side of the example image if neither the settings nor the pipeline have a size.
 DEFAULT_SIDE = 1024
-#: How many sizes `with_aspect_ratio` tries. Some pipelines answer a size with another, which they then keep.
-SIZE_ATTEMPTS = 4
+#: How many sizes `with_aspect_ratio` tries. Kontext answers a size with another, and may change that three more times.
+SIZE_ATTEMPTS = 8
 
 
 @dataclass(frozen=True)
