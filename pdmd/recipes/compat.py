@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,17 @@ COMPLETE_RECIPE_KEYS = ("student", "fake", "steps", "shift", "weight", "fits", "
 SINGLE_CRITIC = {"fake_experts": False}
 #: A pool used to be sampled once.
 FIXED_POOL = {"pool_refresh": 0}
+#: Version 0.4.0 gave these pipelines the defaults of their call if they ran through their own loop, and not those of
+#: their family. These are the settings that have changed.
+WAN_KEYS = ("guidance", "negative_prompt", "steps", "shift", "height", "width", "frames", "fps")
+OTHER_STOCK_DEFAULTS = {
+    "WanPipeline": WAN_KEYS,
+    "WanImageToVideoPipeline": WAN_KEYS,
+    "Flux2KleinPipeline": ("guidance", "steps"),
+    "ZImagePipeline": ("guidance", "steps"),
+}
+#: The arguments of a `call` that stand for settings of another name.
+ARGUMENTS = {"guidance": "guidance_scale", "steps": "num_inference_steps", "frames": "num_frames"}
 #: For a user's recipe that sets no method, if its teacher makes images.
 EARLIER_METHOD_NOTE = "earlier versions trained this recipe with --method phased"
 
@@ -42,3 +54,19 @@ def with_missing_settings(stored: Any) -> Any:
     """The settings in a run's config.json, completed with those that did not exist yet when the run began. Anything but
     a dictionary is returned unchanged, for the caller to refuse."""
     return SINGLE_CRITIC | stored if isinstance(stored, dict) else stored
+
+
+def teacher_as_begun(teacher: ModelSource, identity: Any) -> ModelSource:
+    """The teacher of a resumed run with the defaults that the run began with. `identity` is what the run recorded of
+    its teacher. Settings that the teacher's pdmd.json states stay as they are, so that a change in it is noticed."""
+    if not isinstance(identity, dict) or identity.get("family") != "stock":
+        return teacher
+    model, recorded = teacher.pipeline, identity.get("settings") or {}
+    call, defaults = model.settings.get("call") or {}, {}
+    for key in OTHER_STOCK_DEFAULTS.get(model.files.class_name, ()):
+        is_unchanged = model.settings.get(key, recorded.get(key)) == recorded.get(key)
+        if key in recorded and is_unchanged and ARGUMENTS.get(key, key) not in call:
+            defaults[key] = recorded[key]
+    if model.files.class_name == "ZImagePipeline" and identity.get("guidance_off") == 0 and "guidance" in defaults:
+        defaults["guidance"] += 1  # it was the pipeline's guidance_scale, which counts from 0
+    return replace(teacher, overrides={**teacher.overrides, **defaults})

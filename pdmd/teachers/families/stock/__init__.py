@@ -12,5 +12,8 @@ conditions.py    a batch of recorded prompts, and its form in the cache
 prompts.py       encodes prompts through that cache
 survey.py        finds out the size of the samples, and how to turn guidance off
 proof.py         checks the teacher against the stock pipeline, step by step
+untouched.py     compares it with the pipeline's own scheduler and precision
+unused.py        finds the settings that have no effect
+calls.py         compares the network's arguments, for these three
 refusal.py       the error for a pipeline that fails any of this
 """

@@ -9,8 +9,11 @@ from typing import Any
 
 from pdmd.errors import UserError, suggest, without_logged_warnings
 from pdmd.io.strict import check
+from pdmd.teachers.families.flux2_klein import Flux2Klein
+from pdmd.teachers.families.qwen_image import QwenImage
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.families.wan_i2v import WanI2V
+from pdmd.teachers.families.z_image import ZImage
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, call_parameters, length_argument
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 
@@ -19,8 +22,10 @@ Arguments = dict[str, Any]
 #: The arguments that can hold the weight of classifier-free guidance. In a pipeline that has both, `guidance_scale` is
 #: an input of a guidance-distilled network, and a student keeps it.
 GUIDANCE_ARGUMENTS = ("true_cfg_scale", "guidance_scale")
-#: Guidance is off at 1 in most pipelines, and at 0 in some.
+#: Model cards write either number for sampling without guidance, so the setting `guidance` is off at both.
 GUIDANCE_OFF = (1.0, 0.0)
+#: Pipelines that still guide at guidance_scale=1, because they add that many differences to the prompt's velocity.
+OFF_AT_ZERO = re.compile(r"ZImage|Krea2")
 #: Arguments that pdmd sets itself.
 RESERVED = re.compile(
     r"prompt|image|generator|latents|sigmas|timesteps|eta|output_type|return_dict|callback.*|num_\w+_per_prompt"
@@ -32,8 +37,8 @@ DEFAULT_FPS = 16
 def default_settings(pipeline: Any) -> Settings:
     """The defaults of the stock call. Its size and length are 0, because most pipelines decide them only in a call.
 
-    Wan gets its makers' settings, as it does in its own family. They may have a shift, and a weight of guidance for
-    each expert.
+    A pipeline with a family of its own has the same defaults as there. Wan's are its makers' settings, which may have a
+    shift, and a weight of guidance for each expert.
     """
     for family in Wan, WanI2V:
         if isinstance(pipeline, family.pipeline_class):
@@ -41,7 +46,7 @@ def default_settings(pipeline: Any) -> Settings:
     kind = type(pipeline)
     parameters = call_parameters(kind)
     image = parameters.get("image")
-    return Settings(
+    settings = Settings(
         domain="open",
         frames=0,
         fps=_default_fps(kind),
@@ -52,6 +57,11 @@ def default_settings(pipeline: Any) -> Settings:
         image=bool(image and (image.default is image.empty or TAKES_IMAGE.search(kind.__name__))),
         call={},
     )
+    for image_family in Flux2Klein, QwenImage, ZImage:
+        if isinstance(pipeline, image_family.pipeline_class):
+            published = image_family.defaults(pipeline)
+            return replace(settings, guidance=published.guidance, steps=published.steps)
+    return settings
 
 
 def default(kind: Any, name: str | None) -> Any:
@@ -78,6 +88,18 @@ def guidance_argument(kind: Any) -> str | None:
     """The argument that the setting `guidance` stands for; None if the pipeline has none."""
     parameters = call_parameters(kind)
     return next((name for name in GUIDANCE_ARGUMENTS if name in parameters), None)
+
+
+def guidance_offset(kind: Any) -> float:
+    """The setting `guidance` less the pipeline's argument. It is 1 for Z-Image, to match that model's family."""
+    return float(issubclass(kind, ZImage.pipeline_class))
+
+
+def _guidance_value(kind: Any, guidance: float) -> float:
+    """The value of the pipeline's argument for the setting `guidance`."""
+    if guidance in GUIDANCE_OFF and OFF_AT_ZERO.match(kind.__name__):
+        return 0.0
+    return guidance - guidance_offset(kind)
 
 
 def _argument_names(kind: Any) -> dict[str, str]:
@@ -114,9 +136,12 @@ def with_call_unpacked(kind: Any, overrides: dict[str, Any], allowed: Collection
             value = call.pop(name)
             if value is None:  # as in the stock call, it stands for the default
                 continue
+            value = check(Settings, {setting: value}, f"{SETTINGS_FILE}, call")[setting]
+            if setting == "guidance" and isinstance(value, int | float):
+                value += guidance_offset(kind)
             if overrides.get(setting, value) != value:
                 raise UserError(f"{SETTINGS_FILE}: {setting} and the call's {name} differ; remove one of them")
-            unpacked |= check(Settings, {setting: value}, f"{SETTINGS_FILE}, call")
+            unpacked[setting] = value
     return unpacked | {"call": call}
 
 
@@ -125,10 +150,12 @@ def stock_arguments(kind: Any, settings: Settings) -> Arguments:
     parameters, arguments = call_parameters(kind), Arguments()
     for setting, name in _argument_names(kind).items():
         value = getattr(settings, setting)
-        if setting == "guidance" or (value and setting != "steps"):
+        if value and setting not in ("guidance", "steps"):
             arguments[name] = value
     if isinstance(settings.guidance, Sequence):
         arguments |= _guidance_of_experts(kind, settings.guidance)
+    elif argument := guidance_argument(kind):
+        arguments[argument] = _guidance_value(kind, settings.guidance)
     if arguments.get("true_cfg_scale", 1) > 1:  # without a negative prompt, such a pipeline would not guide
         arguments.setdefault("negative_prompt", " ")
     if "use_kv_cache" in parameters:  # the cache would be filled in the first step, in which no network runs
@@ -147,12 +174,26 @@ def _guidance_of_experts(kind: Any, weights: Sequence[float]) -> Arguments:
     return {str(name): weight for name, weight in zip(names, weights, strict=False)}
 
 
+def lora_scale_problem(settings: Settings) -> str:
+    """What is wrong if the settings have diffusers' argument for weakening a LoRA; empty if they do not.
+
+    pdmd merges a LoRA into the weights, where that scale does not reach it. It would weaken the student's adapters
+    instead, but not in an exported model.
+    """
+    for name, value in (settings.call or {}).items():
+        if name.endswith("attention_kwargs") and isinstance(value, dict) and value.get("scale", 1) != 1:
+            return (
+                f"the scale in the call's {name} does not reach a merged LoRA; remove it, and give the LoRA a strength"
+            )
+    return ""
+
+
 def stock_parts(pipeline: Any, guidance: float) -> dict[str, Any]:
     """The components that replace the pipeline's own for this guidance: its guider, if it guides with one."""
     guider = getattr(pipeline, "guider", None)
     if guider is None:
         return {}
-    options = {"enabled": False} if guidance == 1 else {"enabled": True, "guidance_scale": guidance}
+    options = {"enabled": False} if guidance in GUIDANCE_OFF else {"enabled": True, "guidance_scale": guidance}
     with without_logged_warnings():  # that guiders are experimental
         return {"guider": guider.new(**options)}
 

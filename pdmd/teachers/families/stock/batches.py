@@ -47,11 +47,16 @@ def together(loop: Loop, network: Network, samples: Sequence[Sample], sharded: b
     groups = _groups(loop, calls)
     if sharded and processes.any_rank(len(groups) > 1):  # all ranks must call a sharded network equally often
         return one_by_one(loop, network, samples)
-    answers: dict[int, list[Any]] = {}
+    outputs: dict[int, Tensor] = {}
     for group in groups:
-        answers.update(zip(group, _answers(loop, network, [calls[i] for i in group]), strict=True))
-    with without_logged_warnings():
-        return [_model_output(loop, sample, calls[i], answers[i]) for i, sample in enumerate(samples)]
+        if len(group) == 1:
+            outputs[group[0]] = loop.model_output(network, *samples[group[0]])
+            continue
+        answers = _answers(loop, network, [calls[i] for i in group])
+        with without_logged_warnings():
+            for i, answer in zip(group, answers, strict=True):
+                outputs[i] = _model_output(loop, samples[i], calls[i], answer)
+    return [outputs[i] for i in range(len(samples))]
 
 
 def check_batch(loop: Loop, network: Network, conditions: Sequence[Condition], dtype: str) -> None:
@@ -87,7 +92,8 @@ def _groups(loop: Loop, calls: Sequence[Calls]) -> list[list[int]]:
     rows = loop.rows
     for i, sample_calls in enumerate(calls):
         for group in groups:
-            if all(map(can_join, calls[group[0]].arguments, sample_calls.arguments, rows)):
+            first, other = calls[group[0]].arguments, sample_calls.arguments
+            if len(first) == len(other) == len(rows) and all(map(can_join, first, other, rows)):
                 group.append(i)
                 break
         else:

@@ -56,13 +56,11 @@ def _stop(*args: Any, **kwargs: Any) -> None:
 class Denoiser:
     """Looks like `net` to a pipeline, which reads its configuration, but calls go to `network`.
 
-    Its dtype is always float32. A pipeline in bfloat16 would round the timestep 999 to 1000.
+    The pipeline computes in its `dtype`, whatever the dtype of `net`.
     """
 
-    dtype = torch.float32
-
-    def __init__(self, net: Any, network: Network, device: torch.device) -> None:
-        self._net, self._network, self.device = net, network, device
+    def __init__(self, net: Any, network: Network, device: torch.device, dtype: torch.dtype) -> None:
+        self._net, self._network, self.device, self.dtype = net, network, device, dtype
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         return self._network(*args, **kwargs)
@@ -86,6 +84,8 @@ class Loop:
     parts      components that replace the pipeline's own
     outputs    what the denoiser returns in one step, for each of its calls, on the meta device
     latent     the shape of the latent that the scheduler gets
+    dtype      the precision of the pipeline. A teacher's is float32, because bfloat16 rounds the timestep 999 to 1000
+    rounded    pairs of an argument of the denoiser and what replaces it: numbers that the untouched pipeline rounds
     """
 
     pipeline: Any
@@ -98,6 +98,8 @@ class Loop:
     parts: Mapping[str, Any] = field(default_factory=dict)
     outputs: tuple[Any, ...] = ()
     latent: tuple[int, ...] = ()
+    dtype: torch.dtype = torch.float32
+    rounded: tuple[tuple[Tensor, Tensor], ...] = ()
     #: Copied for each call, because a new scheduler takes longer to make than the loop takes to run.
     scheduler: Any = None
 
@@ -118,7 +120,11 @@ class Loop:
         has_sample = False
 
         def denoise(*args: Any, **kwargs: Any) -> Any:
-            return network(*args, **kwargs) if has_sample else idle_network()
+            if not has_sample:
+                return idle_network()
+            if self.rounded:
+                args, kwargs = tree_map_only(Tensor, self._as_rounded, (args, kwargs))
+            return network(*args, **kwargs)
 
         def step(model_output: Tensor, *args: Any, **kwargs: Any) -> Step:
             nonlocal has_sample
@@ -141,8 +147,6 @@ class Loop:
             return output
 
         model_output = self.model_output(collect, sample, t, condition)
-        if len(arguments) != len(self.outputs):
-            raise ValueError("the number of its network's calls depends on the noise level")
         return Calls(arguments, unchanged=model_output is predictions[0] and model_output._version == 0)
 
     def decode(self, sample: Tensor, condition: Condition) -> Tensor:
@@ -185,12 +189,12 @@ class Loop:
             raise ValueError(f"its scheduler steps {len(sample)} latents for one prompt")
         return replace(self, outputs=tuple(outputs), latent=tuple(sample.shape[1:]))
 
-    def run(self, condition: Condition, scheduler: Any, network: Network, steps: int) -> Any:
+    def run(self, condition: Condition, scheduler: Any, network: Network, steps: int, output_type: str = "pt") -> Any:
         """The pipeline's output for a recorded condition. The encoders do not run."""
         with self._copy(scheduler, network) as pipeline:
             vars(pipeline).update(self.dropped)
-            replay(pipeline, condition.recordings[self.name], self.device)
-            return self._call(pipeline, condition.prompt, condition.image, steps)
+            replay(pipeline, condition.recordings[self.name], self.device, self.dtype)
+            return self._call(pipeline, condition.prompt, condition.image, steps, output_type)
 
     def run_with_encoders(self, prompt: str, image: PromptImage, scheduler: Any, network: Network, steps: int) -> None:
         """Run the pipeline with its own encoders, and do not decode."""
@@ -217,6 +221,12 @@ class Loop:
         scheduler.sigmas = torch.cat([t, t, torch.zeros_like(t)])
         return scheduler
 
+    def _as_rounded(self, argument: Tensor) -> Tensor:
+        for exact, rounded in self.rounded:
+            if (argument.shape, argument.device) == (exact.shape, exact.device) and torch.equal(argument, exact):
+                return rounded
+        return argument
+
     def _idle_network(self) -> Network:
         """A network that returns zeros in the shapes of the denoiser's outputs."""
         outputs = cycle(self.outputs)
@@ -231,7 +241,7 @@ class Loop:
         """A shallow copy of the pipeline with this scheduler and network. It shows no bars and logs no warnings, which
         would repeat for every velocity."""
         pipeline: Any = object.__new__(_on_device(self.pipeline.__class__, self.device))
-        denoiser = Denoiser(getattr(self.pipeline, self.denoiser), network, self.device)
+        denoiser = Denoiser(getattr(self.pipeline, self.denoiser), network, self.device, self.dtype)
         attributes = vars(pipeline)  # setattr would also change the configuration, which the copy shares
         attributes.update(vars(self.pipeline))
         attributes.update({name: copy.copy(part) for name, part in self.parts.items()})

@@ -24,6 +24,9 @@ from pdmd.teachers.sources.kinds import is_variance_preserving
 #: Converting predicted noise to x0 multiplies its error by sigma / alpha. A student starts where this ratio is at most
 #: 61. For Stable Diffusion that is the last timestep, 999, as in DMD2. For PixArt it is timestep 899, as in TDM.
 HIGHEST_STUDENT_RATIO = 61.0
+#: A teacher starts at its last timestep if the ratio there is at most this, as PixArt's 157 is. A schedule with zero
+#: terminal SNR has 4096 or more, which would make the latents explode. Such a teacher starts where its student does.
+HIGHEST_TEACHER_RATIO = 200.0
 #: The schedulers of students, by name.
 SCHEDULERS = {kind.__name__: kind for kind in (FlowMatchEulerDiscreteScheduler, DDIMScheduler)}
 
@@ -89,15 +92,19 @@ class DiffusionLevels:
         self.schedule = Schedule.read({"trained_betas": self.betas, "prediction_type": prediction}, side=None)
 
     def scheduler(self, steps: int) -> Any:
-        return self._ddim(len(self.betas), steps)
+        if self._timesteps_up_to(HIGHEST_TEACHER_RATIO) == len(self.betas):
+            return self._ddim(len(self.betas), steps)
+        return self._ddim(self._timesteps_up_to(HIGHEST_STUDENT_RATIO), steps)
 
     def student_schedulers(self, grid: Sequence[float]) -> list[Any]:
         """DDIM spaces its timesteps evenly, so only the number of a student's steps counts."""
-        usable = len(self.betas)
-        if self.schedule.prediction == NOISE:
-            highest = HIGHEST_STUDENT_RATIO / (1 + HIGHEST_STUDENT_RATIO)
-            usable = int((self.schedule.levels <= highest).sum())
-        return [self._ddim(usable, len(grid) - 1)]
+        return [self._ddim(self._timesteps_up_to(HIGHEST_STUDENT_RATIO), len(grid) - 1)]
+
+    def _timesteps_up_to(self, ratio: float) -> int:
+        """The number of training timesteps at which computing x0 multiplies an error by at most this ratio."""
+        if self.schedule.prediction != NOISE:
+            return len(self.betas)
+        return int((self.schedule.levels <= ratio / (1 + ratio)).sum())
 
     def _ddim(self, timesteps: int, steps: int) -> DDIMScheduler:
         """DDIM on the first `timesteps` training timesteps, starting at the highest. Their number is rounded down to a

@@ -6,36 +6,27 @@ arguments, and from the same outputs it must reach the same latent.
 
 Both would call the same denoiser, so it does not have to run: random outputs take its place. That takes seconds even
 for a large model. It also shows a wrong argument exactly, however little the network would react to it.
+
+The loop runs in float32 here. untouched.py compares it with the pipeline's own scheduler and precision.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import wraps
-from itertools import cycle
 from typing import Any
 
 import torch
 from PIL import Image
 from torch import Tensor, nn
-from torch.utils._pytree import keystr, tree_flatten_with_path, tree_map_only
+from torch.utils._pytree import tree_map_only
 
 from pdmd.flow import euler
+from pdmd.teachers.families.stock.calls import TOLERANCE, DenoiserCall, RandomNetwork, by_place, differing_places, same
 from pdmd.teachers.families.stock.loop import Loop
 
-#: The largest relative difference that counts as rounding. The loop runs in float32 on every device.
-TOLERANCE = 1e-3
 #: The teacher's velocity (1, ...) with a network, at x (1, ...) and t (1,).
 Velocity = Callable[[nn.Module, Tensor, Tensor], Tensor]
-
-
-@dataclass(frozen=True)
-class DenoiserCall:
-    """A call of the stock pipeline to its denoiser. `arguments` has each value by its place in the call."""
-
-    arguments: dict[str, Any]
-    output: Any
 
 
 class Echo(nn.Module):
@@ -49,10 +40,9 @@ class Echo(nn.Module):
     def forward(self, *args: Any, **kwargs: Any) -> Any:
         if not self.calls:
             raise ValueError("pdmd calls the network more often than the stock pipeline does")
-        expected, arguments = self.calls.pop(0), _by_place(args, kwargs)
-        for place in expected.arguments | arguments:
-            if not _same(arguments.get(place), expected.arguments.get(place)):
-                raise ValueError(f"the network's {place} differs from the stock pipeline's")
+        expected = self.calls.pop(0)
+        if places := differing_places(by_place(args, kwargs), expected.arguments):
+            raise ValueError(f"the network's {places[0]} differs from the stock pipeline's")
         return tree_map_only(Tensor, lambda y: self.weight * y, expected.output)
 
 
@@ -61,15 +51,9 @@ def check_steps(loop: Loop, velocity: Velocity, prompt: str, image: Image.Image 
 
     Raises ValueError that names the first step which differs, and what differs in it.
     """
-    scheduler, rng, shapes = loop.levels.scheduler(steps), torch.Generator().manual_seed(0), cycle(loop.outputs)
-    calls: list[DenoiserCall] = []
+    scheduler, network = loop.levels.scheduler(steps), RandomNetwork(loop)
     results: list[Tensor] = []  # of the last step
     taken = 0
-
-    def random_network(*args: Any, **kwargs: Any) -> Any:
-        output = tree_map_only(Tensor, lambda y: torch.randn(y.shape, generator=rng).to(loop.device), next(shapes))
-        calls.append(DenoiserCall(_by_place(args, kwargs), tree_map_only(Tensor, Tensor.clone, output)))
-        return output
 
     stock_step = scheduler.step
 
@@ -81,7 +65,7 @@ def check_steps(loop: Loop, velocity: Velocity, prompt: str, image: Image.Image 
         try:
             _check_start(sample, results.pop() if results else None)
             x_t, x_s = loop.levels.scale(t) * sample, loop.levels.scale(s) * stepped[0]
-            _check_step(velocity, Echo(calls, loop.device), x_t, x_s, t, s)
+            _check_step(velocity, Echo(network.calls, loop.device), x_t, x_s, t, s)
         except ValueError as error:
             raise ValueError(f"in step {taken + 1} of {steps}, {error}") from None
         results.append(stepped[0].clone())
@@ -89,14 +73,14 @@ def check_steps(loop: Loop, velocity: Velocity, prompt: str, image: Image.Image 
         return stepped
 
     scheduler.step = step
-    loop.run_with_encoders(prompt, image, scheduler, random_network, steps)
+    loop.run_with_encoders(prompt, image, scheduler, network, steps)
     if taken != steps:
         raise ValueError(f"its scheduler takes {taken} of its {steps} steps")
 
 
 def _check_start(sample: Tensor, previous: Tensor | None) -> None:
     """Raises ValueError unless a step starts where the `previous` one ended, and the first from pure noise."""
-    if previous is not None and not _same(sample, previous):
+    if previous is not None and not same(sample, previous):
         raise ValueError("the pipeline has changed the latent since the step before")
     chance = 5 / sample.numel() ** 0.5  # five standard errors
     if previous is None and (abs(sample.mean()) > chance or abs(sample.std() - 1) > chance):
@@ -116,21 +100,3 @@ def _check_step(velocity: Velocity, echo: Echo, x_t: Tensor, x_s: Tensor, t: flo
     error = float((euler(x_t, v, t, s) - x_s).norm() / (x_s - x_t).norm())
     if not error < TOLERANCE:
         raise ValueError(f"pdmd's step differs from the stock pipeline's by {error:.1%}")
-
-
-def _by_place(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-    """The values in a call's arguments, by names such as "timestep" and "added_cond_kwargs['time_ids']"."""
-    named = {f"argument {i}": value for i, value in enumerate(args, start=1)} | kwargs
-    values = {}
-    for name, argument in named.items():
-        for path, value in tree_flatten_with_path(argument)[0]:
-            values[name + keystr(path)] = value.detach().clone() if isinstance(value, Tensor) else value
-    return values
-
-
-def _same(ours: Any, stock: Any) -> bool:
-    if not (isinstance(ours, Tensor) and isinstance(stock, Tensor)):
-        return type(ours) is type(stock) and bool(ours == stock)
-    if ours.shape != stock.shape:
-        return False
-    return bool((ours.to(stock.device).float() - stock.float()).norm() <= TOLERANCE * stock.float().norm() + 1e-6)

@@ -67,13 +67,17 @@ def record(pipeline: Any) -> Recording:
     return recording
 
 
-def replay(pipeline: Any, recording: Recording, device: torch.device) -> None:
-    """Answer the pipeline's recorded calls from the recording. It gets copies, since it may change them in place."""
+def replay(pipeline: Any, recording: Recording, device: torch.device, dtype: torch.dtype = torch.float32) -> None:
+    """Answer the pipeline's recorded calls from the recording, in this precision. The pipeline gets copies, since it
+    may change them in place."""
+
+    def copied(x: Tensor) -> Tensor:
+        return x.to(device, dtype if x.is_floating_point() else x.dtype, copy=True)
 
     def answer(key: str, call: Callable[[], Any]) -> Any:
         if key not in recording:
             return call()
-        return tree_map_only(Tensor, lambda x: x.to(device, copy=True), recording[key])
+        return tree_map_only(Tensor, copied, recording[key])
 
     calls = _Calls()
     for name in _own_methods(pipeline.__class__):

@@ -10,7 +10,7 @@ from __future__ import annotations
 import copy
 import math
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -28,7 +28,7 @@ from pdmd.flow import shift_of
 from pdmd.io.files import parse_json
 from pdmd.io.progress import Update
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.families.stock import arguments, batches
+from pdmd.teachers.families.stock import arguments, batches, untouched
 from pdmd.teachers.families.stock.conditions import Condition, Conditions
 from pdmd.teachers.families.stock.loop import Loop
 from pdmd.teachers.families.stock.noise_levels import SCHEDULERS, DiffusionLevels, noise_levels
@@ -38,6 +38,7 @@ from pdmd.teachers.families.stock.recording import in_float32
 from pdmd.teachers.families.stock.refusal import refusing
 from pdmd.teachers.families.stock.survey import Survey, at_length, example_image, survey, with_aspect_ratio
 from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
+from pdmd.teachers.families.stock.unused import unused_settings
 from pdmd.teachers.interface import Compute, Teacher, TokenLimit
 from pdmd.teachers.prompt_text import pipeline_limits
 from pdmd.teachers.runtime.embeddings import Rows, empty_encoder
@@ -152,21 +153,45 @@ class StockTeacher(PipelineTeacher):
     def prove(self) -> None:
         """Survey the pipeline, and check the teacher against it. Raises UserError with the reason if they differ."""
         settings = replace(self.settings, guidance=float(self.weights[0]))
-        with refusing(self.name, self.pipeline), offloaded(self.movable, self.device), self.encoders_on_device():
-            self._adopt(survey(self.loop(), settings, self._denoise_beside_encoders))
-
-            prompt, image = PROOF_PROMPT, example_image(self.pipeline, self.settings, seed=1)
-            cond = Conditions([self.prompt_encoder.condition(prompt, image, self.prompt_encoder.embed(prompt, image))])
-
-            def guided(net: nn.Module, x: Tensor, t: Tensor) -> Tensor:
-                return self.guided_by(net, self.weights[0], x, t, cond)
-
-            check_steps(self.survey.guided, guided, prompt, image, self.steps)
-            check_steps(self.survey.unguided, partial(self.velocity, cond=cond), prompt, image, self.steps)
-        self.warnings = []
-        self.joins_samples = self._takes_batches([self.survey.example, *cond])
+        with refusing(self.name, self.pipeline):
+            with offloaded(self.movable, self.device), self.encoders_on_device():
+                self._adopt(survey(self.loop(), settings, self._denoise_beside_encoders))
+                condition = self._check_steps()
+                self.warnings = [f"teacher {self.name}: {sentence}" for sentence in unused_settings(self.survey)]
+            self._follow_untouched_pipeline(condition)
+        self.joins_samples = self._takes_batches([self.survey.example, condition])
         kind = self.pipeline_class.__name__
         self.proof = f"the teacher reproduces all {self.steps} steps of {kind}, {self.survey.guidance_in_words}"
+        if settings.guidance in arguments.GUIDANCE_OFF and self.guidance_off != settings.guidance:
+            self.turn_guidance_off()
+
+    def _check_steps(self) -> Condition:
+        """Check both loops against the pipeline with its encoders. Returns the condition that they were checked for."""
+        prompt, image = PROOF_PROMPT, example_image(self.pipeline, self.settings, seed=1)
+        condition = self.prompt_encoder.condition(prompt, image, self.prompt_encoder.embed(prompt, image))
+        cond = Conditions([condition])
+
+        def guided(net: nn.Module, x: Tensor, t: Tensor) -> Tensor:
+            return self.guided_by(net, self.weights[0], x, t, cond)
+
+        check_steps(self.survey.guided, guided, prompt, image, self.steps)
+        check_steps(self.survey.unguided, partial(self.velocity, cond=cond), prompt, image, self.steps)
+        return condition
+
+    def _follow_untouched_pipeline(self, condition: Condition) -> None:
+        """Check both loops against the pipeline with its own scheduler and precision, and round as it does."""
+        dtype, loops = getattr(torch, self.compute.dtype), {}
+        for loop in self._loops:
+            try:
+                sampling = untouched.sample_untouched(loop, condition, dtype)
+            except Exception as error:  # a pipeline can raise any kind of error, and may still work with Euler steps
+                reason = first_line(error)
+                self.warnings.append(f"teacher {self.name} could not be checked with its own scheduler: {reason}")
+                return
+            untouched.check_size(loop, condition, sampling)
+            loops[loop.name] = untouched.with_same_conditions(loop, condition, sampling, dtype)
+        guided, unguided = loops[self.survey.guided.name], loops[self.survey.unguided.name]
+        self._adopt(replace(self.survey, guided=guided, unguided=unguided))
 
     def _takes_batches(self, conditions: Sequence[Condition]) -> bool:
         """Whether samples are small enough to gain from a batch, and get the same outputs in it as alone."""
@@ -189,7 +214,8 @@ class StockTeacher(PipelineTeacher):
         return [guided] if guided is unguided else [guided, unguided]
 
     def differences(self) -> list[str]:
-        return super().differences() + self.warnings
+        problem = arguments.lora_scale_problem(self.settings)
+        return [*self.warnings, f"teacher {self.name}: {problem}"] if problem else list(self.warnings)
 
     def loop(self) -> Loop:
         """The pipeline's loop, still without arguments."""
@@ -297,14 +323,6 @@ class StockTeacher(PipelineTeacher):
     def embed(self, prompts: list[str]) -> list[Rows]:
         return [self.prompt_encoder.embed(prompt, None) for prompt in prompts]
 
-    @property
-    def tunable_encoders(self) -> dict[str, nn.Module]:
-        return {name: getattr(self.pipeline, name) for name in self.encoders}
-
-    @property
-    def lora_converter(self) -> Callable[[dict[str, Tensor]], Any] | None:
-        return getattr(self.pipeline_class, "lora_state_dict", None) if self.denoiser == "transformer" else None
-
     def token_limits(self) -> list[TokenLimit]:
         return pipeline_limits(self.pipeline, self.settings.call or {})
 
@@ -325,6 +343,11 @@ class StockTeacher(PipelineTeacher):
         return torch.stack(clips).numpy()
 
     # Students
+
+    def check_student(self, grid: Sequence[float], lora: bool) -> None:
+        if problem := arguments.lora_scale_problem(self.settings):
+            raise UserError(f"teacher {self.name}: {problem} with --set teacher_lora_strength")
+        super().check_student(grid, lora)
 
     @cached_property
     def adapted_layers(self) -> str:  # type: ignore[override]
@@ -357,6 +380,15 @@ class StockTeacher(PipelineTeacher):
 
     def identity(self) -> dict[str, Any]:
         return super().identity() | {"settings": self.settings.stated, "guidance_off": self.guidance_off}
+
+    def earlier_identities(self) -> Iterator[dict[str, Any]]:
+        """Version 0.4.0 recorded Z-Image's own guidance_scale as its guidance."""
+        variants: list[dict[str, Any]] = [{}]
+        if offset := arguments.guidance_offset(self.pipeline_class):
+            settings = self.settings.stated | {"guidance": max(0.0, self.weights[0] - offset)}
+            variants.append({"settings": settings, "guidance_off": 0.0})
+        for keys in super().earlier_identities():
+            yield from (keys | variant for variant in variants)
 
     @property
     def lora_formats(self) -> dict[str, str]:

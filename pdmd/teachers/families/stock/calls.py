@@ -1,0 +1,64 @@
+"""Compares the calls that pipelines make to their denoiser. The denoiser does not have to run for that."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from itertools import cycle
+from typing import Any
+
+import torch
+from torch import Tensor
+from torch.utils._pytree import keystr, tree_flatten_with_path, tree_map_only
+
+from pdmd.teachers.families.stock.loop import Loop
+
+#: The largest relative difference that counts as rounding in float32.
+TOLERANCE = 1e-3
+
+
+@dataclass(frozen=True)
+class DenoiserCall:
+    """A call of a pipeline to its denoiser. `arguments` has each value by its place in the call."""
+
+    arguments: dict[str, Any]
+    output: Any
+
+
+class RandomNetwork:
+    """Stands in for a loop's denoiser, and notes its `calls`. Each instance returns the same random outputs."""
+
+    def __init__(self, loop: Loop) -> None:
+        self.loop, self.shapes, self.rng = loop, cycle(loop.outputs), torch.Generator().manual_seed(0)
+        self.calls: list[DenoiserCall] = []
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        output = tree_map_only(Tensor, self._random_like, next(self.shapes))
+        self.calls.append(DenoiserCall(by_place(args, kwargs), tree_map_only(Tensor, Tensor.clone, output)))
+        return output
+
+    def _random_like(self, y: Tensor) -> Tensor:
+        return torch.randn(y.shape, generator=self.rng).to(self.loop.device, self.loop.dtype)
+
+
+def by_place(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+    """The values in a call's arguments, by names such as "timestep" and "added_cond_kwargs['time_ids']"."""
+    named = {f"argument {i}": value for i, value in enumerate(args, start=1)} | kwargs
+    values = {}
+    for name, argument in named.items():
+        for path, value in tree_flatten_with_path(argument)[0]:
+            values[name + keystr(path)] = value.detach().clone() if isinstance(value, Tensor) else value
+    return values
+
+
+def differing_places(ours: dict[str, Any], stock: dict[str, Any], tolerance: float = TOLERANCE) -> list[str]:
+    """The places at which the arguments of two calls differ."""
+    return [place for place in stock | ours if not same(ours.get(place), stock.get(place), tolerance)]
+
+
+def same(ours: Any, stock: Any, tolerance: float = TOLERANCE) -> bool:
+    """Whether two values are equal. Tensors may differ by `tolerance`, relative to their norm."""
+    if not (isinstance(ours, Tensor) and isinstance(stock, Tensor)):
+        return type(ours) is type(stock) and bool(ours == stock)
+    if ours.shape != stock.shape:
+        return False
+    return bool((ours.to(stock.device).float() - stock.float()).norm() <= tolerance * stock.float().norm() + 1e-6)

@@ -1,0 +1,97 @@
+"""Compares a loop with the pipeline as its user calls it: with its own scheduler, and in the networks' precision.
+
+Both sides of proof.py have pdmd's scheduler and float32, so it cannot see what these change. Here too, random outputs
+take the place of the denoiser.
+"""
+
+from __future__ import annotations
+
+import copy
+from dataclasses import dataclass, replace
+from typing import Any
+
+import torch
+from torch import Tensor
+
+from pdmd.teachers.families.stock.calls import RandomNetwork, by_place, differing_places, same
+from pdmd.teachers.families.stock.conditions import Condition
+from pdmd.teachers.families.stock.loop import Loop
+
+#: The steps of the comparison. With fewer, schedulers differ much in the noise level at which they start.
+STEPS = 10
+#: The largest relative difference of a condition that counts as rounding. bfloat16 has eight bits.
+TOLERANCES = {torch.float32: 1e-3, torch.bfloat16: 2e-2}
+#: A condition with at most this many values for a sample consists of numbers, such as a weight of guidance or a size.
+#: A network takes their sines, so that rounding them matters.
+MOST_NUMBERS = 8
+#: pdmd's latents explode if they end this many times as large as those of the untouched pipeline.
+EXPLOSION = 10.0
+
+
+@dataclass(frozen=True)
+class Sampling:
+    """What a pipeline did with random outputs: the arguments of its first step's calls, and the RMS of its result."""
+
+    first_step: list[dict[str, Any]]
+    size: float
+
+
+def sample_untouched(loop: Loop, condition: Condition, dtype: torch.dtype) -> Sampling:
+    """Run the pipeline with its own scheduler, as if it were loaded in this dtype."""
+    return _sample(replace(loop, dtype=dtype), condition, copy.deepcopy(loop.pipeline.scheduler))
+
+
+def check_size(loop: Loop, condition: Condition, untouched: Sampling) -> None:
+    """Raises ValueError if pdmd's steps amplify the network's errors far more than the pipeline's own scheduler."""
+    size = _sample(loop, condition, loop.levels.scheduler(STEPS)).size
+    if not size < float("inf") or size > EXPLOSION * untouched.size:
+        scheduler, factor = type(loop.pipeline.scheduler).__name__, size / untouched.size
+        raise ValueError(
+            f"its latents explode in Euler steps, to {factor:.0f} times their size with its {scheduler}; "
+            "check that scheduler's prediction_type and its options for zero SNR"
+        )
+
+
+def with_same_conditions(loop: Loop, condition: Condition, untouched: Sampling, dtype: torch.dtype) -> Loop:
+    """The loop that gives the network the conditions of the untouched pipeline, with numbers rounded as they are there.
+    In bfloat16, HunyuanVideo's pipeline passes 6016 for a guidance of 6000, and the student will get that too.
+
+    Raises ValueError if a condition differs by more than rounding.
+    """
+    rounded = {}
+    for ours, stock, rows in zip(_conditions(loop, condition), untouched.first_step, loop.rows, strict=True):
+        for place, value in ours.items():
+            if not same(value, stock.get(place), TOLERANCES[dtype]):
+                raise ValueError(f"the network's {place} differs from that of the pipeline with its own scheduler")
+            is_numbers = (
+                isinstance(value, Tensor) and value.is_floating_point() and value.numel() <= MOST_NUMBERS * rows
+            )
+            if is_numbers and not same(value, stock[place], tolerance=0):
+                rounded[place] = value, stock[place].to(value)
+    return replace(loop, rounded=tuple(rounded.values()))
+
+
+def _sample(loop: Loop, condition: Condition, scheduler: Any) -> Sampling:
+    network = RandomNetwork(loop)
+
+    def denoise(*args: Any, **kwargs: Any) -> Any:
+        del network.calls[len(loop.outputs) :]  # those of later steps would only fill the memory
+        return network(*args, **kwargs)
+
+    latent = loop.run(condition, scheduler, denoise, STEPS, output_type="latent")[0]
+    first_step = [call.arguments for call in network.calls[: len(loop.outputs)]]
+    return Sampling(first_step, float(latent.float().pow(2).mean().sqrt()))
+
+
+def _conditions(loop: Loop, condition: Condition) -> list[dict[str, Any]]:
+    """For each call of a step, the arguments that depend neither on the latent nor on its noise level."""
+    steps = []
+    for t in 0.8, 0.7:
+        latent = torch.full((1, *loop.latent), t, device=loop.device)
+        calls = loop.calls(latent, torch.tensor([t], device=loop.device), condition)
+        steps.append([by_place(*arguments) for arguments in calls.arguments])
+    conditions = []
+    for first, second in zip(*steps, strict=True):
+        varying = differing_places(first, second, tolerance=0)
+        conditions.append({place: value for place, value in first.items() if place not in varying})
+    return conditions
