@@ -202,9 +202,13 @@ def _prompts(size: Size, config: Config) -> str:
         prompts = estimate.read_prompts(config.prompts)
         first = map(_shortened, prompts[:SHOWN_PROMPTS])
         return visible(f"{summary(prompts, draws)}; first ones in {config.prompts}: {' | '.join(first)}")
+
+    def fits(caption: str) -> bool:
+        return not any(limit.cuts(caption) for limit in size.token_limits)
+
     description = "prompts"
     if size.domain == "open":
-        description = summary(captions.compose(config.prompt_count, config.seed, size.frames > 1), draws)
+        description = summary(captions.compose(config.prompt_count, config.seed, size.frames > 1, fits), draws)
     return f"pdmd's own {description} (for yours: --set prompts=FILE)"
 
 

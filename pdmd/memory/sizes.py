@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +15,7 @@ from torch import nn
 from pdmd.distributed.sharding import blocks_of
 from pdmd.errors import UserError, explained
 from pdmd.io.hub import HubError
-from pdmd.teachers.interface import DTYPES
+from pdmd.teachers.interface import DTYPES, TokenLimit
 from pdmd.teachers.runtime.embeddings import model_class
 from pdmd.teachers.sources.names import ModelSource, find_planned
 from pdmd.teachers.sources.published import Blueprint
@@ -78,6 +78,7 @@ class Size:
     frames: int = 1  # of a clip
     guided: bool = True  # whether a step of the teacher takes two passes
     gains_from_batches: bool = False  # whether it is a stock teacher whose samples are small enough to be joined
+    token_limits: Sequence[TokenLimit] = field(default=(), compare=False)  # of a stock teacher's text encoders
 
     def forward_flops(self, length: float = 1.0) -> float:
         """Floating-point operations of a forward pass, for a sample with `length` times the usual tokens."""
@@ -221,6 +222,7 @@ def counted_size(teacher: StockTeacher, counts: Counts) -> Size:
         frames=settings.frames,
         guided=counts.survey.guided.passes > 1,
         gains_from_batches=latent <= LARGEST_JOINED_LATENT,
+        token_limits=teacher.token_limits(),
     )
 
 

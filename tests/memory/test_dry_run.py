@@ -1,5 +1,6 @@
 """The dry run of a stock teacher: its autoencoder's tiles, the cache of its prompts, and its micro-batches."""
 
+import re
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -13,7 +14,9 @@ from safetensors.torch import load_file
 from pdmd.config import make_config
 from pdmd.memory import advice, counting, estimate, sizes
 from pdmd.memory.machine import GB
+from pdmd.prompt_files.prompt_summary import count_words
 from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
+from pdmd.teachers.interface import TokenLimit
 from pdmd.teachers.load import load_teacher
 from tests.support import real_size_pipelines, stock_pipelines
 
@@ -108,6 +111,14 @@ def test_encoded_prompts_that_may_not_fit_their_disk_are_warned_of(monkeypatch, 
     assert "up to 419 GB" in advice.check_embeddings(size, config, tmp_path / "run")
     monkeypatch.setattr(advice, "disk_of", lambda folder: folder)
     assert advice.check_embeddings(size, config, Path("another disk")) is None
+
+
+def test_the_outlook_describes_the_captions_as_shortened_for_the_teacher(monkeypatch):
+    monkeypatch.setattr(advice, "speed", lambda device, dtype: 1e9)
+    by_words = TokenLimit("text_encoder", lambda text, **_: SimpleNamespace(input_ids=range(count_words(text))), 60)
+    size = replace(sizes.find_size("z-image"), token_limits=[by_words])
+    line = advice.outlook(size, make_config(None, "z-image", None, ["prompt_count=64"]))[0]
+    assert 30 < int(re.findall(r"to (\d+) words", line)[0]) <= 60
 
 
 def test_the_dry_run_names_the_largest_micro_batch_of_each_gpu():

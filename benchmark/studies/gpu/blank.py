@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import diffusers
@@ -22,7 +23,12 @@ TOKENS = 128
 
 
 class _Tokenizer:
+    """Makes a token of each word."""
+
     model_max_length = 512
+
+    def __call__(self, text: str, **_: object) -> SimpleNamespace:
+        return SimpleNamespace(input_ids=text.split())
 
 
 class _Embeddings(Embeddings):
@@ -41,7 +47,7 @@ class _Embeddings(Embeddings):
         if not self.row:
             self.cache |= zip(prompts, embed(list(prompts)), strict=True)
 
-    def rows(self, prompts: Sequence[str], embed: Any, device: torch.device) -> list[Rows]:
+    def rows(self, prompts: Sequence[str], embed: Any, device: torch.device, changes: str = "") -> list[Rows]:
         self.add([prompt for prompt in prompts if prompt not in self.cache], embed)
         return [self.row or self.cache[prompt] for prompt in prompts]
 
