@@ -233,6 +233,7 @@ def _begin(choice: Choice, out: Path | None, recipe: Path | None) -> None:
 def _resume(folder: Path, changes: Mapping[str, Any]) -> None:
     """Train an interrupted run to its end, or a finished run further, with these `changes` to its settings."""
     print(visible(f"loading {folder}"))
+    from pdmd.recipes.compat import teacher_as_begun
     from pdmd.run import Run
     from pdmd.run_config import teacher_pin
     from pdmd.teachers.sources.model_files import has_student
@@ -247,7 +248,7 @@ def _resume(folder: Path, changes: Mapping[str, Any]) -> None:
             print(f"to train it further, add --set generator_steps=N with N above {config.generator_steps}")
             return
         step = last_step(run.checkpoints)
-        source = find_model(config.teacher, teacher_pin(run.content))
+        source = teacher_as_begun(find_model(config.teacher, teacher_pin(run.content)), run.begun_with.get("teacher"))
         task = _load(config, source, str(run.begun_with.get("prompts", "")), checkpointed=step > 0)
         _train(run, task, True, f"its own settings, resuming after step {step}" if step else "its own settings")
 

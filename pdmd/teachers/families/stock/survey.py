@@ -52,7 +52,8 @@ class Survey:
     @property
     def guidance_in_words(self) -> str:
         """Whether the pipeline is guided, and with what."""
-        weight = f"{guidance_argument(type(self.guided.pipeline)) or 'guidance'}={self.settings.guidance:g}"
+        argument = guidance_argument(type(self.guided.pipeline)) or "guidance"
+        weight = f"{argument}={self.guided.arguments.get(argument, self.settings.guidance):g}"
         if self.guided is self.unguided:
             return f"which has no classifier-free guidance at {weight}"
         negative_prompt = self.guided.arguments.get("negative_prompt")
