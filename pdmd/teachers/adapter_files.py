@@ -49,6 +49,8 @@ UNSUPPORTED = {
 }  # fmt: skip
 PEFT_CONFIG = "adapter_config.json"  # next to a file that PEFT wrote
 DIFFUSERS_CONFIG = "lora_adapter_metadata"  # in the header of a file that diffusers wrote
+#: PEFT's initialisations that take the first factors out of the base's weights.
+CHANGES_BASE = re.compile(r"pissa|olora|corda|loftq")
 #: diffusers' older spellings of the factors, and the present ones.
 OLDER_KEYS = {
     r"\.lora_linear_layer\.": ".lora.",
@@ -109,11 +111,15 @@ def read_changes(file: Path, wanted: Callable[[str], bool]) -> Iterator[tuple[st
 
 
 def _config(file: Path, metadata: Mapping[str, str], keys: list[str]) -> dict[str, Any]:
-    """PEFT's configuration of the adapter, from the file's header or from beside the file; empty if there is none."""
+    """PEFT's configuration of the adapter, from the file's header or from beside the file; empty if there is none.
+    Raises ValueError if the adapter does not fit the unchanged base."""
     config, beside = json.loads(metadata.get(DIFFUSERS_CONFIG, "{}")), file.with_name(PEFT_CONFIG)
     is_of_peft = any(WRAPPER.sub("", key).startswith("base_model.") for key in keys)
     if is_of_peft and not config and beside.is_file():
         config = parse_json(beside.read_bytes())
+    for name, value in config.items():
+        if name.endswith("init_lora_weights") and CHANGES_BASE.match(str(value)):
+            raise ValueError(f"it fits only the base that {value} has changed, until PEFT converts it to a plain LoRA")
     return {re.sub(r"^(transformer|unet)\.", "", name): value for name, value in config.items()}
 
 

@@ -53,9 +53,10 @@ def padded(factors: Factors) -> Factors:
     rank = max((len(a) for a, _ in factors.values()), default=0)
     same_rank = {}
     for path, (a, b) in factors.items():
-        spare = rank - len(a)
-        zeros_a, zeros_b = a.new_zeros(spare, *a.shape[1:]), b.new_zeros(len(b), spare, *b.shape[2:])
-        same_rank[path] = torch.cat([a, zeros_a]), torch.cat([b, zeros_b], dim=1)
+        if spare := rank - len(a):
+            a = torch.cat([a, a.new_zeros(spare, *a.shape[1:])])
+            b = torch.cat([b, b.new_zeros(len(b), spare, *b.shape[2:])], dim=1)
+        same_rank[path] = a, b
     return same_rank
 
 

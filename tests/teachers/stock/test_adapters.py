@@ -14,6 +14,7 @@ from torch import Tensor, nn
 
 from pdmd.errors import UserError
 from pdmd.export.formats import export
+from pdmd.io.checksums import sha256
 from pdmd.sample import load_model
 from pdmd.teachers import Lora
 from pdmd.teachers.fine_tune import merge_into_pipeline
@@ -183,6 +184,14 @@ def test_what_a_header_says_about_training_is_named(tmp_path, capsys):
     assert all(words in said for words in ('"clip_skip": 1', "v_prediction", "zero terminal SNR"))
 
 
+def test_an_adapter_for_a_changed_base_is_refused(tmp_path):
+    header = {
+        "lora_adapter_metadata": json.dumps({"unet.r": 1, "unet.lora_alpha": 1, "unet.init_lora_weights": "pissa"})
+    }
+    with pytest.raises(UserError, match="the base that pissa has changed"):
+        merged(built("sd15"), tmp_path, {"unet.conv_in.diff_b": torch.ones(8)}, metadata=header)
+
+
 def student_of(teacher, to: Path) -> Path:
     to.mkdir()
     save_student(teacher, [teacher.network(1.0, Lora("expert_0", 2, 2, 0))], teacher.student_grid((1, 0)), [0], to)
@@ -206,6 +215,8 @@ def test_a_cards_code_is_the_student_or_the_export_says_so(stock, tmp_path, caps
         save_file(tensors | adapter("lora", "transformer.proj_out", torch.ones(16, 32), rng)[0], file)
     teacher = load_teacher(str(stock("flux1")), lora=list(map(str, files)), embeddings=tmp_path / "cache")
     assert len(teacher.identity()["fine_tune"]["files"]) == 2
+    last_only = {"strength": 1.0, "files": {"adapter.safetensors": sha256(files[1])}}
+    assert last_only in [keys.get("fine_tune") for keys in teacher.earlier_identities()]
     folder = student_of(teacher, tmp_path / "student")
     student = load_model(str(folder))
     torch.testing.assert_close(weights_of_encoders(student.teacher), weights_of_encoders(teacher))

@@ -15,6 +15,7 @@ from pdmd.sample import load_model
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.quantised import scaled
 from pdmd.teachers.sources import single_file
+from pdmd.teachers.sources.names import find_model
 from tests.support.round_trip import card_code, difference, run_card
 from tests.teachers.stock.test_adapters import student_of, weights
 from tests.teachers.stock.test_sources import assert_same, checkpoint, latents  # noqa: F401
@@ -121,6 +122,7 @@ def test_header_and_yaml_say_how_to_sample(tmp_path, header, model, scheduler, c
     save_file({single_file.UNET_INPUT: torch.ones(8, 4), "cond_stage_model.transformer.x": torch.ones(1)}, file, header)
     file.with_suffix(".yaml").write_text(json.dumps({"model": {"params": model}}))
     sampling = single_file.read_checkpoint(file).sampling
+    assert find_model(str(file)).settings == ({"call": {"clip_skip": 1}} if clip_skip else {})
     assert (sampling.scheduler, sampling.clip_skip, sampling.ignored) == (scheduler, clip_skip, [])
 
 
