@@ -22,11 +22,12 @@ from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.interface import Compute
 from pdmd.teachers.load_empty import empty_network
 from pdmd.teachers.runtime.lora import FineTune, in_dtype, product
-from pdmd.teachers.runtime.stored_weights import load_network, read_weight
+from pdmd.teachers.runtime.stored_weights import load_network
 from pdmd.teachers.sources.headers import scales_in, tensor_files
 from pdmd.teachers.sources.model_files import CARD, STUDENT_FILE
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.pipeline_folder import chosen_weights
+from pdmd.teachers.sources.quantised import read_weight
 from pdmd.teachers.students.pipeline_students import save_pipeline
 
 #: diffusers' file name pattern for the shards of a network, and the largest size of a shard in bytes.

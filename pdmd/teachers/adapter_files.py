@@ -22,8 +22,8 @@ from torch import Tensor
 
 from pdmd.errors import warn
 from pdmd.io.files import parse_json
-from pdmd.teachers.runtime.quantised import dequantised
 from pdmd.teachers.sources.headers import listed
+from pdmd.teachers.sources.quantised import dequantised
 
 #: The prefixes that programs put before a transformer's layer names. After a prefix that ends in "_", all dots in the
 #: name are underscores.

@@ -4,5 +4,5 @@ runner.py                  routing to experts, precision and offloading
 gradient_checkpointing.py  gradient checkpointing that works with adapters
 lora.py                    several LoRA adapters on one frozen transformer
 embeddings.py              the disk cache of prompt embeddings, and loading of text encoders
-stored_weights.py          accounts for every tensor in a network's files; quantised.py applies the scales of fp8
+stored_weights.py          accounts for every tensor in a network's files
 """

@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import torch
 from diffusers import ModelMixin
-from safetensors import safe_open
-from torch import Tensor, nn
+from torch import nn
 
 from pdmd.teachers.runtime.lora import encoder_parameter
-from pdmd.teachers.runtime.quantised import scaled
 from pdmd.teachers.sources.headers import QUANTISATION_MARK, listed, scales_in, tensor_files, warn_of_unused
 from pdmd.teachers.sources.pipeline_folder import chosen_weights, variant
+from pdmd.teachers.sources.quantised import read_weight
 
 #: Tensors of an adapter or of a quantised layer. A network that leaves them out is another model.
 CHANGES_WEIGHTS = re.compile(r"lora[._]|lokr_|hada_|absmax|quant_state|qweight|weight_scale|scale_weight|\.SCB$")
@@ -64,46 +62,6 @@ def complete_encoder(encoder: nn.Module, files: Sequence[Path], loading_info: Ma
     applied = _apply_scales(stored, lambda name: encoder_parameter(encoder, name))
     applied |= {name.removeprefix("text_model.") for name in applied}
     _check_unused(type(encoder).__name__, set(loading_info["unexpected_keys"]) - applied, stored)
-
-
-def read_weight(name: str, stored: Mapping[str, Path], scales: Mapping[str, str]) -> Tensor:
-    """A tensor from the file in which it is `stored`, times its scale if it has one."""
-
-    def read(key: str) -> Tensor:
-        with safe_open(stored[key], "pt") as file:
-            return file.get_tensor(key)
-
-    return scaled(read(name), read(scales[name])) if name in scales else read(name)
-
-
-def left_out(original: Path, converted: Sequence[Path], dtype: str, first: tuple[str, ...]) -> list[str]:
-    """The tensors of the file `original` that its conversion to `dtype` has lost.
-
-    A converter does not tell which names it has used, so tensors are recognised by their values. They may have been
-    reshaped, transposed, or split into queries, keys and values. Of equal tensors, those whose names begin with one of
-    `first` count as the used ones.
-    """
-    precision, stored = getattr(torch, dtype), tensor_files([original])
-    available: Counter[tuple[int, int]] = Counter()
-    for file in converted:
-        of_part = tensor_files([file])
-        available.update(_fingerprint(read_weight(name, of_part, {}).to(precision)) for name in of_part)
-    scales, lost = scales_in(stored), []
-    weights = [name for name in stored.keys() - scales.values() if not QUANTISATION_MARK.search(name)]
-    for name in sorted(weights, key=lambda name: (not name.startswith(first), name)):
-        x = read_weight(name, stored, scales).to(precision)
-        needed = Counter(map(_fingerprint, x.chunk(3) if ".in_proj_" in name else [x]))
-        if all(available[fingerprint] >= count for fingerprint, count in needed.items()):
-            available.subtract(needed)
-        else:
-            lost.append(name)
-    return lost
-
-
-def _fingerprint(x: Tensor) -> tuple[int, int]:
-    """The number of elements and the sum of their bit patterns, which does not depend on their order."""
-    bits = x.flatten().view(torch.int32 if x.element_size() == 4 else torch.int16)
-    return len(bits), int(bits.sum(dtype=torch.int64))
 
 
 def _apply_scales(stored: Mapping[str, Path], parameter: Callable[[str], nn.Parameter]) -> set[str]:

@@ -6,5 +6,7 @@ pipeline_folder.py  diffusers' files in a model's folder: which are loaded, and 
 model_files.py      pdmd's own files in that folder: student.json and pdmd.json
 single_file.py      a checkpoint in one file, converted to a folder; checkpoint_sampling.py reads how it is sampled
 headers.py          what a .safetensors file says about its scales and its training
+quantised.py        applies the scales of weights in eight bits
+lost_tensors.py     finds what the conversion of a checkpoint has left out
 published.py        the configurations and sampling settings of the published models
 """

@@ -22,7 +22,7 @@ PREDICTIONS = {
 
 def tensor_files(files: Iterable[Path]) -> dict[str, Path]:
     """The file that holds each tensor. Files of other formats, such as a list of shards, are skipped."""
-    file_of_tensor = {}
+    file_of_tensor: dict[str, Path] = {}
     for file in files:
         if file.suffix == ".safetensors":
             with safe_open(file, "numpy") as opened:

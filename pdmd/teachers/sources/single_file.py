@@ -135,7 +135,7 @@ def _convert(file: Path, checkpoint: Checkpoint, to: Path) -> None:
     import torch
     from safetensors.torch import load_file, save_file
 
-    from pdmd.teachers.runtime.quantised import dequantised
+    from pdmd.teachers.sources.quantised import dequantised
 
     kind, dtype = checkpoint.architecture, getattr(torch, checkpoint.dtype)
     try:
@@ -162,7 +162,7 @@ def _unused_tensors(file: Path, checkpoint: Checkpoint, folder: Path) -> list[st
     with explained(f"cannot compare {file} with {folder}"):
         if record.is_file():
             return list(parse_json(record.read_bytes()))
-        from pdmd.teachers.runtime.stored_weights import left_out
+        from pdmd.teachers.sources.lost_tensors import left_out
 
         lost = left_out(file, sorted(folder.glob("*/*.safetensors")), checkpoint.dtype, first=(UNET, *NETWORKS))
     unused = [name for name in lost if not NOT_WEIGHTS.search(name)]

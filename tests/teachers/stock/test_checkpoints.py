@@ -13,9 +13,9 @@ from pdmd.errors import UserError
 from pdmd.export.formats import export
 from pdmd.sample import load_model
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.runtime.quantised import scaled
 from pdmd.teachers.sources import single_file
 from pdmd.teachers.sources.names import find_model
+from pdmd.teachers.sources.quantised import scaled
 from tests.support.round_trip import card_code, difference, run_card
 from tests.teachers.stock.test_adapters import student_of, weights
 from tests.teachers.stock.test_sources import assert_same, checkpoint, latents  # noqa: F401

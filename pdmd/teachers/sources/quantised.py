@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
+from pathlib import Path
 
 import torch
+from safetensors import safe_open
 from torch import Tensor
 
 from pdmd.teachers.sources.headers import QUANTISATION_MARK, scales_in
@@ -26,6 +28,16 @@ def scaled(x: Tensor, scale: Tensor) -> Tensor:
                 raise ValueError(f"a scale of shape {tuple(scale.shape)} does not fit a weight of {tuple(x.shape)}")
             scale = scale.repeat_interleave(side, dim).narrow(dim, 0, size)
     return x.float() * scale
+
+
+def read_weight(name: str, stored: Mapping[str, Path], scales: Mapping[str, str]) -> Tensor:
+    """A tensor from the file in which it is `stored`, times its scale if it has one."""
+
+    def read(key: str) -> Tensor:
+        with safe_open(stored[key], "pt") as file:
+            return file.get_tensor(key)
+
+    return scaled(read(name), read(scales[name])) if name in scales else read(name)
 
 
 def dequantised(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
