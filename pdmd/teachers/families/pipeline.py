@@ -240,6 +240,16 @@ class PipelineTeacher(Runner):
     def turn_guidance_off(self) -> None:
         self.guidance, self.weights = 1.0, [1.0] * len(self.weights)
 
+    def differences(self) -> list[str]:
+        """Names the settings that were changed and have no effect."""
+        defaults, sentences = self.defaults(self.pipeline), []
+        is_guided = any(weight != 1 for weight in self.weights)
+        if not is_guided and self.no_prompt.strip() and self.no_prompt != defaults.negative_prompt:
+            sentences.append("negative_prompt has no effect without guidance; set guidance above 1")
+        if defaults.frames == 1 and self.fps != defaults.fps:
+            sentences.append("fps has no effect, because it makes images")
+        return [f"teacher {self.name}: {sentence}" for sentence in sentences]
+
     def unprompted(self, n: int) -> Any:
         """The negative prompt's condition, repeated for n samples."""
         return self._no_prompt[torch.zeros(n, dtype=torch.long)]

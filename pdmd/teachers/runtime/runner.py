@@ -96,7 +96,7 @@ class Runner(Teacher):
         w = [self.guidance] * n if isinstance(self.guidance, int | float) else list(self.guidance)
         if len(w) != n:
             raise UserError(f"teacher {self.name} takes {n} guidance weight{'s' * (n > 1)}, got {len(w)}")
-        self.weights = w
+        self.weights = [weight or 1.0 for weight in w]  # model cards write 0 for no guidance; as w it drops the prompt
 
     def owner(self, t: float) -> nn.Module:
         """The expert for noise level t."""
