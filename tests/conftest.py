@@ -118,7 +118,8 @@ def refused(tmp_path, cli, capfd) -> Callable[..., str]:
         code = cli(*words)
         out, err = capfd.readouterr()
         assert code == 2, out + err
-        (line,) = [line for line in err.splitlines() if not line.startswith("warning: ")]
+        line, *more = [line for line in err.splitlines() if not line.startswith("warning: ")]
+        assert not more, err
         assert line.startswith("pdmd: ")
         assert sorted(tmp_path.rglob("*")) == before
         return line

@@ -63,7 +63,7 @@ def test_a_run_warns_if_the_teacher_needs_its_clipping(model, cli, capsys, monke
     monkeypatch.setattr(Ddpm, "guided", lambda self, x, t, cond: (x - spread * x.sign()) / t.view(-1, 1, 1, 1))
     change(model / "scheduler" / "scheduler_config.json", **options)
     assert cli("train", "--teacher", model, "--out", "run", *SHORT) == 0
-    assert ("has clip_sample" in capsys.readouterr().out) == warns
+    assert ("has clip_sample" in capsys.readouterr().err) == warns
     assert cli("sample", model, "--seed", 0, "--steps", 2) == 0  # bench loads its teacher in the same way
     assert ("has clip_sample" in capsys.readouterr().err) == warns
 

@@ -4,6 +4,7 @@ PDMD_STEPS and PDMD_CLIPS are the lengths; `nox -s torture` uses 10,000 steps an
 """
 
 import json
+import logging
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -47,6 +48,7 @@ def check_flat(work: Callable[[Callable[[], None]], object], tmp_path: Path) -> 
     the last fifth of these calls must not exceed the one over the second fifth."""
 
     def watched() -> None:
+        logging.disable(logging.DEBUG)  # pytest would keep the records that torch makes for each checkpoint
         seen: list[tuple[int, int]] = []
         work(lambda: seen.append(footprint()))
         (tmp_path / "seen").write_text(json.dumps(seen))

@@ -8,8 +8,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import yaml  # type: ignore[import-untyped,unused-ignore]
-
 from pdmd.errors import explained
 from pdmd.teachers.sources.headers import PREDICTIONS, stated_training
 
@@ -25,7 +23,8 @@ LAST_ALPHA, ZERO_SNR = 0.00466, 1e-5
 
 @dataclass(frozen=True)
 class Sampling:
-    """
+    """What a checkpoint says about its sampling.
+
     scheduler  the options in which the scheduler differs from the base model's
     marked     those of them that the file's marks state, which is all that earlier versions followed
     clip_skip  how many of CLIP's last layers are skipped
@@ -52,7 +51,7 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> Sampling:
     predictions, zero_snr = [training.prediction], training.zero_snr
     for config in filter(Path.is_file, (file.with_suffix(".yaml"), file.with_suffix(".yml"))):
         with explained(f"cannot read {config}, which configures {file.name}"):
-            model = _entry(yaml.safe_load(config.read_bytes()), "model", "params")
+            model = _entry(_read_yaml(config), "model", "params")
             if not isinstance(model, dict):
                 ignored.append(f"{config} is not used, because it has no model.params")
                 continue
@@ -78,6 +77,13 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> Sampling:
     if is_xl and clip_skip > 1:
         ignored.append(f"{file} states clip skip {clip_skip + 1}, but SDXL is trained and sampled with clip skip 2")
     return Sampling(scheduler, marked, 0 if is_xl else clip_skip, ignored)
+
+
+def _read_yaml(file: Path) -> Any:
+    """PyYAML is imported only here, because an installation for comparing alone lacks it."""
+    import yaml  # type: ignore[import-untyped,unused-ignore]
+
+    return yaml.safe_load(file.read_bytes())
 
 
 def _entry(table: Any, *keys: str) -> Any:

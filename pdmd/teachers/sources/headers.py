@@ -7,8 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-
-from safetensors import safe_open
+from typing import Any
 
 from pdmd.errors import warn
 
@@ -20,12 +19,19 @@ PREDICTIONS = {
 }  # fmt: skip
 
 
+def open_tensors(file: Path) -> Any:
+    """A .safetensors file, opened without torch. Use it in a `with` statement."""
+    from safetensors import safe_open  # an installation for comparing alone lacks it
+
+    return safe_open(file, "numpy")
+
+
 def tensor_files(files: Iterable[Path]) -> dict[str, Path]:
     """The file that holds each tensor. Files of other formats, such as a list of shards, are skipped."""
     file_of_tensor: dict[str, Path] = {}
     for file in files:
         if file.suffix == ".safetensors":
-            with safe_open(file, "numpy") as opened:
+            with open_tensors(file) as opened:
                 file_of_tensor |= dict.fromkeys(opened.keys(), file)
     return file_of_tensor
 

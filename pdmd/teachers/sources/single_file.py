@@ -11,14 +11,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from safetensors import safe_open
-
 from pdmd.errors import UserError, explained
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.files import cache_folder, parse_json, refuse_pointers, whole_folder, write_text
 from pdmd.teachers.sources.checkpoint_sampling import Sampling, read_sampling
 from pdmd.teachers.sources.download import small_files
-from pdmd.teachers.sources.headers import listed, scales_in, warn_of_unused, warn_once
+from pdmd.teachers.sources.headers import listed, open_tensors, scales_in, warn_of_unused, warn_once
 from pdmd.teachers.sources.pipeline_folder import CONVERTED
 
 #: The prefixes of the U-Net's tensors, and of those of the other networks.
@@ -77,7 +75,7 @@ def read_checkpoint(file: Path) -> Checkpoint:
     if file.suffix != ".safetensors":
         raise UserError(f"{file} is not a folder or a .safetensors file; convert a .ckpt first: it can hold code")
     refuse_pointers([file])
-    with explained(f"cannot read {file}"), safe_open(file, "numpy") as opened:
+    with explained(f"cannot read {file}"), open_tensors(file) as opened:
         names = set(opened.keys())
         dtypes = {opened.get_slice(name).get_dtype() for name in names if name.endswith(".weight")}
         channels = opened.get_slice(UNET_INPUT).get_shape()[1] if UNET_INPUT in names else 0
@@ -89,7 +87,7 @@ def read_checkpoint(file: Path) -> Checkpoint:
         )
     if "U8" in dtypes:
         raise UserError(f"{file} is quantised to fewer than eight bits; give the model in 8, 16 or 32 bits")
-    with safe_open(file, "numpy") as opened:
+    with open_tensors(file) as opened:
         sampling = read_sampling(file, opened, is_xl="XL" in known[0].pipeline)
     dtype = "float16" if dtypes == {"F16"} else "bfloat16" if dtypes == {"BF16"} else "float32"
     return Checkpoint(known[0], dtype, bool(scales_in(names)), sampling)

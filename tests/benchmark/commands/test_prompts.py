@@ -11,7 +11,6 @@ import pytest
 from pdmd.benchmark.media.matching.prompts import how_matched, match
 from pdmd.benchmark.suites import SUITES, get_suite, load_prompts
 from pdmd.prompt_files.prompt_file import read_rows
-from pdmd.training.training_prompts import texts
 from tests.support import tiny_pipelines
 
 DOCS = Path(__file__).resolve().parents[3] / "docs" / "measure.md"
@@ -32,7 +31,7 @@ def test_text_and_csv(cli, tmp_path, capsys) -> None:
     assert cli("prompts", "motion-i2v", "--out", tmp_path / "p.csv") == 0
     rows = list(csv.DictReader((tmp_path / "p.csv").open(encoding="utf-8", newline="")))
     assert rows == [{"id": p.id, "text": p.text, "image": p.image} for p in prompts]
-    assert texts(read_rows(tmp_path / "p.csv")) == [p.text for p in prompts]
+    assert [row["text"] for _, row in read_rows(tmp_path / "p.csv")] == [p.text for p in prompts]
 
 
 def test_the_diffusers_example_makes_a_folder_that_is_understood(cli, tmp_path) -> None:

@@ -84,7 +84,7 @@ def test_null_in_the_call_is_the_default(stock):
 
 
 def test_no_student_is_trained_with_a_scale_that_would_weaken_its_adapters(changed, refused):
-    folder = changed("sd15", call={"cross_attention_kwargs": {"scale": 0.5}})
+    folder = changed("sd2", call={"cross_attention_kwargs": {"scale": 0.5}})
     assert "--set teacher_lora_strength" in refused("train", "--teacher", folder, "--out", "run")
 
 

@@ -11,6 +11,7 @@ import copy
 import math
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -158,8 +159,8 @@ class StockTeacher(PipelineTeacher):
                 self._adopt(survey(self.loop(), settings, self._denoise_beside_encoders))
                 condition = self._check_steps()
                 self.warnings = [f"teacher {self.name}: {sentence}" for sentence in unused_settings(self.survey)]
+                self.joins_samples = self._takes_batches([self.survey.example, condition])
             self._follow_untouched_pipeline(condition)
-        self.joins_samples = self._takes_batches([self.survey.example, condition])
         kind = self.pipeline_class.__name__
         self.proof = f"the teacher reproduces all {self.steps} steps of {kind}, {self.survey.guidance_in_words}"
         if settings.guidance in arguments.GUIDANCE_OFF and self.guidance_off != settings.guidance:
@@ -199,7 +200,7 @@ class StockTeacher(PipelineTeacher):
             return False
         net = self.experts[0]
         try:
-            with self.hold(net):
+            with self._encoders_offloaded(), self.hold(net):
                 for loop in self._loops:
                     batches.check_batch(loop, partial(self._denoise, net), conditions, self.compute.dtype)
         except Exception as error:  # a network can raise any kind of error, and may lack the memory for two samples
@@ -223,9 +224,13 @@ class StockTeacher(PipelineTeacher):
         return Loop(self.pipeline, self.denoiser, self.levels, self.device, dropped, scheduler=self.levels.scheduler(2))
 
     def _denoise_beside_encoders(self, *args: Any, **kwargs: Any) -> Any:
-        """The teacher's output while its encoders are loaded. They are offloaded meanwhile, to make room."""
-        with offloaded([getattr(self.pipeline, part) for part in self.encoders], self.device):
+        """The teacher's output while its encoders are loaded."""
+        with self._encoders_offloaded():
             return self._denoise(self.experts[0], *args, **kwargs)
+
+    def _encoders_offloaded(self) -> AbstractContextManager[None]:
+        """Make room for the network while the encoders are loaded."""
+        return offloaded([getattr(self.pipeline, part) for part in self.encoders], self.device)
 
     def _adopt(self, survey: Survey) -> None:
         """Take the size and the loops that a survey has found."""
