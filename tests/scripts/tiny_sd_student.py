@@ -1,12 +1,13 @@
-"""Compares a 4-step student of tests/support/tiny_sd with its teacher's own 4 steps, and draws their samples.
+"""Compares 4-step students of tests/support/tiny_sd with their teacher's own 4 steps, and draws their samples.
 
-    python -m tests.scripts.tiny_sd_student RUN PICTURE
+    python -m tests.scripts.tiny_sd_student PICTURE RUN [RUN ...]
 
-All models get the same noise and the same prompts, on which neither the teacher nor the student was trained. The
+All models get the same noise and the same prompts, on which neither the teacher nor a student was trained. The
 teacher is sampled by diffusers alone. The distance is the RMS difference from its 40 steps, in levels of 255.
 """
 
 import sys
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
@@ -23,16 +24,16 @@ from pdmd.sprites import grammar, reader, world
 
 TEACHER = Path(__file__).parents[1] / "support" / "tiny_sd"
 PROMPTS, SHOWN = 512, 12
-REFERENCE, STUDENT = "teacher, 40 Euler steps", "student, 4 steps"
+REFERENCE, EULER = "teacher, 40 Euler steps", "teacher, 4 Euler steps"
+UNGUIDED = "teacher, 4 Euler steps without guidance"
 #: How the teacher is sampled: the scheduler, the steps and the guidance. DDIM's steps are Euler's.
 BASELINES = {
     REFERENCE: (DDIMScheduler, 40, 3.0),
-    "teacher, 4 Euler steps without guidance": (DDIMScheduler, 4, 1.0),
+    UNGUIDED: (DDIMScheduler, 4, 1.0),
     "teacher, 4 steps of its own PNDM": (PNDMScheduler, 4, 3.0),
-    "teacher, 4 Euler steps": (DDIMScheduler, 4, 3.0),
+    EULER: (DDIMScheduler, 4, 3.0),
     "teacher, 4 steps of DPM-Solver++": (DPMSolverMultistepScheduler, 4, 3.0),
 }
-PICTURE_ROWS = ("teacher, 4 Euler steps without guidance", "teacher, 4 Euler steps", STUDENT, REFERENCE)
 
 
 def held_out_prompts() -> list[str]:
@@ -56,12 +57,13 @@ def teacher_images(prompts: list[str], z: torch.Tensor, scheduler: Any, steps: i
     return (255 * images).round().astype(np.uint8)
 
 
-def measure(run: Path) -> tuple[dict[str, np.ndarray], dict[str, np.ndarray], dict[str, np.ndarray]]:
-    """Each model's images, their fidelities, and their distances from the reference."""
-    student, prompts = load_model(str(run)), held_out_prompts()
-    z = noise(student.teacher, range(PROMPTS), 1)
+def measure(runs: dict[str, Path]) -> tuple[dict[str, np.ndarray], dict[str, np.ndarray], dict[str, np.ndarray]]:
+    """Each model's images, their fidelities, and their distances from the reference. `runs` names the students."""
+    students, prompts = {name: load_model(str(run)) for name, run in runs.items()}, held_out_prompts()
+    z = noise(next(iter(students.values())).teacher, range(PROMPTS), 1)
     images = {name: teacher_images(prompts, z, *sampling) for name, sampling in BASELINES.items()}
-    images[STUDENT] = student.generate(prompts, range(PROMPTS))[:, 0]
+    for name, student in students.items():
+        images[name] = student.generate(prompts, range(PROMPTS))[:, 0]
     fidelities, distances = {}, {}
     for name, pixels in images.items():
         pairs = zip(prompts, pixels, strict=True)
@@ -70,25 +72,31 @@ def measure(run: Path) -> tuple[dict[str, np.ndarray], dict[str, np.ndarray], di
     return images, fidelities, distances
 
 
-def lead(values: dict[str, np.ndarray], name: str, digits: int) -> str:
-    """The student's mean less another model's, with its 95 % interval over prompts."""
-    if name == STUDENT:
+def lead(values: dict[str, np.ndarray], student: str, other: str, digits: int) -> str:
+    """A student's mean less another model's, with its 95 % interval over prompts."""
+    if other == student:
         return ""
-    low, high = ttest_rel(values[STUDENT], values[name], nan_policy="omit").confidence_interval()
-    return f"{np.nanmean(values[STUDENT] - values[name]):+.{digits}f} ({low:+.{digits}f} to {high:+.{digits}f})"
+    low, high = ttest_rel(values[student], values[other], nan_policy="omit").confidence_interval()
+    return f"{np.nanmean(values[student] - values[other]):+.{digits}f} ({low:+.{digits}f} to {high:+.{digits}f})"
 
 
-def main(run: Path, picture: Path) -> None:
-    images, fidelities, distances = measure(run)
-    print("| model | fidelity | student less this | distance | student less this |\n|---|---|---|---|---|")
-    for name in images:
-        fidelity, distance = np.nanmean(fidelities[name]), distances[name].mean()
-        print(
-            f"| {name} | {fidelity:.3f} | {lead(fidelities, name, 3)} | {distance:.1f} | {lead(distances, name, 1)} |"
-        )
-    shown = [image for name in PICTURE_ROWS for image in images[name][:SHOWN]]
+def print_table(title: str, values: dict[str, np.ndarray], students: Collection[str], digits: int) -> None:
+    print(f"| model | {title} | {' | '.join(f'{student} less this' for student in students)} |")
+    print("|---" * (2 + len(students)) + "|")
+    for name in values:
+        leads = [lead(values, student, name, digits) for student in students]
+        print(f"| {name} | {np.nanmean(values[name]):.{digits}f} | {' | '.join(leads)} |")
+    print()
+
+
+def main(picture: Path, *folders: Path) -> None:
+    runs = {f"`{folder.name}`": folder for folder in folders}
+    images, fidelities, distances = measure(runs)
+    print_table("fidelity", fidelities, runs, digits=3)
+    print_table("distance", distances, runs, digits=1)
+    shown = [image for name in (UNGUIDED, EULER, *runs, REFERENCE) for image in images[name][:SHOWN]]
     write_png(picture, image_grid(shown, SHOWN, scale=1))
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), Path(sys.argv[2]))
+    main(*map(Path, sys.argv[1:]))

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import torch
+from diffusers.utils.logging import EmptyTqdm
 from torch import Tensor
 from torch.utils._pytree import tree_leaves, tree_map_only
 
@@ -246,6 +247,7 @@ class Loop:
         attributes.update(vars(self.pipeline))
         attributes.update({name: copy.copy(part) for name, part in self.parts.items()})
         attributes.update({self.denoiser: denoiser, "scheduler": scheduler, "_progress_bar_config": {"disable": True}})
+        attributes["progress_bar"] = EmptyTqdm  # even a disabled bar takes time to make
         if "watermark" in attributes:  # SDXL has one if invisible-watermark is installed; it would distort measurements
             attributes["watermark"] = None
         try:
