@@ -8,7 +8,7 @@ theme:
 nav:
   - index.md
   - Train: [train.md, pipelines.md, cifar.md, teachers.md, settings.md, symptoms.md, export.md]
-  - Measure: [measure.md, compare.md, metrics.md]
+  - Measure: [measure.md, models.md, compare.md, metrics.md]
   - How it works: [method.md, findings.md, extend.md]
   - api.md
   - Upgrade: upgrade.md

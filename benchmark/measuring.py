@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.domains import domain_of
-from pdmd.errors import UserError, suggest
+from pdmd.errors import UserError, suggest, warn
 from pdmd.io.files import claim, write_text
 from pdmd.io.progress import Update, add_bar, add_joint_bar, no_progress, progress_bars
 
@@ -21,6 +21,7 @@ from .media.generate import Generation
 from .media.matching.prompts import how_matched
 from .media.sample_folder import Media, read_media
 from .media.timed import generate_and_time
+from .media.unloaded import loaded, takes_no_batches
 from .metrics.table import METRICS, compares_seeds, spec
 from .report.markdown import markdown
 from .report.pictures import write_picture
@@ -67,11 +68,11 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
                 stack.enter_context(claim(out / name))
         bars = stack.enter_context(progress_bars(request.quiet or shard.rank > 0))
         rank_note = f", process 1 of {shard.count}" if shard.count > 1 else ""
-        speeds = {}
+        speeds, warned = {}, set[str]()
         for generation in generations:
             name = generation.model.name
             bar = add_bar(bars, f"{name}: samples{rank_note}")
-            speeds[name] = generate_and_time(generation, out / name, bar, shard, _earlier_speed(out / name))
+            speeds[name] = _generate(generation, request, bar, warned)
         if shard.rank > 0:
             return []
         base = request.base or _teacher_of_a_world(request)
@@ -86,6 +87,21 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
             with claim(out / media.name, log) if media in shared_folders else nullcontext():
                 measure(media, scorer, out / media.name, out / base if base else None, bar, request.reports)
     return [out / name / "result.json" for name in request.names]
+
+
+def _generate(generation: Generation, request: Request, progress: Update, warned: set[str]) -> Speed | None:
+    """Load a model, generate its missing samples, and return its speed. Warnings about the prompts are added to
+    `warned`, and printed only once."""
+    from pdmd.sample import unread_text  # imports torch
+
+    model, folder = loaded(generation.model), request.out / generation.model.name
+    prompts = [(f"prompt {prompt.id}", prompt.text) for prompt in generation.prompts.prompts]
+    for warning in unread_text(model, prompts):
+        if request.shard.rank == 0 and warning not in warned:
+            warn(warning)
+        warned.add(warning)
+    generation = replace(generation, model=model, batch_size=1 if takes_no_batches(model) else generation.batch_size)
+    return generate_and_time(generation, folder, progress, request.shard, _earlier_speed(folder))
 
 
 def _earlier_speed(folder: Path) -> Speed | None:
@@ -255,5 +271,5 @@ def write_result(measured: Result, scored: Scored, reports: bool, folder: Path) 
 def write_reports(measured: Result, folder: Path) -> None:
     """Write report.md with its picture, and report.html. The result's CSV files must be in the folder already."""
     saved = with_rows(folder / "result.json", measured)
-    write_text(folder / "report.md", markdown(measured, write_picture(saved, folder), folder))
+    write_text(folder / "report.md", markdown(measured, write_picture(saved, folder)))
     write_text(folder / "report.html", results_page({measured.model: saved}, folder))

@@ -1,18 +1,22 @@
-"""Loads the models that `pdmd bench` measures, with the students' own teacher, sweeps and untrained rows."""
+"""The models that `pdmd bench` measures: those that are named, their teacher, sweeps and untrained rows."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import without_path
 from pdmd.memory.machine import duration
 from pdmd.teachers import Compute
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.names import FUNCTION, SIZE_KEYS, ModelSource
+from pdmd.teachers.sources.sampling import EULER, Sampling, short_name
 
+from .media.unloaded import Group, Memory, Unloaded
 from .report.markdown import is_teacher
 from .report.terminal import log
 from .request import Request
@@ -24,97 +28,202 @@ if TYPE_CHECKING:  # folders of media need no torch
 
 #: The network calls of a teacher's sample if its student does not record them: 40 steps with guidance.
 DEFAULT_TEACHER_CALLS = 80
+#: The settings that a base shares with a model that is built on it, so that their samples can be compared.
+SHARED_WITH_BASE = (*SIZE_KEYS, "domain", "image")
 
 
 @dataclass(frozen=True)
-class Sampling:
-    """How models are sampled. `steps`, `guidance` and `negative_prompt` override a teacher's defaults if they are
-    given. Several `steps` make a sweep."""
+class Overrides:
+    """What the command line changes in the models. Several `steps` or `strengths` make a sweep."""
 
     compute: Compute
     steps: Sequence[int] = ()
     guidance: float | None = None
     negative_prompt: str | None = None
+    lora: Sequence[str] = ()
+    strengths: Sequence[float] = ()
+    scheduler: str | None = None
 
     @property
     def first_steps(self) -> int | None:
         return self.steps[0] if self.steps else None
 
 
-def load_models(sources: Sequence[ModelSource], sampling: Sampling, with_teacher: bool) -> list[Model]:
-    """Load the models, in order. `with_teacher` puts the students' teacher first, which makes it the base.
+@dataclass(frozen=True)
+class Untrained:
+    """The rows of the untrained teacher: its network `calls` and its `solvers`. Empty stands for the defaults."""
 
-    Raises UserError if a model cannot be loaded, if the teacher cannot be found, or if the students' teachers differ.
+    calls: Sequence[int] = ()
+    solvers: Sequence[str] = ()
+
+
+def plan_models(
+    sources: Sequence[ModelSource], overrides: Overrides, with_teacher: bool, untrained: Untrained | None = None
+) -> list[Unloaded]:
+    """The models, in order, of which only the first stays in memory. `with_teacher` puts their teacher first, which
+    makes it the base, and the `untrained` rows follow it.
+
+    Each model is loaded once here, so that none fails after hours of sampling the others. Raises UserError if a model
+    cannot be loaded, if an override fits no model, or if the teacher cannot be found.
     """
+    students = [source for source in sources if source.student]
+    has_lora = bool(overrides.lora) or any(source.sampling.lora for source in sources)
+    with_teacher = with_teacher or bool(untrained and (students or has_lora))
+    if untrained and not with_teacher:  # the first model is the teacher
+        sources = [_with_euler_steps(sources[0]), *sources[1:]]
+    # With --lora, the steps and the guidance are the LoRA's.
+    of_teacher = Overrides(overrides.compute) if overrides.lora else overrides
+    origin = _common_origin(students, of_teacher) if with_teacher and students else None  # before minutes of loading
+    base = _common_base(sources, overrides, bool(untrained)) if with_teacher and not students else None
+
+    loaders = _loaders(sources, overrides, teacher_takes_overrides=origin is not None)
+    if untrained and not with_teacher:
+        loaders[0] = sources[0], partial(_with_untrained, loaders[0][1], untrained)
+    memory, models, student_size = Memory(), list[Unloaded](), None
+    for source, load in reversed(loaders):  # so that the first is still in memory when its turn comes
+        models[:0] = memory.describe(Group(load, runs_user_code=source.kind == FUNCTION))
+        if source.student:
+            student_size = _size_of(models[0].load())
+    if origin:
+        load_teacher = partial(_load_origin, origin, students[0], student_size, of_teacher)
+    elif base:
+        load_teacher = partial(_load, base, Overrides(overrides.compute), None)
+    if origin or base:
+        load_rows = partial(_with_untrained, load_teacher, untrained) if untrained else load_teacher
+        models = _teacher_first(memory.describe(Group(load_rows)), models)
+    _complete_functions(models)
+    return models
+
+
+def _loaders(
+    sources: Sequence[ModelSource], overrides: Overrides, teacher_takes_overrides: bool
+) -> list[tuple[ModelSource, Callable[[], list[Model]]]]:
+    """What loads each named model, once for each strength of its LoRA. Students and functions take no overrides, and
+    refuse those that no other model takes."""
+    pipelines = [source for source in sources if not source.student and source.kind != FUNCTION]
+    if overrides.strengths and not overrides.lora and not any(source.sampling.lora for source in pipelines):
+        raise UserError("--lora-strength needs a LoRA: add --lora FILE, or leave it out")
+    if not pipelines and (overrides.lora or overrides.scheduler):
+        raise UserError("--lora and --scheduler change a pipeline, but no student or function; name one with --model")
+    loaders: list[tuple[ModelSource, Callable[[], list[Model]]]] = []
+    for source in sources:
+        if source.student or source.kind == FUNCTION:
+            own = Overrides(overrides.compute) if pipelines or teacher_takes_overrides else overrides
+            loaders.append((source, partial(_load, source, own, None)))
+            continue
+        changed = source.sampled_with(Sampling(lora=overrides.lora or None, scheduler=overrides.scheduler))
+        name = "-".join([Path(source.name).name, *dict.fromkeys(map(short_name, overrides.lora))])
+        strengths: list[float | None] = list(dict.fromkeys(overrides.strengths)) if changed.sampling.lora else []
+        for strength in strengths or [None]:
+            variant = changed.sampled_with(Sampling(lora_strength=strength))
+            label = f"{name}-strength-{strength:g}" if len(strengths) > 1 else name
+            loaders.append((variant, partial(_load, variant, overrides, label)))
+    return loaders
+
+
+def _load(source: ModelSource, overrides: Overrides, name: str | None) -> list[Model]:
     from pdmd.sample import load_source
 
-    students = [source for source in sources if source.student]
-    origin = _common_origin(students, sampling) if with_teacher else None  # before minutes of loading
-    models = []
-    for source in sources:
-        # With --with-teacher, the steps, guidance and negative prompt are meant for the teacher alone.
-        options = Sampling(sampling.compute) if with_teacher and source.student else sampling
-        models.append(
-            load_source(source, options.first_steps, options.guidance, options.compute, options.negative_prompt)
-        )
-    if origin is not None:
-        teacher = _load_teacher(origin, students[0], models[sources.index(students[0])], sampling)
-        models = _teacher_first(teacher, models)
-    swept = []
-    for model in models:
-        swept += _sweep(model, sampling.steps)
-    return swept
+    model = load_source(source, overrides.first_steps, overrides.guidance, overrides.compute, overrides.negative_prompt)
+    model.name = name or model.name
+    return _sweep(model, overrides.steps)
 
 
-def _teacher_first(teacher: Model, models: Sequence[Model]) -> list[Model]:
-    """The teacher, then the other models. If the teacher is among the models, it is measured once."""
-    for model in models:
-        if _same(teacher, model):
-            return [model, *(other for other in models if other is not model)]
-    if teacher.name in [model.name for model in models]:
-        teacher.name += "-teacher"
-    return [teacher, *models]
-
-
-def _sweep(model: Model, all_steps: Sequence[int]) -> list[Model]:
-    """A teacher with each of several numbers of steps, on the same networks. Otherwise only the model itself."""
-    from pdmd.sample import Guided
-
-    if len(set(all_steps)) < 2 or not isinstance(model, Guided):
+def _sweep(model: Any, all_steps: Sequence[int]) -> list[Model]:
+    """A model with each of several numbers of steps, on the same networks. Otherwise only the model itself."""
+    if len(set(all_steps)) < 2:
         return [model]
-    sweep: list[Model] = []
+    sweep = []
     for steps in dict.fromkeys(all_steps):
-        variant = Guided(model.teacher, steps, model.compute)
+        variant = model.with_steps(steps)
         variant.name = f"{model.name}-{steps}-steps"
         sweep.append(variant)
     return sweep
 
 
-def with_untrained(models: Sequence[Model], calls: Sequence[int], solvers: Sequence[str]) -> list[Model]:
-    """The models, of which the first is a teacher, with that teacher's untrained rows after it."""
+def _with_untrained(load: Callable[[], list[Model]], untrained: Untrained) -> list[Model]:
+    """The models that `load` gives, of which the first is a teacher, with that teacher's untrained rows after it."""
     from pdmd.sample import Guided
 
     from .untrained import untrained_rows
 
-    teacher, *others = models
-    assert isinstance(teacher, Guided)
-    return [teacher, *untrained_rows(teacher, calls, solvers), *others]
+    teacher, *others = load()
+    if not isinstance(teacher, Guided):
+        raise UserError(
+            f"--with-untrained needs a teacher with pdmd's own steps as the first model, not {teacher.name}"
+        )
+    return [teacher, *untrained_rows(teacher, untrained.calls, untrained.solvers), *others]
 
 
-def _common_origin(students: Sequence[ModelSource], sampling: Sampling) -> Origin:
+def _with_euler_steps(source: ModelSource) -> ModelSource:
+    """A pipeline with the steps of pdmd's training, which the untrained rows have too, unless it states a scheduler."""
+    if source.kind == FUNCTION or source.sampling.scheduler:
+        return source
+    return source.sampled_with(Sampling(scheduler=EULER))
+
+
+def _teacher_first(teacher: Sequence[Unloaded], models: Sequence[Unloaded]) -> list[Unloaded]:
+    """The teacher's rows, then the other models. A model that is one of these rows is measured once."""
+    others = list(models)
+    for row in teacher:
+        if same := next((model for model in others if _same(row, model)), None):
+            others.remove(same)
+            row.name = same.name
+        elif row.name in [model.name for model in others]:
+            row.name += "-teacher"
+    return [*teacher, *others]
+
+
+def _complete_functions(models: Sequence[Unloaded]) -> None:
+    """Give functions the prompts of a test world if the other models have them, so that they can be compared."""
+    other = next((model for model in models if not model.group.runs_user_code), None)
+    for model in models:
+        if other and model.group.runs_user_code and model.domain == "open":
+            model.domain = other.domain
+
+
+def _common_base(sources: Sequence[ModelSource], overrides: Overrides, with_euler_steps: bool) -> ModelSource:
+    """The model that the named ones add a LoRA or other settings to, at their size. Raises UserError if they have
+    different bases."""
+    from pdmd.foreign.choice import choose
+
+    pipelines = [source for source in sources if source.kind != FUNCTION]
+    changed = [source for source in pipelines if source.stands_for or source.sampling.lora or overrides.lora]
+    first, *others = changed
+    for other in others:
+        if other.spec != first.spec:
+            raise UserError(f"{first.name} and {other.name} have different bases; name one first with --model instead")
+    model = first.stands_for or first
+    shared = {key: value for key, value in first.overrides.items() if key in SHARED_WITH_BASE}
+    if size := _size_in_call(first.overrides):
+        shared["call"] = {**(model.settings.get("call") or {}), **size}
+    suffix = choose(first.sampled_with(Sampling(lora=overrides.lora or None)), overrides.first_steps or 1).sampling
+    sampling = replace(model.sampling, lora=None, lora_strength=None, prompt_suffix=suffix.prompt_suffix)
+    base = replace(model, student=None, stands_for=model, overrides=shared, sampling=sampling)
+    return _with_euler_steps(base) if with_euler_steps else base
+
+
+def _size_in_call(settings: Mapping[str, Any]) -> dict[str, Any]:
+    from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
+
+    call = settings.get("call") or {}
+    return {name: value for name, value in call.items() if name in ("height", "width", *LENGTH_ARGUMENTS)}
+
+
+def _common_origin(students: Sequence[ModelSource], overrides: Overrides) -> Origin:
     """The teacher that all students were distilled from. Raises UserError if their teachers differ."""
     from pdmd.origin import origin_of
 
-    overrides = {"guidance": sampling.guidance, "negative_prompt": sampling.negative_prompt}
-    overrides = {key: value for key, value in overrides.items() if value is not None}
+    changes = {"guidance": overrides.guidance, "negative_prompt": overrides.negative_prompt}
+    changes = {key: value for key, value in changes.items() if value is not None}
     origins = [origin_of(student) for student in students]
     for student, origin in zip(students, origins, strict=True):
-        if _teacher_identity(student, origin, overrides) != _teacher_identity(students[0], origins[0], overrides):
+        if _teacher_identity(student, origin, changes) != _teacher_identity(students[0], origins[0], changes):
             raise UserError(
                 f"{students[0].name} and {student.name} differ in their teacher, its fine-tune or its guidance; "
                 "measure one at a time, or name a teacher with --model in place of --with-teacher"
             )
-    return replace(origins[0], **overrides)  # type: ignore[arg-type]
+    return replace(origins[0], **changes)  # type: ignore[arg-type]
 
 
 def _teacher_identity(student: ModelSource, origin: Origin, overrides: Mapping[str, object]) -> dict[str, object]:
@@ -125,19 +234,33 @@ def _teacher_identity(student: ModelSource, origin: Origin, overrides: Mapping[s
     return {**setup, "guidance": origin.guidance, **overrides}
 
 
-def _load_teacher(origin: Origin, source: ModelSource, student: Model, sampling: Sampling) -> Model:
-    """The student's teacher, set to the student's size."""
-    from pdmd.origin import load_origin
-    from pdmd.sample import NO_GUIDANCE, Guided, Sampler
+@dataclass(frozen=True)
+class SampleSize:
+    """What `Teacher.resize` reads of another teacher, without its networks."""
 
-    teacher = load_origin(origin, source, sampling.compute)
-    if sampling.guidance in NO_GUIDANCE:
+    settings: Any
+    size: tuple[int, int]
+    frames: int
+    fps: int
+
+
+def _size_of(student: Any) -> SampleSize:
+    teacher = student.teacher
+    return SampleSize(teacher.settings, teacher.size, teacher.frames, teacher.fps)
+
+
+def _load_origin(origin: Origin, source: ModelSource, size: SampleSize | None, overrides: Overrides) -> list[Model]:
+    """The teacher of the student `source`, set to the student's size."""
+    from pdmd.origin import load_origin
+    from pdmd.sample import NO_GUIDANCE, Guided
+
+    teacher = load_origin(origin, source, overrides.compute)
+    if overrides.guidance in NO_GUIDANCE:
         teacher.turn_guidance_off()
-    assert isinstance(student, Sampler)
-    teacher.resize(student.teacher)
+    teacher.resize(size)
     if origin.guidance is None and not origin.from_run:
         log(f"{source.name} does not record its teacher's guidance: using {teacher.guidance}, or add --guidance W")
-    return Guided(teacher, sampling.first_steps, sampling.compute)
+    return _sweep(Guided(teacher, overrides.first_steps, overrides.compute), overrides.steps)
 
 
 def _same(first: Model, second: Model) -> bool:
@@ -151,7 +274,7 @@ def how_to_compare(request: Request, sources: Sequence[ModelSource], results: Se
         return ""
     advice = "To see what the student gains and keeps against its teacher, add --with-teacher"
     speed, calls = results[0].speed, sources[0].student.teacher.get("network_calls")
-    if speed is None:
+    if speed is None or speed.network_calls is None:
         return f"{advice}."
     if not isinstance(calls, int) or not 0 < calls < 10**6:
         calls = DEFAULT_TEACHER_CALLS

@@ -29,12 +29,14 @@ class Speed:
     `waiting_share` is the share of the denoising time in which other programs had the CPU; it is None on a GPU.
     `batch_spread` is the standard deviation of the batches' denoising times over their mean; it is None for one batch.
     Results up to version 0.4.0 have neither.
+
+    Of a function, only the whole time is known. It counts as denoising, and the calls and the other parts are None.
     """
 
-    network_calls: Count
+    network_calls: Count | None
     denoising_seconds: Annotated[float, Range(1e-9, 10**9)]
-    text_encoder_seconds: Seconds
-    decoder_seconds: Seconds
+    text_encoder_seconds: Seconds | None
+    decoder_seconds: Seconds | None
     samples: Count
     batch_size: Count
     hardware: str
@@ -47,7 +49,11 @@ class Speed:
     @property
     def seconds(self) -> float:
         """The time of one sample from its prompt to its pixels."""
-        return self.text_encoder_seconds + self.denoising_seconds + self.decoder_seconds
+        return (self.text_encoder_seconds or 0) + self.denoising_seconds + (self.decoder_seconds or 0)
+
+    @property
+    def has_parts(self) -> bool:
+        return self.decoder_seconds is not None
 
     @property
     def conditions(self) -> str:
@@ -67,14 +73,17 @@ class Speed:
         return _with_doubt(self._cost(), self.doubt)
 
     def _cost(self) -> str:
-        return f"{_calls(self.network_calls)} and {rounded(self.seconds)} s a sample"
+        seconds = f"{rounded(self.seconds)} s a sample"
+        return seconds if self.network_calls is None else f"{_calls(self.network_calls)} and {seconds}"
 
     def in_detail(self) -> str:
         """The calls and seconds of a sample, with the seconds of each part and the hardware."""
+        if not self.has_parts:
+            return _with_doubt(f"{self._cost()} on {self.conditions}", self.doubt)
         parts = {
             "denoising": self.denoising_seconds,
-            "text encoder": self.text_encoder_seconds,
-            "decoder": self.decoder_seconds,
+            "text encoder": self.text_encoder_seconds or 0,
+            "decoder": self.decoder_seconds or 0,
         }
         listed = [
             f"{part} {rounded(seconds)}" for part, seconds in parts.items() if seconds > MIN_SHARE_SHOWN * self.seconds
@@ -96,9 +105,10 @@ def read_speed(record: object) -> Speed | None:
 class Speedup:
     """The base's cost over the student's: in network calls, in the time of denoising, and in the time from prompt to
     pixels. The two times are None if the models were timed under different conditions; `problem` then names both.
-    `doubt` says why the two times are unsure, if they are."""
+    `doubt` says why the two times are unsure, if they are. Against a function, the calls are None, and both times are
+    from prompt to pixels."""
 
-    network_calls: float
+    network_calls: float | None
     denoising: float | None
     end_to_end: float | None
     problem: str = ""
@@ -106,28 +116,36 @@ class Speedup:
 
     def __str__(self) -> str:
         """Such as "20 times fewer calls, 19 times as fast (12 with text encoder and decoder)"."""
-        if self.network_calls == 1:
-            calls = "as many calls"
-        elif self.network_calls > 1:
-            calls = f"{rounded(self.network_calls)} times fewer calls"
-        else:
-            calls = f"{rounded(1 / self.network_calls)} times as many calls"
+        calls = self._calls_in_words()
         if self.denoising is None or self.end_to_end is None:
-            return f"{calls} ({self.problem})"
+            return f"{calls} ({self.problem})" if calls else self.problem
         end_to_end = rounded(self.end_to_end)
         note = "" if end_to_end == rounded(self.denoising) else f" ({end_to_end} with text encoder and decoder)"
-        return _with_doubt(f"{calls}, {rounded(self.denoising)} times as fast{note}", self.doubt)
+        faster = f"{rounded(self.denoising)} times as fast{note}"
+        return _with_doubt(f"{calls}, {faster}" if calls else faster, self.doubt)
+
+    def _calls_in_words(self) -> str:
+        if self.network_calls is None:
+            return ""
+        if self.network_calls == 1:
+            return "as many calls"
+        if self.network_calls > 1:
+            return f"{rounded(self.network_calls)} times fewer calls"
+        return f"{rounded(1 / self.network_calls)} times as many calls"
 
 
 def speedup(base: Speed | None, student: Speed | None) -> Speedup | None:
     """How much faster the student is; None unless both were timed."""
     if base is None or student is None:
         return None
-    calls = base.network_calls / student.network_calls
+    calls = base.network_calls / student.network_calls if base.network_calls and student.network_calls else None
     if base.conditions != student.conditions:
         return Speedup(calls, None, None, f"times are not compared: {student.conditions} against {base.conditions}")
-    denoising = base.denoising_seconds / student.denoising_seconds
-    return Speedup(calls, denoising, base.seconds / student.seconds, doubt=base.doubt or student.doubt)
+    end_to_end = base.seconds / student.seconds
+    denoising = (
+        base.denoising_seconds / student.denoising_seconds if base.has_parts and student.has_parts else end_to_end
+    )
+    return Speedup(calls, denoising, end_to_end, doubt=base.doubt or student.doubt)
 
 
 def _with_doubt(text: str, doubt: str) -> str:

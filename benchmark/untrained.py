@@ -34,6 +34,7 @@ def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence
         for steps in sorted(all_steps):
             row = rung(teacher, solver, steps)
             row.name, row.untrained = f"{teacher.name}-{solver}-{row.network_calls}-calls", True
+            row.prompt_suffix = teacher.prompt_suffix
             rows.append(row)
     return rows
 

@@ -3,7 +3,7 @@
 The method, in reading order:  flow, plan, rollout, loss, step (with draw and trainees, its helpers)
 A run:                         config, recipes/, train, training/, run, distributed/, memory/
 Using a student:               sample, export/, origin (its teacher), stopwatch, modes (plots for the mixture)
-The models:                    teachers/, domains/, sprites/ (the built-in test world)
+The models:                    teachers/, foreign/ (those of others), domains/, sprites/ (the built-in test world)
 The command line:              cli, commands/
 Files:                         io/, media/, prompt_files/
 Earlier versions:              compat, step_compat

@@ -103,7 +103,7 @@ def _check_unchanged(teacher: Teacher, origin: Origin, source: ModelSource) -> N
     checksum = recorded.get("sha256")
     if all(keys.get("sha256") != checksum for keys in chain([identity], teacher.earlier_identities())):
         changed = origin.teacher
-    elif _lora_checksums(recorded) != _lora_checksums(identity):
+    elif not _same_adapters(recorded.get("fine_tune") or {}, identity.get("fine_tune") or {}):
         changed = ", ".join(origin.lora) or "the fine-tune"
     else:
         return
@@ -113,8 +113,11 @@ def _check_unchanged(teacher: Teacher, origin: Origin, source: ModelSource) -> N
     )
 
 
-def _lora_checksums(identity: dict[str, Any]) -> list[str]:
-    return list((identity.get("fine_tune") or {}).get("files", {}).values())
+def _same_adapters(then: dict[str, Any], now: dict[str, Any]) -> bool:
+    """Whether two fine-tunes have the same files, under any names. Earlier releases recorded no PEFT configurations."""
+    if "peft_configs" in then and then["peft_configs"] != now.get("peft_configs"):
+        return False
+    return list(then.get("files", {}).values()) == list(now.get("files", {}).values())
 
 
 def _guidance(recorded: Any) -> Guidance | None:

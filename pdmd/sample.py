@@ -5,6 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
@@ -15,19 +16,21 @@ from torch import Tensor, nn
 
 from pdmd.errors import UserError, during, warn
 from pdmd.flow import euler
+from pdmd.foreign import function_model
+from pdmd.foreign.words import NO_GUIDANCE, sampling_in_words
 from pdmd.io.progress import Update
 from pdmd.rollout import SHRINK, along_path, predict_and_correct
 from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
-from pdmd.teachers import Compute, Cond, Teacher
-from pdmd.teachers.interface import CONFIGURATION
+from pdmd.teachers import PIPELINE, Compute, Cond, References, Teacher
+from pdmd.teachers.interface import CONFIGURATION, TokenLimit
 from pdmd.teachers.load import load_student, load_teacher
-from pdmd.teachers.sources.names import ModelSource, find_model
+from pdmd.teachers.prompt_text import prompt_warnings
+from pdmd.teachers.sources.names import FUNCTION, ModelSource, find_sampled
+from pdmd.teachers.sources.sampling import EULER, Sampling, Strength, lora_file
 
 T = TypeVar("T")
 #: A teacher warms up with this many steps: all of them could take minutes.
 WARM_UP_STEPS = 2
-#: Model cards write either number for sampling without guidance. As a weight w, 0 would drop the prompt.
-NO_GUIDANCE = (0, 1)
 
 
 class Model(Protocol):
@@ -37,7 +40,7 @@ class Model(Protocol):
     domain: str
     first_frames: bool  # whether each prompt needs an image, the first frame of its clip
     fps: int
-    frames: int  # the default length of a clip; 1 for images
+    frames: int  # the default length of a clip; 1 for images; 0 if only its samples show it
 
     @property
     def identity(self) -> dict[str, Any]: ...
@@ -47,7 +50,7 @@ class Model(Protocol):
         prompts: Sequence[str],
         seeds: Sequence[int],
         frames: int | None = None,
-        images: Sequence[np.ndarray] | None = None,
+        images: Sequence[References] | None = None,
     ) -> np.ndarray:
         """One clip or image per prompt and seed: pixels, uint8 (n, frames, H, W, 3)."""
 
@@ -119,18 +122,33 @@ class Sampler(ABC):
 
     progress: Update | None = None
     stopwatch: Stopwatch | None = None
+    #: Text that is appended to each prompt.
+    prompt_suffix = ""
 
     def __init__(self, teacher: Teacher, name: str) -> None:
         self.teacher, self.name = teacher, name
         self.domain, self.first_frames = teacher.domain, teacher.first_frames
         self.fps, self.frames = teacher.fps, teacher.frames
         #: For a model from the hub, owner/name@commit.
-        self.pin = teacher.pin
+        self.pin, self.device = teacher.pin, teacher.device
 
     @property
     @abstractmethod
     def identity(self) -> dict[str, Any]:
         """What identifies the weights and the way of sampling."""
+
+    @property
+    def sampling(self) -> str:
+        """Its solver, steps and guidance, in words."""
+        identity = self.identity
+        return sampling_in_words(identity["sampler"].capitalize(), identity["steps"], identity["guidance"])
+
+    @property
+    def negative_prompt(self) -> str:
+        return ""
+
+    def token_limits(self) -> list[TokenLimit]:
+        return self.teacher.token_limits()
 
     def earlier_identities(self) -> Iterable[dict[str, Any]]:
         """The keys of `identity` that earlier versions computed otherwise, as in `Teacher.earlier_identities`."""
@@ -154,7 +172,7 @@ class Sampler(ABC):
         prompts: Sequence[str],
         seeds: Sequence[int],
         frames: int | None = None,
-        images: Sequence[np.ndarray] | None = None,
+        images: Sequence[References] | None = None,
     ) -> None:
         """Run every network on this batch without timing it. The first call of a network is slower than later ones."""
         stopwatch, self.stopwatch = self.stopwatch, None
@@ -171,7 +189,7 @@ class Sampler(ABC):
         prompts: Sequence[str],
         seeds: Sequence[int],
         frames: int | None = None,
-        images: Sequence[np.ndarray] | None = None,
+        images: Sequence[References] | None = None,
     ) -> Tensor:
         return self._denoise(self.flow, prompts, seeds, frames, images)[0]
 
@@ -181,12 +199,12 @@ class Sampler(ABC):
         prompts: Sequence[str],
         seeds: Sequence[int],
         frames: int | None,
-        images: Sequence[np.ndarray] | None,
+        images: Sequence[References] | None,
     ) -> tuple[Tensor, Cond]:
         """The finished latents, and their conditions."""
         x = noise(self.teacher, seeds, frames or self.teacher.frames)
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, len(x)):
-            cond = self.teacher.encode(prompts, images)
+            cond = self.teacher.encode(self._with_suffix(prompts), images)
         with during("sampling"), self._timing(DENOISING, len(x)):
             return flow(x, cond.to(self.teacher.device)), cond
 
@@ -194,14 +212,17 @@ class Sampler(ABC):
         """Encode the prompts of several calls of `generate` together, and drop those that were encoded before. A text
         encoder can fill a GPU, so it should not be loaded for each call."""
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, 0):  # `generate` counts the samples
-            self.teacher.encode_ahead(batches)
+            self.teacher.encode_ahead([self._with_suffix(batch) for batch in batches])
+
+    def _with_suffix(self, prompts: Sequence[str]) -> Sequence[str]:
+        return [prompt + self.prompt_suffix for prompt in prompts] if self.prompt_suffix else prompts
 
     def generate(
         self,
         prompts: Sequence[str],
         seeds: Sequence[int],
         frames: int | None = None,
-        images: Sequence[np.ndarray] | None = None,
+        images: Sequence[References] | None = None,
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if a sample is not finite."""
         return self._decode(*self._denoise(self.flow, prompts, seeds, frames, images), seeds)
@@ -227,7 +248,19 @@ class Guided(Sampler):
     def identity(self) -> dict[str, Any]:
         teacher = self.teacher
         sampler = {"sampler": "euler", "steps": self.steps, "shift": teacher.shift, "guidance": teacher.guidance}
-        return teacher.identity() | sampler | self.compute.stated | ({"untrained": True} if self.untrained else {})
+        stated = {"untrained": self.untrained, "prompt_suffix": self.prompt_suffix}
+        stated = {key: value for key, value in stated.items() if value}
+        return teacher.identity() | sampler | self.compute.stated | stated
+
+    @property
+    def negative_prompt(self) -> str:
+        return self.teacher.no_prompt
+
+    def with_steps(self, steps: int) -> Guided:
+        """The teacher with another number of Euler steps, on the same networks."""
+        model = Guided(self.teacher, steps, self.compute)
+        model.prompt_suffix = self.prompt_suffix
+        return model
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         return self._euler_steps(x, cond, self.steps, self.progress)
@@ -299,19 +332,34 @@ class Student(Sampler):
         return len(self.expert_of_step)
 
 
+def unread_text(model: Model, prompts: Sequence[tuple[str, str]]) -> list[str]:
+    """Warnings about the prompts that a model cuts, or that have a web UI's weights. Each prompt comes after its place,
+    such as "prompt m003"."""
+    limits = model.token_limits() if hasattr(model, "token_limits") else []
+    return prompt_warnings(prompts, limits, getattr(model, "negative_prompt", ""))
+
+
 def load_model(
-    spec: str,
+    spec: str | Callable[..., Any],
     steps: int | None = None,
     guidance: float | None = None,
     compute: Compute | None = None,
     negative_prompt: str | None = None,
+    lora: Sequence[str] | str | None = None,
+    lora_strength: Strength | None = None,
+    scheduler: dict[str, Any] | str | None = None,
 ) -> Model:
-    """A model by name: a run's folder, a student's folder, or a teacher (built-in, folder or hub id).
+    """A model by name: a run's folder, a student's folder, a built-in teacher, or a pipeline in a folder or on the hub.
+    `spec` may also be a function `make(prompt, seed)` that returns pixels, or its name as FILE.py:FUNCTION.
 
-    `steps`, `guidance` and `negative_prompt` replace the teacher's own. Raises UserError if there is no such model, if
-    the run is not finished, or if the device is not available.
+    The other arguments replace a pipeline's own settings, as the keys of a pdmd.json do. Raises UserError if there is
+    no such model, if the run is not finished, or if the device is not available.
     """
-    return load_source(find_model(spec), steps, guidance, compute, negative_prompt)
+    sampling = Sampling(lora, lora_strength, scheduler)
+    if callable(spec):
+        _refuse_options("the function", steps, guidance, negative_prompt, *sampling.stated)
+        return function_model.of_function(spec, compute or Compute())
+    return load_source(find_sampled(spec).sampled_with(sampling), steps, guidance, compute, negative_prompt)
 
 
 def load_source(
@@ -321,20 +369,74 @@ def load_source(
     compute: Compute | None = None,
     negative_prompt: str | None = None,
 ) -> Model:
-    """The model of a source that `find_model` has resolved. `steps`, `guidance` and `negative_prompt` replace a
-    teacher's own. Raises UserError if they are given for a student."""
+    """The model of a source that `find_sampled` has resolved. `steps`, `guidance` and `negative_prompt` replace a
+    pipeline's own. Raises UserError if they are given for a student or a function."""
     if steps is not None and steps < 1:
         raise UserError(f"{steps} steps: sampling takes at least one")
-    student, compute = source.student, compute or Compute()
-    if student is None:
-        teacher = load_teacher(source, guidance, compute=compute, negative_prompt=negative_prompt)
-        if guidance in NO_GUIDANCE or teacher.guidance == 0:
-            teacher.turn_guidance_off()
-        for difference in teacher.differences():
-            warn(difference)
-        return Guided(teacher, steps, compute)
-    if (steps, guidance, negative_prompt) != (None, None, None):
+    compute = compute or Compute()
+    if source.kind == FUNCTION:
+        _refuse_options(source.name, steps, guidance, negative_prompt, *source.sampling.stated)
+        return function_model.of_file(source.folder, source.spec, compute)
+    if source.student:
+        return _load_student(source, (steps, guidance, negative_prompt), compute)
+    if source.kind != PIPELINE:
+        if source.sampling.stated:
+            raise UserError(f"{source.name} takes no prompts, and no {' or '.join(source.sampling.stated)} either")
+        return _load_guided(source, steps, guidance, compute, negative_prompt, {})
+
+    from pdmd.foreign.choice import choose, takes_euler_steps  # they load diffusers
+    from pdmd.foreign.pipeline_model import load_pipeline_model
+
+    choice = choose(source, steps)
+    if takes_euler_steps(source, choice):
+        source = replace(source, sampling=choice.sampling)
+        return _load_guided(source, steps, guidance, compute, negative_prompt, dict(choice.from_makers))
+    options = {"steps": steps, "guidance": guidance, "negative_prompt": negative_prompt}
+    return load_pipeline_model(source, choice, {key: x for key, x in options.items() if x is not None}, compute)
+
+
+def _refuse_options(function: str, *options: object) -> None:
+    if any(option is not None for option in options):
+        raise UserError(f"{function} samples by its own code, so it takes no steps, guidance, LoRA or scheduler")
+
+
+def _load_guided(
+    source: ModelSource,
+    steps: int | None,
+    guidance: float | None,
+    compute: Compute,
+    negative_prompt: str | None,
+    settings: dict[str, Any],
+) -> Guided:
+    """A teacher with pdmd's Euler steps. `settings` replace those of its pdmd.json."""
+    sampling = source.sampling
+    if sampling.timesteps:
+        raise UserError(f"{source.name} has timesteps, which the scheduler {EULER} does not take; remove either")
+    teacher = load_teacher(
+        replace(source, sampling=Sampling()),
+        guidance,
+        compute=compute,
+        negative_prompt=negative_prompt,
+        lora=[str(lora_file(name)) for name in sampling.lora_names],
+        strength=sampling.strength,
+        settings=settings,
+    )
+    if guidance in NO_GUIDANCE or teacher.guidance == 0:
+        teacher.turn_guidance_off()
+    for difference in teacher.differences():
+        warn(difference)
+    model = Guided(teacher, steps, compute)
+    model.prompt_suffix = sampling.prompt_suffix or ""
+    return model
+
+
+def _load_student(source: ModelSource, options: Sequence[object], compute: Compute) -> Student:
+    student = source.student
+    assert student
+    if any(option is not None for option in options):
         raise UserError(f"{source.name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
+    if source.sampling.stated:
+        raise UserError(f"{source.name} is a student, which takes no {' or '.join(source.sampling.stated)}")
     teacher, experts, identity = load_student(source, compute)
     model = Student(teacher, Path(source.name).name, experts, student.grid, student.experts, identity | compute.stated)
     model.pin = source.pin

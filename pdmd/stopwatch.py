@@ -10,10 +10,20 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 import torch
 
 TEXT_ENCODER, DENOISING, DECODER = PARTS = ("text_encoder", "denoising", "decoder")
+#: If the parts cannot be told apart, as in a function, all the time counts as denoising.
+WHOLE_SAMPLE = DENOISING
+
+
+class Moment(NamedTuple):
+    """The seconds on the wall clock, and those in which this thread had a CPU."""
+
+    wall: float
+    cpu: float
 
 
 class Stopwatch:
@@ -23,26 +33,32 @@ class Stopwatch:
         self.device = device
         self.seconds: defaultdict[str, float] = defaultdict(float)
         self.samples: Counter[str] = Counter()
-        self.cpu_seconds: defaultdict[str, float] = defaultdict(float)  # in which this thread had a CPU
+        self.cpu_seconds: defaultdict[str, float] = defaultdict(float)
         self.batches: list[float] = []  # the denoising seconds of one sample, in each batch
+
+    def now(self) -> Moment:
+        """The present moment. A GPU works asynchronously, so the clock waits for it."""
+        self._synchronize()
+        return Moment(time.perf_counter(), time.thread_time())
+
+    def add(self, part: str, start: Moment, end: Moment, samples: int) -> None:
+        """Count the time between two moments for a part."""
+        self.seconds[part] += end.wall - start.wall
+        self.cpu_seconds[part] += end.cpu - start.cpu
+        self.samples[part] += samples
+        if part == DENOISING:
+            self.batches.append((end.wall - start.wall) / samples)
 
     @contextmanager
     def timing(self, part: str, samples: int) -> Iterator[None]:
-        """Count the time inside for a part. A GPU works asynchronously, so the clock waits for it at both ends."""
-        self._synchronize()
-        start, cpu_start = time.perf_counter(), time.thread_time()
+        """Count the time inside for a part."""
+        start = self.now()
         yield
-        self._synchronize()
-        seconds = time.perf_counter() - start
-        self.seconds[part] += seconds
-        self.cpu_seconds[part] += time.thread_time() - cpu_start
-        self.samples[part] += samples
-        if part == DENOISING:
-            self.batches.append(seconds / samples)
+        self.add(part, start, self.now(), samples)
 
     def seconds_a_sample(self) -> dict[str, float]:
-        """The mean seconds of one sample in each part. At least one batch must have been timed."""
-        return {part: self.seconds[part] / self.samples[part] for part in PARTS}
+        """The mean seconds of one sample in each part that was timed."""
+        return {part: self.seconds[part] / self.samples[part] for part in PARTS if self.samples[part]}
 
     def waiting_share(self) -> float | None:
         """The share of the denoising time in which this thread had no CPU. None on a GPU, for which it has to wait."""

@@ -30,8 +30,10 @@ from .bench_without_prompts import WITHOUT_PROMPTS
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
+    from pdmd.teachers import Compute
     from pdmd.teachers.sources.names import ModelSource
 
+    from ..media.unloaded import Unloaded
     from ..request import Request
 
 
@@ -61,7 +63,7 @@ def _bench(options: Options) -> dict[str, Any]:
     """Run the benchmark. Returns each result by its path, or each student of the teacher mixture by its name. In a
     distributed run only rank 0 has results."""
     from pdmd.teachers import compute_in
-    from pdmd.teachers.sources.names import find_model
+    from pdmd.teachers.sources.names import find_sampled
 
     from ..results import provenance
 
@@ -72,29 +74,27 @@ def _bench(options: Options) -> dict[str, Any]:
         name = _newest_model()
         options, command = replace(options, model=[name]), provenance.command("--model", name)
     names = options.model or []
-    sources = [find_model(name) for name in names]
-    if options.with_teacher and not any(source.student for source in sources):
-        raise UserError("--with-teacher needs a student: name a run or a student's folder with --model")
+    sources = [find_sampled(name) for name in names]
+    has_teacher = options.lora or any(source.student or source.stands_for or source.sampling.lora for source in sources)
+    if options.with_teacher and not has_teacher:
+        raise UserError(
+            "--with-teacher needs a student, or a base with a LoRA; for any other model, name its teacher first: "
+            "--model TEACHER --model FAST"
+        )
     for kind, bench_of_kind in WITHOUT_PROMPTS.items():
         if of_kind := [source for source in sources if source.kind == kind]:
             return bench_of_kind(options, of_kind)
     requests = _requests(options, suites, command)  # refuses bad input before a model is loaded, which can take minutes
     if names and not options.quiet:
         print(f"loading {visible(', '.join(names))}")  # it takes a while
-    models: list[Model] = []
-    if names:  # folders of media need no torch
-        from ..models import Sampling, load_models, with_untrained
-
-        sampling = Sampling(compute, options.steps or (), options.guidance, options.negative_prompt)
-        needs_teacher = options.wants_untrained and any(source.student for source in sources)
-        models = load_models(sources, sampling, options.with_teacher or needs_teacher)
-        if options.wants_untrained:
-            models = with_untrained(models, options.untrained_calls or (), options.untrained_solver or ())
+    models = _plan(options, sources, compute) if names else []
+    if options.batch_size is None and any(model.one_at_a_time for model in models):
+        requests = [replace(request, batch_size=1) for request in requests]  # or their times could not be compared
     if options.action:
-        _prepare_i2v(models[0], requests[0], options.out or Path("bench/first-frames"))
+        _prepare_i2v(models[0].load(), requests[0], options.out or Path("bench/first-frames"))
         return {}
     if options.suite == ALL:
-        clips = all(model.frames > 1 for model in models)
+        clips = all(model.frames != 1 for model in models)
         fitting = suites_for([model.domain for model in models], models[0].first_frames, clips)
         requests = [request for request in requests if request.suite in fitting]
     if any(model.first_frames and model.frames == 1 for model in models):
@@ -107,11 +107,33 @@ def _bench(options: Options) -> dict[str, Any]:
     return measured
 
 
+def _plan(options: Options, sources: Sequence[ModelSource], compute: Compute) -> list[Unloaded]:
+    """The models to measure. Prints how each is sampled."""
+    from ..models import Overrides, Untrained, plan_models
+
+    overrides = Overrides(
+        compute,
+        options.steps or (),
+        options.guidance,
+        options.negative_prompt,
+        options.lora or (),
+        options.lora_strength or (),
+        options.scheduler,
+    )
+    untrained = Untrained(options.untrained_calls or (), options.untrained_solver or ())
+    models = plan_models(sources, overrides, options.with_teacher, untrained if options.wants_untrained else None)
+    for model in models:
+        if not options.quiet and not model.identity.get("untrained"):  # their names say it
+            print(visible(f"{model.name}: {model.sampling}"))
+    return models
+
+
 def _check(options: Options) -> list[Suite]:
     """The suites to run. Raises UserError for options that do not go together, and if a model, a folder or a prompt
     file does not exist. This needs no torch."""
     from pdmd.prompt_files.prompt_file import read_rows
-    from pdmd.teachers.sources.names import check_name
+    from pdmd.teachers.sources.names import check_sampled
+    from pdmd.teachers.sources.sampling import STRENGTHS, check_lora
 
     models, media, prompts = options.model or [], options.media or [], options.prompts
     if options.action and (options.action != "prepare-i2v" or media or len(models) > 1):
@@ -120,7 +142,7 @@ def _check(options: Options) -> list[Suite]:
         )
     if options.action and options.with_teacher:
         raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out --with-teacher")
-    if options.action and (options.wants_untrained or len(options.steps or ()) > 1):
+    if options.action and (options.wants_untrained or options.has_sweep):
         raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out sweeps and untrained rows")
     if options.wants_untrained and media and not models:
         raise UserError("--with-untrained samples a teacher: name a student or a teacher with --model")
@@ -132,6 +154,10 @@ def _check(options: Options) -> list[Suite]:
         raise UserError("--names says how the files of --media are named; add --media, or leave out --names")
     if media and (options.steps, options.guidance, options.negative_prompt) != (None, None, None):
         raise UserError("--steps, --guidance, --negative-prompt are for sampling a teacher; --media is already there")
+    if not models and (options.lora or options.lora_strength or options.scheduler):
+        raise UserError("--lora, --lora-strength and --scheduler change a pipeline; name it with --model")
+    for strength in options.lora_strength or ():
+        check_number("--lora-strength", strength, STRENGTHS.low, STRENGTHS.high)
     check_number("--limit", options.limit)
     check_number("--batch-size", options.batch_size)
     for steps in options.steps or ():
@@ -152,7 +178,9 @@ def _check(options: Options) -> list[Suite]:
     if prompts:
         read_rows(prompts, lambda text: print(f"warning: {visible(text)}", file=sys.stderr))
     for name in models:
-        check_name(name)
+        check_sampled(name)
+    for name in options.lora or ():
+        check_lora(name)
     return suites
 
 
@@ -173,12 +201,13 @@ def _requests(options: Options, suites: Sequence[Suite], command: str) -> list[R
     """A benchmark run for each suite, still without models. Raises UserError for bad input."""
     from pdmd.media import CODEC, LOSSLESS
 
-    from ..media.generate import own_shard
+    from ..media.generate import BATCH_SIZE, own_shard
     from ..request import Request  # slow to import, and not needed for a mixture
 
     settings = {name: value for name, value in vars(options).items() if name in Request.__dataclass_fields__}
     settings |= {
         "models": (),
+        "batch_size": options.batch_size or BATCH_SIZE,
         "media": options.media or (),
         "name_patterns": options.names or (),
         "codec": LOSSLESS if options.lossless else CODEC,

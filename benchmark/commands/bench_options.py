@@ -8,6 +8,8 @@ from typing import Annotated
 
 import typer
 
+from pdmd.teachers.sources.sampling import LORA_HELP, SCHEDULER_HELP
+
 from ..suites import SUITES
 
 
@@ -27,12 +29,22 @@ class Options:
     ] = None
     model: Annotated[
         list[str] | None,
-        typer.Option(metavar="<str>", help="A run, a student's folder or a teacher; repeatable.  [the newest run]"),
+        typer.Option(
+            metavar="<str>",
+            help="A run, a student, a diffusers pipeline, or FILE.py:FUNCTION; repeatable.  [the newest run]",
+        ),
     ] = None
+    lora: Annotated[list[str] | None, typer.Option(metavar="FILE", help=LORA_HELP)] = None
+    lora_strength: Annotated[
+        list[float] | None,
+        typer.Option(metavar="X", help="The factor of a LoRA's changes; repeat it for a sweep.  [1]"),
+    ] = None
+    scheduler: Annotated[str | None, typer.Option(metavar="NAME", help=SCHEDULER_HELP)] = None
     with_teacher: Annotated[
         bool,
         typer.Option(
-            "--with-teacher", help="Measure the student's own teacher too, with the same fine-tune, guidance and size."
+            "--with-teacher",
+            help="Measure a student's teacher too, with the fine-tune and guidance of its training; or a LoRA's base.",
         ),
     ] = False
     with_untrained: Annotated[
@@ -104,16 +116,19 @@ class Options:
     steps: Annotated[
         list[int] | None,
         typer.Option(
-            metavar="N", help="A teacher's sampling steps; repeat it for a sweep. Without prompts, the reference's."
+            metavar="N", help="A pipeline's sampling steps; repeat it for a sweep. Without prompts, the reference's."
         ),
     ] = None
-    guidance: Annotated[float | None, typer.Option(help="A teacher's guidance weight w; 0 and 1 turn it off.")] = None
+    guidance: Annotated[float | None, typer.Option(help="A pipeline's guidance weight; 0 and 1 turn it off.")] = None
     negative_prompt: Annotated[
-        str | None, typer.Option(help="A teacher's negative prompt.  [the family's default]")
+        str | None, typer.Option(help="A pipeline's negative prompt.  [the family's default]")
     ] = None
     batch_size: Annotated[
-        int, typer.Option(help="Samples generated at once. Another size changes their last digits.")
-    ] = 8
+        int | None,
+        typer.Option(
+            help="Samples generated at once. Another size changes their last digits.  [8; 1 if a model needs that]"
+        ),
+    ] = None
     clips: Annotated[bool, typer.Option("--clips", help="For diversity: generate clips instead of images.")] = False
     lossless: Annotated[bool, typer.Option("--lossless", help="Write videos without loss: FFV1 instead of H.264.")] = (
         False
@@ -132,6 +147,10 @@ class Options:
     def wants_untrained(self) -> bool:
         """Whether any option asks for the untrained teacher."""
         return bool(self.with_untrained or self.untrained_calls or self.untrained_solver)
+
+    @property
+    def has_sweep(self) -> bool:
+        return len(self.steps or ()) > 1 or len(self.lora_strength or ()) > 1
 
     @property
     def last_steps(self) -> int | None:

@@ -18,8 +18,8 @@ from .bench_options import Options
 if TYPE_CHECKING:
     from pdmd.teachers.sources.names import ModelSource
 
-#: The options that only make sense with prompts.
-PROMPT_OPTIONS = ("action", "suite", "media", "names", "prompts")
+#: The options that only make sense for models with prompts.
+PROMPT_OPTIONS = ("action", "suite", "media", "names", "prompts", "lora", "lora_strength", "scheduler")
 #: The options that students of the teacher mixture use.
 MIXTURE_OPTIONS = ("model", "steps", "out", "quiet", "json", "with_teacher")
 #: The options that unconditional models use.
@@ -41,7 +41,7 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> dic
     from pdmd.teachers import compute_in, faster_dtype
 
     from .. import features
-    from ..media.generate import own_shard
+    from ..media.generate import BATCH_SIZE, own_shard
     from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
 
     _check(options, [source.name for source in sources], "without prompts", UNCONDITIONAL_OPTIONS)
@@ -58,7 +58,7 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> dic
     encoder = features.load("dinov2", weights, options.device, fetch=True)  # nothing can be measured without it
     compute = compute_in(options.device, options.dtype or faster_dtype(options.device))
     images = options.limit or unconditional.IMAGES
-    steps, batch_size = options.last_steps, options.batch_size
+    steps, batch_size = options.last_steps, options.batch_size or BATCH_SIZE
     comparison = unconditional.bench(sources, encoder, compute, out, images, steps, batch_size, options.quiet)
     report.write(comparison, out)
     report.show(comparison)

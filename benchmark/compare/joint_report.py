@@ -119,7 +119,7 @@ def keeps_as_much(row: Row, model: Row) -> bool:
 
 def _calls(untrained: Row) -> int:
     """The network calls of an untrained row; 0 if its result does not have them."""
-    return untrained.speed.network_calls if untrained.speed else 0
+    return (untrained.speed and untrained.speed.network_calls) or 0
 
 
 def differences(comparison: Comparison) -> list[str]:

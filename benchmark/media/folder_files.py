@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from pdmd.errors import UserError
-from pdmd.io.files import is_clutter, readable_name
+from pdmd.io.files import LFS_PROBLEM, is_clutter, is_pointer, readable_name
 from pdmd.media import (
     STILL_CLIPS,
     VIDEOS,
@@ -17,7 +17,6 @@ from pdmd.media import (
     frame_files,
     is_named_as_frame,
     kind_of,
-    lfs_pointer_problem,
     path_inside,
     read_through,
 )
@@ -158,7 +157,7 @@ def _why_unusable(path: Path) -> str | None:
         return "is not a file but a pipe or a device"
     if not os.access(path, os.R_OK):
         return "may not be read; ask its owner for permission"
-    return lfs_pointer_problem(path) or None
+    return LFS_PROBLEM if is_pointer(path) else None
 
 
 def _copy_of(path: Path, others: Collection[Path]) -> str | None:

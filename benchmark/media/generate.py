@@ -36,6 +36,7 @@ from pdmd.media import CODEC, Codec, as_fraction, codec_record, read_video, writ
 from pdmd.teachers import Pictured, References
 from pdmd.teachers.interface import CONFIGURATION, only_image
 from pdmd.teachers.sources.model_files import pin_record
+from pdmd.teachers.sources.names import FUNCTION
 
 from ..suites import FirstFrame, Prompt, PromptSet, Suite, first_frames_record, prompts_record
 from .manifest import Sample, is_file, line, read_manifest
@@ -141,6 +142,8 @@ def generate(
     number of finished samples and the total that this rank expects. Raises UserError if a file cannot be written.
     """
     model, size = generation.model, generation.batch_size
+    if model.identity.get("kind") == FUNCTION:  # its first sample is part of its identity
+        _call(model.warm_up, generation, generation.samples()[:1])  # type: ignore[attr-defined]
     wanted = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
     if shard.rank == 0:
         write_text(out / "generation.json", json.dumps(generation.record(), indent=2) + "\n")
@@ -197,6 +200,8 @@ def generate_batches(generation: Generation, batches: Sequence[Sequence[tuple[Pr
         videos = _call(model.generate, generation, rows)
         if videos.ndim != 5 or videos.dtype != np.uint8 or len(videos) != len(rows):
             raise ValueError(f"{model.name} returned {videos.dtype} {videos.shape} for {len(rows)} prompts")
+        if generation.suite.frames is None and videos.shape[1] == 1 and model.frames == 0:
+            raise UserError(f"model {model.name} makes single images, but suite {generation.suite.name} needs clips")
         yield videos[: len(batch)]
 
 
@@ -221,7 +226,8 @@ def _adopt_earlier_samples(generation: Generation, out: Path, wanted: Mapping[st
     model: Any = generation.model
     manifest = out / "manifest.jsonl"
     samples = read_manifest(manifest, torn_tail=True) if manifest.is_file() else []
-    if CONFIGURATION not in model.identity or all(sample.identity in wanted for sample in samples):
+    was_released = CONFIGURATION in model.identity and hasattr(model, "earlier_identities")
+    if not was_released or all(sample.identity in wanted for sample in samples):
         return
     now_called = {}
     for keys in ({}, *model.earlier_identities()):

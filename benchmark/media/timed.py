@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
 from pdmd.io.progress import Update
 
@@ -14,11 +14,27 @@ from ..speed import Speed
 from .generate import DEFAULT_COMPUTE, Generation, Shard, generate, generate_batches
 
 if TYPE_CHECKING:
-    from pdmd.sample import Sampler
+    import torch
+
     from pdmd.stopwatch import Stopwatch
 
 #: If all samples are there, one batch is generated again to time it, unless that is known to take longer than this.
 LONGEST_RETIMING_SECONDS = 60
+
+
+@runtime_checkable
+class Timed(Protocol):
+    """A model that times its work on the `stopwatch` that it is given. All models that pdmd loads do."""
+
+    stopwatch: Stopwatch | None
+    device: torch.device
+
+    @property
+    def identity(self) -> dict[str, Any]: ...
+
+    @property
+    def network_calls(self) -> int | None:
+        """Those of one sample; None if they are not known."""
 
 
 def generate_and_time(
@@ -26,19 +42,18 @@ def generate_and_time(
 ) -> Speed | None:
     """Generate the missing samples and return the model's speed. `earlier` is the speed in the folder's last result.
 
-    Returns None on all ranks but the first, and for a custom model, whose parts cannot be timed separately.
+    Returns None on all ranks but the first, and for a model of a class that pdmd does not know.
     """
-    from pdmd.sample import Sampler  # imports torch
-    from pdmd.stopwatch import hardware
+    from pdmd.stopwatch import hardware  # imports torch
 
     model = generation.model
-    if not isinstance(model, Sampler) or shard.rank > 0:
+    if not isinstance(model, Timed) or shard.rank > 0:
         generate(generation, out, progress, shard)
         return None
     first_batch = generation.samples()[: generation.batch_size]
-    first_sample, device = generation.identity(*first_batch[0]), hardware(model.teacher.device)
     with timing(model) as stopwatch:
         generate(generation, out, progress, shard)
+        first_sample, device = generation.identity(*first_batch[0]), hardware(model.device)
         if not stopwatch.samples:
             still_holds = earlier and (earlier.first_sample, earlier.hardware) == (first_sample, device)
             if earlier and still_holds and earlier.seconds * earlier.batch_size > LONGEST_RETIMING_SECONDS:
@@ -48,18 +63,18 @@ def generate_and_time(
 
 
 @contextmanager
-def timing(model: Sampler) -> Iterator[Stopwatch]:
+def timing(model: Timed) -> Iterator[Stopwatch]:
     """In this context, the stopwatch times everything that the model generates."""
     from pdmd.stopwatch import Stopwatch
 
-    model.stopwatch = Stopwatch(model.teacher.device)
+    model.stopwatch = Stopwatch(model.device)
     try:
         yield model.stopwatch
     finally:
         model.stopwatch = None
 
 
-def speed_of(model: Sampler, stopwatch: Stopwatch, batch_size: int, first_sample: str) -> Speed:
+def speed_of(model: Timed, stopwatch: Stopwatch, batch_size: int, first_sample: str) -> Speed:
     """The speed of a model, by a stopwatch that has timed at least one batch."""
     from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, hardware
 
@@ -68,8 +83,8 @@ def speed_of(model: Sampler, stopwatch: Stopwatch, batch_size: int, first_sample
     return Speed(
         network_calls=model.network_calls,
         denoising_seconds=seconds[DENOISING],
-        text_encoder_seconds=seconds[TEXT_ENCODER],
-        decoder_seconds=seconds[DECODER],
+        text_encoder_seconds=seconds.get(TEXT_ENCODER),
+        decoder_seconds=seconds.get(DECODER),
         samples=stopwatch.samples[DENOISING],
         batch_size=batch_size,
         hardware=hardware(stopwatch.device),

@@ -75,7 +75,7 @@ def grid(head: Sequence[object], rows: Iterable[Sequence[object]]) -> str:
     return "\n".join("| " + " | ".join(map(str, row)) + " |" for row in (head, ["---"] * len(head), *rows))
 
 
-def markdown(result: Result, picture: Sequence[str], folder: Path) -> str:
+def markdown(result: Result, picture: Sequence[str]) -> str:
     """The report of one result. `picture` has the lines of Markdown that show its picture."""
     flags = [escape(quirk) for metric in result.metrics for quirk in metric.details.get("quirks", [])]
     lines = [f"# {escape(result.suite)}: {escape(result.model)}", "", f"**{escape(summary(result))}**", ""]

@@ -60,7 +60,7 @@ class Row:
         faster = ABSENT
         if self.speedup and self.speedup.end_to_end is not None:
             faster = rounded(self.speedup.end_to_end) + "x" + "?" * bool(self.speedup.doubt)
-        return [str(self.speed.network_calls), seconds, faster]
+        return [str(self.speed.network_calls or ABSENT), seconds, faster]
 
 
 @dataclass(frozen=True)

@@ -49,7 +49,10 @@ def plots(overview: Overview) -> list[Plot]:
         unsure = " (unsure)" if any(speed.doubt for speed in speeds.values()) else ""
         cost, costs = f"seconds a sample{unsure}", {number: speed.seconds for number, speed in speeds.items()}
     else:
-        cost, costs = "network calls", {number: speed.network_calls for number, speed in speeds.items()}
+        cost = "network calls"
+        costs = {number: speed.network_calls for number, speed in speeds.items() if speed.network_calls}
+        if len(costs) < 2:
+            return []
     return [_plot(overview, topic, cost, costs) for topic in overview.topics]
 
 

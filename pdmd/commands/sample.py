@@ -9,6 +9,7 @@ import typer
 
 from pdmd.errors import UserError, check_number, visible, warn
 from pdmd.io.files import check_place
+from pdmd.teachers.sources.sampling import LORA_HELP, SCHEDULER_HELP, STRENGTHS, Sampling
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
@@ -20,20 +21,26 @@ SHEET_SAMPLES, SHEET_COLUMNS = 64, 8
 
 
 def sample(
-    model: Annotated[str, typer.Argument(help="A run's folder, a student's folder or a teacher.")],
+    model: Annotated[str, typer.Argument(help="A run, a student, a diffusers pipeline, or FILE.py:FUNCTION.")],
     prompt: Annotated[str | None, typer.Option(help="What to show; unconditional models take none.")] = None,
-    image: Annotated[Path | None, typer.Option(help="The image to edit, or the first frame of a clip.")] = None,
+    image: Annotated[
+        list[Path] | None,
+        typer.Option(help="The image to edit, or the first frame of a clip; repeat it for several references."),
+    ] = None,
     seed: Annotated[
         list[int] | None,
         typer.Option(metavar="N", help="The noise's seed; repeat it for a contact sheet.  [0]"),
     ] = None,
     out: Annotated[Path | None, typer.Option(help=".mp4, or .png for an image or a contact sheet.")] = None,
     frames: Annotated[int | None, typer.Option(help="1 makes an image.  [the model's default]")] = None,
-    steps: Annotated[int | None, typer.Option(help="A teacher's sampling steps.")] = None,
-    guidance: Annotated[float | None, typer.Option(help="A teacher's guidance weight w; 0 and 1 turn it off.")] = None,
+    steps: Annotated[int | None, typer.Option(help="A pipeline's sampling steps.")] = None,
+    guidance: Annotated[float | None, typer.Option(help="A pipeline's guidance weight; 0 and 1 turn it off.")] = None,
     negative_prompt: Annotated[
         str | None, typer.Option(help="What guidance steers away from.  [the family's default]")
     ] = None,
+    lora: Annotated[list[str] | None, typer.Option(metavar="FILE", help=LORA_HELP)] = None,
+    lora_strength: Annotated[float | None, typer.Option(help="The factor of the LoRA's changes.  [1]")] = None,
+    scheduler: Annotated[str | None, typer.Option(metavar="NAME", help=SCHEDULER_HELP)] = None,
     device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu",
     dtype: Annotated[
         str | None, typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
@@ -45,9 +52,10 @@ def sample(
     mixture and its students, a picture shows 3,000 samples.
     """
     from pdmd.teachers import MIXTURE, UNCONDITIONAL, compute_in
-    from pdmd.teachers.sources.names import find_model
+    from pdmd.teachers.sources.names import find_sampled
 
-    source = find_model(model)
+    check_number("--lora-strength", lora_strength, STRENGTHS.low, STRENGTHS.high)
+    source = find_sampled(model).sampled_with(Sampling(lora, lora_strength, scheduler))
     unconditional = source.kind == UNCONDITIONAL
     seeds = seed or list(range(SHEET_SAMPLES if unconditional else 1))
     if prompt and unconditional:
@@ -60,24 +68,27 @@ def sample(
     check_number("--frames", frames)
     check_number("--steps", steps, 1, 1000)
     check_number("--guidance", guidance, 0, 1000)
-    if image and not image.exists():
-        raise UserError(f"--image {image} does not exist")
+    for file in image or ():
+        if not file.exists():
+            raise UserError(f"--image {file} does not exist")
     if expected := source.outline:
         _output_path(expected, prompt, image, frames, len(seeds), out)  # before minutes of loading
     compute = compute_in(device, dtype)
 
     from pdmd.io.progress import add_bar, announce, progress_bars
-    from pdmd.media import contact_sheet, read_video, write_png, write_video
-    from pdmd.sample import Sampler, load_source
+    from pdmd.media import contact_sheet, write_png, write_video
+    from pdmd.sample import Sampler, load_source, unread_text
 
     announce(f"loading {model}")
     loaded = load_source(source, steps, guidance, compute, negative_prompt)
     path = _output_path(loaded, prompt, image, frames, len(seeds), out)
-    images = None if image is None else [read_video(image).frames[0]] * len(seeds)
-    if isinstance(loaded, Sampler):
-        _warn_of_unread_text(loaded.teacher, source, prompt)
-        if images:
-            _follow_shape(loaded.teacher, source, images[0])
+    images = [_read_references(image)] * len(seeds) if image else None
+    if source.takes_prompts:
+        announce(f"{loaded.name}: {getattr(loaded, 'sampling', '')}")
+        for warning in unread_text(loaded, [("--prompt", prompt)]):
+            warn(warning)
+    if images and isinstance(loaded, Sampler):
+        _follow_shape(loaded.teacher, source, images[0])
     if source.kind == MIXTURE and not seed:
         from pdmd.modes import plot_samples
 
@@ -89,9 +100,10 @@ def sample(
         print(visible(path))
         return
     with progress_bars() as bars:
-        if isinstance(loaded, Sampler):
+        if hasattr(loaded, "progress"):
             loaded.progress = add_bar(bars, f"sampling {loaded.name}, step")
         pixels = loaded.generate([prompt] * len(seeds), seeds, frames, images)
+    path = _output_path(loaded, prompt, image, pixels.shape[1], len(seeds), out)  # a function's length is known now
     if len(seeds) > 1:
         scale = max(1, 128 // pixels.shape[2])  # small frames are enlarged, to be seen
         write_png(path, contact_sheet(list(pixels), columns=min(5, pixels.shape[1]), scale=scale))
@@ -102,12 +114,11 @@ def sample(
     print(visible(path))
 
 
-def _warn_of_unread_text(teacher: Teacher, source: ModelSource, prompt: str) -> None:
-    from pdmd.teachers.prompt_text import prompt_warnings
+def _read_references(files: list[Path]) -> References:
+    from pdmd.media import read_video
 
-    negative_prompt = "" if source.student else teacher.no_prompt
-    for warning in prompt_warnings([("--prompt", prompt)], teacher.token_limits(), negative_prompt):
-        warn(warning)
+    images = tuple(read_video(file).frames[0] for file in files)
+    return images if len(images) > 1 else images[0]
 
 
 def _follow_shape(teacher: Teacher, source: ModelSource, images: References) -> None:
@@ -140,18 +151,18 @@ def _write_sheet(model: Model, seeds: list[int], frames: int | None, path: Path)
 
 
 def _output_path(
-    model: Outline | Model, prompt: str, image: Path | None, frames: int | None, samples: int, out: Path | None
+    model: Outline | Model, prompt: str, image: list[Path] | None, frames: int | None, samples: int, out: Path | None
 ) -> Path:
     """The file for the samples of a prompt. Raises UserError if the model cannot make them, or not in such a file."""
     from pdmd.domains import domain_of
 
-    if model.first_frames != (image is not None):
+    if model.first_frames != bool(image):
         needs = "needs a first frame: give --image FILE" if model.first_frames else "takes no --image"
         raise UserError(f"model {model.name} {needs}")
     domain_of(model.domain).check_prompts([prompt], "--prompt")
     what, suffix = ("an image", ".png") if samples > 1 or (frames or model.frames) == 1 else ("a clip", ".mp4")
     path = out or Path(f"sample{suffix}")
-    if path.suffix != suffix:
+    if path.suffix != suffix and (frames or model.frames or samples > 1):
         raise UserError(f"--out {path}: {what} needs {suffix}")
     if not path.parent.is_dir():
         raise UserError(f"--out {path}: there is no folder {path.parent}")

@@ -24,12 +24,12 @@ WORD = r"[A-Za-z0-9][\w.-]*"
 HUB_ID = re.compile(rf"{WORD}/{WORD}(@{WORD}(/{WORD})*)?", re.ASCII)
 COMMIT = re.compile(r"[0-9a-f]{40}")
 MAIN = "main"
-INDEX = "model_index.json"
+INDEX, MODULAR_INDEX = "model_index.json", "modular_model_index.json"
 NOT_FOUND = 404
 #: How a mirror that serves only single files answers a request for the list of files.
 NO_LISTING = (403, NOT_FOUND, 405, 501)
 #: What such a mirror is asked for: at the top of a repository, and in the folder of each part of a pipeline.
-USUAL_AT_TOP = (INDEX, "student.json", "pdmd.json", "README.md", SUMS)
+USUAL_AT_TOP = (INDEX, MODULAR_INDEX, "student.json", "pdmd.json", "README.md", SUMS)
 USUAL_IN_FOLDER = (
     *("config.json", "scheduler_config.json", "generation_config.json", "guider_config.json"),
     *("preprocessor_config.json", "video_preprocessor_config.json", "chat_template.json", "chat_template.jinja"),
@@ -188,13 +188,13 @@ def _commit_of_file(repository: str, revision: str, file: str) -> str | None:
 
 def _files_named_in(snapshot: Snapshot, file: str) -> list[str]:
     """The files that one file leads to: a pipeline's parts, the shards of weights, or a student's files."""
-    if file not in (INDEX, SUMS) and not file.endswith(".index.json"):
+    if file not in (INDEX, MODULAR_INDEX, SUMS) and not file.endswith(".index.json"):
         return []
     snapshot.download([file])
     path = snapshot.folder / file
     if file == SUMS:
         return listed_in(path)
-    if file != INDEX:
+    if file not in (INDEX, MODULAR_INDEX):
         return [Path(file).with_name(shard).as_posix() for shard in shards_in(path)]
     try:
         parts = [

@@ -9,7 +9,7 @@ picture.py     limits of size, and conversion of colours to sRGB
 timing.py      resampling to a constant frame rate
 """
 
-from pdmd.media.kinds import VIDEOS, Kind, frame_files, is_named_as_frame, kind_of, lfs_pointer_problem, path_inside
+from pdmd.media.kinds import VIDEOS, Kind, frame_files, is_named_as_frame, kind_of, path_inside
 from pdmd.media.reading import STILL_CLIPS, Clip, Frames, Video, read_through, read_video
 from pdmd.media.video_file import opened_video
 from pdmd.media.writing import (

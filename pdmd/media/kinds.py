@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 
 from pdmd.errors import UserError
-from pdmd.io.files import LFS_PROBLEM, is_pointer, name_on_disk
+from pdmd.io.files import name_on_disk
 
 from .image_file import is_animated, is_picture
 from .video_file import Kind, kind_by_ffmpeg
@@ -89,11 +89,6 @@ def check_file(path: Path) -> None:
         raise UserError(f"{path} is not a file" if os.path.lexists(path) else f"{path} does not exist")
     if not os.access(path, os.R_OK):
         raise UserError(f"{path} may not be read; ask its owner for permission")
-
-
-def lfs_pointer_problem(path: Path) -> str:
-    """The message for a file that is only a Git LFS pointer; empty for any other file."""
-    return LFS_PROBLEM if is_pointer(path) else ""
 
 
 def path_inside(folder: Path, file: str) -> Path:

@@ -93,7 +93,7 @@ def read_changes(file: Path, wanted: Callable[[str], bool]) -> Iterator[tuple[st
     contains anything unsupported, and warns of tensors that have no effect.
     """
     with safe_open(file, "pt") as opened:
-        config = _config(file, opened.metadata() or {}, opened.keys())
+        config = _config(file, opened.metadata() or {})
         if not opened.keys():
             raise ValueError("it has no tensors")
         tensors = {key: opened.get_tensor(key) for key in opened.keys() if wanted(key)}  # noqa: SIM118
@@ -110,13 +110,20 @@ def read_changes(file: Path, wanted: Callable[[str], bool]) -> Iterator[tuple[st
         warn(f"{file}: no effect of {listed(idle_alphas)}, because an alpha scales only low-rank factors")
 
 
-def _config(file: Path, metadata: Mapping[str, str], keys: list[str]) -> dict[str, Any]:
+def peft_config_of(file: Path) -> Path | None:
+    """The configuration beside an adapter that PEFT wrote; None if there is none, or if the file's header has one."""
+    with safe_open(file, "pt") as opened:
+        in_header = json.loads((opened.metadata() or {}).get(DIFFUSERS_CONFIG, "{}"))
+        is_of_peft = any(WRAPPER.sub("", key).startswith("base_model.") for key in opened.keys())  # noqa: SIM118
+    beside = file.with_name(PEFT_CONFIG)
+    return beside if is_of_peft and not in_header and beside.is_file() else None
+
+
+def _config(file: Path, metadata: Mapping[str, str]) -> dict[str, Any]:
     """PEFT's configuration of the adapter, from the file's header or from beside the file; empty if there is none.
     Raises ValueError if the adapter does not fit the unchanged base."""
-    config, beside = json.loads(metadata.get(DIFFUSERS_CONFIG, "{}")), file.with_name(PEFT_CONFIG)
-    is_of_peft = any(WRAPPER.sub("", key).startswith("base_model.") for key in keys)
-    if is_of_peft and not config and beside.is_file():
-        config = parse_json(beside.read_bytes())
+    beside = peft_config_of(file)
+    config = parse_json(beside.read_bytes()) if beside else json.loads(metadata.get(DIFFUSERS_CONFIG, "{}"))
     for name, value in config.items():
         if name.endswith("init_lora_weights") and CHANGES_BASE.match(str(value)):
             raise ValueError(f"it fits only the base that {value} has changed, until PEFT converts it to a plain LoRA")

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from pdmd.errors import UserError
 from pdmd.teachers.interface import Compute, Guidance, Teacher
 from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.sampling import Strength
 
 if TYPE_CHECKING:
     from torch import nn
@@ -23,7 +24,7 @@ class TeacherOptions:
     guidance: Guidance | None = None
     embeddings: Path | None = None
     lora: Sequence[str] = ()
-    strength: float = 1.0
+    strength: Strength = 1.0
     settings: Mapping[str, Any] = field(default_factory=dict)
 
     def refuse_conditions(self, name: str) -> None:

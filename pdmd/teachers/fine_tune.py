@@ -13,15 +13,16 @@ from torch import nn
 
 from pdmd.errors import UserError, first_line, out_of_memory, warn
 from pdmd.io.checksums import sha256
-from pdmd.teachers.adapter_files import ParameterChange, read_changes
+from pdmd.teachers.adapter_files import ParameterChange, peft_config_of, read_changes
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.layer_names import TEXT_ENCODER, Convert, EncoderNames, LayerNames, Targets
 from pdmd.teachers.runtime.lora import FineTune, change_encoder
 from pdmd.teachers.sources.headers import stated_training
 from pdmd.teachers.sources.model_files import SETTINGS_FILE
+from pdmd.teachers.sources.sampling import Strength
 
 
-def merge(teacher: PipelineTeacher, files: Sequence[str], strength: float) -> None:
+def merge(teacher: PipelineTeacher, files: Sequence[str], strength: Strength) -> None:
     """Merge adapter files into a teacher. One denoiser takes any number of files; several denoisers take one each.
 
     The files may use the layer names of diffusers, ComfyUI, PEFT, kohya, DiffSynth-Studio or OneTrainer. Raises
@@ -29,35 +30,51 @@ def merge(teacher: PipelineTeacher, files: Sequence[str], strength: float) -> No
     """
     pipeline, clip_skip = teacher.pipeline, (teacher.settings.call or {}).get("clip_skip")
     teacher.merged = _merge_denoisers(pipeline, teacher.experts, files, strength, teacher.name)
-    for file in map(Path, files):
+    for file, factor in _with_strengths(files, strength):
         _warn_of_other_training(file, pipeline, clip_skip)
         if changes_encoders(file):
             with teacher.encoders_on_device(), _fitting(file, teacher.name):  # DoRA depends on their weights
-                changes = _encoder_changes(pipeline, file, strength)
+                changes = _encoder_changes(pipeline, file, factor)
                 teacher.change_encoders(changes)
             for merged in teacher.merged:  # all denoisers share the encoders
                 merged.add(FineTune({}, {}, changes))
+    teacher.fine_tune = identity_of(files, strength)
+
+
+def identity_of(files: Sequence[str], strength: Strength) -> dict[str, Any]:
+    """What identifies the changes that adapter files make, wherever the files are."""
     checksums: dict[str, str] = {}
     for number, file in enumerate(map(Path, files), start=1):  # PEFT gives all its files one name
         checksums[f"{number}/{file.name}" if file.name in checksums else file.name] = sha256(file)
-    teacher.fine_tune = {"strength": strength, "files": checksums}
+    identity: dict[str, Any] = {"strength": strength, "files": checksums}
+    if configs := [config for file in files if (config := peft_config_of(Path(file)))]:
+        identity["peft_configs"] = [sha256(config) for config in configs]
+    return identity
+
+
+def _with_strengths(files: Sequence[str], strength: Strength) -> list[tuple[Path, float]]:
+    """Each file with its strength. Raises UserError if a list of strengths has another length than the files."""
+    strengths = strength if isinstance(strength, Sequence) else [strength] * len(files)
+    if len(strengths) != len(files):
+        raise UserError(f"{len(strengths)} strength(s) for {len(files)} LoRA file(s); give one for each, or one number")
+    return list(zip(map(Path, files), strengths, strict=True))
 
 
 def merge_into_pipeline(
-    pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str], strength: float, name: str
+    pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str], strength: Strength, name: str
 ) -> None:
     """Merge adapter files into the `denoisers` and text encoders of a loaded diffusers pipeline, as `merge` does for a
     teacher. `name` is the model's name in messages. Raises UserError if any part of a file does not fit."""
     _merge_denoisers(pipeline, denoisers, files, strength, name)
-    for file in map(Path, files):
+    for file, factor in _with_strengths(files, strength):
         _warn_of_other_training(file, pipeline, clip_skip=None)
         with _fitting(file, name):
-            for encoder, change in _encoder_changes(pipeline, file, strength).items():
+            for encoder, change in _encoder_changes(pipeline, file, factor).items():
                 change_encoder(getattr(pipeline, encoder), change)
 
 
 def _merge_denoisers(
-    pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str], strength: float, name: str
+    pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str], strength: Strength, name: str
 ) -> list[FineTune]:
     """Merge the files into the denoisers, and return what changed in each."""
     if len(denoisers) > 1 and len(files) != len(denoisers):
@@ -66,10 +83,10 @@ def _merge_denoisers(
             "beginning with the transformer for high noise"
         )
     merged = [FineTune({}, {}) for _ in denoisers]
-    for index, file in enumerate(map(Path, files)):
+    for index, (file, factor) in enumerate(_with_strengths(files, strength)):
         k = index % len(denoisers)
         with _fitting(file, name):
-            merged[k].add(merge_file(denoisers[k], file, strength, convert=converter(pipeline)))
+            merged[k].add(merge_file(denoisers[k], file, factor, convert=converter(pipeline)))
     return merged
 
 

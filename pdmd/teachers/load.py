@@ -7,10 +7,11 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import explained
+from pdmd.errors import UserError, explained, warn
 from pdmd.teachers.family import Family, TeacherOptions
 from pdmd.teachers.interface import MIXTURE, PIPELINE, UNCONDITIONAL, Compute, Guidance, Teacher
 from pdmd.teachers.sources.names import ModelSource, find_model, lora_paths
+from pdmd.teachers.sources.sampling import EULER, Strength
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
     from torch import nn
@@ -35,7 +36,7 @@ def load_teacher(
     compute: Compute | None = None,
     negative_prompt: str | None = None,
     lora: Sequence[str] = (),
-    strength: float = 1.0,
+    strength: Strength = 1.0,
     settings: Mapping[str, Any] | None = None,
     prove: bool = True,
 ) -> Teacher:
@@ -50,6 +51,7 @@ def load_teacher(
     Raises UserError if `spec` names no model, if the model cannot be loaded, or if it fails its proof.
     """
     source = find_model(spec) if isinstance(spec, str) else spec
+    _check_sampling_keys(source)
     settings = {**source.overrides, **(settings or {})}
     options = TeacherOptions(compute or Compute(), guidance, embeddings, lora, strength, settings)
     teacher = _family(source.kind).load_teacher(source, options)
@@ -58,6 +60,19 @@ def load_teacher(
     if prove:
         teacher.prove()
     return teacher
+
+
+def _check_sampling_keys(source: ModelSource) -> None:
+    """Name the keys of a pdmd.json that a teacher does not follow. Raises UserError if it would be another model."""
+    if source.sampling.lora:
+        raise UserError(
+            f"{source.name} has a LoRA that only pdmd sample and pdmd bench merge; to train on it, give its base as "
+            "the teacher, and --set teacher_lora=FILE"
+        )
+    if source.files.is_modular:
+        raise UserError(f"{source.name} is a modular pipeline, which cannot be a teacher; give its standard pipeline")
+    if unused := [key for key, value in source.sampling.stated.items() if (key, value) != ("scheduler", EULER)]:
+        warn(f"as a teacher, {source.name} takes Euler steps, without the {' and '.join(unused)} of its pdmd.json")
 
 
 def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:

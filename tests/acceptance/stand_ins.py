@@ -15,6 +15,7 @@ from safetensors.torch import load_file, save_file
 from transformers import Dinov2Config, Dinov2Model
 
 from pdmd.media import write_png, write_video
+from pdmd.teachers.sources.public_students import lora_by_hub_id
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.single_files import original_checkpoint
 
@@ -22,6 +23,7 @@ from .manual import ROOT
 
 WAN, Z_IMAGE = "Wan-AI/Wan2.1-T2V-1.3B-Diffusers", "Tongyi-MAI/Z-Image"
 WAN_I2V, QWEN_EDIT = "Wan-AI/Wan2.2-I2V-A14B-Diffusers", "Qwen/Qwen-Image-Edit"
+WAN_LIGHTNING, QWEN_LIGHTNING = "lightx2v/Wan2.2-Lightning", "lightx2v/Qwen-Image-Lightning"
 CIFAR, SD15 = "google/ddpm-cifar10-32", "stable-diffusion-v1-5/stable-diffusion-v1-5"
 
 
@@ -33,13 +35,35 @@ def dinov2(folder: Path) -> Path:
     return folder
 
 
+def qwen_image(folder: Path) -> Path:
+    return tiny_pipelines.qwen_image(folder, domain="open")
+
+
+def wan_a14b(folder: Path) -> Path:
+    return tiny_pipelines.wan(folder, domain="open", boundary=0.875)
+
+
+def public_lora(hub_id: str, write_base: Callable[[Path], Path], folder: Path) -> Path:
+    """The repository of a public student that is a LoRA, with the files that pdmd asks for."""
+    student, base = lora_by_hub_id(hub_id), write_base(folder.with_name("base"))
+    assert student
+    for name in student.sampling.lora_names:
+        file = folder / name.removeprefix(f"{hub_id}/")
+        file.parent.mkdir(parents=True, exist_ok=True)
+        write_lora(file, base)
+    return folder
+
+
 #: By hub id, the function that writes a model's stand-in into a folder.
 MODELS: dict[str, Callable[[Path], Path]] = {
     WAN: partial(tiny_pipelines.wan, domain="open"),
     "Wan-AI/Wan2.1-T2V-14B-Diffusers": partial(tiny_pipelines.wan, domain="open"),
     WAN_I2V: partial(tiny_pipelines.wan_i2v, domain="open"),
     Z_IMAGE: partial(tiny_pipelines.z_image, domain="open"),
-    "Qwen/Qwen-Image": partial(tiny_pipelines.qwen_image, domain="open"),
+    "Wan-AI/Wan2.2-T2V-A14B-Diffusers": wan_a14b,
+    WAN_LIGHTNING: partial(public_lora, WAN_LIGHTNING, wan_a14b),
+    "Qwen/Qwen-Image": qwen_image,
+    QWEN_LIGHTNING: partial(public_lora, QWEN_LIGHTNING, qwen_image),
     # Qwen-Image-Edit enlarges every image to a million pixels, which takes minutes even for a tiny copy.
     QWEN_EDIT: partial(stock_pipelines.save, stock_pipelines.kontext),
     "stabilityai/stable-diffusion-xl-base-1.0": partial(stock_pipelines.save, stock_pipelines.sdxl),
@@ -64,6 +88,17 @@ def write_lora(file: Path, model: Path, network: str = "transformer") -> None:
             factors[f"{layer}.lora_A.weight"] = 0.1 * torch.randn(2, weight.shape[1], generator=rng)
             factors[f"{layer}.lora_B.weight"] = 0.1 * torch.randn(weight.shape[0], 2, generator=rng)
     save_file(factors, file)
+
+
+def write_function(file: Path) -> None:
+    """The example in docs/models.md, for a tiny model on a CPU."""
+    code = (ROOT / "docs" / "models.md").read_text(encoding="utf-8").split("```python\n")[1].partition("```")[0]
+    changes = {'.to("cuda")': "", "bfloat16": "float32", "fps = 16": "fps = 8"}
+    changes["height=480, width=832, num_frames=81"] = "height=32, width=32, num_frames=5, num_inference_steps=4"
+    for old, new in changes.items():
+        assert old in code
+        code = code.replace(old, new)
+    file.write_text(code)
 
 
 def write_checkpoint(file: Path, model: Path) -> None:

@@ -48,6 +48,7 @@ class Reader:
             "my.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(Z_IMAGE)),
             "my-style.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(SD15), "unet"),
             "my-fine-tune.safetensors": lambda file: stand_ins.write_checkpoint(file, self.stand_in(SD15)),
+            "mine.py": stand_ins.write_function,
             "edits.jsonl": stand_ins.write_prompts_with_images,
             "other-edits.jsonl": stand_ins.write_prompts_with_images,
             "clips": lambda clips: stand_ins.write_clips(clips, ["m001", "m002", "m003", "m004"]),
@@ -59,7 +60,7 @@ class Reader:
         read = re.sub(r"--out \S+|(?<=export )(\S+) \S+", r"\1", line)  # without what the command writes
         read += {"demo": " noxfile.py", "reproduce": " reports/paper"}.get(kind_of(line), "")
         for name, make in makers.items():
-            if re.search(rf"[ =]{re.escape(name)}(/| |$)", read) and not (folder / name).exists():
+            if re.search(rf"[ =]{re.escape(name)}([/: ]|$)", read) and not (folder / name).exists():
                 make(folder / name)
         if "base/ student/" in line:
             self.name_clips(line)

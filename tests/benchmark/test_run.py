@@ -195,7 +195,7 @@ def test_bad_input_stops_before_anything_is_made(make_renderer, tmp_path) -> Non
 def test_a_plain_run_says_how_to_measure_the_same_model_again(renderer, tmp_path, cli, monkeypatch) -> None:
     monkeypatch.setattr("pdmd.sample.load_source", lambda *_: renderer)
     assert cli("bench", "--limit", 1, "--quiet") == 0
-    made = result.load(tmp_path / "bench" / "motion" / "renderer" / "result.json")
+    made = result.load(tmp_path / "bench" / "motion" / "sprites" / "result.json")
     again = "pdmd bench --limit 1 --quiet --model sprites"
     assert made.provenance["command"] == again
     assert made.missing[0].command.endswith(f" && {again}")

@@ -100,8 +100,8 @@ def test_all_is_every_suite_that_the_models_can_do(renderer, tmp_path, monkeypat
     said = capsys.readouterr().out
     for name, suite in SUITES.items():
         fits = "sprites" in suite.prompt_files and not suite.first_frames
-        assert (tmp_path / name / "renderer" / "result.json").is_file() == fits
-        assert (str(tmp_path / name / "renderer" / "report.md") in said) == fits
+        assert (tmp_path / name / "sprites" / "result.json").is_file() == fits
+        assert (str(tmp_path / name / "sprites" / "report.md") in said) == fits
     renderer.domain = "mixture"
     assert cli(*command) == 2
     assert "no suite has prompts for 'mixture' models" in capsys.readouterr().err

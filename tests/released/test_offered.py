@@ -10,6 +10,7 @@ from tests.released import offered
 
 #: Lines of offered.txt that no longer hold, on purpose, with the reason. docs/upgrade.md says what to do instead.
 ON_PURPOSE = {
+    "command pdmd bench(*, batch_size=8)": "the default is None, which still means 8 where all models take batches",
     "command pdmd bench(*, dtype='float32')": "bfloat16 on a GPU",
     "command pdmd bench(*, suite='motion')": "the default is None, which still means motion for a model with prompts",
     "command pdmd sample(argument_1, /, *, dtype='float32')": "bfloat16 on a GPU",

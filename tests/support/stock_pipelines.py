@@ -323,6 +323,14 @@ def sana() -> Built:
     return pipeline, {"height": 32, "width": 32, "steps": 6, "call": SHORT_PROMPTS | {"use_resolution_binning": False}}
 
 
+def sana_sprint() -> Built:
+    """It cannot be a teacher."""
+    parts = sana()[0].components
+    net = diffusers.SanaTransformer2DModel.from_config(parts["transformer"].config, guidance_embeds=True)
+    pipeline = diffusers.SanaSprintPipeline(**parts | {"transformer": net, "scheduler": diffusers.SCMScheduler()})
+    return pipeline, {"height": 32, "width": 32, "call": SHORT_PROMPTS | {"use_resolution_binning": False}}
+
+
 def auraflow() -> Built:
     net = diffusers.AuraFlowTransformer2DModel(
         **TWO_HEADS, num_mmdit_layers=1, num_single_dit_layers=1, sample_size=8, joint_attention_dim=WIDTH,

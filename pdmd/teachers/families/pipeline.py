@@ -410,9 +410,9 @@ class PipelineTeacher(Runner):
         files = self.source.files
         configuration = self._configuration(files.earlier_configuration_sha256)
         yield configuration
-        if self.fine_tune:  # of LoRA files with one name, only the last was recorded
+        if self.fine_tune:  # of LoRA files with one name, only the last was recorded, and no configuration of PEFT
             by_name = {Path(name).name: checksum for name, checksum in self.fine_tune["files"].items()}
-            configuration = configuration | {"fine_tune": self.fine_tune | {"files": by_name}}
+            configuration = configuration | {"fine_tune": {"strength": self.fine_tune["strength"], "files": by_name}}
             yield configuration
         for sha256 in files.earlier_sha256s():
             yield configuration | {"sha256": sha256}

@@ -8,5 +8,7 @@ single_file.py      a checkpoint in one file, converted to a folder; checkpoint_
 headers.py          what a .safetensors file says about its scales and its training
 quantised.py        applies the scales of weights in eight bits
 lost_tensors.py     finds what the conversion of a checkpoint has left out
+sampling.py         the keys of a pdmd.json that only sampling follows, and LoRA files on the disk or the hub
+public_students.py  how the makers of published few-step models sample them
 published.py        the configurations and sampling settings of the published models
 """

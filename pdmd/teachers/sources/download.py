@@ -47,7 +47,8 @@ def _in_cache(name: str, listed: hub.Snapshot | None, error: UserError) -> tuple
         return None
     folder = PipelineFolder.read(snapshot.folder, snapshot.files)
     own_files = {SETTINGS_FILE, STUDENT_FILE} & set(listed.files if listed else ())
-    has_parts = bool(folder.index) and (not folder.lacking(weights=False) or "config.json" in folder.names)
+    parts_are_elsewhere = folder.is_modular or "config.json" in folder.names
+    has_parts = bool(folder.index) and (parts_are_elsewhere or not folder.lacking(weights=False))
     if not own_files <= set(folder.names) or not (has_parts or STUDENT_FILE in folder.names):
         return None
     if not hub.is_offline():

@@ -13,6 +13,7 @@ from typing import Annotated, Any
 from pdmd.errors import UserError, first_line
 from pdmd.io.files import decode, parse_json
 from pdmd.io.strict import CountOr0, Range, check, read
+from pdmd.teachers.sources.sampling import Sampling, split_keys
 from pdmd.version import __version__, is_newer
 
 STUDENT_FILE, SETTINGS_FILE = "student.json", "pdmd.json"
@@ -162,9 +163,15 @@ class Settings:
         return {key: value for key, value in asdict(self).items() if value is not None}
 
 
+@dataclass(frozen=True)
+class SettingsFile(Sampling, Settings):
+    """All keys of a pdmd.json."""
+
+
 def read_settings(folder: Path, settings: Settings) -> Settings:
     """`settings` with the overrides from the folder's `pdmd.json`."""
-    return replace(settings, **read_overrides(folder))
+    overrides, _ = read_overrides(folder)
+    return replace(settings, **overrides)
 
 
 def recorded_overrides(student: StudentFile) -> dict[str, Any]:
@@ -176,12 +183,12 @@ def recorded_overrides(student: StudentFile) -> dict[str, Any]:
     return check(Settings, recorded, f"{STUDENT_FILE}, its teacher's settings")
 
 
-def read_overrides(folder: Path) -> dict[str, Any]:
-    """The settings in the folder's `pdmd.json`, if it has one. Raises UserError, with the line number, if that file has
-    a mistake, or if a newer pdmd wrote something unknown into it."""
+def read_overrides(folder: Path) -> tuple[dict[str, Any], Sampling]:
+    """The settings and the sampling in the folder's `pdmd.json`, if it has one. A value of null stands for the default.
+    Raises UserError, with the line number, if that file has a mistake, or if a newer pdmd wrote something unknown."""
     path = folder / SETTINGS_FILE
     if not path.is_file():
-        return {}
+        return {}, Sampling()
     try:
         text = decode(path.read_bytes())
         content = parse_json(text)
@@ -192,11 +199,12 @@ def read_overrides(folder: Path) -> dict[str, Any]:
     overrides: dict[str, Any] = {}
     try:
         for key, value in content.items():
-            overrides |= check(Settings, {key: value}, f"{path}, line {_line_of(key, text)}")
+            if value is not None or key not in SettingsFile.__dataclass_fields__:
+                overrides |= check(SettingsFile, {key: value}, f"{path}, line {_line_of(key, text)}")
     except UserError:
         refuse_newer(folder)
         raise
-    return overrides
+    return split_keys(overrides, folder)
 
 
 def _line_of(key: str, text: str) -> int:

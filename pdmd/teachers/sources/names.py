@@ -11,11 +11,11 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn
 from pdmd.io import hub
 from pdmd.io.checksums import SUMS, check_student, listed_in
 from pdmd.io.files import refuse_pointers, with_home
-from pdmd.io.hub import HUB_ID, INDEX
+from pdmd.io.hub import HUB_ID, INDEX, MODULAR_INDEX
 from pdmd.teachers.interface import EMBEDDED, MIXTURE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources import single_file
 from pdmd.teachers.sources.download import small_files
@@ -29,7 +29,9 @@ from pdmd.teachers.sources.model_files import (
     recorded_overrides,
 )
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, read_table
+from pdmd.teachers.sources.public_students import lora_by_hub_id
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, Blueprint
+from pdmd.teachers.sources.sampling import Sampling, check_lora, short_name
 
 RUNS = Path("runs")  # where runs go without --out
 STUDENT = "student"  # the finished student's folder inside a run's
@@ -42,7 +44,11 @@ SHIPPED = {
 UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
 #: Names of models and LoRA files that were made for a few steps. FLUX.2-klein-4B was, FLUX.2-klein-base-4B was not.
 FEW_STEP = re.compile(r"turbo|lightning|lightx2v|fastwan|schnell|distill|klein-\d", re.IGNORECASE)
+#: The kind of a model that is a function in a Python file, and how it is named.
+FUNCTION, FUNCTION_NAME = "function", re.compile(r"(.+\.py):(\w+)")
 NEEDS_NO_GPU = "teacher mixture needs no GPU: it trains on a CPU in a minute"
+#: The settings that say how large a sample is.
+SIZE_KEYS = ("height", "width", "frames", "fps")
 SCHEDULER_CONFIG = "scheduler/scheduler_config.json"
 #: The configuration files of a Blueprint, in the order of its fields.
 BLUEPRINT_FILES = ("transformer/config.json", "vae/config.json", SCHEDULER_CONFIG, "text_encoder/config.json")
@@ -65,10 +71,10 @@ class ModelSource:
 
     name        as the user gave it
     spec        the name that finds the model itself from any working directory
-    kind        MIXTURE, UNCONDITIONAL or PIPELINE
+    kind        MIXTURE, UNCONDITIONAL, PIPELINE or FUNCTION
     files       its folder, and the files that are loaded
     student     its student.json; None for a teacher
-    settings    the keys of its pdmd.json
+    settings    the keys of its pdmd.json, except for those of `sampling`, which training does not follow
     snapshot    its commit, if it is on the hub
     stands_for  for a folder with only a pdmd.json: the model that this file names as `base`, and whose settings its
                 other keys, the `overrides`, change. Such a folder is always a teacher
@@ -87,6 +93,7 @@ class ModelSource:
     overrides: Mapping[str, Any] = field(default_factory=dict)
     planned: Blueprint | None = None
     needed_by: tuple[str, ...] = ()
+    sampling: Sampling = field(default_factory=Sampling)
 
     @property
     def folder(self) -> Path:
@@ -99,7 +106,7 @@ class ModelSource:
 
     @property
     def takes_prompts(self) -> bool:
-        return self.kind == PIPELINE
+        return self.kind in (PIPELINE, FUNCTION)
 
     @cached_property
     def base(self) -> ModelSource:
@@ -183,6 +190,14 @@ class ModelSource:
             takes_image = bool(TAKES_IMAGE.search(self.pipeline.files.class_name))
         return Outline(name, settings["domain"], settings["frames"], takes_image)
 
+    def sampled_with(self, sampling: Sampling) -> ModelSource:
+        """The model with these keys in place of its own, and with these LoRAs beside its own. Raises UserError if a
+        LoRA file is missing."""
+        for name in sampling.lora_names:
+            check_lora(name)
+        all_loras = [*self.sampling.lora_names, *sampling.lora_names]
+        return replace(self, sampling=replace(self.sampling.changed_by(sampling), lora=all_loras or None))
+
     def unpacked(self) -> ModelSource:
         """The model with a folder. A checkpoint in a single file is converted, unless the cache has it."""
         if not self.folder.is_file():
@@ -225,7 +240,7 @@ class ModelSource:
             return [file for file in self.student.lora.files if file not in self.files.names]
         if self.kind == UNCONDITIONAL:
             return [] if self.files.has_all(self.files.unet_weights) else ["the weights"]
-        return self.files.lacking(weights=True)
+        return [] if self.files.is_modular else self.files.lacking(weights=True)
 
 
 def find_model(name: str, pin: str = "") -> ModelSource:
@@ -237,25 +252,47 @@ def find_model(name: str, pin: str = "") -> ModelSource:
     """
     check_name(name)
     if based := _read_base(name):
-        base, overrides = based
-        return _standing_for(_find(base, pin), name, overrides)
+        base, overrides, sampling = based
+        return _standing_for(_find(base, pin), name, overrides, sampling)
     return _find(name, pin)
+
+
+def find_sampled(name: str) -> ModelSource:
+    """Resolve the name of a model to sample. Beside the names of `find_model`, FILE.py:FUNCTION stands for a function.
+    Such a name runs code, so it must come from the user, and never from a model's files."""
+    if match := FUNCTION_NAME.fullmatch(name):
+        check_sampled(name)
+        return ModelSource(name, match[2], FUNCTION, PipelineFolder(Path(match[1]), (), {}))
+    check_sampled(name)
+    return find_model(name)
+
+
+def check_sampled(name: str) -> None:
+    """Raises UserError, with suggestions, unless `find_sampled` may find this name."""
+    if name.endswith(".py"):
+        raise UserError(f"{name} is a Python file; also name the function that makes a sample, as in {name}:make")
+    match = FUNCTION_NAME.fullmatch(name)
+    if match is None:
+        check_name(name)
+    elif not Path(match[1]).is_file():
+        raise UserError(f"there is no file {match[1]}")
 
 
 def find_planned(name: str, pin: str = "") -> ModelSource:
     """Resolve a name for an estimate. A published model needs no download, and may be given by its key in PUBLISHED."""
-    base, overrides = _read_base(name) or (name, {})
+    base, overrides, sampling = _read_base(name) or (name, {}, Sampling())
     keys = {key: key for key in PUBLISHED} | {hub_id: key for key, hub_id in HUB_IDS.items()}
     if base not in keys or overrides.keys() & {"call", "image"}:  # these two need the pipeline's own loop
         return find_model(name, pin)
     blueprint = PUBLISHED[keys[base]].blueprint
     files = PipelineFolder(Path(base), (), {"_class_name": blueprint.pipeline})
     model = ModelSource(base, base, PIPELINE, files, planned=blueprint)
-    return model if base == name else _standing_for(model, name, overrides)
+    return model if base == name else _standing_for(model, name, overrides, sampling)
 
 
-def _standing_for(model: ModelSource, name: str, overrides: Mapping[str, Any]) -> ModelSource:
-    return replace(model, name=name, student=None, stands_for=model, overrides=overrides)
+def _standing_for(model: ModelSource, name: str, overrides: Mapping[str, Any], sampling: Sampling) -> ModelSource:
+    based = replace(model, name=name, student=None, stands_for=model, overrides=overrides)
+    return based.sampled_with(sampling)
 
 
 def _find(name: str, pin: str) -> ModelSource:
@@ -299,10 +336,26 @@ def _described(name: str, spec: str, files: PipelineFolder) -> ModelSource:
     """The model in a folder whose small files are on the disk."""
     student = read_student(files.path) if STUDENT_FILE in files.names else None
     kind = _kind_of(files, student)
-    settings = read_overrides(files.path) if kind == PIPELINE and files.index else {}
+    settings, sampling = (
+        read_overrides(files.path) if kind == PIPELINE and (files.index or student) else ({}, Sampling())
+    )
     if "base" in settings:
         raise UserError(f"{name} is a model itself, so its {SETTINGS_FILE} cannot name a base; remove that key")
-    return ModelSource(name, spec, kind, files, student, settings)
+    if student and student.lora:
+        return ModelSource(
+            name, spec, kind, files, _resized(student, settings, files.path), settings, sampling=sampling
+        )
+    return ModelSource(name, spec, kind, files, student, settings, sampling=sampling)
+
+
+def _resized(student: StudentFile, settings: Mapping[str, Any], folder: Path) -> StudentFile:
+    """A LoRA student with the size that a pdmd.json in its folder states. Warns of any other setting."""
+    if fixed := [key for key in settings if key not in SIZE_KEYS]:
+        warn(f"{folder / SETTINGS_FILE} can change only a student's size, so its {' and '.join(fixed)} is not used")
+    size = {key: value for key, value in settings.items() if key in SIZE_KEYS}
+    if not size:
+        return student
+    return replace(student, teacher={**student.teacher, "settings": {**recorded_overrides(student), **size}})
 
 
 def _kind_of(files: PipelineFolder, student: StudentFile | None) -> str:
@@ -352,29 +405,36 @@ def check_planned(name: str) -> None:
         raise UserError(f"{error}; or a published size: {', '.join(PUBLISHED)}") from error
 
 
-def _read_base(name: str) -> tuple[str, dict[str, Any]] | None:
-    """For a folder with a pdmd.json but no model, that file's `base` and its other keys; otherwise None. The base is a
-    hub id, a built-in teacher, or a path from that folder. Raises UserError if it is missing."""
+def _read_base(name: str) -> tuple[str, dict[str, Any], Sampling] | None:
+    """For a folder with a pdmd.json but no model, that file's `base`, its other settings and its sampling. The base is
+    a hub id, a built-in teacher, or a path from that folder. The hub id of a public LoRA stands for such a folder.
+
+    Returns None for any other name. Raises UserError if the base is missing.
+    """
     folder = Path(name)
-    is_model = (folder / INDEX).exists() or (folder / STUDENT_FILE).exists()
+    if not folder.exists() and (public := lora_by_hub_id(name)):
+        return public.base, {}, Sampling(lora=public.sampling.lora)
+    is_model = any((folder / file).exists() for file in (INDEX, MODULAR_INDEX, STUDENT_FILE))
     if name in EMBEDDED or is_model or not (folder / SETTINGS_FILE).is_file():
         return None
-    overrides = read_overrides(folder)
+    overrides, sampling = read_overrides(folder)
     base = overrides.pop("base", None)
     if not base:
         raise UserError(
             f'{folder} has no model_index.json, so its {SETTINGS_FILE} must name a model: {{"base": "owner/name"}}'
         )
     if base not in SHIPPED and (folder / with_home(base)).exists():
-        return str(folder / with_home(base)), overrides
+        return str(folder / with_home(base)), overrides, sampling
     if base not in SHIPPED and not HUB_ID.fullmatch(base):
         raise UserError(f"{folder / SETTINGS_FILE}: its base {base} is neither a hub id nor a path from {folder}")
-    return base, overrides
+    if public := lora_by_hub_id(base):
+        return public.base, overrides, replace(sampling, lora=[*public.sampling.lora_names, *sampling.lora_names])
+    return base, overrides, sampling
 
 
 def needs_few_steps(name: str) -> bool:
     """Whether the name of a model or a LoRA file says that it is distilled already."""
-    return bool(FEW_STEP.search(Path(name).name))
+    return bool(FEW_STEP.search(short_name(name)))
 
 
 def lora_paths(text: str) -> list[str]:

@@ -17,7 +17,7 @@ from typing import Any
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.files import cache_folder, parse_json
-from pdmd.io.hub import INDEX, shards_in
+from pdmd.io.hub import INDEX, MODULAR_INDEX, shards_in
 
 #: The cache of checkpoints that were converted from a single file, each in a folder with that file's checksum as name.
 CONVERTED = "converted"
@@ -87,7 +87,8 @@ def read_table(path: Path) -> dict[str, Any]:
 @dataclass(frozen=True)
 class PipelineFolder:
     """A model's folder. `names` are the paths of its files, down to those of its parts; of a model on the hub they need
-    not be downloaded yet. `index` is the content of its model_index.json, and empty if it has none."""
+    not be downloaded yet. `index` is the content of its model_index.json, or else of its modular_model_index.json, and
+    empty if it has neither."""
 
     path: Path
     names: Sequence[str]
@@ -101,9 +102,10 @@ class PipelineFolder:
             files = [*path.glob("*"), *path.glob("*/*")]
             names = [file.relative_to(path).as_posix() for file in files if not file.is_dir()]
         names = tuple(sorted((name for name in names if name.count("/") < 2), key=PurePosixPath))
-        index = read_table(path / INDEX) if INDEX in names else {}
-        if INDEX in names and not isinstance(index.get("_class_name"), str):
-            raise UserError(f"{path / INDEX} is damaged: it names no pipeline class")
+        index_file = next((name for name in (INDEX, MODULAR_INDEX) if name in names), None)
+        index = read_table(path / index_file) if index_file else {}
+        if index_file and not isinstance(index.get("_class_name"), str):
+            raise UserError(f"{path / index_file} is damaged: it names no pipeline class")
         return PipelineFolder(path, names, index)
 
     # What the model is
@@ -113,13 +115,22 @@ class PipelineFolder:
         """The class of its pipeline; empty if it has no model_index.json."""
         return str(self.index.get("_class_name", ""))
 
+    @property
+    def is_modular(self) -> bool:
+        """Whether it holds only a modular pipeline."""
+        return INDEX not in self.names and MODULAR_INDEX in self.names
+
     @cached_property
     def parts(self) -> dict[str, tuple[str, str]]:
         """The library and the class of each part. Raises UserError for a class outside LIBRARIES, because loading it
         would run foreign code."""
         parts = {}
         for part, entry in self.index.items():
-            if not _is_part(entry) or entry[0] is None:
+            if not _is_part(entry):
+                continue
+            if entry[0] is None and entry[2:] and _is_part(entry[2].get("type_hint")):  # saved before it was loaded
+                entry = entry[2]["type_hint"]
+            if entry[0] is None:
                 continue
             if entry[0] not in LIBRARIES and not _is_pipeline_module(entry[0]):
                 raise UserError(f"{self.path / INDEX}: its {part} is not a class of {' or '.join(LIBRARIES)}")
@@ -258,8 +269,11 @@ class PipelineFolder:
 
 
 def _is_part(entry: object) -> bool:
-    """Whether an entry of model_index.json is a library and a class, and not an option whose value is a list."""
-    return isinstance(entry, list) and len(entry) == 2 and isinstance(entry[0], str | None)
+    """Whether an entry of model_index.json is a library and a class, and not an option whose value is a list. In a
+    modular pipeline, a table follows that says where the part is."""
+    if not isinstance(entry, list) or len(entry) < 2 or not isinstance(entry[0], str | None):
+        return False
+    return len(entry) == 2 or (len(entry) == 3 and isinstance(entry[2], dict))
 
 
 def _is_pipeline_module(name: str) -> bool:

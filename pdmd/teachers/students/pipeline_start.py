@@ -56,7 +56,7 @@ def _from_adapter(source: ModelSource, teacher: PipelineTeacher, net: nn.Module,
         raise ValueError("its experts sit on other transformers of the teacher; use its method and boundary")
     change = _read(teacher, net, folder / student.lora.files[expert])
     if fine_tune := student.teacher.get("fine_tune"):
-        if fine_tune != teacher.fine_tune:
+        if not fine_tune.items() <= (teacher.fine_tune or {}).items():  # earlier releases recorded fewer keys
             raise ValueError(f"it was trained with teacher_lora {', '.join(fine_tune['files'])}; set the same")
         change = _without(change, teacher.merged[base])
     _add(net, change)

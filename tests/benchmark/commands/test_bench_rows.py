@@ -52,8 +52,8 @@ def test_a_sweep_and_an_untrained_row_are_measured_against_the_first_steps(wan_f
 def test_the_teacher_comes_before_a_rival(wan_folder) -> None:
     """Another model that pdmd did not train counts as a teacher too, and became the base."""
     teacher, rival, named = (load_model(str(wan_folder), steps=steps) for steps in (5, 2, 5))
-    assert _teacher_first(teacher, [rival, named]) == [named, rival]
-    assert _teacher_first(teacher, [rival]) == [teacher, rival]
+    assert _teacher_first([teacher], [rival, named]) == [teacher, rival]
+    assert _teacher_first([teacher], [rival]) == [teacher, rival]
     assert teacher.name != rival.name
 
 

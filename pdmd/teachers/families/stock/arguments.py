@@ -188,6 +188,19 @@ def lora_scale_problem(settings: Settings) -> str:
     return ""
 
 
+def embedded_guidance_note(kind: Any, settings: Settings) -> str:
+    """Says what the setting `guidance` stands for, if it may have been meant for a guidance-distilled network, as the
+    guidance_scale in FLUX.1-dev's card is. Empty if there is no such doubt."""
+    has_both = set(GUIDANCE_ARGUMENTS) <= call_parameters(kind).keys()
+    embedded = default(kind, "guidance_scale") if has_both else None
+    if not embedded or "guidance_scale" in (settings.call or {}) or settings.guidance in GUIDANCE_OFF:
+        return ""
+    return (
+        f"guidance {settings.guidance} is the pipeline's true_cfg_scale, and doubles the network calls; its "
+        f'guidance_scale stays {embedded:g} unless a {SETTINGS_FILE} has "call": {{"guidance_scale": X}}'
+    )
+
+
 def stock_parts(pipeline: Any, guidance: float) -> dict[str, Any]:
     """The components that replace the pipeline's own for this guidance: its guider, if it guides with one."""
     guider = getattr(pipeline, "guider", None)

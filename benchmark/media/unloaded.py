@@ -1,0 +1,95 @@
+"""Keeps one model in memory at a time. The others are known by what they generate, and are loaded in their turn."""
+
+from __future__ import annotations
+
+import gc
+import io
+from collections.abc import Callable, Sequence
+from contextlib import nullcontext, redirect_stderr
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:  # folders of media need no torch
+    import numpy as np
+
+    from pdmd.sample import Model
+
+
+@dataclass(eq=False)
+class Group:
+    """Models that share their networks, such as a sweep of steps. `load` makes them. `runs_user_code` says whether it
+    does, because what that code prints is never hidden."""
+
+    load: Callable[[], Sequence[Model]]
+    runs_user_code: bool = False
+    was_loaded: bool = False
+
+
+class Memory:
+    """Holds the models of one group."""
+
+    def __init__(self) -> None:
+        self.group: Group | None = None
+        self.models: Sequence[Model] = ()
+
+    def models_of(self, group: Group) -> Sequence[Model]:
+        """The group's models. Those of another group are freed before they are loaded."""
+        if group is not self.group:
+            self._free()
+            repeats_warnings = group.was_loaded and not group.runs_user_code
+            with redirect_stderr(io.StringIO()) if repeats_warnings else nullcontext():
+                self.models = group.load()
+            self.group, group.was_loaded = group, True
+        return self.models
+
+    def describe(self, group: Group) -> list[Unloaded]:
+        """Load a group, so that its errors show before any work, and return what is known of its models."""
+        described = []
+        for index, model in enumerate(self.models_of(group)):
+            outline = model.name, model.domain, model.first_frames, model.fps, model.frames, model.identity
+            sampling = getattr(model, "sampling", "")
+            described.append(Unloaded(*outline, sampling, takes_no_batches(model), self, group, index))
+        return described
+
+    def _free(self) -> None:
+        import torch
+
+        had_models, self.group, self.models = bool(self.models), None, ()
+        if had_models:
+            gc.collect()  # pipelines have reference cycles
+            torch.cuda.empty_cache()
+
+
+@dataclass(eq=False)
+class Unloaded:
+    """A model that may not be in memory: the one at `index` in its `group`. Its name, domain and frame rate may be
+    changed. `sampling` says how it is sampled, and `one_at_a_time` whether it takes no batches."""
+
+    name: str
+    domain: str
+    first_frames: bool
+    fps: int
+    frames: int
+    identity: dict[str, Any]
+    sampling: str
+    one_at_a_time: bool
+    memory: Memory = field(repr=False)
+    group: Group = field(repr=False)
+    index: int
+
+    def load(self) -> Model:
+        model = self.memory.models_of(self.group)[self.index]
+        model.name, model.domain, model.fps = self.name, self.domain, self.fps
+        return model
+
+    def generate(self, *args: Any, **kwargs: Any) -> np.ndarray:
+        return self.load().generate(*args, **kwargs)
+
+
+def takes_no_batches(model: Model) -> bool:
+    return getattr(model, "one_at_a_time", False)
+
+
+def loaded(model: Model) -> Model:
+    """The model, in memory. Drop the result before the next model is loaded."""
+    return model.load() if isinstance(model, Unloaded) else model

@@ -1,0 +1,12 @@
+"""Samples models that pdmd did not train, as their makers do.
+
+choice           which settings a model gets, and whether its pipeline is called
+pipeline_model   a diffusers pipeline, called unchanged
+function_model   the user's own function
+loading          reads a pipeline's parts; `modular` finds those of a modular pipeline
+schedulers       another scheduler, and fixed timesteps
+fastwan          FastVideo's way to sample, which diffusers lacks
+meter            counts and times a pipeline's network calls
+words            how a model is sampled, in a few words
+pixels           turns what a pipeline or a function returns into pixels
+"""

@@ -1,0 +1,143 @@
+"""The user's own function as a model: for caches, quantisation, and engines other than diffusers."""
+
+from __future__ import annotations
+
+import hashlib
+import inspect
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import nullcontext
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+import numpy as np
+import torch
+
+from pdmd.errors import UserError, explained, suggest, warn
+from pdmd.foreign.pixels import as_pixels
+from pdmd.io.checksums import sha256
+from pdmd.stopwatch import WHOLE_SAMPLE, Stopwatch
+from pdmd.teachers import Compute, References
+
+#: The frame rate of clips if the function states none.
+DEFAULT_FPS = 16
+
+
+class FunctionModel:
+    """A model that calls `make(prompt, seed)` for each sample.
+
+    The function also gets `frames` and `image` if it has such parameters; `frames` only if a certain length is wanted.
+    Its attributes `fps` and `domain` state the frame rate of its clips and the kind of prompts that it understands.
+    """
+
+    #: The length of its clips is not known before they are made.
+    frames = 0
+    one_at_a_time = True
+    network_calls = None
+    sampling = "your own function"
+    stopwatch: Stopwatch | None = None
+
+    def __init__(self, make: Callable[..., Any], name: str, compute: Compute, file: Path | None = None) -> None:
+        """`compute` says where the function runs, and `file` has its code. Raises UserError unless the function takes a
+        prompt and a seed."""
+        self.make, self.name, self.compute, self.file = make, name, compute, file
+        self.device = torch.device(compute.device)
+        self.parameters = _parameters(make, name)
+        self.first_frames = "image" in self.parameters
+        self.domain = str(getattr(make, "domain", "open"))
+        self.states_fps = hasattr(make, "fps")
+        self.fps = getattr(make, "fps", DEFAULT_FPS)
+        if not isinstance(self.fps, int | float) or not 0 < self.fps <= 1000:
+            raise UserError(f"{name}: its fps is {self.fps!r}; give the frames of a second, such as 16")
+        self.code_sha256 = sha256(file) if file else None
+        #: The checksum of the sample that `warm_up` made.
+        self.first_sample: str | None = None
+
+    @property
+    def identity(self) -> dict[str, Any]:
+        """The code does not show which weights it loads, so the pixels of the first sample are part of the identity."""
+        identity = {"kind": "function", "sha256": self.code_sha256, "first_sample": self.first_sample}
+        return identity | ({"path": str(self.file)} if self.file else {}) | self.compute.stated
+
+    def warm_up(
+        self,
+        prompts: Sequence[str],
+        seeds: Sequence[int],
+        frames: int | None = None,
+        images: Sequence[References] | None = None,
+    ) -> None:
+        """Make the first sample without timing it, unless that is done."""
+        if self.first_sample is None:
+            pixels = self._sample(prompts[0], seeds[0], frames, images[0] if images else None)
+            self.first_sample = hashlib.sha256(pixels.tobytes()).hexdigest()
+
+    def generate(
+        self,
+        prompts: Sequence[str],
+        seeds: Sequence[int],
+        frames: int | None = None,
+        images: Sequence[References] | None = None,
+    ) -> np.ndarray:
+        """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if the function fails, or returns anything else."""
+        samples = []
+        for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
+            with self.stopwatch.timing(WHOLE_SAMPLE, 1) if self.stopwatch else nullcontext():
+                samples.append(self._sample(prompt, seed, frames, images[i] if images else None))
+        if len({sample.shape for sample in samples}) > 1:
+            raise UserError(f"{self.name} returned samples of different sizes; make them one at a time")
+        return np.stack(samples)
+
+    def _sample(self, prompt: str, seed: int, frames: int | None, image: References | None) -> np.ndarray:
+        arguments: dict[str, Any] = {"image": image} if self.first_frames else {}
+        if frames and "frames" in self.parameters:
+            arguments["frames"] = frames
+        with explained(f"{self.name}, with seed {seed}"):
+            pixels = as_pixels(self.make(prompt, seed, **arguments))
+        if frames and len(pixels) != frames:
+            raise UserError(
+                f"{self.name} returned {len(pixels)} frame(s) instead of {frames}; give it a parameter `frames` and "
+                "follow that, or measure the diversity of its clips with --clips"
+            )
+        if len(pixels) > 1 and not self.states_fps:
+            warn(f"{self.name} states no frame rate, so its clips get {self.fps} a second; set one as make.fps = 24")
+            self.states_fps = True
+        return pixels
+
+
+def of_function(make: Callable[..., Any], compute: Compute) -> FunctionModel:
+    """The model of a function that a program hands in."""
+    name = getattr(make, "__name__", type(make).__name__).strip("<>")
+    code = getattr(make, "__code__", None)
+    file = Path(code.co_filename) if code and Path(code.co_filename).is_file() else None
+    return FunctionModel(make, name, compute, file)
+
+
+def of_file(file: Path, function: str, compute: Compute) -> FunctionModel:
+    """Run a Python file, and return the model of one of its functions. Raises UserError if the file fails, or has no
+    such function."""
+    module = ModuleType(f"pdmd_model_{file.stem}")
+    module.__file__ = str(file.resolve())
+    if str(file.resolve().parent) not in sys.path:  # as for a script, so that it can import its neighbours
+        sys.path.insert(0, str(file.resolve().parent))
+    sys.modules[module.__name__] = module  # dataclasses look for it there
+    try:
+        with explained(f"cannot run {file}"):
+            exec(compile(file.read_bytes(), str(file), "exec"), vars(module))
+    except SystemExit as stop:
+        raise UserError(f"{file} exits when it is run; put its main program under if __name__ == '__main__'") from stop
+    finally:
+        del sys.modules[module.__name__]  # so that its networks are freed with the model
+    functions = [name for name, value in vars(module).items() if callable(value) and not name.startswith("_")]
+    if not callable(getattr(module, function, None)):
+        raise UserError(f"{file} has no function {function!r}; {suggest(function, functions)}")
+    return FunctionModel(getattr(module, function), f"{file.stem}-{function}", compute, file)
+
+
+def _parameters(make: Callable[..., Any], name: str) -> set[str]:
+    signature = inspect.signature(make)
+    try:
+        signature.bind("a prompt", 0, **{key: None for key in ("frames", "image") if key in signature.parameters})
+    except TypeError as error:
+        raise UserError(f"{name} must take a prompt and a seed, but takes {signature}") from error
+    return set(signature.parameters)

@@ -1,0 +1,327 @@
+"""A diffusers pipeline as a model. It is called unchanged, with its own scheduler, one sample at a time."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import torch
+from PIL import Image
+from torch import Tensor, nn
+
+from pdmd.errors import UserError, during, explained, warn, without_logged_warnings
+from pdmd.foreign import modular
+from pdmd.foreign.choice import Choice
+from pdmd.foreign.fastwan import FastWanPipeline, FastWanScheduler
+from pdmd.foreign.loading import fill_modular_pipeline, move_to, read_pipeline
+from pdmd.foreign.meter import Meter
+from pdmd.foreign.pixels import as_pixels
+from pdmd.foreign.schedulers import LEVELS, chosen_scheduler, fix_levels, scheduler_class
+from pdmd.foreign.words import guides, sampling_in_words
+from pdmd.io.progress import Update
+from pdmd.stopwatch import Stopwatch
+from pdmd.teachers import Compute, References, check_device
+from pdmd.teachers.families.pipeline import LONGEST_PROMPT
+from pdmd.teachers.families.stock import arguments
+from pdmd.teachers.families.stock.prompts import takes_several_references
+from pdmd.teachers.fine_tune import identity_of, merge_into_pipeline
+from pdmd.teachers.interface import CONFIGURATION, TokenLimit, each_image, only_image
+from pdmd.teachers.load_pipeline import hide_bars
+from pdmd.teachers.prompt_text import pipeline_limits
+from pdmd.teachers.sources.kinds import call_parameters, length_argument, pipeline_class
+from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
+from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.sampling import Sampling, lora_file
+
+#: The names of the parts that denoise.
+DENOISER = re.compile(r"(.+_)?(unet|transformer)(_\d)?")
+#: Some pipelines give their scheduler no generator, so torch's global one is seeded too. With the sample's own seed it
+#: would repeat the starting noise, so these bits of the seed are flipped.
+GLOBAL_SEED_MASK = 0x5EED_5EED
+#: The steps that SANA-Sprint's default `intermediate_timesteps` is for.
+SPRINT_STEPS = 2
+
+
+@dataclass
+class PipelineModel:
+    """A loaded pipeline with its settings.
+
+    weights        what identifies its weights and its scheduler's options
+    levels         its fixed `timesteps` or `sigmas`, if it has any
+    prompt_suffix  text that is appended to each prompt
+    network_calls  those of the last sample; None before it, and if the pipeline has no U-Net or transformer
+    """
+
+    pipeline: Any
+    name: str
+    settings: Settings
+    compute: Compute
+    weights: Mapping[str, Any]
+    levels: Mapping[str, Any] = field(default_factory=dict)
+    prompt_suffix: str = ""
+    pin: str = ""
+    network_calls: int | None = None
+    progress: Update | None = None
+    stopwatch: Stopwatch | None = None
+    #: In a batch, a sample's noise could depend on the other samples.
+    one_at_a_time = True
+
+    def __post_init__(self) -> None:
+        kind, settings = type(self.pipeline), self.settings
+        self.device = torch.device(self.compute.device)
+        self.domain, self.fps, self.first_frames = settings.domain, settings.fps, bool(settings.image)
+        length = length_argument(kind)
+        #: 0 if only the pipeline's call knows the length of its clips.
+        self.frames = settings.frames or (arguments.default(kind, length) or 0 if length else 1)
+        for name, levels in self.levels.items():
+            if len(levels) != settings.steps:
+                raise UserError(
+                    f"{self.name} has {len(levels)} {name}, but takes {settings.steps} steps; remove either"
+                )
+
+    def with_steps(self, steps: int) -> PipelineModel:
+        """The model with another number of steps, on the same networks."""
+        return replace(self, settings=replace(self.settings, steps=steps))
+
+    @property
+    def scheduler_name(self) -> str:
+        return type(self.pipeline.scheduler).__name__ if _has_scheduler(self.pipeline) else type(self.pipeline).__name__
+
+    @property
+    def identity(self) -> dict[str, Any]:
+        sampler = {"sampler": self.scheduler_name, "steps": self.settings.steps, "guidance": self.settings.guidance}
+        stated = {"shift": self.settings.shift, "prompt_suffix": self.prompt_suffix, **self.levels}
+        stated = {key: value for key, value in stated.items() if value}
+        return {**self.weights, **sampler, **stated, "call": self._arguments(None)} | self.compute.stated
+
+    @property
+    def sampling(self) -> str:
+        """Its scheduler, steps and guidance, in words."""
+        return sampling_in_words(self.scheduler_name, self.settings.steps, self.settings.guidance)
+
+    @property
+    def negative_prompt(self) -> str:
+        return self.settings.negative_prompt
+
+    def token_limits(self) -> list[TokenLimit]:
+        return pipeline_limits(self.pipeline, self._arguments(None))
+
+    def warm_up(
+        self,
+        prompts: Sequence[str],
+        seeds: Sequence[int],
+        frames: int | None = None,
+        images: Sequence[References] | None = None,
+    ) -> None:
+        """Make the first sample without timing it. Not every pipeline can take fewer steps."""
+        self._call(prompts[0], seeds[0], frames, images[0] if images else None, "np")
+
+    def generate(
+        self,
+        prompts: Sequence[str],
+        seeds: Sequence[int],
+        frames: int | None = None,
+        images: Sequence[References] | None = None,
+    ) -> np.ndarray:
+        """Pixels, uint8 (n, frames, H, W, 3), without any sound. Raises UserError if the pipeline fails."""
+        samples = []
+        for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
+            meter = Meter(denoisers(self.pipeline), self.stopwatch)
+            with meter.one_sample():
+                output = self._call(prompt, seed, frames, images[i] if images else None, "np")
+                with explained(f"{self.name}, with seed {seed}"):
+                    samples.append(as_pixels(output))
+            self.network_calls = meter.calls or None
+        return np.stack(samples)
+
+    def latents(
+        self,
+        prompts: Sequence[str],
+        seeds: Sequence[int],
+        frames: int | None = None,
+        images: Sequence[References] | None = None,
+    ) -> Tensor:
+        """The latents (n, ...) that the pipeline returns if it does not decode them."""
+        samples = []
+        for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
+            samples.append(self._call(prompt, seed, frames, images[i] if images else None, "latent"))
+        return torch.cat(samples)
+
+    def _call(self, prompt: str, seed: int, frames: int | None, images: References | None, output_type: str) -> Any:
+        """The first of the pipeline's outputs for one sample."""
+        parameters = call_parameters(type(self.pipeline))
+        optional = {
+            "num_inference_steps": self.settings.steps,
+            "generator": torch.Generator().manual_seed(seed),
+            "output_type": output_type,
+        }
+        if self.progress:
+            self.progress(0, self.settings.steps)
+            optional["callback_on_step_end"] = self._report_step
+        call = {name: value for name, value in optional.items() if name in parameters}
+        call |= self._arguments(frames) | {"prompt": prompt + self.prompt_suffix}
+        if images is not None:
+            call["image"] = self._as_pil(images)
+        with during("sampling"), explained(f"{self.name} cannot sample"), self._seeded(seed), without_logged_warnings():
+            return self.pipeline(**call)[0]
+
+    def _arguments(self, frames: int | None) -> dict[str, Any]:
+        """The arguments of the call that its settings give, for samples of this length."""
+        kind = type(self.pipeline)
+        parameters = call_parameters(kind)
+        if frames not in (None, 1) and not length_argument(kind):
+            raise UserError(f"frames {frames}: {self.name} makes single images")
+        call = arguments.stock_arguments(kind, replace(self.settings, frames=frames or self.settings.frames))
+        if "use_kv_cache" not in (self.settings.call or {}):  # only a teacher has to do without that cache
+            call.pop("use_kv_cache", None)
+        if "intermediate_timesteps" in parameters and (self.settings.steps != SPRINT_STEPS or self.levels):
+            call.setdefault("intermediate_timesteps", None)
+        if kind.__name__.startswith(("Wan", "FastWan")) and self.pipeline.tokenizer.model_max_length < LONGEST_PROMPT:
+            call.setdefault("max_sequence_length", self.pipeline.tokenizer.model_max_length)  # as it was trained
+        return call | {name: levels for name, levels in self.levels.items() if name in parameters}
+
+    def _as_pil(self, images: References) -> Image.Image | list[Image.Image]:
+        if len(each_image(images)) > 1 and takes_several_references(type(self.pipeline)):
+            return [Image.fromarray(image) for image in each_image(images)]
+        return Image.fromarray(only_image(images, self.name))
+
+    def _report_step(self, pipeline: Any, step: int, timestep: Any, tensors: dict[str, Any]) -> dict[str, Any]:
+        assert self.progress
+        self.progress(min(step + 1, self.settings.steps), self.settings.steps)
+        return tensors
+
+    @contextmanager
+    def _seeded(self, seed: int) -> Iterator[None]:
+        """Seed torch's global generators for one sample, and restore them afterwards."""
+        with torch.random.fork_rng(devices=[self.device] if self.device.type == "cuda" else []):
+            torch.manual_seed(seed ^ GLOBAL_SEED_MASK)
+            yield
+
+
+def denoisers(pipeline: Any) -> list[nn.Module]:
+    """A pipeline's U-Nets and transformers, beginning with the expert for high noise."""
+    parts = sorted(pipeline.components.items())
+    return [part for name, part in parts if DENOISER.fullmatch(name) and isinstance(part, nn.Module)]
+
+
+def _has_scheduler(pipeline: Any) -> bool:
+    return getattr(pipeline, "scheduler", None) is not None
+
+
+def load_pipeline_model(
+    source: ModelSource, choice: Choice, options: Mapping[str, Any], compute: Compute
+) -> PipelineModel:
+    """Load a pipeline. `options` are settings that replace those of its pdmd.json and of its makers.
+
+    Raises UserError if it cannot be loaded, or if it cannot follow a setting. What the small files can show is refused
+    before the weights are downloaded.
+    """
+    check_device(compute.device)
+    hide_bars()
+    model, name, dtype = source.pipeline, Path(source.name).name, getattr(torch, compute.dtype)
+    pipeline, kind, sampling = None, pipeline_class(model.files.class_name), choice.sampling
+    if model.files.is_modular:
+        pipeline = modular.empty_pipeline(model.files)
+        kind = type(pipeline)
+    elif choice.is_fastwan:
+        kind = FastWanPipeline
+    keys, levels = _checked_keys(kind, name, {**model.settings, **choice.from_makers}, options, sampling)
+    if sampling.scheduler_config:
+        scheduler_class(sampling.scheduler_config)
+    lora_files = [str(lora_file(lora)) for lora in sampling.lora_names]
+
+    files = model.downloaded().files
+    weights = {"kind": "teacher", "family": kind.__name__, "path": str(files.path), "sha256": files.sha256}
+    if pipeline:
+        weights["other_parts"] = fill_modular_pipeline(pipeline, files, dtype, source.name)
+    else:
+        pipeline = read_pipeline(files, kind, dtype, source.name)
+    identity: dict[str, Any] = {**weights, CONFIGURATION: files.configuration_sha256, **files.options}
+    if lora_files:
+        merge_into_pipeline(pipeline, denoisers(pipeline), lora_files, sampling.strength, name)
+        identity["fine_tune"] = identity_of(lora_files, sampling.strength)
+    if sampling.scheduler_config:
+        identity["scheduler"] = sampling.scheduler_config
+
+    settings = replace(arguments.default_settings(pipeline), **keys)
+    if choice.is_fastwan and not sampling.scheduler_config:
+        settings, pipeline.scheduler = replace(settings, shift=0.0), FastWanScheduler()
+    _set_scheduler(pipeline, name, settings, sampling, levels)
+    settings = _set_guidance(pipeline, name, settings, keys)
+    if "guidance" in {**model.settings, **options} and (note := arguments.embedded_guidance_note(kind, settings)):
+        warn(f"{name}: {note}")
+    pipeline.set_progress_bar_config(disable=True)
+    move_to(pipeline, torch.device(compute.device), name)
+    if any("audio" in part or "vocoder" in part for part in files.parts):
+        warn(f"{name} also makes sound, which pdmd neither saves nor measures")
+    return PipelineModel(pipeline, name, settings, compute, identity, levels, sampling.prompt_suffix or "", source.pin)
+
+
+def _checked_keys(
+    kind: Any, name: str, stated: Mapping[str, Any], options: Mapping[str, Any], sampling: Sampling
+) -> tuple[dict[str, Any], dict[str, Any]]:
+    """The settings that replace a pipeline's defaults, and its fixed levels. Raises UserError for a setting that the
+    pipeline has no argument for."""
+    if "prompt" not in call_parameters(kind):
+        raise UserError(f"{name}, a {kind.__name__}, takes no prompt; sample it with a function: --model mine.py:make")
+    call = dict(stated.get("call") or {})
+    levels = {key: call.pop(key) for key in LEVELS if key in call}
+    if sampling.timesteps:
+        levels = {"timesteps": list(sampling.timesteps)} | levels
+    for key, values in levels.items():
+        if not (isinstance(values, list) and values and all(isinstance(value, int | float) for value in values)):
+            raise UserError(f"{SETTINGS_FILE}: {key} must be a list of numbers, one for each step")
+    keys = arguments.with_call_unpacked(kind, {**stated, "call": call}, allowed=["eta"]) | dict(options)
+    for values in levels.values():
+        keys.setdefault("steps", len(values))
+    needed = {
+        "height": "height",
+        "width": "width",
+        "steps": "num_inference_steps",
+        "negative_prompt": "negative_prompt",
+    }
+    for key, argument in needed.items():
+        if keys.get(key) and argument not in call_parameters(kind):
+            raise UserError(f"{name}: {kind.__name__} takes no {key.replace('_', ' ')}; leave it out")
+    if keys.get("frames", 1) > 1 and not length_argument(kind):
+        raise UserError(f"{name}: {kind.__name__} makes single images; leave out frames")
+    if not keys.get("steps", 1):  # 0 stands for the default
+        del keys["steps"]
+    return keys, levels
+
+
+def _set_scheduler(pipeline: Any, name: str, settings: Settings, sampling: Sampling, levels: Mapping[str, Any]) -> None:
+    if not (sampling.scheduler_config or settings.shift or levels):
+        return
+    if not _has_scheduler(pipeline):
+        raise UserError(f"{name} has no scheduler to change; remove scheduler, shift and timesteps")
+    try:
+        with explained("its scheduler cannot be made"), without_logged_warnings():  # about options of its own scheduler
+            pipeline.scheduler = chosen_scheduler(pipeline.scheduler, sampling.scheduler_config, settings.shift)
+        if levels.keys() - call_parameters(type(pipeline)).keys():
+            fix_levels(pipeline.scheduler, levels)
+    except UserError as error:
+        raise UserError(f"{name}: {error}") from error
+
+
+def _set_guidance(pipeline: Any, name: str, settings: Settings, keys: Mapping[str, Any]) -> Settings:
+    """Give a pipeline's guider its weight, and name the `keys` that guidance leaves without effect. Returns the
+    settings without a negative prompt if there is no guidance."""
+    if problem := arguments.lora_scale_problem(settings):
+        raise UserError(f"{name}: {problem}")
+    if "guidance" in keys and not isinstance(settings.guidance, Sequence):
+        parts = arguments.stock_parts(pipeline, settings.guidance)
+        if not parts and not arguments.guidance_argument(type(pipeline)) and guides(settings.guidance):
+            raise UserError(f"{name}: {type(pipeline).__name__} takes no guidance; leave it out")
+        for part, guider in parts.items():
+            setattr(pipeline, part, guider)
+    if guides(settings.guidance):
+        return settings
+    if keys.get("negative_prompt"):
+        warn(f"{name} samples without guidance, so its negative prompt has no effect; set a guidance above 1")
+    return replace(settings, negative_prompt="")

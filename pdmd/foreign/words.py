@@ -1,0 +1,26 @@
+"""How a model is sampled, in a few words."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pdmd.teachers import Guidance
+
+#: Model cards write either number for sampling without guidance. As a weight w, 0 would drop the prompt.
+NO_GUIDANCE = (0, 1)
+
+
+def sampling_in_words(scheduler: str, steps: int, guidance: Guidance) -> str:
+    """Such as "LCMScheduler, 4 steps, no guidance"."""
+    weights = " and ".join(f"{w:g}" for w in _each(guidance))
+    return (
+        f"{scheduler}, {steps} step{'s' * (steps != 1)}, {f'guidance {weights}' if guides(guidance) else 'no guidance'}"
+    )
+
+
+def guides(guidance: Guidance) -> bool:
+    return any(w not in NO_GUIDANCE for w in _each(guidance))
+
+
+def _each(guidance: Guidance) -> Sequence[float]:
+    return guidance if isinstance(guidance, Sequence) else [guidance]

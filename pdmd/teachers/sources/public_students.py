@@ -1,0 +1,134 @@
+"""Few-step models that others have published, and how their makers sample them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from pdmd.teachers.sources.published import HUB_IDS
+from pdmd.teachers.sources.sampling import Sampling, as_on_hub
+
+SDXL = "stabilityai/stable-diffusion-xl-base-1.0"
+WAN_LIGHTNING = "lightx2v/Wan2.2-Lightning/Wan2.2-T2V-A14B-4steps-lora-250928"
+#: The pipeline that FastVideo's folders name. diffusers does not have it.
+FASTWAN_PIPELINE = "WanDMDPipeline"
+
+
+@dataclass(frozen=True)
+class PublicStudent:
+    """A published student.
+
+    hub_id    where it is
+    pattern   finds it in the name of a model's folder, or for a LoRA in the LoRA's path
+    source    where its makers say how to sample it
+    settings  its settings, as in a pdmd.json
+    sampling  its other keys; for a LoRA, with the files that `hub_id` stands for
+    base      for a LoRA, the model that `hub_id` stands for; empty for a whole model
+    """
+
+    hub_id: str
+    pattern: str
+    source: str
+    settings: Mapping[str, Any]
+    sampling: Sampling = field(default_factory=Sampling)
+    base: str = ""
+
+
+def _lcm_lora(version: str, base: str) -> PublicStudent:
+    hub_id = f"latent-consistency/lcm-lora-{version}"
+    sampling = Sampling(lora=[hub_id], scheduler="LCMScheduler")
+    source = "diffusers' guide to latent consistency models"
+    return PublicStudent(hub_id, r"lcm[-_]lora", source, {"steps": 4, "guidance": 1.0}, sampling, base)
+
+
+FASTWAN = PublicStudent(
+    "FastVideo/FastWan2.2-TI2V-5B-FullAttn-Diffusers",
+    r"^fastwan",
+    "FastVideo's DmdDenoisingStage",
+    {"steps": 3, "guidance": 1.0},
+)
+PUBLIC_STUDENTS = (
+    PublicStudent(
+        "lightx2v/Wan2.2-Lightning",
+        r"wan2\.?2.*(lightning|4steps-lora)",
+        "wan/configs in ModelTC/Wan2.2-Lightning",
+        {"steps": 4, "shift": 5.0, "guidance": 1.0},
+        Sampling(lora=[f"{WAN_LIGHTNING}/{expert}_noise_model.safetensors" for expert in ("high", "low")]),
+        HUB_IDS["wan2.2-t2v-a14b"],
+    ),
+    PublicStudent(
+        "lightx2v/Qwen-Image-Lightning",
+        r"qwen.image.lightning",
+        "generate_with_diffusers.py in ModelTC/Qwen-Image-Lightning",
+        {"steps": 4, "shift": 3.0, "guidance": 1.0},
+        Sampling(
+            lora=["lightx2v/Qwen-Image-Lightning/Qwen-Image-Lightning-4steps-V2.0-bf16.safetensors"],
+            prompt_suffix=", Ultra HD, 4K, cinematic composition.",
+        ),
+        HUB_IDS["qwen-image"],
+    ),
+    _lcm_lora("sdxl", SDXL),
+    _lcm_lora("sdv1-5", "stable-diffusion-v1-5/stable-diffusion-v1-5"),
+    PublicStudent(
+        "tianweiy/DMD2",
+        r"dmd2_sdxl_4step",
+        "the README of tianweiy/DMD2",
+        {"steps": 4, "guidance": 0.0},
+        Sampling(
+            lora=["tianweiy/DMD2/dmd2_sdxl_4step_lora_fp16.safetensors"],
+            scheduler="LCMScheduler",
+            timesteps=[999, 749, 499, 249],
+        ),
+        SDXL,
+    ),
+    PublicStudent("stabilityai/sdxl-turbo", r"^sdxl.turbo$", "diffusers' guide to it", {"steps": 1, "guidance": 0.0}),
+    PublicStudent(
+        "black-forest-labs/FLUX.1-schnell",
+        r"^flux\.?1.schnell$",
+        "diffusers' guide to FLUX",
+        {"steps": 4, "call": {"guidance_scale": 0.0, "max_sequence_length": 256}},
+    ),
+    PublicStudent(
+        "Tongyi-MAI/Z-Image-Turbo", r"^z.image.turbo$", "the example of ZImagePipeline", {"steps": 8, "guidance": 0.0}
+    ),
+    FASTWAN,
+    PublicStudent(
+        "Efficient-Large-Model/Sana_Sprint_1.6B_1024px_diffusers",
+        r"^sana.sprint",
+        "the defaults of SanaSprintPipeline",
+        {"steps": 2, "guidance": 4.5},
+    ),
+)
+
+
+def lora_by_hub_id(name: str) -> PublicStudent | None:
+    """The public student that is a LoRA in the repository with this name. A revision applies to its files."""
+    repository, at, revision = name.partition("@")
+    for student in PUBLIC_STUDENTS:
+        if student.base and student.hub_id.lower() == repository.lower():
+            files = [
+                file.replace(student.hub_id, student.hub_id + at + revision) for file in student.sampling.lora_names
+            ]
+            return replace(student, sampling=replace(student.sampling, lora=files))
+    return None
+
+
+def recognised(model: str, pipeline_class: str, sampling: Sampling) -> PublicStudent | None:
+    """The public student that a model is, by the name of one of its LoRAs or else by its own. The name of a LoRA may
+    also state its steps, as in Qwen-Image-Lightning-8steps."""
+    for lora in sampling.lora_names:
+        last_parts = "/".join(as_on_hub(Path(lora)).parts[-2:])
+        for student in PUBLIC_STUDENTS:
+            if student.base and re.search(student.pattern, last_parts, re.IGNORECASE):
+                steps = re.search(r"(?<![\d.])([1-9]\d?)steps", last_parts)
+                return replace(student, settings={**student.settings, "steps": int(steps[1])}) if steps else student
+    if pipeline_class == FASTWAN_PIPELINE:
+        return FASTWAN
+    folder = as_on_hub(Path(model.partition("@")[0])).name
+    for student in PUBLIC_STUDENTS:
+        if not student.base and re.search(student.pattern, folder, re.IGNORECASE):
+            return student
+    return None

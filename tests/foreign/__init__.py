@@ -1,0 +1,1 @@
+"""Models that pdmd did not train, held against their makers' own code."""

@@ -1,0 +1,127 @@
+"""The user's own function is sampled, timed and measured like any other model."""
+
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+
+from pdmd.benchmark.request import Request
+from pdmd.benchmark.run import run_suite
+from pdmd.benchmark.suites import DIVERSITY
+from pdmd.foreign.pixels import as_pixels
+from pdmd.media import read_video
+from pdmd.sample import load_model
+
+from .conftest import largest_gap, result_of, write_settings
+
+CODE = """
+from pathlib import Path
+import numpy as np
+
+def make(prompt, seed):
+    with open("calls.txt", "a") as calls:
+        calls.write("call\\n")
+    brightness = int(Path("weights.txt").read_text())
+    picture = np.random.default_rng(seed).integers(0, 100, (8, 12, 3), dtype=np.uint8).repeat(8, 0).repeat(8, 1)
+    return np.stack([picture[:, shift : shift + 64] for shift in range(5)]) + brightness
+"""
+
+
+@pytest.fixture
+def mine(tmp_path):
+    (tmp_path / "mine.py").write_text(CODE)
+    (tmp_path / "weights.txt").write_text("0")
+    return "mine.py:make"
+
+
+def calls(folder) -> int:
+    return len((folder / "calls.txt").read_text().splitlines())
+
+
+def test_its_samples_are_reused_only_while_its_first_sample_stays(mine, bench, tmp_path, capfd):
+    result = bench("motion", "--model", mine) / "mine-make"
+    assert "states no frame rate, so its clips get 16 a second" in capfd.readouterr().err
+    assert calls(tmp_path) == 3  # a warm-up, and each sample
+    speed = result_of(result)["provenance"]["speed"]
+    assert (speed["network_calls"], speed["decoder_seconds"], speed["samples"]) == (None, None, 2)
+    before = {file: file.stat().st_mtime_ns for file in (result / "media").iterdir()}
+
+    bench("motion", "--model", mine)
+    assert {file: file.stat().st_mtime_ns for file in before} == before
+    (tmp_path / "weights.txt").write_text("150")
+    bench("motion", "--model", mine)
+    assert min(np.asarray(read_video(file).frames).min() for file in before) >= 150
+
+
+def test_it_shares_a_table_with_its_base(cli, tmp_path, capfd):
+    code = "from pdmd.sample import load_model\nmodel = load_model('sprites', steps=1)\n"
+    (tmp_path / "mine.py").write_text(
+        code + "make = lambda prompt, seed: model.generate([prompt], [seed])\nmake.fps = 8"
+    )
+    base = write_settings(tmp_path / "base", base="sprites", steps=2)
+    assert cli("bench", "--model=mine.py:make", "--model", base, "--limit=2", "--out=out") == 0
+    rows = [line.split() for line in capfd.readouterr().out.splitlines()]
+    assert next(row for row in rows if row[:2] == ["base", "4"])[-1] == "base"
+    assert next(row for row in rows if row[:2] == ["mine-make", "–"])[3].rstrip("?").endswith("x")
+
+
+def test_a_program_hands_in_the_function_itself(tmp_path):
+    def stripes(prompt, seed):
+        return np.random.default_rng(seed).integers(0, 256, (1, 64, 3), dtype=np.uint8).repeat(64, 0)
+
+    (path,) = run_suite(Request(DIVERSITY, [load_model(stripes)], tmp_path, limit=1, quiet=True))
+    assert path.parent.name == "stripes"
+    assert largest_gap(path.parent, stripes) == 0
+
+
+def test_pdmd_sample_takes_it(mine, cli, tmp_path):
+    assert cli("sample", mine, "--prompt", "a fox") == 0
+    assert read_video(tmp_path / "sample.mp4").frames.shape == (5, 64, 64, 3)
+
+
+@pytest.mark.parametrize(
+    ("code", "name", "message"),
+    [
+        ("def mak(prompt, seed): ...", "mine.py:make", "did you mean 'mak'?"),
+        ("def make(prompt): ...", "mine.py:make", "must take a prompt and a seed"),
+        ("def make(prompt, seed): ...", "mine.py", "as in mine.py:make"),
+        ("def make(prompt, seed): ...", "other.py:make", "there is no file other.py"),
+        ("def make(prompt, seed): ...", "mine.py:make", "it returned NoneType"),
+        ("def make(prompt, seed): return 1 / 0", "mine.py:make", "division by zero"),
+        ("import no_such_engine", "mine.py:make", "cannot run mine.py: No module named 'no_such_engine'"),
+        ("raise SystemExit(0)", "mine.py:make", "exits when it is run"),
+    ],
+)
+def test_its_mistakes_are_named(refused, tmp_path, code, name, message):
+    (tmp_path / "mine.py").write_text(code)
+    assert message in refused("sample", name, "--prompt", "a fox")
+
+
+def test_a_file_of_settings_never_runs_code(refused, tmp_path):
+    folder = write_settings(tmp_path / "downloaded", base="mine.py:make")
+    (folder / "mine.py").write_text("open('ran', 'w')")
+    assert "neither a hub id nor a path" in refused("sample", folder, "--prompt", "a fox")
+
+
+PICTURE = np.arange(4 * 6 * 3, dtype=np.uint8).reshape(4, 6, 3)
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        PICTURE,
+        PICTURE[None, None],
+        PICTURE / 255,
+        Image.fromarray(PICTURE).convert("RGBA"),
+        [Image.fromarray(PICTURE)],
+        torch.from_numpy(PICTURE / 255).permute(2, 0, 1),
+    ],
+)
+def test_the_usual_forms_of_a_picture_give_the_same_pixels(output):
+    assert np.array_equal(as_pixels(output), PICTURE[None])
+
+
+@pytest.mark.parametrize("output", [PICTURE.astype(float), PICTURE / 36 - 1, PICTURE * np.nan, PICTURE[..., 0]])
+def test_pixels_in_another_range_or_shape_are_refused(output):
+    with pytest.raises(ValueError, match="its "):
+        as_pixels(output)
