@@ -384,10 +384,11 @@ def load_source(
             raise UserError(f"{source.name} takes no prompts, and no {' or '.join(source.sampling.stated)} either")
         return _load_guided(source, steps, guidance, compute, negative_prompt, {})
 
-    from pdmd.foreign.choice import choose, takes_euler_steps  # they load diffusers
+    from pdmd.foreign.choice import choose, explain_guidance, takes_euler_steps  # they load diffusers
     from pdmd.foreign.pipeline_model import load_pipeline_model
 
     choice = choose(source, steps)
+    explain_guidance(source, guidance)
     if takes_euler_steps(source, choice):
         source = replace(source, sampling=choice.sampling)
         return _load_guided(source, steps, guidance, compute, negative_prompt, dict(choice.from_makers))

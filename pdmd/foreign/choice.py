@@ -9,6 +9,7 @@ from typing import Any
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, warn
 from pdmd.foreign.schedulers import LEVELS, is_plain_euler
+from pdmd.teachers.families.stock.arguments import guidance_note
 from pdmd.teachers.sources.kinds import pipeline_class
 from pdmd.teachers.sources.names import SCHEDULER_CONFIG, ModelSource, needs_few_steps
 from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent, recognised
@@ -65,6 +66,14 @@ def choose(source: ModelSource, steps: int | None) -> Choice:
     if own_steps != student.settings["steps"] or _states_levels(stated):
         makers = replace(makers, timesteps=None)
     return Choice(from_makers, makers.changed_by(sampling), student)
+
+
+def explain_guidance(source: ModelSource, guidance: float | None) -> None:
+    """Warn if a guidance that the user gave, here or in a pdmd.json, means something else in the model's card."""
+    kind, settings = pipeline_class(source.pipeline.files.class_name), source.pipeline.settings
+    stated = settings.get("guidance") if guidance is None else guidance
+    if kind and isinstance(stated, int | float) and (note := guidance_note(kind, stated, settings.get("call") or {})):
+        warn(f"{source.name}: {note}")
 
 
 def _states(settings: Mapping[str, Any], key: str) -> bool:

@@ -253,8 +253,6 @@ def load_pipeline_model(
         settings, pipeline.scheduler = replace(settings, shift=0.0), FastWanScheduler()
     _set_scheduler(pipeline, name, settings, sampling, levels)
     settings = _set_guidance(pipeline, name, settings, keys)
-    if "guidance" in {**model.settings, **options} and (note := arguments.embedded_guidance_note(kind, settings)):
-        warn(f"{name}: {note}")
     pipeline.set_progress_bar_config(disable=True)
     move_to(pipeline, torch.device(compute.device), name)
     if any("audio" in part or "vocoder" in part for part in files.parts):

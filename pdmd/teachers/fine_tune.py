@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -21,9 +22,12 @@ from pdmd.teachers.sources.headers import stated_training
 from pdmd.teachers.sources.model_files import SETTINGS_FILE
 from pdmd.teachers.sources.sampling import Strength
 
+#: The noise levels of two experts, in the order of their files.
+EXPERTS = ("high", "low")
+
 
 def merge(teacher: PipelineTeacher, files: Sequence[str], strength: Strength) -> None:
-    """Merge adapter files into a teacher. One denoiser takes any number of files; several denoisers take one each.
+    """Merge adapter files into a teacher. Several denoisers take the files in turn, so each gets equally many.
 
     The files may use the layer names of diffusers, ComfyUI, PEFT, kohya, DiffSynth-Studio or OneTrainer. Raises
     UserError if any part of a file does not fit.
@@ -77,17 +81,24 @@ def _merge_denoisers(
     pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str], strength: Strength, name: str
 ) -> list[FineTune]:
     """Merge the files into the denoisers, and return what changed in each."""
-    if len(denoisers) > 1 and len(files) != len(denoisers):
+    if len(files) % len(denoisers):
         raise UserError(
             f"{name} has {len(denoisers)} transformers and got {len(files)} LoRA file(s); give one for each, "
-            "beginning with the transformer for high noise"
+            "beginning with the transformer for high noise, and further files in the same order"
         )
     merged = [FineTune({}, {}) for _ in denoisers]
     for index, (file, factor) in enumerate(_with_strengths(files, strength)):
         k = index % len(denoisers)
+        if len(denoisers) == len(EXPERTS) and _named_experts(file) == {EXPERTS[1 - k]}:
+            warn(f"{file} goes into the transformer for {EXPERTS[k]} noise; give the files as HIGH, LOW, HIGH, LOW")
         with _fitting(file, name):
             merged[k].add(merge_file(denoisers[k], file, factor, convert=converter(pipeline)))
     return merged
+
+
+def _named_experts(file: Path) -> set[str]:
+    """The EXPERTS that a file's name has as words, as in dance_HIGH.safetensors or dance-lownoise.safetensors."""
+    return set(re.findall(r"(?<![a-z])(high|low)(?:noise)?(?![a-z])", file.name.lower()))
 
 
 @contextmanager

@@ -88,12 +88,37 @@ def test_the_configuration_beside_an_adapter_belongs_to_the_model(sd, tmp_path, 
     assert identities[0] != identities[1]
 
 
-def test_guidance_for_a_network_with_embedded_guidance_is_explained(tmp_path, capfd):
+def test_a_changed_chat_template_makes_another_model(tmp_path):
+    folder = tiny_pipelines.z_image(tmp_path / "z")
+    before, template = load_model(str(folder)).identity, folder / "tokenizer" / "chat_template.jinja"
+    template.write_text(f"fox {template.read_text()}")
+    assert load_model(str(folder)).identity != before
+
+
+def test_two_experts_take_their_files_in_turn(tmp_path, capfd):
+    folder = tiny_pipelines.wan(tmp_path / "wan", domain="open", boundary=0.875)
+    pipeline, names = load(folder), ["speed_high", "speed_low", "style-HighNoise", "style-LowNoise"]
+    files = [tmp_path / f"{name}.safetensors" for name in names]
+    for seed, file in enumerate(files):
+        write_lora(file, pipeline.transformer, "transformer", seed)
+        pipeline.load_lora_weights(file, adapter_name=f"a{seed}", load_into_transformer_2=seed % 2 == 1)
+    pipeline.transformer.set_adapters(["a0", "a2"])
+    pipeline.transformer_2.set_adapters(["a1", "a3"])
+    model = load_model(str(folder), 3, 3.0, lora=list(map(str, files)))
+    assert gap(model, wan_call(pipeline, num_inference_steps=3)) <= 1
+    assert "goes into" not in capfd.readouterr().err
+    load_model(str(folder), lora=list(map(str, sorted(files, key=lambda file: "low" in file.name.lower()))))
+    assert "style-HighNoise.safetensors goes into the transformer for low noise" in capfd.readouterr().err
+
+
+def test_guidance_that_is_not_the_cards_guidance_scale_is_explained(tmp_path, capfd):
     folder = stock_pipelines.save(stock_pipelines.flux1, tmp_path / "flux")
     load_model(str(folder))
     assert "true_cfg_scale" not in capfd.readouterr().err
     load_model(str(folder), guidance=2.5)
     assert "guidance 2.5 is the pipeline's true_cfg_scale, and doubles the network calls" in capfd.readouterr().err
+    load_model(str(tiny_pipelines.z_image(tmp_path / "z")), guidance=4)
+    assert "guidance 4 is ZImagePipeline's guidance_scale=3" in capfd.readouterr().err
 
 
 def test_only_one_model_is_in_memory(sd, bench, tmp_path, monkeypatch):

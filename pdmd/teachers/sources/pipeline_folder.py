@@ -15,7 +15,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from pdmd.errors import UserError, first_line
-from pdmd.io.checksums import cached_sha256, json_sha256
+from pdmd.io.checksums import cached_sha256, json_sha256, sha256
 from pdmd.io.files import cache_folder, parse_json
 from pdmd.io.hub import INDEX, MODULAR_INDEX, shards_in
 
@@ -250,8 +250,11 @@ class PipelineFolder:
 
     @cached_property
     def configuration_sha256(self) -> str:
-        """One hash over the options in the configuration files that are loaded."""
-        return self._options_sha256(file for folder in self.loaded_folders for file in self.small_files_of(folder))
+        """One hash over the options in the configuration files that are loaded, and over their chat templates."""
+        files = [file for folder in self.loaded_folders for file in self.small_files_of(folder)]
+        options = self._options_sha256(files)
+        templates = {file: sha256(self.path / file) for file in files if "/chat_template." in file}
+        return json_sha256([options, templates], sort_keys=True) if templates else options
 
     @property
     def earlier_configuration_sha256(self) -> str:

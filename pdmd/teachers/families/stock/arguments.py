@@ -188,17 +188,21 @@ def lora_scale_problem(settings: Settings) -> str:
     return ""
 
 
-def embedded_guidance_note(kind: Any, settings: Settings) -> str:
-    """Says what the setting `guidance` stands for, if it may have been meant for a guidance-distilled network, as the
-    guidance_scale in FLUX.1-dev's card is. Empty if there is no such doubt."""
-    has_both = set(GUIDANCE_ARGUMENTS) <= call_parameters(kind).keys()
-    embedded = default(kind, "guidance_scale") if has_both else None
-    if not embedded or "guidance_scale" in (settings.call or {}) or settings.guidance in GUIDANCE_OFF:
+def guidance_note(kind: Any, guidance: float, call: Collection[str]) -> str:
+    """Says what the setting `guidance` stands for, if it is not the guidance_scale of the pipeline and of its model's
+    card. Otherwise empty. `call` names the further arguments that the user gave."""
+    if guidance in GUIDANCE_OFF or "guidance_scale" in call:
         return ""
-    return (
-        f"guidance {settings.guidance} is the pipeline's true_cfg_scale, and doubles the network calls; its "
-        f'guidance_scale stays {embedded:g} unless a {SETTINGS_FILE} has "call": {{"guidance_scale": X}}'
-    )
+    if guidance_offset(kind):
+        scale = _guidance_value(kind, guidance)
+        return f"guidance {guidance:g} is {kind.__name__}'s guidance_scale={scale:g}; add 1 to the value in a card"
+    has_both = set(GUIDANCE_ARGUMENTS) <= call_parameters(kind).keys()
+    if has_both and (embedded := default(kind, "guidance_scale")):
+        return (
+            f"guidance {guidance:g} is the pipeline's true_cfg_scale, and doubles the network calls; its "
+            f'guidance_scale stays {embedded:g} unless a {SETTINGS_FILE} has "call": {{"guidance_scale": X}}'
+        )
+    return ""
 
 
 def stock_parts(pipeline: Any, guidance: float) -> dict[str, Any]:
