@@ -6,10 +6,13 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
-from rich.console import Console, RenderableType
+from rich.cells import cell_len, set_cell_size
+from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
+from rich.measure import Measurement
 from rich.progress import (
     BarColumn,
     MofNCompleteColumn,
@@ -49,11 +52,28 @@ def no_bars(text: str, sizes: Sequence[int]) -> Sequence[Update]:
     return [no_progress] * len(sizes)
 
 
+@dataclass(frozen=True)
+class Label:
+    """One line that loses its middle where it has no room. The names of a sweep differ only at their ends."""
+
+    text: str
+
+    def __rich_measure__(self, console: Console, options: ConsoleOptions) -> Measurement:
+        return Measurement(1, cell_len(self.text))
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        text, width = self.text, options.max_width
+        if cell_len(text) > width:
+            end = set_cell_size(text[::-1], 3 * width // 5)[::-1]
+            text = f"{set_cell_size(text, width - cell_len(end) - 1)}…{end}"
+        yield Text(text, no_wrap=True)
+
+
 class Description(ProgressColumn):
     """What is being done. In a narrow window it is cut, so that the numbers have room."""
 
-    def render(self, task: Task) -> Text:
-        return Text(task.description, no_wrap=True, overflow="ellipsis")
+    def render(self, task: Task) -> Label:
+        return Label(task.description)
 
 
 class TimeLeft(TimeRemainingColumn):

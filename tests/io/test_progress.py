@@ -6,6 +6,7 @@ import io
 from types import SimpleNamespace
 
 import pytest
+from rich.cells import cell_len
 from rich.console import Console
 from rich.progress import Progress
 
@@ -37,8 +38,16 @@ def test_a_window_of_80_columns_shows_the_count_and_the_time(bars, clock) -> Non
     assert line(bars).endswith(" 0/220 -:--:--")
     clock.now = 30
     update(2.5, 220)
-    assert line(bars).startswith("measuring clips of a-student")
+    assert line(bars).startswith("measuring clips")
     assert line(bars).endswith(" 2/220 0:43:30")
+
+
+@pytest.mark.parametrize("model", ["Wan2.1-T2V-1.3B-Diffusers-mine", "万相视频模型" * 5])
+def test_the_bars_of_a_sweep_can_be_told_apart(bars, model) -> None:
+    add_bar(bars, f"{model}-strength-0.5-4-steps: samples")(0, 220)
+    assert line(bars).startswith(model[:6])
+    assert "0.5-4-steps: samples " in line(bars)
+    assert cell_len(line(bars)) <= 80
 
 
 def test_what_was_there_before_does_not_shorten_the_time_left(bars, clock) -> None:
