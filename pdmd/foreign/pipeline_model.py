@@ -95,7 +95,8 @@ class PipelineModel:
     @property
     def identity(self) -> dict[str, Any]:
         sampler = {"sampler": self.scheduler_name, "steps": self.settings.steps, "guidance": self.settings.guidance}
-        stated = {"shift": self.settings.shift, "prompt_suffix": self.prompt_suffix, **self.levels}
+        texts = {"negative_prompt": self.negative_prompt, "prompt_suffix": self.prompt_suffix}
+        stated = {"shift": self.settings.shift, **texts, **self.levels}
         stated = {key: value for key, value in stated.items() if value}
         return {**self.weights, **sampler, **stated, "call": self._arguments(None)} | self.compute.stated
 

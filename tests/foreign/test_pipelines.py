@@ -88,6 +88,11 @@ def test_the_configuration_beside_an_adapter_belongs_to_the_model(sd, tmp_path, 
     assert identities[0] != identities[1]
 
 
+def test_the_negative_prompt_is_recorded_as_a_teachers_is(sd):
+    for scheduler in None, "euler":
+        assert load_model(str(sd), negative_prompt="blur", scheduler=scheduler).identity["negative_prompt"] == "blur"
+
+
 def test_a_changed_chat_template_makes_another_model(tmp_path):
     folder = tiny_pipelines.z_image(tmp_path / "z")
     before, template = load_model(str(folder)).identity, folder / "tokenizer" / "chat_template.jinja"
