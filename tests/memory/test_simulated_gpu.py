@@ -121,7 +121,7 @@ class RandomEncoder(Embeddings):
     def load(self, part, device):
         return sizes.build_encoder(self.blueprint).to(device)
 
-    def rows(self, prompts, embed, device):
+    def rows(self, prompts, embed, device, changes=""):
         return list(embed(prompts))
 
 
