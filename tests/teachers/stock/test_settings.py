@@ -138,7 +138,9 @@ def test_a_run_of_wan_resumes_with_the_defaults_that_it_began_with(wan_with_a_ca
 def test_a_run_of_z_image_resumes_with_the_guidance_that_it_began_with(tmp_path):
     """Version 0.4.0 passed its guidance of 4 to the pipeline, where it means 5."""
     folder = tiny_pipelines.z_image(tmp_path / "model", call={})
-    begun = load_teacher(str(folder)).identity() | {"guidance_off": 0.0}
+    today = load_teacher(str(folder))
+    configuration = next(today.earlier_identities())  # its hash did not cover the chat template
+    begun = today.identity() | configuration | {"guidance_off": 0.0}
     teacher = load_teacher(teacher_as_begun(find_model(str(folder)), begun))
     assert teacher.survey.guided.arguments["guidance_scale"] == 4
     assert begun in [teacher.identity() | keys for keys in teacher.earlier_identities()]
