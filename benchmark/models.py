@@ -1,4 +1,4 @@
-"""The models that `pdmd bench` measures: those that are named, their teacher, sweeps and untrained rows."""
+"""Builds the list of models for `pdmd bench`: the named models, their teacher, sweeps and untrained baselines."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from pdmd.io.checksums import json_sha256
 from pdmd.io.files import without_path
 from pdmd.memory.machine import duration
 from pdmd.teachers import Compute
+from pdmd.teachers.interface import GUIDANCE_OFF
 from pdmd.teachers.sources.names import FUNCTION, SIZE_KEYS, ModelSource
 from pdmd.teachers.sources.sampling import EULER, Sampling, short_name
 
@@ -60,8 +61,8 @@ class Untrained:
 def plan_models(
     sources: Sequence[ModelSource], overrides: Overrides, with_teacher: bool, untrained: Untrained | None = None
 ) -> list[Unloaded]:
-    """The models, in order, of which only the first stays in memory. `with_teacher` puts their teacher first, which
-    makes it the base, and the `untrained` rows follow it.
+    """The models in the order of the table. Only the first model stays in memory. With `with_teacher`, the teacher
+    comes first and is the base. The `untrained` rows follow the teacher.
 
     Each model is loaded once here, so that none fails after hours of sampling the others. Raises UserError if a model
     cannot be loaded, if an override fits no model, or if the teacher cannot be found.
@@ -98,8 +99,8 @@ def plan_models(
 def _loaders(
     sources: Sequence[ModelSource], overrides: Overrides, teacher_takes_overrides: bool
 ) -> list[tuple[ModelSource, Callable[[], list[Model]]]]:
-    """What loads each named model, once for each strength of its LoRA. Students and functions take no overrides, and
-    refuse those that no other model takes."""
+    """A loader for each named model and LoRA strength. The overrides apply to pipelines and to the teacher. If there is
+    neither, students and functions get the overrides, and refuse them."""
     pipelines = [source for source in sources if not source.student and source.kind != FUNCTION]
     if overrides.strengths and not overrides.lora and not any(source.sampling.lora for source in pipelines):
         raise UserError("--lora-strength needs a LoRA: add --lora FILE, or leave it out")
@@ -142,7 +143,7 @@ def _sweep(model: Any, all_steps: Sequence[int]) -> list[Model]:
 
 
 def _with_untrained(load: Callable[[], list[Model]], untrained: Untrained) -> list[Model]:
-    """The models that `load` gives, of which the first is a teacher, with that teacher's untrained rows after it."""
+    """Load the models, and insert the untrained rows after the first model, which must be a teacher."""
     from pdmd.sample import Guided
 
     from .untrained import untrained_rows
@@ -166,9 +167,10 @@ def _teacher_first(teacher: Sequence[Unloaded], models: Sequence[Unloaded]) -> l
     """The teacher's rows, then the other models. A model that is one of these rows is measured once."""
     others = list(models)
     for row in teacher:
-        if same := next((model for model in others if _same(row, model)), None):
-            others.remove(same)
-            row.name = same.name
+        duplicates = [model for model in others if _same(row, model)]
+        if duplicates:
+            others.remove(duplicates[0])
+            row.name = duplicates[0].name
         elif row.name in [model.name for model in others]:
             row.name += "-teacher"
     return [*teacher, *others]
@@ -252,10 +254,10 @@ def _size_of(student: Any) -> SampleSize:
 def _load_origin(origin: Origin, source: ModelSource, size: SampleSize | None, overrides: Overrides) -> list[Model]:
     """The teacher of the student `source`, set to the student's size."""
     from pdmd.origin import load_origin
-    from pdmd.sample import NO_GUIDANCE, Guided
+    from pdmd.sample import Guided
 
     teacher = load_origin(origin, source, overrides.compute)
-    if overrides.guidance in NO_GUIDANCE:
+    if overrides.guidance in GUIDANCE_OFF:
         teacher.turn_guidance_off()
     teacher.resize(size)
     if origin.guidance is None and not origin.from_run:

@@ -17,12 +17,12 @@ from torch import Tensor, nn
 from pdmd.errors import UserError, during, warn
 from pdmd.flow import euler
 from pdmd.foreign import function_model
-from pdmd.foreign.words import NO_GUIDANCE, sampling_in_words
+from pdmd.foreign.words import sampling_in_words
 from pdmd.io.progress import Update
 from pdmd.rollout import SHRINK, along_path, predict_and_correct
 from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import PIPELINE, Compute, Cond, References, Teacher
-from pdmd.teachers.interface import CONFIGURATION, TokenLimit
+from pdmd.teachers.interface import CONFIGURATION, GUIDANCE_OFF, TokenLimit
 from pdmd.teachers.load import load_student, load_teacher
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.teachers.sources.names import FUNCTION, ModelSource, find_sampled
@@ -422,7 +422,7 @@ def _load_guided(
         strength=sampling.strength,
         settings=settings,
     )
-    if guidance in NO_GUIDANCE or teacher.guidance == 0:
+    if guidance in GUIDANCE_OFF or teacher.guidance == 0:
         teacher.turn_guidance_off()
     for difference in teacher.differences():
         warn(difference)

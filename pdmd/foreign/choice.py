@@ -85,7 +85,7 @@ def _states_levels(settings: Mapping[str, Any]) -> bool:
 
 
 def takes_euler_steps(source: ModelSource, choice: Choice) -> bool:
-    """Whether pdmd's own Euler steps sample a pipeline, as they do in training. Otherwise it is called unchanged.
+    """Whether to sample a model with pdmd's Euler sampler, as in training, instead of calling its pipeline.
 
     Raises UserError if a student of pdmd is given another scheduler.
     """

@@ -19,6 +19,7 @@ from pdmd.foreign.pixels import as_pixels
 from pdmd.io.checksums import sha256
 from pdmd.stopwatch import WHOLE_SAMPLE, Stopwatch
 from pdmd.teachers import Compute, References
+from pdmd.teachers.sources.names import FUNCTION
 
 #: The frame rate of clips if the function states none.
 DEFAULT_FPS = 16
@@ -57,7 +58,7 @@ class FunctionModel:
     @property
     def identity(self) -> dict[str, Any]:
         """The code does not show which weights it loads, so the pixels of the first sample are part of the identity."""
-        identity = {"kind": "function", "sha256": self.code_sha256, "first_sample": self.first_sample}
+        identity = {"kind": FUNCTION, "sha256": self.code_sha256, "first_sample": self.first_sample}
         return identity | ({"path": str(self.file)} if self.file else {}) | self.compute.stated
 
     def warm_up(

@@ -34,7 +34,8 @@ def read_pipeline(files: PipelineFolder, kind: Any, dtype: torch.dtype, name: st
     given: dict[str, Any] = {}
     if SAFETY_CHECKER in files.parts and SAFETY_CHECKER in kind._optional_components:
         given[SAFETY_CHECKER] = None
-    if lacking := [part for part in files.lacking(weights=False) if part not in given]:
+    lacking = [part for part in files.lacking(weights=False) if part not in given]
+    if lacking:
         raise UserError(f"{name} lacks {', '.join(lacking)}, which its model_index.json names")
     with explained(f"cannot load {name} as a {files.class_name}"):
         for part, (library, model) in files.parts.items():

@@ -59,7 +59,7 @@ def place_of(files: PipelineFolder, part: str) -> tuple[PipelineFolder, str] | N
     if Path(model).is_dir():
         return PipelineFolder.read(Path(model)), subfolder
     if not HUB_ID.fullmatch(model):
-        raise UserError(f"{files.path / MODULAR_INDEX}: its {part} is in {model}, which is no folder here")
+        raise UserError(f"{files.path / MODULAR_INDEX}: its {part} is in {model}, but there is no such folder")
     snapshot, other = small_files(f"{model}@{stated['revision']}" if stated.get("revision") else model)
     snapshot.download(
         [*other.small_files_of(subfolder), *chosen_weights(other.inside(subfolder), stated.get("variant"))]

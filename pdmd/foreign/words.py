@@ -4,10 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pdmd.teachers import Guidance
-
-#: Model cards write either number for sampling without guidance. As a weight w, 0 would drop the prompt.
-NO_GUIDANCE = (0, 1)
+from pdmd.teachers.interface import GUIDANCE_OFF, Guidance
 
 
 def sampling_in_words(scheduler: str, steps: int, guidance: Guidance) -> str:
@@ -19,7 +16,7 @@ def sampling_in_words(scheduler: str, steps: int, guidance: Guidance) -> str:
 
 
 def guides(guidance: Guidance) -> bool:
-    return any(w not in NO_GUIDANCE for w in _each(guidance))
+    return any(w not in GUIDANCE_OFF for w in _each(guidance))
 
 
 def _each(guidance: Guidance) -> Sequence[float]:

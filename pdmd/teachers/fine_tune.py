@@ -48,11 +48,14 @@ def merge(teacher: PipelineTeacher, files: Sequence[str], strength: Strength) ->
 def identity_of(files: Sequence[str], strength: Strength) -> dict[str, Any]:
     """What identifies the changes that adapter files make, wherever the files are."""
     checksums: dict[str, str] = {}
+    config_checksums = []
     for number, file in enumerate(map(Path, files), start=1):  # PEFT gives all its files one name
         checksums[f"{number}/{file.name}" if file.name in checksums else file.name] = sha256(file)
+        if config := peft_config_of(file):
+            config_checksums.append(sha256(config))
     identity: dict[str, Any] = {"strength": strength, "files": checksums}
-    if configs := [config for file in files if (config := peft_config_of(Path(file)))]:
-        identity["peft_configs"] = [sha256(config) for config in configs]
+    if config_checksums:
+        identity["peft_configs"] = config_checksums
     return identity
 
 

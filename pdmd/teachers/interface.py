@@ -27,6 +27,8 @@ MIXTURE, UNCONDITIONAL, PIPELINE = "mixture", "unconditional", "pipeline"
 CONFIGURATION = "configuration"
 #: The guidance scale w: one number, or one for each of the teacher's experts.
 Guidance = float | Sequence[float]
+#: Model cards write either number for sampling without guidance. As a weight w, 0 would drop the prompt.
+GUIDANCE_OFF = (1.0, 0.0)
 Dtype = Literal["float32", "bfloat16"]
 DTYPES = get_args(Dtype)
 #: The supported device types, as torch names them.

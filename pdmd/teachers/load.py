@@ -71,7 +71,10 @@ def _check_sampling_keys(source: ModelSource) -> None:
         )
     if source.files.is_modular:
         raise UserError(f"{source.name} is a modular pipeline, which cannot be a teacher; give its standard pipeline")
-    if unused := [key for key, value in source.sampling.stated.items() if (key, value) != ("scheduler", EULER)]:
+    unused = list(source.sampling.stated)
+    if source.sampling.scheduler == EULER:  # training takes these steps anyway
+        unused.remove("scheduler")
+    if unused:
         warn(f"as a teacher, {source.name} takes Euler steps, without the {' and '.join(unused)} of its pdmd.json")
 
 

@@ -22,7 +22,7 @@ LAST_ALPHA, ZERO_SNR = 0.00466, 1e-5
 
 
 @dataclass(frozen=True)
-class Sampling:
+class CheckpointSampling:
     """What a checkpoint says about its sampling.
 
     scheduler  the options in which the scheduler differs from the base model's
@@ -37,7 +37,7 @@ class Sampling:
     ignored: list[str]
 
 
-def read_sampling(file: Path, opened: Any, is_xl: bool) -> Sampling:
+def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
     """`opened` is the file, opened by safetensors. Raises UserError if its .yaml cannot be read."""
     names, metadata = set(opened.keys()), opened.metadata() or {}
     marked: dict[str, object] = {}
@@ -76,7 +76,7 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> Sampling:
         ignored.append(f"{file} was trained with zero terminal SNR, and is sampled without, because it predicts noise")
     if is_xl and clip_skip > 1:
         ignored.append(f"{file} states clip skip {clip_skip + 1}, but SDXL is trained and sampled with clip skip 2")
-    return Sampling(scheduler, marked, 0 if is_xl else clip_skip, ignored)
+    return CheckpointSampling(scheduler, marked, 0 if is_xl else clip_skip, ignored)
 
 
 def _read_yaml(file: Path) -> Any:

@@ -350,8 +350,9 @@ def _described(name: str, spec: str, files: PipelineFolder) -> ModelSource:
 
 def _resized(student: StudentFile, settings: Mapping[str, Any], folder: Path) -> StudentFile:
     """A LoRA student with the size that a pdmd.json in its folder states. Warns of any other setting."""
-    if fixed := [key for key in settings if key not in SIZE_KEYS]:
-        warn(f"{folder / SETTINGS_FILE} can change only a student's size, so its {' and '.join(fixed)} is not used")
+    unused = [key for key in settings if key not in SIZE_KEYS]
+    if unused:
+        warn(f"{folder / SETTINGS_FILE} can change only a student's size, so its {' and '.join(unused)} is not used")
     size = {key: value for key, value in settings.items() if key in SIZE_KEYS}
     if not size:
         return student

@@ -251,7 +251,9 @@ class PipelineFolder:
     @cached_property
     def configuration_sha256(self) -> str:
         """One hash over the options in the configuration files that are loaded, and over their chat templates."""
-        files = [file for folder in self.loaded_folders for file in self.small_files_of(folder)]
+        files = []
+        for folder in self.loaded_folders:
+            files += self.small_files_of(folder)
         options = self._options_sha256(files)
         templates = {file: sha256(self.path / file) for file in files if "/chat_template." in file}
         return json_sha256([options, templates], sort_keys=True) if templates else options

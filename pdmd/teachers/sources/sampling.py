@@ -70,7 +70,7 @@ class Sampling:
         return self.scheduler
 
     def changed_by(self, other: Sampling) -> Sampling:
-        """These keys, except for those that the other states."""
+        """A copy in which every key that `other` sets has the value from `other`."""
         return replace(self, **other.stated)
 
 

@@ -14,7 +14,7 @@ from typing import Any
 from pdmd.errors import UserError, explained
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.files import cache_folder, parse_json, refuse_pointers, whole_folder, write_text
-from pdmd.teachers.sources.checkpoint_sampling import Sampling, read_sampling
+from pdmd.teachers.sources.checkpoint_sampling import CheckpointSampling, read_sampling
 from pdmd.teachers.sources.download import small_files
 from pdmd.teachers.sources.headers import listed, open_tensors, scales_in, warn_of_unused, warn_once
 from pdmd.teachers.sources.pipeline_folder import CONVERTED
@@ -62,7 +62,7 @@ class Checkpoint:
     architecture: Architecture
     dtype: str
     has_scales: bool
-    sampling: Sampling
+    sampling: CheckpointSampling
 
     @property
     def settings(self) -> dict[str, Any]:

@@ -14,6 +14,7 @@ from pdmd.teachers.families.qwen_image import QwenImage
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.families.wan_i2v import WanI2V
 from pdmd.teachers.families.z_image import ZImage
+from pdmd.teachers.interface import GUIDANCE_OFF
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, call_parameters, length_argument
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 
@@ -22,8 +23,6 @@ Arguments = dict[str, Any]
 #: The arguments that can hold the weight of classifier-free guidance. In a pipeline that has both, `guidance_scale` is
 #: an input of a guidance-distilled network, and a student keeps it.
 GUIDANCE_ARGUMENTS = ("true_cfg_scale", "guidance_scale")
-#: Model cards write either number for sampling without guidance, so the setting `guidance` is off at both.
-GUIDANCE_OFF = (1.0, 0.0)
 #: Pipelines that still guide at guidance_scale=1, because they add that many differences to the prompt's velocity.
 OFF_AT_ZERO = re.compile(r"ZImage|Krea2")
 #: Arguments that pdmd sets itself.

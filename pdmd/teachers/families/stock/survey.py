@@ -14,7 +14,6 @@ from PIL import Image
 
 from pdmd.errors import first_line
 from pdmd.teachers.families.stock.arguments import (
-    GUIDANCE_OFF,
     guidance_argument,
     stock_arguments,
     stock_parts,
@@ -23,6 +22,7 @@ from pdmd.teachers.families.stock.arguments import (
 from pdmd.teachers.families.stock.conditions import Condition, PromptImage
 from pdmd.teachers.families.stock.loop import Loop, Network
 from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
+from pdmd.teachers.interface import GUIDANCE_OFF
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 

@@ -40,7 +40,7 @@ from pdmd.teachers.families.stock.refusal import refusing
 from pdmd.teachers.families.stock.survey import Survey, at_length, example_image, survey, with_aspect_ratio
 from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
 from pdmd.teachers.families.stock.unused import unused_settings
-from pdmd.teachers.interface import Compute, Teacher, TokenLimit
+from pdmd.teachers.interface import GUIDANCE_OFF, Compute, Teacher, TokenLimit
 from pdmd.teachers.prompt_text import pipeline_limits
 from pdmd.teachers.runtime.embeddings import Rows, empty_encoder
 from pdmd.teachers.runtime.lora import base_of
@@ -163,7 +163,7 @@ class StockTeacher(PipelineTeacher):
             self._follow_untouched_pipeline(condition)
         kind = self.pipeline_class.__name__
         self.proof = f"the teacher reproduces all {self.steps} steps of {kind}, {self.survey.guidance_in_words}"
-        if settings.guidance in arguments.GUIDANCE_OFF and self.guidance_off != settings.guidance:
+        if settings.guidance in GUIDANCE_OFF and self.guidance_off != settings.guidance:
             self.turn_guidance_off()
 
     def _check_steps(self) -> Condition:

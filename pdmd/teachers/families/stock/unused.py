@@ -12,6 +12,7 @@ from pdmd.teachers.families.stock.calls import DenoiserCall, RandomNetwork, diff
 from pdmd.teachers.families.stock.conditions import Condition
 from pdmd.teachers.families.stock.loop import Loop
 from pdmd.teachers.families.stock.survey import Survey
+from pdmd.teachers.interface import GUIDANCE_OFF
 from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS, call_parameters
 from pdmd.teachers.sources.model_files import Settings
 
@@ -46,8 +47,7 @@ def _without_argument(loop: Loop, settings: Settings, defaults: Settings) -> lis
     has_way = {
         "fps": settings.frames > 1,
         "negative_prompt": "negative_prompt" in call_parameters(kind),
-        "guidance": bool(arguments.guidance_argument(kind) or loop.parts)
-        or settings.guidance in arguments.GUIDANCE_OFF,
+        "guidance": bool(arguments.guidance_argument(kind) or loop.parts) or settings.guidance in GUIDANCE_OFF,
     }
     return [name for name in has_way if not has_way[name] and getattr(settings, name) != getattr(defaults, name)]
 
@@ -57,7 +57,7 @@ def _ignored_arguments(known: Survey, defaults: Settings) -> list[str]:
     loop, steps = known.guided, min(STEPS, known.settings.steps)
     kind = type(loop.pipeline)
     usual = arguments.stock_arguments(kind, defaults)
-    guidance_works = loop.passes > 1 or known.settings.guidance in arguments.GUIDANCE_OFF
+    guidance_works = loop.passes > 1 or known.settings.guidance in GUIDANCE_OFF
     guidance_argument = arguments.guidance_argument(kind)
     ignored, expected = [], None
     for name, value in loop.arguments.items():
