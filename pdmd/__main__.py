@@ -3,6 +3,7 @@
 import atexit
 import gc
 
+from pdmd._allocator import reuse_freed_memory
 from pdmd.io.command import arguments, run_command
 
 #: Python's threshold for full garbage collections, 100 times its default.
@@ -12,6 +13,7 @@ FULL_COLLECTION_THRESHOLD = 1000
 def main() -> None:
     """Run the command line. Ctrl-C ends it in one line even while it is imported."""
     _collect_garbage_rarely()
+    reuse_freed_memory()
     run_command(_command_line)
 
 
