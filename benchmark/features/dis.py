@@ -249,8 +249,8 @@ def consistent_flow(forward: np.ndarray, backward: np.ndarray, luma0: np.ndarray
     """
     forward = forward * evident(forward, luma0, luma1)[..., None]
     backward = backward * evident(backward, luma1, luma0)[..., None]
-    error = np.linalg.norm(forward + warp(backward, forward, cv2.INTER_LINEAR), axis=-1)
-    return forward * (error < AGREEMENT * np.linalg.norm(forward, axis=-1))[..., None]
+    error = magnitude(forward + warp(backward, forward, cv2.INTER_LINEAR))
+    return forward * (error < AGREEMENT * magnitude(forward))[..., None]
 
 
 def evident(flow: np.ndarray, luma0: np.ndarray, luma1: np.ndarray) -> np.ndarray:

@@ -106,20 +106,26 @@ def read(video: np.ndarray) -> Reading:
     return Reading(factors, radius, track, speed)
 
 
+def _colour_distance(pixels: np.ndarray, others: np.ndarray) -> np.ndarray:
+    """The Euclidean distances (...) between colours (..., 3). NumPy's own norm is slow on so short an axis."""
+    squares = (pixels - others) ** 2
+    return np.sqrt(squares[..., 0] + squares[..., 1] + squares[..., 2])
+
+
 def _nearest_ground(pixels: np.ndarray) -> str:
     """The ground at the smallest median distance. The median ignores the objects."""
-    distances = {name: np.median(np.linalg.norm(pixels - world.ground(name), axis=-1)) for name in world.GROUNDS}
+    distances = {name: np.median(_colour_distance(pixels, world.ground(name))) for name in world.GROUNDS}
     return min(distances, key=lambda name: distances[name])
 
 
 def _nearest_colour(pixels: np.ndarray, ground: str) -> str | None:
     """The object colour that most pixels are nearest to, the ground aside. None if too few pixels are."""
-    distances = [np.linalg.norm(pixels - world.ground(ground), axis=-1)]
+    distances = [_colour_distance(pixels, world.ground(ground))]
     low = 1 - world.OBJECT_TEXTURE[0]
     for rgb in world.COLOURS.values():
         c = np.asarray(rgb, np.float32)
         along = np.clip(pixels @ c / (c @ c), low, 1)  # the texture darkens by up to its amplitude
-        distances.append(np.linalg.norm(pixels - along[..., None] * c, axis=-1))
+        distances.append(_colour_distance(pixels, along[..., None] * c))
     counts = np.bincount(np.argmin(distances, axis=0).ravel(), minlength=len(distances))[1:]
     return list(world.COLOURS)[int(counts.argmax())] if counts.max() >= MIN_AREA * len(pixels) / 2 else None
 
