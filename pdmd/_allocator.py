@@ -10,10 +10,10 @@ import platform
 
 #: The parameters of mallopt(3), from malloc.h.
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
-#: Larger blocks go back to the kernel as soon as they are freed. glibc's own adaptive threshold ends at this value.
-LARGEST_HEAP_BLOCK = 32 * 2**20
-#: The free bytes that may stay at the top of the heap.
-LARGEST_RESERVE = 256 * 2**20
+#: Allocations above this size use mmap, so freeing them returns their memory to the kernel.
+MMAP_THRESHOLD_BYTES = 32 * 2**20
+#: glibc shrinks the heap once this much memory is free at its top.
+TRIM_THRESHOLD_BYTES = 256 * 2**20
 #: The environment variables with which a user makes the same choice.
 USER_SETTINGS = ("MALLOC_TRIM_THRESHOLD_", "MALLOC_MMAP_THRESHOLD_", "MALLOC_MMAP_MAX_", "MALLOC_TOP_PAD_")
 
@@ -25,6 +25,6 @@ def reuse_freed_memory() -> None:
     if any(name in os.environ for name in USER_SETTINGS) or "glibc.malloc." in os.environ.get("GLIBC_TUNABLES", ""):
         return
     libc = ctypes.CDLL(None)
-    # Either call turns the adaptive threshold off, so the second alone would leave it at 128 KiB.
-    if libc.mallopt(M_MMAP_THRESHOLD, LARGEST_HEAP_BLOCK):
-        libc.mallopt(M_TRIM_THRESHOLD, LARGEST_RESERVE)
+    # Setting only the trim threshold would freeze the mmap threshold at its initial 128 KiB.
+    if libc.mallopt(M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES):
+        libc.mallopt(M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES)
