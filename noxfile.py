@@ -26,6 +26,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -55,6 +56,9 @@ DEMO_SUITES = {"diversity": (Path("bench/demo/diversity"), 24), "motion": (Path(
 ALL_METHODS = "--all-methods"
 #: RAFT takes seconds for a clip on a CPU, so the regression session limits it to this number of prompts.
 RAFT_PROMPTS = 64
+
+#: The systems and processors that decord has wheels for. It has no source distribution.
+DECORD_PLATFORMS = {("Linux", "x86_64"), ("Windows", "AMD64")}
 
 #: The published models that are small enough to test with, and their files.
 PUBLISHED = {
@@ -158,8 +162,16 @@ def fetch_weights(session: nox.Session) -> None:
             session.warn(f"cannot download {name}, so its tests are skipped")
 
 
+def has_decord() -> bool:
+    """Whether pip can install decord, with which VBench reads clips."""
+    return (platform.system(), platform.machine()) in DECORD_PLATFORMS
+
+
 def install_vbench(session: nox.Session) -> None:
     """VBench, the reference for the dynamic degree, without its own requirements: they conflict with pdmd's."""
+    if not has_decord():
+        session.warn("VBench needs decord, which has no build for this machine, so its tests are skipped")
+        return
     session.install("--no-deps", "-c", "constraints.txt", "vbench", "decord", "easydict")
 
 
@@ -223,7 +235,8 @@ def weights(session: nox.Session) -> None:
     folder = Path(session.create_tmp()).resolve() / "weights"
     fetch_paper_weights(session, folder)
     env = ENV | {"PDMD_TEST_WEIGHTS": str(folder), "PDMD_NO_SKIPS": "1"}
-    session.run("pytest", "-rs", "-m", "trained_weights", *session.posargs, env=env)
+    which = ["-m", "trained_weights"] if has_decord() else ["-m", "trained_weights", "-k", "not vbench"]
+    session.run("pytest", "-rs", *which, *session.posargs, env=env)
 
 
 def try_versions(session: nox.Session, versions: list[str]) -> None:
