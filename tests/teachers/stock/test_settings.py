@@ -135,6 +135,15 @@ def test_a_run_of_wan_resumes_with_the_defaults_that_it_began_with(wan_with_a_ca
     assert load_teacher(teacher_as_begun(find_model(wan_with_a_call), begun)).identity() == begun
 
 
+@pytest.mark.parametrize(("guidance", "resumes"), [(0.0, True), (2.0, False)])
+def test_a_run_that_began_with_a_guidance_of_0_resumes_only_without_guidance(changed, guidance, resumes):
+    """The first version 0.4.0 recorded the 0, which is now recorded as 1."""
+    teacher = load_teacher(str(changed("sd15", guidance=guidance)))
+    begun = teacher.identity() | next(teacher.earlier_identities())  # with the earlier hash of its configuration
+    begun |= {"settings": teacher.settings.stated | {"guidance": 0.0}, "guidance_off": 0.0}
+    assert (begun in [teacher.identity() | keys for keys in teacher.earlier_identities()]) == resumes
+
+
 def test_a_run_of_z_image_resumes_with_the_guidance_that_it_began_with(tmp_path):
     """Version 0.4.0 passed its guidance of 4 to the pipeline, where it means 5."""
     folder = tiny_pipelines.z_image(tmp_path / "model", call={})

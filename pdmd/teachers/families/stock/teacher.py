@@ -387,10 +387,12 @@ class StockTeacher(PipelineTeacher):
         return super().identity() | {"settings": self.settings.stated, "guidance_off": self.guidance_off}
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """Version 0.4.0 recorded Z-Image's own guidance_scale as its guidance."""
+        """The first version 0.4.0 recorded the pipeline's own guidance_scale, and 0 if that turned guidance off."""
         variants: list[dict[str, Any]] = [{}]
-        if offset := arguments.guidance_offset(self.pipeline_class):
-            settings = self.settings.stated | {"guidance": max(0.0, self.weights[0] - offset)}
+        is_off = self.weights[0] in GUIDANCE_OFF
+        if is_off or arguments.OFF_AT_ZERO.match(self.pipeline_class.__name__):
+            scale = 0.0 if is_off else self.weights[0] - arguments.guidance_offset(self.pipeline_class)
+            settings = self.settings.stated | {"guidance": max(0.0, scale)}
             variants.append({"settings": settings, "guidance_off": 0.0})
         for keys in super().earlier_identities():
             yield from (keys | variant for variant in variants)
