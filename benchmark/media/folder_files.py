@@ -177,7 +177,7 @@ def format_in(folder: Path, moving: bool, file: str) -> FrameFormat | None:
     def look(clip: Clip) -> FrameFormat:
         height, width, _ = next(iter(clip)).shape
         rate = "" if clip.still else str(clip.fps or "")
-        return frame_format(width, height, rate, file)
+        return frame_format(width, height, rate, file, len(clip))
 
     try:
         return read_through(path_inside(folder, file), look, moving)

@@ -46,14 +46,18 @@ def _all_fit(formats: Set[FrameFormat], others: Set[FrameFormat]) -> bool:
     return all(any(map(candidate.fits, others)) for candidate in formats)
 
 
-def frame_format(width: object, height: object, fps: str, file: str = "") -> FrameFormat:
-    """From the columns of items.csv, where `fps` is a number, a fraction or empty."""
-    return FrameFormat(f"{width}x{height}", _number(fps), file.lower().endswith(".gif"))
+def frame_format(width: object, height: object, fps: str, file: str = "", frames: int | str = "") -> FrameFormat:
+    """From the columns of items.csv, where `fps` is a number, a fraction or empty. A single frame has no frame rate,
+    whatever its file states."""
+    rate = None if str(frames) == "1" else _number(fps)
+    return FrameFormat(f"{width}x{height}", rate, file.lower().endswith(".gif"))
 
 
 def format_of(row: Mapping[str, str]) -> FrameFormat | None:
     """The format of a sample, from its row in items.csv; None if it was not readable."""
-    return None if row["frames"] == "0" else frame_format(row["width"], row["height"], row["fps"], row["file"])
+    if row["frames"] == "0":
+        return None
+    return frame_format(row["width"], row["height"], row["fps"], row["file"], row["frames"])
 
 
 def nearly(value: object, other: object, apart: float = 0) -> bool:

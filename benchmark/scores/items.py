@@ -131,9 +131,10 @@ def outcome(
 def odd_formats(items: Sequence[Item]) -> dict[int, str]:
     """The samples whose size or frame rate differs from that of most prompts, and which are therefore not averaged.
     Returns the reason by index in `items`."""
-    formats = {
-        i: frame_format(item.width, item.height, item.fps, item.file) for i, item in enumerate(items) if item.frames
-    }
+    formats = {}
+    for i, item in enumerate(items):
+        if item.frames:
+            formats[i] = frame_format(item.width, item.height, item.fps, item.file, item.frames)
     if not formats:
         return {}
     once_per_prompt = dict.fromkeys((items[i].id, formats[i]) for i in formats)

@@ -107,15 +107,23 @@ def _measure_again(saved: SavedResult, flow: str) -> str:
 
 
 def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agreements:
-    """The settings with which the samples were generated. The seeds are left out without `same_noise`."""
+    """The settings with which the samples were generated. The seeds are left out without `same_noise`, and the
+    frame rate for images."""
     yield "suite", base.result.suite, student.result.suite
+    has_images = _has_only_images(base) or _has_only_images(student)
     for what, (part, key) in SETTINGS.items():
         before = base.result.generation.get(part, {}).get(key)
         after = student.result.generation.get(part, {}).get(key)
         if before is None or after is None or (key == "seeds" and not same_noise):
             continue
-        if key != "fps" or not nearly(before, after):  # tools that convert clips round it
-            yield what, before, after
+        if key == "fps" and (has_images or nearly(before, after)):  # tools that convert clips round it
+            continue
+        yield what, before, after
+
+
+def _has_only_images(saved: SavedResult) -> bool:
+    """An unreadable sample has 0 frames."""
+    return {row["frames"] for row in saved.items} - {"0"} == {"1"}
 
 
 def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
