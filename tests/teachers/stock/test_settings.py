@@ -15,6 +15,7 @@ from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.names import find_model
 from pdmd.teachers.sources.published import WAN_NEGATIVE
+from tests.foreign.conftest import write_lora
 from tests.support import tiny_pipelines
 from tests.support.stock_pipelines import PROMPTS
 
@@ -86,6 +87,22 @@ def test_null_in_the_call_is_the_default(stock):
 def test_no_student_is_trained_with_a_scale_that_would_weaken_its_adapters(changed, refused):
     folder = changed("sd2", call={"cross_attention_kwargs": {"scale": 0.5}})
     assert "--set teacher_lora_strength" in refused("train", "--teacher", folder, "--out", "run")
+
+
+@pytest.mark.parametrize(
+    ("name", "part", "argument"),
+    [
+        ("sd15", "unet", "cross_attention_kwargs"),
+        ("flux1", "transformer", "joint_attention_kwargs"),
+        ("cogvideox", "transformer", "attention_kwargs"),
+    ],
+)
+def test_a_teacher_with_a_lora_refuses_a_scale_in_its_call(stock, tmp_path, name, part, argument):
+    """The LoRA is merged, so it acted at full strength."""
+    folder = str(stock(name))
+    lora = write_lora(tmp_path / "style.safetensors", load_teacher(folder, prove=False).experts[0], part)
+    with pytest.raises(UserError, match=f"the scale in the call's {argument} does not reach a merged LoRA"):
+        load_teacher(folder, lora=[str(lora)], settings={"call": {argument: {"scale": 0.3}}})
 
 
 @pytest.mark.parametrize("guidance", [0.0, 1.0])

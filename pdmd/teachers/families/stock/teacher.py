@@ -152,7 +152,10 @@ class StockTeacher(PipelineTeacher):
 
     @torch.no_grad()
     def prove(self) -> None:
-        """Survey the pipeline, and check the teacher against it. Raises UserError with the reason if they differ."""
+        """Survey the pipeline, and check the teacher against it. Raises UserError with the reason if they differ,
+        and if its call would weaken a LoRA that is merged already."""
+        if self.merged and (problem := arguments.lora_scale_problem(self.settings)):
+            raise UserError(f"teacher {self.name}: {problem}")
         settings = replace(self.settings, guidance=float(self.weights[0]))
         with refusing(self.name, self.pipeline):
             with offloaded(self.movable, self.device), self.encoders_on_device():
