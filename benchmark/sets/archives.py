@@ -9,7 +9,7 @@ import math
 import tempfile
 import zipfile
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path, PurePosixPath
 from typing import IO
@@ -19,6 +19,8 @@ import numpy as np
 from pdmd.errors import UserError, first_line, out_of_memory
 from pdmd.io.files import is_clutter
 from pdmd.media import VIDEOS, kind_of, read_video
+
+from ..media.matching.file_names import listed
 
 SUFFIXES = (".npz", ".zip")
 #: Files with other endings are told by their content, as in a folder.
@@ -32,9 +34,10 @@ def is_archive(path: Path) -> bool:
 
 
 class Batch:
-    """The first array of an .npz: images (n, H, W, channels) or (n, channels, H, W), uint8."""
+    """The first array of an .npz: images (n, H, W, channels) or (n, channels, H, W), uint8. `left_out` names the
+    `others`, which may be labels, or further images."""
 
-    def __init__(self, path: Path, array: IO[bytes]) -> None:
+    def __init__(self, path: Path, array: IO[bytes], others: Sequence[str]) -> None:
         """Raises UserError if the array holds no such images."""
         version = np.lib.format.read_magic(array)
         read_header = np.lib.format.read_array_header_1_0 if version == (1, 0) else np.lib.format.read_array_header_2_0
@@ -43,6 +46,9 @@ class Batch:
             raise UserError(f"{path} holds {dtype} {shape}; save the images as one array, uint8 (n, height, width, 3)")
         self.array, self.start, self.shape = array, array.tell(), shape[1:]
         self.left_out: list[str] = []
+        if others:
+            arrays = listed([name.removesuffix(".npy") for name in others], ", ")
+            self.left_out.append(f"{arrays}, because only one array counts; join batches with np.concatenate")
         self.count, self.image_bytes = shape[0], math.prod(self.shape)
         _check_size(path, self.count * max(1, self.image_bytes), self.image_bytes)
 
@@ -83,10 +89,12 @@ class Zipped:
         self.count = len(self.members)
 
     def read(self, index: int) -> np.ndarray:
-        """An image, uint8 (H, W, 3), read like any image file. Raises UserError if it is damaged."""
+        """An image, uint8 (H, W, 3), read like any image file. Raises UserError if it is damaged or animated."""
         member = self.members[index]
         file = self._unpacked(member)
         try:
+            if kind_of(file) == "video":
+                raise UserError(f"{file} is a video")
             return read_video(file).frames[0]
         except UserError as error:
             raise UserError(str(error).replace(str(file), f"{self.path}: {member.filename}")) from error
@@ -112,8 +120,9 @@ def open_archive(path: Path) -> Iterator[Batch | Zipped]:
                     yield Zipped(path, archive, Path(scratch))
             else:
                 names = archive.namelist()
-                with archive.open("arr_0.npy" if "arr_0.npy" in names else names[0]) as array:
-                    yield Batch(path, array)
+                first = "arr_0.npy" if "arr_0.npy" in names else names[0]
+                with archive.open(first) as array:
+                    yield Batch(path, array, [name for name in names if name != first])
     except (zipfile.BadZipFile, zlib.error, OSError, EOFError, ValueError, IndexError, RuntimeError) as error:
         if out_of_memory(error):
             raise

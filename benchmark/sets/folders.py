@@ -47,9 +47,11 @@ def compare_folders(
                 shuffled = rng.permutation(side.count)[:MAX_IMAGES].tolist()  # folders are often sorted by subject
                 read = read_set(side.read, shuffled, name, encoder, add_bar(bars, name))
             count = len(read.images.embeddings)
+            left_out = read.unread + side.left_out
             if count < MIN_IMAGES:
-                raise UserError(f"{folder} has {count} readable images; a set needs {MIN_IMAGES}")
-            if left_out := read.unread + side.left_out:
+                why = f". Left out: {left_out[0]}" if left_out else ""
+                raise UserError(f"{folder} has {count} readable images; a set needs {MIN_IMAGES}{why}")
+            if left_out:
                 notes.append(f"Left out of {name}: {listed(left_out, '; ')}")
             if len(read.unread) > MAX_DAMAGED_SHARE * len(shuffled):
                 counted = f"{len(read.unread)} of {len(shuffled)} images of {name}"

@@ -7,10 +7,12 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from PIL import Image
 
 from pdmd.benchmark.sets import archives
 from pdmd.benchmark.sets.artefacts import artefacts_of_nearly_all
 from pdmd.benchmark.sets.shared_subjects import share_subjects
+from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
 from tests.benchmark.sets.test_sets import encoder  # noqa: F401
 
@@ -84,6 +86,25 @@ def test_an_npz_without_enough_images_is_refused_and_not_unpickled(tmp_path, cli
     np.savez(tmp_path / "a.npz", array)
     assert cli("compare", "a.npz", "a.npz") == 2
     assert reason in capfd.readouterr().err
+
+
+def test_the_other_arrays_of_an_npz_are_named(tmp_path, as_sets, cli, capfd):
+    """Of np.savez(file, *batches), all batches but the first were dropped without a word."""
+    np.savez(tmp_path / "a.npz", images(0))
+    np.savez(tmp_path / "b.npz", images(1), images(2, 8), more=images(3, 8))
+    np.savez(tmp_path / "small.npz", images(1, 8), images(2, 8), images(3, 8))
+    assert cli("compare", "a.npz", "b.npz") == 0
+    assert "more, arr_1, because only one array counts" in " ".join(capfd.readouterr().out.split())
+    assert cli("compare", "a.npz", "small.npz") == 2
+    assert "Left out: arr_1, arr_2" in capfd.readouterr().err
+
+
+def test_an_animation_in_a_zip_is_not_taken_for_its_first_frame(tmp_path):
+    first, second = map(Image.fromarray, images(0, 2))
+    with zipfile.ZipFile(tmp_path / "set.zip", "w") as archive, archive.open("a.png", "w") as file:
+        first.save(file, "PNG", save_all=True, append_images=[second])
+    with archives.open_archive(tmp_path / "set.zip") as opened, pytest.raises(UserError, match=r"a\.png is a video"):
+        opened.read(0)
 
 
 def test_a_damaged_or_huge_archive_is_refused(tmp_path, refused, monkeypatch):
