@@ -11,8 +11,9 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import product
 from pathlib import PurePosixPath
 
 from pdmd.errors import UserError, suggest
@@ -28,6 +29,7 @@ PLACEHOLDER = re.compile(r"\{(?P<name>[^{}:+-]*)(?P<shift>[+-]\d{1,9})?(?P<forma
 EXTENSION = re.compile(r"\.(?:[a-z][a-z0-9]{1,3}|\*|\{ext\})$", re.IGNORECASE)
 #: The end of a name that a tool counts, with ComfyUI's closing underscore: cat_00001_.
 CLOSED_COUNTER = re.compile(r"(?<=[-_. ])\d+[-_. ]+$")
+LETTER = re.compile(r"[^\W\d_]")
 #: Each placeholder multiplies the ways in which a name may fit, so their number is limited.
 MAX_PLACEHOLDERS = 8
 EXAMPLE = '"{category}/{prompt}_{seed}"'
@@ -164,3 +166,44 @@ def samples_by_pattern(matches: dict[str, PatternMatch]) -> list[Sample]:
         samples.append(Sample(id, "", seed, file, why=why))
         counts[id] += 1
     return samples
+
+
+def other_reading(pattern: NamePattern, matches: dict[str, PatternMatch]) -> str:
+    """A warning if a * may stand for several parts of the names, such as a date and a time, some of which the prompts
+    have taken. Otherwise empty."""
+    prompts = {match.prompt for match in matches.values()}
+    fewest, warning = len(prompts), ""
+    for wider in _with_more_stars(pattern.written):
+        others = _plausible_matches(wider, matches)
+        count = len({match.prompt for match in others.values()})
+        if 1 < count < fewest:
+            file = next(file for file in matches if matches[file].prompt != others[file].prompt)
+            fewest = count
+            warning = (
+                f"--names {pattern.written} fits in more than one way: {file} counts as the prompt "
+                f"{matches[file].prompt}, one of {len(prompts)}. If it is {others[file].prompt}, one of {count}, write "
+                f'--names "{wider.written}"'
+            )
+    return warning
+
+
+def _with_more_stars(written: str) -> Iterator[NamePattern]:
+    """The patterns in which one * is repeated, with a separator that the pattern has."""
+    room = MAX_PLACEHOLDERS - len(PLACEHOLDER.findall(written))
+    separators = [separator for separator in "_- " if separator in written]
+    for star, separator in product(re.finditer(r"\*+", EXTENSION.sub("", written)), separators):
+        for count in range(1, room + 1):
+            yield parse_pattern(written[: star.end()] + f"{separator}*" * count + written[star.end() :])
+
+
+def _plausible_matches(pattern: NamePattern, matches: dict[str, PatternMatch]) -> dict[str, PatternMatch]:
+    """What the files of `matches` say by another pattern. Empty if one does not fit, if two become the same sample, or
+    if a prompt loses words where no seed marks its end."""
+    others = {}
+    for file, match in matches.items():
+        other = pattern.read(file)
+        if other is None or (other.seed is None and LETTER.findall(other.prompt) != LETTER.findall(match.prompt)):
+            return {}
+        others[file] = other
+    with_seeds = [other for other in others.values() if other.seed is not None]
+    return others if len(set(with_seeds)) == len(with_seeds) else {}

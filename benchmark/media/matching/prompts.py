@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn
 from pdmd.io.files import readable_name
 
 from ...suites import NO_PROMPTS, PromptSet, Suite, first_frames_record, load_prompts, prompts_record
@@ -25,7 +25,7 @@ from ..folder_files import media_files
 from ..manifest import NAME, NO_SEED, Sample, grouped, is_foreign, read_manifest, relative
 from ..sample_folder import Media, read_record
 from .file_names import listed, name_of
-from .name_pattern import NamePattern, samples_by_pattern
+from .name_pattern import NamePattern, other_reading, samples_by_pattern
 from .named_prompts import named_after, prompts_named
 from .pairing import own_table
 
@@ -226,7 +226,11 @@ def _match_pattern(
         unknown = {row.file: f"{prompts.file} has no prompt {row.id}" for row in samples if row.id not in known}
         if len(rows) > len(unknown):
             matches.append(Match(rows, prompts.domain, "by --names", prompts, left_out | unknown))
-    return _largest(matches, limit) or Match(samples, NO_PROMPTS, "by --names, without prompts", left_out=left_out)
+    if matched := _largest(matches, limit):
+        return matched
+    if warning := other_reading(pattern, fitting):
+        warn(warning)
+    return Match(samples, NO_PROMPTS, "by --names, without prompts", left_out=left_out)
 
 
 def _largest(matches: Sequence[Match], limit: int | None) -> Match | None:

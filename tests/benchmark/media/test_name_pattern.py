@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from itertools import product
 
 import numpy as np
 import pytest
@@ -58,6 +59,28 @@ def test_a_bad_pattern_is_refused(pattern):
 
 def test_a_name_that_fits_in_countless_ways_but_for_its_end_is_rejected_at_once():
     assert parse_pattern("{prompt}_*_*_*_*_*_*_*!").read("_" * 240 + ".png") is None
+
+
+@pytest.mark.parametrize(
+    ("pattern", "name", "advice"),
+    [
+        ("{prompt}_{seed}_*", "{prompt}_{seed}_20250301_10{n}", "{prompt}_{seed}_*_*"),
+        ("{prompt}_{seed}_*.mp4", "{prompt}_{seed}_euler_20_final", "{prompt}_{seed}_*_*.mp4"),
+        ("*-{seed}-{prompt}", "20250301-10{n}-{seed}-{prompt}", "*-*-{seed}-{prompt}"),
+        ("{prompt}_*", "{prompt}_20250301_10{n}_0", "{prompt}_*_*"),
+        ("*_{prompt}", "20250301_10{n}_{prompt}", "*_*_{prompt}"),
+        ("{prompt}_{seed}_*_*", "{prompt}_{seed}_20250301_10{n}", ""),
+        ("{prompt}_{seed}_*", "{prompt}_1_{seed}_final", ""),
+        ("{prompt}_*", "a_{prompt}_{seed}", ""),
+    ],
+)
+def test_a_star_that_may_stand_for_several_parts_is_named(tmp_path, capsys, pattern, name, advice):
+    """With one * for a date and a time, each seed counted as a prompt, and the date as its seed."""
+    for n, (prompt, seed) in enumerate(product(("red_fox", "red_boat", "tall_tower"), (42, 43))):
+        (tmp_path / f"{name.format(prompt=prompt, seed=seed, n=n)}.mp4").write_bytes(bytes([n]))
+    match(tmp_path, MOTION, pattern=parse_pattern(pattern))
+    warning = capsys.readouterr().err
+    assert warning.endswith(f'one of 3, write --names "{advice}"\n') if advice else not warning
 
 
 def test_a_pattern_finds_the_prompts_of_a_suite(tmp_path):
