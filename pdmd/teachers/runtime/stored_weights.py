@@ -12,7 +12,15 @@ from diffusers import ModelMixin
 from torch import nn
 
 from pdmd.teachers.runtime.lora import encoder_parameter
-from pdmd.teachers.sources.headers import QUANTISATION_MARK, listed, scales_in, tensor_files, warn_of_unused
+from pdmd.teachers.sources.headers import (
+    NEEDS_SPARSE_ATTENTION,
+    QUANTISATION_MARK,
+    SPARSE_GATE,
+    listed,
+    scales_in,
+    tensor_files,
+    warn_of_unused,
+)
 from pdmd.teachers.sources.pipeline_folder import chosen_weights, variant
 from pdmd.teachers.sources.quantised import read_weight
 
@@ -43,6 +51,8 @@ def complete_network(net: Any, files: Sequence[Path]) -> None:
     unused = renamed.keys() - net.state_dict().keys() - dict(net.named_buffers()).keys()
     for pattern in net._keys_to_ignore_on_load_unexpected or ():
         unused = {name for name in unused if not re.search(pattern, name)}
+    if any(SPARSE_GATE in name for name in unused):
+        raise ValueError(NEEDS_SPARSE_ATTENTION)
     is_denoiser = not kind.startswith("Autoencoder")
     if not is_denoiser and scales_in(stored):
         raise ValueError(f"{kind}: its weights have scales; give the autoencoder in 16 or 32 bits")

@@ -5,16 +5,27 @@ from __future__ import annotations
 from pdmd.errors import UserError, warn
 from pdmd.io import hub
 from pdmd.io.checksums import SUMS
+from pdmd.teachers.sources.headers import NEEDS_SPARSE_ATTENTION, SPARSE_GATE
 from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, STUDENT_FILE
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
+
+#: Published models with sparse attention. Only a list of shards would show that before the weights are downloaded.
+SPARSE_MODELS = (
+    "FastVideo/FastWan2.1-T2V-1.3B-Diffusers",
+    "FastVideo/FastWan2.1-T2V-14B-Diffusers",
+    "FastVideo/Wan2.1-VSA-T2V-14B-720P-Diffusers",
+)
 
 
 def small_files(name: str, pin: str = "") -> tuple[hub.Snapshot, PipelineFolder]:
     """The snapshot of a hub id, and its folder with the small files downloaded. `pin` is the commit that a run or a
     student has recorded. If the hub no longer has that commit, the name counts, and checksums decide.
 
-    If the hub refuses or does not answer, the cache serves, with a warning. Raises HubError if the cache lacks a file.
+    If the hub refuses or does not answer, the cache serves, with a warning. Raises HubError if the cache lacks a file,
+    and UserError if the model needs sparse attention.
     """
+    if hub.split(name)[0].lower() in map(str.lower, SPARSE_MODELS):
+        raise UserError(f"cannot load {name}: {NEEDS_SPARSE_ATTENTION}")
     wanted, listed = hub.pinned(name, pin), None
     try:
         listed = hub.look_up(wanted)
@@ -35,6 +46,10 @@ def _download(snapshot: hub.Snapshot) -> PipelineFolder:
     snapshot.download(file for file in folder.names if file.endswith("config.json"))
     for part in folder.parts:
         snapshot.download(folder.small_files_of(part))
+    shard_lists = [file for file in folder.weights_of("transformer") if file.endswith(".json")]
+    snapshot.download(shard_lists)
+    if any(SPARSE_GATE.encode() in (folder.path / file).read_bytes() for file in shard_lists):
+        raise UserError(f"cannot load {snapshot.repository}: {NEEDS_SPARSE_ATTENTION}")
     if not hub.in_cache(f"{snapshot.repository}@{snapshot.revision}"):  # an older commit there may have its weights
         snapshot.keep_for_offline_use()
     return folder

@@ -13,6 +13,12 @@ from pdmd.errors import warn
 
 #: Tensors that only say how a program should compute in eight bits. pdmd computes in 16 or 32.
 QUANTISATION_MARK = re.compile(r"(^|\.)(scaled_fp8|scale_input|input_scale|comfy_quant)$")
+#: The layers that FastVideo's sparse attention (VSA) adds to each block, and why such a model is refused.
+SPARSE_GATE = ".to_gate_compress."
+NEEDS_SPARSE_ATTENTION = (
+    "it was trained with FastVideo's sparse attention, which diffusers lacks; sample it with FastVideo, and measure "
+    "its clips with pdmd bench --media"
+)
 #: diffusers' name of what a network predicts, by the names in headers and in the original code's configurations.
 PREDICTIONS = {
     "epsilon": "epsilon", "eps": "epsilon", "v": "v_prediction", "v_prediction": "v_prediction", "x0": "sample",
