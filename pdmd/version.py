@@ -2,7 +2,7 @@
 
 import re
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 
 def is_newer(version: str) -> bool:

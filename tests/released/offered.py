@@ -191,7 +191,12 @@ def recorded() -> set[str]:
     return set(FILE.read_text(encoding="utf-8").splitlines())
 
 
-if __name__ == "__main__":
+def renew() -> None:
+    """Add the lines that are new to offered.txt."""
     before, now = recorded(), today()
     FILE.write_text("".join(f"{line}\n" for line in sorted(before | now)), encoding="utf-8")
     print("\n".join(f"added: {line}" for line in sorted(now - before)) or f"{FILE.name} is up to date")
+
+
+if __name__ == "__main__":
+    renew()

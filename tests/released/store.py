@@ -1,20 +1,12 @@
-"""Pack a small sample of everything that pdmd stores, made with the pdmd that is installed:
-
-    python -m tests.released.store tests/released/VERSION.tar.gz
-
-Run it for each new version. test_stored.py opens the samples of every version.
-"""
+"""A small sample of everything that pdmd stores. record.py packs it for a release, and test_stored.py opens it."""
 
 from __future__ import annotations
 
 import json
-import os
 import shutil
-import sys
-import tarfile
+from contextlib import chdir
 from dataclasses import asdict
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
 from pdmd.__main__ import main
@@ -132,7 +124,7 @@ def store() -> None:
 
 #: What no later pdmd reads. Without its last steps the run is as if it had been interrupted after the second one.
 NOT_READ = (
-    "run/student", "run/checkpoints/step-00000[134].*", "*run/tensorboard", "mixture-run", "**/.lock",
+    "run/student", "run/checkpoints/step-00000[134]", "*run/tensorboard", "mixture-run", "**/.lock",
     "*/sprites/report.*", "*/sprites/*.png", "baseline/sprites/media", "diversity/sprites/media",
 )  # fmt: skip
 
@@ -146,14 +138,9 @@ def trim() -> None:
     Path("suite.jsonl").write_text("".join(suite[:4]))
 
 
-if __name__ == "__main__":
-    target = Path(sys.argv[1]).resolve()
-    with TemporaryDirectory() as folder:
-        os.chdir(folder)
+def store_all(folder: Path) -> None:
+    """Write all samples into an empty folder."""
+    with chdir(folder):
         store()
         store_unet()
         trim()
-        with tarfile.open(target, "x:gz") as archive:
-            for path in sorted(Path().iterdir()):
-                archive.add(path)
-        os.chdir(target.parent)
