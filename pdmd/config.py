@@ -14,7 +14,19 @@ from typing import Annotated, Any, Literal
 from pdmd.errors import UserError, check_choices, check_known
 from pdmd.io.files import cache_folder, parse_toml
 from pdmd.io.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
-from pdmd.plan import METHODS, FakeSamples, Interval, Plan, Regression, Target, WarmStart, Weight, on_grid, with_options
+from pdmd.plan import (
+    METHODS,
+    FakeSamples,
+    Interval,
+    Plan,
+    Regression,
+    Target,
+    WarmStart,
+    Weight,
+    on_grid,
+    with_options,
+    with_two_networks,
+)
 from pdmd.recipes import DEFAULT_METHOD, Recipe, find_recipe
 from pdmd.teachers import Compute, Guidance, faster_dtype
 from pdmd.teachers.sources.names import ModelSource, find_planned, lora_paths
@@ -52,7 +64,7 @@ class Config:
     steps: Steps = 4  # Sampling steps of the student; `dmd` always has one.
     phases: Steps | None = None  # Number of phases: two by default for `phased`, one for `trajectory` and `path`.
     points: Count | None = None  # Teacher evaluations per step (`trajectory`: 2, `path`: 3).
-    boundary: Count | None = None  # Steps in the first phase (`phased` only; an even split by default).
+    boundary: Count | None = None  # Steps of the first network. `phased` splits evenly; others get a second network.
     shift: Positive = 5.0  # Time shift of the sampling steps; above 1 they move towards noise.
     grid: tuple[float, ...] = ()  # Set by pdmd if [the teacher's scheduler](pipelines.md#noise-levels) fixes the steps.
     sgts: bool | None = None  # Stop rollouts at a random step of the phase (`phased` only; on by default).
@@ -132,6 +144,8 @@ class Config:
         options = {name: value for name, value in options.items() if value is not None}
         parameters = signature(make_plan).parameters
         takes_all = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
+        splits_phases = (takes_all or "boundary" in parameters) and self.phases != 1
+        network_boundary = None if splits_phases else options.pop("boundary", None)
         unsupported = [] if takes_all else [name for name in options if name not in parameters]
         for name in unsupported:
             del options[name]
@@ -139,6 +153,7 @@ class Config:
                 raise UserError(f"method {self.method} takes no {'sgts' if name == 'random_stop' else name}")
         try:
             plan = make_plan(**options)
+            plan = with_two_networks(plan, network_boundary) if network_boundary else plan
             if len(self.grid) not in (0, len(plan.grid)):
                 raise ValueError(f"grid needs {len(plan.grid)} noise levels; leave it out")
             plan = on_grid(plan, self.grid) if self.grid else plan

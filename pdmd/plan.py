@@ -4,7 +4,7 @@ A student makes a sample in N steps. A phase is a run of consecutive steps, from
 has its own network, the phase's expert. Phases are trained one after the other, or all together; the phases that are
 trained together are called a stage in the code. Most methods also train a critic, the fake score network. These methods
 can begin with a warm start, in which the student learns by regression as in `path`. CausVid (arXiv 2412.07772) starts
-from regression, too.
+from regression, too. A method with one network can have two instead, which train together: see `with_two_networks`.
 
 | method     | steps | phases | gradient through                | t drawn from          | critic's target |
 |------------|-------|--------|---------------------------------|-----------------------|-----------------|
@@ -47,7 +47,7 @@ class Phase:
 
     `times` are the phase's noise levels, from the end of the previous phase down to its own end s. The student's
     samples are compared with the teacher's at noise levels t between `low` and `high`. `expert` is the index of the
-    network that takes the steps.
+    network that takes the steps. With a `boundary` it takes only that many, and the next expert takes the rest.
 
     By default only the last step carries gradient. With `full_graph` the gradient flows through all steps. With
     `each_step` every step gets a gradient, but it does not flow through later steps, so only one step's graph is in
@@ -62,6 +62,7 @@ class Phase:
     full_graph: bool = False
     random_stop: bool = False
     each_step: bool = False
+    boundary: int | None = None
 
     @property
     def start(self) -> float:
@@ -75,6 +76,24 @@ class Phase:
     @property
     def steps(self) -> int:
         return len(self.times) - 1
+
+    @property
+    def experts(self) -> tuple[int, ...]:
+        """The index of the expert that takes each step."""
+        first_steps = self.boundary or self.steps
+        return (self.expert,) * first_steps + (self.expert + 1,) * (self.steps - first_steps)
+
+
+def by_expert(phases: Sequence[Phase]) -> list[Phase]:
+    """The phases cut at their boundaries, so that each part is sampled by one expert."""
+    parts = []
+    for phase in phases:
+        if phase.boundary is None:
+            parts.append(phase)
+        else:
+            parts.append(replace(phase, times=phase.times[: phase.boundary + 1], boundary=None))
+            parts.append(replace(phase, times=phase.times[phase.boundary :], expert=phase.expert + 1, boundary=None))
+    return parts
 
 
 @dataclass(frozen=True)
@@ -135,12 +154,16 @@ class Plan:
     @property
     def experts(self) -> tuple[int, ...]:
         """The index of the expert that takes each step."""
-        return tuple(phase.expert for phase in self.phases for _ in phase.times[1:])
+        return tuple(expert for phase in self.phases for expert in phase.experts)
 
     @property
     def stages(self) -> tuple[tuple[Phase, ...], ...]:
         """The phases in the order of training: one at a time, or all together if they are interleaved."""
         return (self.phases,) if self.interleaved else tuple((phase,) for phase in self.phases)
+
+    def trained_experts(self, stage: int) -> list[int]:
+        """The indices of the experts that a stage trains."""
+        return sorted({part.expert for part in by_expert(self.stages[stage])})
 
     def before(self, phase: Phase) -> tuple[Phase, ...]:
         """The phases that run before this phase."""
@@ -164,7 +187,7 @@ class Plan:
     def level(self, expert: int) -> float:
         """The noise level that selects the teacher's network from which an expert is initialised, if the teacher has
         several. It is 1 if the expert starts from pure noise, and otherwise the middle of the expert's first phase."""
-        phase = next(phase for phase in self.phases if phase.expert == expert)
+        phase = next(phase for phase in by_expert(self.phases) if phase.expert == expert)
         return 1.0 if phase.start == 1 else (phase.start + phase.end) / 2
 
     def fake_level(self, stage: int) -> float:
@@ -294,13 +317,34 @@ def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:
         return int(expert_at(plan.level(phase.expert), bounds))
 
     phases = []
-    for _, group in groupby(plan.phases, teacher_network):
+    for _, group in groupby(by_expert(plan.phases), teacher_network):
         first, *others = group
         times = first.times
         for phase in others:
             times += phase.times[1:]
         phases.append(Phase(times, times[-1], 1.0, first.expert, each_step=True))
     return replace(plan.warm_start.method, phases=tuple(phases), interleaved=True)
+
+
+def with_two_networks(plan: Plan, boundary: int) -> Plan:
+    """The plan with one expert for its first `boundary` steps, and another for the rest. Its phases stay the same,
+    so both experts train together. Phased DMD's baseline on Wan2.2 is SGTS with two such networks.
+
+    Raises ValueError if the plan has several experts already, or if the boundary leaves an expert without a step.
+    """
+    steps = len(plan.experts)
+    if max(plan.experts) > 0:
+        raise ValueError("each of its phases has a network already; leave out boundary or phases")
+    if not 1 <= boundary < steps:
+        raise ValueError(f"no boundary after step {boundary} of {steps} leaves each of two networks a step")
+    phases, steps_left = [], boundary
+    for phase in plan.phases:
+        if steps_left <= 0:
+            phases.append(replace(phase, expert=1))
+        else:
+            phases.append(replace(phase, boundary=steps_left if steps_left < phase.steps else None))
+        steps_left -= phase.steps
+    return replace(plan, phases=tuple(phases))
 
 
 def on_grid(plan: Plan, grid: Sequence[float]) -> Plan:

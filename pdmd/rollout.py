@@ -13,7 +13,7 @@ from torch import Tensor, nn
 
 from pdmd._earlier_names import earlier_keywords
 from pdmd.flow import euler, x0_from_velocity
-from pdmd.plan import Phase
+from pdmd.plan import Phase, by_expert
 from pdmd.teachers import Cond, Teacher
 
 #: (network, x_t (n, ...), t (n,), condition) -> velocity (n, ...), float32.
@@ -44,6 +44,11 @@ def draw_stop(phase: Phase, rng: torch.Generator) -> int:
     return int(torch.randint(1, phase.steps + 1, (), generator=rng, device=rng.device))
 
 
+def network_of(expert: nn.Module, phase: Phase, step: int) -> nn.Module:
+    """The network that takes a step of the phase. Experts that train together come as a ModuleDict, by index."""
+    return expert[str(phase.experts[step])] if isinstance(expert, nn.ModuleDict) else expert
+
+
 def rollout(velocity: Velocity, expert: nn.Module, phase: Phase, x: Tensor, cond: Cond, stop: int) -> Rollout:
     """Run `stop` steps of the phase from x (n, ...) at `phase.start`. The last step jumps to `phase.end`.
 
@@ -55,7 +60,7 @@ def rollout(velocity: Velocity, expert: nn.Module, phase: Phase, x: Tensor, cond
     for i, (t, s) in enumerate(pairwise(times)):
         with torch.set_grad_enabled(needs_graph and (phase.full_graph or i == stop - 1)):
             inputs.append(x)
-            v = velocity(expert, x, x.new_full((len(x),), t), cond)
+            v = velocity(network_of(expert, phase, i), x, x.new_full((len(x),), t), cond)
             x0 = x0_from_velocity(x, v, t)
             x = euler(x, v, t, s)
     return Rollout(x, x0.detach(), tuple(inputs))
@@ -68,17 +73,19 @@ def jumps(velocity: Velocity, expert: nn.Module, phase: Phase, sample: Rollout, 
     The input of a step is a constant, so the gradient reaches only that step. The jumps are computed lazily, which
     keeps one graph in memory at a time.
     """
-    steps = list(zip(sample.inputs, phase.times, strict=False))  # a rollout may have stopped early
-    for x, t in steps if phase.each_step else steps[-1:]:
-        yield euler(x, velocity(expert, x, x.new_full((len(x),), t), cond), t, phase.end)
+    steps = range(len(sample.inputs))  # a rollout may have stopped early
+    for i in steps if phase.each_step else steps[-1:]:
+        x, t = sample.inputs[i], phase.times[i]
+        v = velocity(network_of(expert, phase, i), x, x.new_full((len(x),), t), cond)
+        yield euler(x, v, t, phase.end)
 
 
 @torch.no_grad()
 def simulate(
     velocity: Velocity, experts: Sequence[nn.Module], phases: Sequence[Phase], x: Tensor, cond: Cond
 ) -> Tensor:
-    """Run whole phases without gradient, each with its expert, from x (n, ...) at the start of the first phase."""
-    for phase in phases:
+    """Run whole phases without gradient, each step with its expert, from x (n, ...) at the first phase's start."""
+    for phase in by_expert(phases):
         x = rollout(velocity, experts[phase.expert], phase, x, cond, phase.steps).x_s
     return x
 

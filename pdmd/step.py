@@ -23,7 +23,7 @@ from pdmd.draw import Batch
 from pdmd.flow import euler, renoise, x0_from_velocity
 from pdmd.loss import fake_gap, fake_loss, normaliser, path_loss, student_gradient, student_loss
 from pdmd.plan import Phase, Plan
-from pdmd.rollout import MEAN_VELOCITY, Rollout, jumps, rollout
+from pdmd.rollout import MEAN_VELOCITY, Rollout, jumps, network_of, rollout
 from pdmd.trainees import BeforePart, Group, Networks, finite, in_groups, nothing
 
 #: A group of micro-batches, and the student's rollout for each micro-batch.
@@ -187,10 +187,11 @@ def follow_teacher(
     groups = in_groups(nets, batch, parts, before_part, phase.times)
     samples = [group.starts for group in groups]
     errors, norms = [], []
-    for t, s in pairwise(phase.times):
+    for step, (t, s) in enumerate(pairwise(phase.times)):
+        step_nets = nets.with_student(network_of(nets.student.net, phase, step))
         nets.student.clear_gradient()
         for i, group in enumerate(groups):
-            samples[i], losses = follow_step(nets, plan, group, samples[i], t, s)
+            samples[i], losses = follow_step(step_nets, plan, group, samples[i], t, s)
             errors += [2 * loss / phase.steps for loss in losses]
         norms.append(nets.student.step("student", plan.unit_gradients))
     return Update(torch.stack(errors).sum(), torch.stack(norms).max(), None)

@@ -23,7 +23,7 @@ from pdmd.run import Run
 from pdmd.step import fit_fake, fit_fake_on, reused_samples, update_student
 from pdmd.teachers import Teacher
 from pdmd.teachers.sources.names import ModelSource, find_model
-from pdmd.trainees import Networks, NotFinite
+from pdmd.trainees import NotFinite
 from pdmd.training import checkpoints, compat
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
@@ -309,7 +309,7 @@ def warm_start_step(task: Task, state: State) -> dict[str, float]:
     states.set_learning_rate(state, config)
     errors, norms = [], []
     for phase in plan.phases:
-        nets = Networks(task.teacher, replace(state.expert, net=state.experts[phase.expert]), None)
+        nets = state.networks(task.teacher).with_student(state.experts[phase.expert])
         batch = batches.draw_fresh(state, plan, phase, frames, rng)
         with task.teacher.hold(nets.student.net):
             update = update_student(nets, plan, phase, batch, config.accumulate, batches.split.before_part)

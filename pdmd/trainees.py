@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import torch
 from torch import Tensor, nn
@@ -97,6 +97,10 @@ class Networks:
     @property
     def student(self) -> Trainee:
         return self.expert
+
+    def with_student(self, net: nn.Module) -> Networks:
+        """The same networks, with only this one of the student's experts that train together."""
+        return replace(self, expert=replace(self.expert, net=net))
 
     def student_velocity(self, x: Tensor, t: float, cond: Cond) -> Tensor:
         """The student's velocity (n, ...) at one noise level for all samples."""

@@ -43,6 +43,7 @@ STUDENTS = {
     "dmd": ("dmd", "generator_steps=364"),
     "few-step": ("few-step", "generator_steps=172"),
     "sgts": ("sgts", "generator_steps=276"),
+    "sgts-2-networks": ("sgts", "generator_steps=276", "boundary=2"),
     "phased": ("phased", "generator_steps=320"),
     "phased-4-phases": ("phased", "generator_steps=336", "phases=4"),
 }

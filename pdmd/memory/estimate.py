@@ -35,10 +35,12 @@ FIRST_FRAMES = "encoding first frames"
 
 def experts_on_device(size: Size, config: Config) -> int:
     """How many of the teacher's experts one process keeps on its device; the others are offloaded. A stage needs the
-    expert under the student's adapter, and the expert for the critic's noise levels."""
+    expert under each adapter that the student trains, and the expert for the critic's noise levels."""
     plan, counts = config.plan(), []
-    for stage, phases in enumerate(plan.stages):
-        levels = {plan.fake_level(stage)} | ({plan.level(phases[0].expert)} if config.student == "lora" else set())
+    for stage in range(len(plan.stages)):
+        levels = [plan.fake_level(stage)]
+        if config.student == "lora":
+            levels += map(plan.level, plan.trained_experts(stage))
         counts.append(len({expert_at(level, size.bounds) for level in levels}))
     return max(counts)
 
@@ -53,6 +55,13 @@ def trained_parameters(size: Size, config: Config) -> dict[str, int]:
     }
 
 
+def student_counts(config: Config) -> tuple[int, int]:
+    """The most experts of the student that a stage trains, and how many others are frozen meanwhile."""
+    plan = config.plan()
+    trained = max(len(plan.trained_experts(stage)) for stage in range(len(plan.stages)))
+    return trained, 1 + max(plan.experts) - trained
+
+
 def critic_count(size: Size, config: Config) -> int:
     """The most critics that a stage has: one for each of the teacher's experts that covers the stage's noise levels."""
     plan, bounds = config.plan(), size.bounds if config.fake_experts else ()
@@ -62,13 +71,14 @@ def critic_count(size: Size, config: Config) -> int:
 def step_memory(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """Bytes on each device at the peak of a training step, by what they hold."""
     plan, single, weight_bytes = config.plan(), processes == 1, bytes_per_weight(config)
-    later_experts, rows = max(plan.experts), config.rows_at_once(processes)
+    trained_experts, frozen_experts = student_counts(config)
+    rows = config.rows_at_once(processes)
     samples, activations = rows / config.context, size.activations[config.dtype]  # ranks may share a sample's tokens
     count = trained_parameters(size, config)
     is_full = {"student": config.student == "full", "fake": config.fake == "full" and plan.has_fake}
     # Several processes shard the networks, and gather the weights that run: two blocks, or an adapter.
     gathered_trained = sum(8 * (2 * size.block if is_full[role] else count[role]) for role in is_full)
-    idle_experts = 0 if single else 4 * later_experts * count["student"]  # a single process offloads them
+    idle_experts = 0 if single else 4 * frozen_experts * count["student"]  # a single process offloads them
     running_block = samples * activations.block_backward
     steps = max(phase.steps if phase.full_graph else 1 for phase in plan.phases)
     if config.checkpointing:  # the inputs of all blocks; one block at a time is recomputed
@@ -93,11 +103,11 @@ def step_memory(size: Size, config: Config, processes: int = 1) -> dict[str, flo
     temporaries = OPTIMIZER_TEMPORARIES[single] * max(count.values()) / processes
     return {
         FROZEN: experts * expert_bytes(size, config),
-        STUDENT: (TRAINED_BYTES * count["student"] + idle_experts) / processes,
-        EMA: 4 * count["student"] / processes if plan.ema else 0,
+        STUDENT: (TRAINED_BYTES * trained_experts * count["student"] + idle_experts) / processes,
+        EMA: 4 * trained_experts * count["student"] / processes if plan.ema else 0,
         CRITIC: TRAINED_BYTES * critic_count(size, config) * count["fake"] / processes,
         GATHERED: gathered,
-        POOL: 4 * size.latent * config.pool if later_experts else 0,
+        POOL: 4 * size.latent * config.pool if frozen_experts else 0,
         ACTIVATIONS: 4 * size.autoencoder
         + max(graph + casts + latents + embeddings + samples * size.level_bytes, temporaries - gathered),
     }
@@ -142,11 +152,12 @@ def host_memory(size: Size, config: Config, processes: int = 1) -> dict[str, flo
     """Bytes of host memory that each process takes, by what they hold."""
     single, expert, resident = processes == 1, expert_bytes(size, config), experts_on_device(size, config)
     offloaded = len(size.bounds) + 1 - resident
-    trained = 4 * max(config.plan().experts) * trained_parameters(size, config)["student"]
+    _, frozen_experts = student_counts(config)
+    frozen = 4 * frozen_experts * trained_parameters(size, config)["student"]
     all_activations = step_memory(size, dataclasses.replace(config, offload=False), processes)[ACTIVATIONS]
     device_activations = step_memory(size, config, processes)[ACTIVATIONS]
     return {
-        "offloaded networks": single * (offloaded * expert + trained),
+        "offloaded networks": single * (offloaded * expert + frozen),
         "the weights of start_from": start_bytes(size, config),
         "offloaded activations": all_activations - device_activations,
         "copies of swapped experts": single * (offloaded > 0) * resident * expert,
@@ -215,9 +226,10 @@ def on_disk(size: Size, config: Config) -> tuple[float, float]:
     """Bytes of a checkpoint, and of the student's folder."""
     plan, count = config.plan(), trained_parameters(size, config)
     experts, lora = 4 * (1 + max(plan.experts)) * count["student"], config.student == "lora"
-    adam_state = 8 * count["student"] + 12 * critic_count(size, config) * count["fake"]
-    ema = 4 * count["student"] if plan.ema else 0
-    pool = 4 * size.latent * config.pool if max(plan.experts) else 0
+    trained_experts, frozen_experts = student_counts(config)
+    adam_state = 8 * trained_experts * count["student"] + 12 * critic_count(size, config) * count["fake"]
+    ema = 4 * trained_experts * count["student"] if plan.ema else 0
+    pool = 4 * size.latent * config.pool if frozen_experts else 0
     # Adapters are saved in two formats; a fully fine-tuned student is saved with the other parts of its pipeline.
     student = 2 * experts if lora else experts + 2 * size.encoder + 4 * size.autoencoder
     return experts + adam_state + ema + pool, student

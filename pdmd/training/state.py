@@ -42,8 +42,8 @@ class State:
     `step` counts the student updates. `experts` are the student's networks; the experts of later phases are still
     copies of the teacher. `expert` and the critic `fake` are in training, and `fake` is None in a plan without a
     critic. `ema` is the EMA of the expert's weights, if the plan has an EMA. `pools` has the samples that the stage
-    starts from, by their number of frames. In a warm start, `expert` holds all networks that are trained, by their
-    indices.
+    starts from, by their number of frames. If several experts train together, and in a warm start, `expert` holds them
+    in a ModuleDict, by their indices. An update changes only those that get a gradient.
     """
 
     step: int
@@ -107,18 +107,19 @@ def begin_stage(teacher: Teacher, config: Config, experts: list[nn.Module], stag
     if stage == WARM_START:
         return _begin_warm_start(teacher, config, experts, step)
     plan = config.plan()
-    index, level = plan.stages[stage][0].expert, plan.fake_level(stage)
-    for i, net in enumerate(experts):
-        net.requires_grad_(i == index).zero_grad(set_to_none=True)
+    trained = {str(k): experts[k] for k in plan.trained_experts(stage)}
+    frozen = [net for k, net in enumerate(experts) if str(k) not in trained]
+    for k, net in enumerate(experts):
+        net.requires_grad_(str(k) in trained).zero_grad(set_to_none=True)
+    student = nn.ModuleDict(trained) if len(trained) > 1 else next(iter(trained.values()))
     critic = first_critic(teacher, config, stage) if plan.has_fake else None
-    trained = [net for net in (experts[index], critic) if net]
-    teacher.keep_on_device(trained, [net for i, net in enumerate(experts) if i != index], level)
-    ema = start_ema(experts[index]) if plan.ema else None
+    teacher.keep_on_device([net for net in (*trained.values(), critic) if net], frozen, plan.fake_level(stage))
+    ema = start_ema(student) if plan.ema else None
     critic_width = config.lr_width if config.fake_lr_width is None else config.fake_lr_width
     return State(
         step,
         experts,
-        Trainee(experts[index], _adamw(experts[index], config.lr, config.lr_width, config), config.context),
+        Trainee(student, _adamw(student, config.lr, config.lr_width, config), config.context),
         Trainee(critic, _adamw(critic, config.fake_lr, critic_width, config), config.context) if critic else None,
         ema,
     )

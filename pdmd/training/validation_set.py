@@ -21,7 +21,7 @@ from pdmd.distributed.processes import RowSplit
 from pdmd.domains import domain_of
 from pdmd.flow import renoise
 from pdmd.io.progress import Bars, no_bars
-from pdmd.plan import Phase, Plan
+from pdmd.plan import Phase, Plan, by_expert
 from pdmd.rollout import simulate
 from pdmd.sample import guided_flow, noise
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher, expert_at
@@ -109,7 +109,7 @@ class ValidationSet:
 
     def _run(self, plan: Plan, phases: Sequence[Phase], state: State, z: Tensor, cond: Cond) -> Tensor:
         x = self.teacher.from_noise(z, plan.grid[0])
-        for phase in phases:
+        for phase in by_expert(phases):
             with self.teacher.hold(state.experts[phase.expert]):
                 x = self.split.sample(partial(simulate, self.teacher.velocity, state.experts, (phase,)), x, cond)
         return x
@@ -213,7 +213,8 @@ class GuidanceProgress:
     @torch.no_grad()
     def __init__(self, validation_set: ValidationSet, plan: Plan, state: State, stage: int) -> None:
         self.teacher, self.split, self.cond = validation_set.teacher, validation_set.split, validation_set.cond
-        phase, self.net = plan.stages[stage][0], state.expert.net
+        phase = plan.stages[stage][0]
+        self.net = state.experts[phase.expert]
         self.t, self.x = phase.start, validation_set.run(plan, plan.before(phase), state)
         initial_net = self.teacher.experts[expert_at(plan.level(phase.expert), self.teacher.bounds)]
         self.unguided = self._velocity(partial(self.teacher.velocity, initial_net))
