@@ -80,6 +80,7 @@ class Config:
     student: Training = "full"  # `full` fine-tuning of a copy of the teacher, or `lora` adapters.
     student_rank: Count = 64  # LoRA rank of the student.
     student_alpha: Positive = 8.0  # LoRA alpha of the student.
+    student_experts: bool = False  # Train a network for each of the teacher's experts; this sets `boundary`.
     fake: Training = "full"  # `full` or `lora`, for the critic.
     fake_rank: Count = 64  # LoRA rank of the critic.
     fake_alpha: Positive = 8.0  # LoRA alpha of the critic.

@@ -28,6 +28,7 @@ from pdmd.training import checkpoints, compat
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
 from pdmd.training.ema import update_ema
+from pdmd.training.experts import experts_warning, on_teachers_experts
 from pdmd.training.prompt_images import in_shape_of_images
 from pdmd.training.reporter import Reporter
 from pdmd.training.schedule import WARM_START, stage_name, stage_of
@@ -82,11 +83,11 @@ def prepare(
             teacher = teacher_of(config, config.compute, source=source)
         teacher.shape(teacher.frames)  # raises UserError if the family makes no clips of this length
         config = in_shape_of_images(config, teacher, bool(resumed_sha256), warn)
-        config = on_teachers_grid(config, teacher)
+        config = on_teachers_experts(on_teachers_grid(config, teacher), teacher.bounds)
         teacher.check_student(config.plan().grid, lora="lora" in (config.student, config.fake))
         if warn:
-            for difference in teacher.differences():
-                warn(difference)
+            for warning in filter(None, (*teacher.differences(), experts_warning(config, teacher.bounds))):
+                warn(warning)
         start = states.start_weights(teacher, config) if config.start_from and not checkpointed else []
         batches = Batches(teacher, config, warn, resumed_sha256)
     if config.context > 1:

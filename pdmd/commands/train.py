@@ -166,8 +166,12 @@ def _timed_dry_run(source: ModelSource, config: Config, gpus: int) -> dict[str, 
 
 def _computed_dry_run(source: ModelSource, config: Config, gpus: int) -> dict[str, Any]:
     from pdmd.memory import advice, sizes
+    from pdmd.training.experts import experts_warning, on_teachers_experts
 
     size = sizes.size_of(source)
+    config = on_teachers_experts(config, size.bounds)
+    if warning := experts_warning(config, size.bounds):
+        _warn(warning)
     print(advice.dry_run(size, config, gpus))
     if line := advice.free_student(config):
         print(line, file=sys.stderr)
@@ -270,6 +274,7 @@ def _load(
     from pdmd.teachers import check_device
     from pdmd.teachers.sources.names import needs_few_steps
     from pdmd.train import prepare
+    from pdmd.training.experts import on_teachers_experts
     from pdmd.training.schedule import share_of_start
 
     is_tiny = source.kind == MIXTURE
@@ -288,6 +293,7 @@ def _load(
             f"{initial}; add --set ema=0, or train more steps"
         )
     size = read_size(source, _warn)
+    config = on_teachers_experts(config, size.bounds) if size else config
     memory_warning = size and advice.check(size, config)
     if memory_warning:
         _warn(memory_warning)

@@ -12,6 +12,7 @@ from pdmd.errors import check_number
 from pdmd.io.command import run_command
 from pdmd.memory.estimate import GB, host_memory, step_memory
 from pdmd.memory.sizes import find_size
+from pdmd.training.experts import on_teachers_experts
 
 #: Names of version 0.1.0 for published sizes.
 RENAMED = {"wan2.2-a14b": "wan2.2-t2v-a14b"}
@@ -26,6 +27,7 @@ def main() -> None:
     args = parser.parse_args()
     check_number("--processes", min(args.processes))
     config, size = make_config(args.method, args.teacher, None, args.settings), find_size(args.teacher)
+    config = on_teachers_experts(config, size.bounds)
     tokens = f", {size.tokens} tokens a sample" if size.tokens else ""
     print(f"{args.teacher}: {size.parameters / GB:.2f} billion parameters{tokens}")
     columns = []

@@ -4,6 +4,7 @@ task.py                the teacher and the batches of a run, and writing its stu
 reporter.py            the callbacks for progress and warnings
 schedule.py            which phase a step belongs to
 state.py               the networks, optimisers and learning rates of each phase
+experts.py             a network of the student for each of the teacher's experts
 ema.py                 the EMA of the student's weights
 batches.py, pool.py    the samples that a training step starts from
 training_prompts.py    the training prompts, encoded once

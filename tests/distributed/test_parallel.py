@@ -50,6 +50,8 @@ RUNS = {
         (*SMALL, *LORA, "fake=lora", "fake_rank=2", "pool=5", "checkpointing=true", "accumulate=2", "context={size}"),
     ),
     "warm": ("phased", "wan", (*SMALL, *LORA, "fake=lora", "fake_rank=2", "pool=4", "phases=3", "warm_start=1")),
+    "experts": ("sgts", "wan", (*SMALL, *LORA, "fake_experts=true", "fake=full", "student_experts=true", "ema=0.5")),
+    "full-experts": ("sgts", "wan", (*SMALL, "student=full", "fake=full", "student_experts=true", "probe_every=4")),
     "judged": ("phased", "mixture", (*SMALL, "batch=16", "pool=16", "probe_every=1")),
     "paper": ("phased", "wan", (*SMALL, *LORA, "fake=full", "pool=0", "accumulate=2", "checkpointing=true")),
 }
@@ -179,6 +181,17 @@ def test_two_processes_share_a_warm_start(folder, two_processes):
     finish(start(folder, "one-warm", "warm"))
     same_losses(folder / "two-warm", folder / "one-warm", within=1e-3)
     same_student(folder / "two-warm", folder / "one-warm")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("run", ["experts", "full-experts"])
+def test_two_processes_train_a_network_for_each_expert_as_one_does(tmp_path, run):
+    """In each update one of the sharded networks gets no gradient."""
+    tiny_pipelines.wan(tmp_path / "wan", boundary=0.875, domain="open")
+    assert two_train(tmp_path, run)[0] == DONE
+    finish(start(tmp_path, "one", run))
+    same_losses(tmp_path / f"two-{run}", tmp_path / "one", within=1e-3)
+    same_student(tmp_path / f"two-{run}", tmp_path / "one")
 
 
 def test_processes_that_disagree_about_the_best_student_do_not_wait_for_each_other(folder, two_processes):

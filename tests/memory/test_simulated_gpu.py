@@ -163,6 +163,21 @@ def test_a_tensor_on_the_wrong_device_raises(tiny, monkeypatch):
 
 
 @pytest.mark.parametrize("kind", KINDS)
+def test_two_networks_train_together_while_the_teacher_may_be_offloaded(tiny, kind):
+    """An adapter's backward pass needs its base on the GPU, whichever expert the teacher used meanwhile."""
+    folder = str(tiny("wan2.2"))
+    lengths = "steps=4", "batch=2", "accumulate=2", "fits=1", "image_every=0", "prompt_count=1"
+    config = make_config("stepwise", folder, None, (*SETTINGS, *KINDS[kind], *lengths, "boundary=3", "device=cuda"))
+    with fake_gpu(Meter()):
+        teacher = blank_teacher(folder, with_blocks(find_planned(folder).blueprint, 1), config.compute)
+        state = states.begin(teacher, config)
+        train.train_step(train.Task(config, teacher, Batches(teacher, config)), state, 0)
+        assert all(next(net.parameters()) in state.expert.optimizer.state for net in state.experts)
+        on_gpu = [next(net.parameters()).device.type for net in teacher.experts].count("cuda")
+    assert on_gpu == estimate.experts_on_device(sizes.find_size(folder), config)
+
+
+@pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("family", ["wan2.1", "wan2.2"])
 def test_a_warm_start_goes_through_while_other_networks_are_offloaded(tiny, family, kind):
     folder = str(tiny(family))

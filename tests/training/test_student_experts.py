@@ -1,5 +1,6 @@
 """A student with two networks that train together, as the paper's baseline on Wan2.2 has."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -13,7 +14,8 @@ from pdmd.sample import load_model
 from pdmd.step import update_student
 from pdmd.teachers import load_teacher
 from pdmd.training import state as states
-from tests.training.test_resume import MIXTURE, weights
+from pdmd.training.experts import experts_warning, on_teachers_experts
+from tests.training.test_resume import MIXTURE, TINY_OPTIONS, weights
 
 
 def flat(net: torch.nn.Module) -> torch.Tensor:
@@ -73,3 +75,57 @@ def test_a_resumed_run_is_the_whole_run(cli, tmp_path, warm_start):
     assert cli("train", "--resume", "--out", "run", "--set=generator_steps=9") == 0
     assert weights(tmp_path / "run/student") == weights(tmp_path / "whole/student")
     assert list(load_model(str(tmp_path / "run")).expert_of_step) == [0, 0, 1, 1]
+
+
+@pytest.mark.parametrize(
+    ("method", "settings", "experts"),
+    [
+        ("sgts", [], (0, 0, 1, 1)),
+        ("few-step", ["shift=12"], (0, 0, 0, 1)),
+        ("tdm", [], (0, 0, 1, 1)),
+        ("dmd", [], (0,)),
+        ("phased", ["shift=12"], (0, 0, 0, 1)),
+        ("phased", ["phases=1"], (0, 0, 1, 1)),
+        ("phased", ["phases=4"], (0, 1, 2, 3)),
+    ],
+)
+def test_student_experts_takes_the_teachers_boundary(method, settings, experts):
+    config = make_config(method, "wan2.2-t2v-a14b", None, ["student_experts=true", *settings])
+    matched = on_teachers_experts(config, [0.875])
+    assert matched.plan().experts == experts
+    assert on_teachers_experts(matched, [0.875]) == matched  # as a resumed run has it
+    assert not experts_warning(matched, [0.875])
+
+
+def test_student_experts_is_not_dropped_in_silence():
+    config = make_config("sgts", "wan2.2-t2v-a14b", None, ["student_experts=true", "boundary=1"])
+    with pytest.raises(UserError, match=r"\[0, 0, 1, 1\].*leave out boundary"):
+        on_teachers_experts(config, [0.875])
+    assert "has no effect" in experts_warning(config, [])
+
+
+@pytest.mark.long
+def test_a_dry_run_warns_of_one_network_and_counts_two(cli, tmp_path, capfd):
+    command = "train --teacher wan2.2-t2v-a14b --method sgts --dry-run --json".split()
+    assert cli(*command, "one.json") == 0
+    assert "--set student_experts=true" in capfd.readouterr().err
+    assert cli(*command, "two.json", "--set=student_experts=true") == 0
+    assert "student_experts" not in capfd.readouterr().err
+    one, two = (json.loads((tmp_path / f"{name}.json").read_text()) for name in ("one", "two"))
+    assert two["step_flops"] == one["step_flops"]
+    assert two["memory_bytes"] > one["memory_bytes"]
+    assert two["disk_bytes"] > one["disk_bytes"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("student", ["lora", "full"])
+def test_a_student_on_both_experts_is_resumed_and_exported(cli, tiny, tmp_path, student):
+    command = "train", "--teacher", tiny("wan2.2"), "--method=sgts", f"--student={student}", *TINY_OPTIONS
+    command += "--set=student_experts=true", "--out=run", "--resume"
+    assert cli(*command) == 0
+    assert cli(*command, "--set=generator_steps=3") == 0
+    stored = json.loads((tmp_path / "run/student/student.json").read_text())
+    assert stored["experts"] == [0, 0, 0, 1]
+    assert student == "full" or stored["lora"]["on"] == [0, 1]
+    assert cli("export", "run", "exported") == 0
+    assert (tmp_path / "exported/transformer_2").is_dir()

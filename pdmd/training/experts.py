@@ -1,0 +1,50 @@
+"""Matches the student's networks to a teacher that has an expert for each range of noise levels, such as Wan2.2."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from pdmd.config import Config
+from pdmd.errors import UserError
+from pdmd.plan import Plan
+from pdmd.teachers import expert_at
+
+
+def on_teachers_experts(config: Config, bounds: Sequence[float]) -> Config:
+    """With `student_experts`, the configuration with its `boundary` where the teacher changes its expert. `bounds` are
+    the teacher's boundaries. Raises UserError if no boundary puts each step on the expert for its noise level."""
+    if not config.student_experts or _follows_experts(config.plan(), bounds):
+        return config
+    experts = _teachers_experts(config.plan(), bounds)
+    matched = replace(config, boundary=config.boundary or experts.count(experts[0]))
+    if not _follows_experts(matched.plan(), bounds):
+        raise UserError(
+            f"student_experts: teacher {config.teacher} has the experts {experts} for the steps, which "
+            f"boundary={matched.boundary} does not give; leave out {'boundary' if config.boundary else 'the setting'}"
+        )
+    return matched
+
+
+def experts_warning(config: Config, bounds: Sequence[float]) -> str:
+    """A warning if a student with one network leaves out an expert of the teacher, or if `student_experts` has no
+    effect; otherwise empty."""
+    plan = config.plan()
+    if config.student_experts and not bounds:
+        return f"student_experts has no effect, because teacher {config.teacher} has one network"
+    if max(plan.experts) > 0 or _follows_experts(plan, bounds):
+        return ""
+    return (
+        f"{config.method} puts all {len(plan.experts)} steps on the teacher's high-noise expert; for a network on each "
+        "expert, start a run with --set student_experts=true"
+    )
+
+
+def _teachers_experts(plan: Plan, bounds: Sequence[float]) -> list[int]:
+    """The teacher's expert for the noise level of each step."""
+    return [expert_at(t, bounds) for t in plan.grid[:-1]]
+
+
+def _follows_experts(plan: Plan, bounds: Sequence[float]) -> bool:
+    """Whether each step's network starts from the teacher's expert for that step."""
+    return [expert_at(plan.level(k), bounds) for k in plan.experts] == _teachers_experts(plan, bounds)
