@@ -16,6 +16,7 @@ from pdmd.io.files import cache_folder, parse_toml
 from pdmd.io.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
 from pdmd.plan import (
     METHODS,
+    PAPER_NAMES,
     FakeSamples,
     Interval,
     Plan,
@@ -138,6 +139,8 @@ class Config:
     @cache  # noqa: B019 - settings are few and small; the memory estimate needs the plan many times
     def plan(self) -> Plan:
         """The method's plan with this run's settings. Raises UserError for a setting that the method does not take."""
+        if self.method not in METHODS and self.method in PAPER_NAMES:
+            raise UserError(f"no method {self.method!r}: in Phased DMD that is --method {PAPER_NAMES[self.method]}")
         check_known(f"no method {self.method!r}", self.method, METHODS)
         make_plan = METHODS[self.method]
         options: dict[str, Any] = {"phases": self.phases, "boundary": self.boundary, "interval": self.interval}
@@ -244,11 +247,13 @@ def make_config(
 @dataclass(frozen=True)
 class Choice:
     """A command's settings, and the recipe that they come from, with its resolved teacher. `reason` says which method
-    was chosen and why; it is empty if the user named the method, or if the teacher has only one default."""
+    was chosen and why; it is empty if the user named the method, or if the teacher has only one default.
+    `warning` names a setting of the user's that has no effect."""
 
     config: Config
     recipe: Recipe
     reason: str
+    warning: str = ""
 
 
 def choose(
@@ -274,8 +279,13 @@ def choose(
         defaults["tune"] = False
     config = resolved(Config(**defaults | user))
     check_files(config)
-    config.plan()
-    return Choice(config, layers, reason)
+    steps, warning = len(config.plan().experts), ""
+    if user.get("steps", steps) != steps:
+        warning = (
+            f"method {config.method} ignores steps={config.steps} and has {steps}; for DMD with {config.steps} steps, "
+            "use --method few-step"
+        )
+    return Choice(config, layers, reason, warning)
 
 
 def _options(method: str | None, teacher: str | None, overrides: Sequence[str]) -> dict[str, Any]:

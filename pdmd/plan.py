@@ -303,6 +303,8 @@ METHODS: dict[str, Callable[..., Plan]] = {
     "trajectory": trajectory,
     "path": path,
 }
+#: What Phased DMD calls a method, if that is not its name here.
+PAPER_NAMES = {"dmd2": "sgts"}
 
 
 def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:

@@ -123,6 +123,8 @@ def train(
         choice = choose(method, teacher, recipe, overrides, find_planned if dry_run else find_model)
         if choice.reason:
             print(choice.reason, file=sys.stderr if dry_run else sys.stdout)
+        if choice.warning:
+            _warn(choice.warning)
         if not dry_run:
             if gpus > 1:
                 from pdmd.memory.advice import many_gpus

@@ -262,3 +262,11 @@ def test_a_teacher_of_images_gets_a_student_with_one_network(teacher, recipe, se
     """Commands that only make sense for `phased` keep meaning it."""
     config = make_config(None, teacher, recipe, settings)
     assert (config.method, config.generator_steps) == (method, updates)
+
+
+def test_the_papers_names_for_its_baselines_lead_to_pdmds() -> None:
+    """The paper's DMD has four steps, and its DMD2 is SGTS."""
+    assert "use --method few-step" in choose("dmd", "mixture", None, ["steps=4"]).warning
+    assert choose("dmd", "mixture", None, []).warning == choose("sgts", "mixture", None, ["steps=2"]).warning == ""
+    with pytest.raises(UserError, match="--method sgts"):
+        make_config("dmd2", "mixture")
