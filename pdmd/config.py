@@ -25,6 +25,7 @@ from pdmd.plan import (
     WarmStart,
     Weight,
     on_grid,
+    with_floor,
     with_options,
     with_two_networks,
 )
@@ -73,6 +74,7 @@ class Config:
     target: Target | None = None  # The critic's target: `exact`, `x0`, or `naive`, which is biased.
     weight: Weight | None = None  # Weight of the student's gradient: `paper`, or `normalised` as in DMD.
     t_shift: Positive = 1.0  # Time shift of t in training; 1 is uniform, and recipes for Wan use 5 to 8.
+    t_floor: Share = 0.0  # Clamp t to at least this in early phases whose steps all start above it.
     fake_samples: FakeSamples | None = None  # The critic learns from `stopped` or from `finished` rollouts.
     fits: CountOr0 | None = None  # Critic updates per student update.
     reuse_sample: bool | None = None  # The last critic update reuses the student's samples, which saves a rollout.
@@ -161,6 +163,7 @@ class Config:
             if len(self.grid) not in (0, len(plan.grid)):
                 raise ValueError(f"grid needs {len(plan.grid)} noise levels; leave it out")
             plan = on_grid(plan, self.grid) if self.grid else plan
+            plan = with_floor(plan, self.t_floor) if self.t_floor else plan
         except ValueError as error:
             raise UserError(f"method {self.method}: {error}") from error
         if self.warm_start:

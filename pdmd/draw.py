@@ -65,7 +65,8 @@ def random_stream(*key: int) -> torch.Generator:
 def draw_t(
     plan: Plan, phase: Phase, like: Tensor, rng: torch.Generator, between: tuple[float, float] = EVERYWHERE
 ) -> Tensor:
-    """Sample t (n,) inside the phase's interval and inside `between`. The plan's `t_shift` skews it towards noise."""
+    """Sample t (n,) inside the phase's interval and inside `between`. The plan's `t_shift` skews it towards noise.
+    A t below the phase's floor is raised to it."""
     low, high = float(shift_time(phase.low, 1 / plan.t_shift)), float(shift_time(phase.high, 1 / plan.t_shift))
 
     def quantile(t: float) -> Tensor:
@@ -73,10 +74,12 @@ def draw_t(
         position = (shift_time(t, 1 / plan.t_shift) - low) / (high - low)
         return ((position - T_MARGIN) / (1 - 2 * T_MARGIN)).clamp(0, 1)
 
-    first, last = quantile(between[0]), quantile(between[1])
+    # What is raised to the floor lies in `between` if the floor does.
+    first, last = quantile(between[0] if between[0] > phase.floor else 0.0), quantile(between[1])
     u = torch.rand(len(like), generator=rng, device=rng.device).to(like.device)
     u = first + (last - first) * u
-    return shift_time(low + (high - low) * (T_MARGIN + (1 - 2 * T_MARGIN) * u), plan.t_shift)
+    t = shift_time(low + (high - low) * (T_MARGIN + (1 - 2 * T_MARGIN) * u), plan.t_shift)
+    return t.clamp(min=phase.floor)
 
 
 def draw_noise(like: Tensor, rng: torch.Generator) -> Tensor:

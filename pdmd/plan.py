@@ -46,8 +46,9 @@ class Phase:
     """Consecutive steps of the sampling trajectory, and how they are trained.
 
     `times` are the phase's noise levels, from the end of the previous phase down to its own end s. The student's
-    samples are compared with the teacher's at noise levels t between `low` and `high`. `expert` is the index of the
-    network that takes the steps. With a `boundary` it takes only that many, and the next expert takes the rest.
+    samples are compared with the teacher's at noise levels t between `low` and `high`, which are clamped to at least
+    `floor`. `expert` is the index of the network that takes the steps. With a `boundary` it takes only that many, and
+    the next expert takes the rest.
 
     By default only the last step carries gradient. With `full_graph` the gradient flows through all steps. With
     `each_step` every step gets a gradient, but it does not flow through later steps, so only one step's graph is in
@@ -63,6 +64,7 @@ class Phase:
     random_stop: bool = False
     each_step: bool = False
     boundary: int | None = None
+    floor: float = 0.0
 
     @property
     def start(self) -> float:
@@ -199,7 +201,7 @@ class Plan:
         """The middle of each part of the critic's range of noise levels, when that range is cut at `bounds`. These are
         the boundaries between the teacher's experts, from the highest down."""
         phases = self.stages[stage]
-        low, high = min(phase.low for phase in phases), max(phase.high for phase in phases)
+        low, high = min(max(phase.low, phase.floor) for phase in phases), max(phase.high for phase in phases)
         inner_bounds = [bound for bound in bounds if low < bound < high]
         return [(s + t) / 2 for t, s in pairwise((high, *inner_bounds, low))]
 
@@ -347,6 +349,19 @@ def with_two_networks(plan: Plan, boundary: int) -> Plan:
             phases.append(replace(phase, boundary=steps_left if steps_left < phase.steps else None))
         steps_left -= phase.steps
     return replace(plan, phases=tuple(phases))
+
+
+def with_floor(plan: Plan, floor: float) -> Plan:
+    """The plan with t clamped to at least `floor` in the phases before the last whose steps all start above it. On
+    Wan2.2, Phased DMD thus leaves its first phase to the teacher's high-noise expert.
+
+    Raises ValueError if there is no such phase.
+    """
+    *early, last = plan.phases
+    clamped = [replace(phase, floor=floor) if phase.times[-2] > floor else phase for phase in early]
+    if clamped == early:
+        raise ValueError(f"no phase before the last has all its steps above t_floor={floor:g}; set t_floor=0")
+    return replace(plan, phases=(*clamped, last))
 
 
 def on_grid(plan: Plan, grid: Sequence[float]) -> Plan:

@@ -28,7 +28,7 @@ DEFAULT_METHOD_KEYS = (
     DEFAULT_METHOD,
     *("phases", "boundary", "sgts", "interval", "early_steps", "phase_steps", "pool", "pool_refresh"),
     *("warm_start", "warm_start_method", "warm_start_lr"),
-    *("fits", "image_fits", "reuse_sample", "target", "weight", "t_shift", "fake_samples"),
+    *("fits", "image_fits", "reuse_sample", "target", "weight", "t_shift", "t_floor", "fake_samples"),
     *("fake", "fake_rank", "fake_alpha", "fake_lr", "fake_lr_width", "fake_experts"),
 )
 #: Settings that name files and folders.

@@ -61,7 +61,7 @@ class Batches:
         if not (self.config.fake_experts and self.teacher.bounds):
             return None
         rng = random_stream(self.config.seed, Stream.TEACHER_EXPERT, *step)
-        return float(draw_t(self.plan, phase, torch.empty(1), rng))
+        return max(float(draw_t(self.plan, phase, torch.empty(1), rng)), phase.floor)  # float32 rounds 0.9 down
 
     def draw(self, state: State, phase: Phase, frames: int, rng: torch.Generator, level: float | None = None) -> Batch:
         """This rank's rows of a batch. With `level`, all t belong to the same expert of the teacher."""
