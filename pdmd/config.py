@@ -121,6 +121,9 @@ class Config:
     guidance_2: NotNegative | None = None  # The same for the low-noise expert of Wan2.2; needs `guidance`.
     negative_prompt: str | None = None  # What guidance steers away from.
     # Data
+    sizes: tuple[str, ...] = ()  # [Sizes to train on](train.md#several-sizes), each HEIGHTxWIDTH; else the teacher's.
+    size_shares: tuple[Positive, ...] = ()  # Each size's share of the steps; equal by default.
+    frames: Annotated[int, Range(1, 10**4)] | None = None  # Frames of a clip; 1 trains a video model on images.
     image_every: CountOr0 = 4  # Train every n-th step on single frames; 0: never.
     image_fits: CountOr0 | None = None  # Critic updates in such a step; by default `fits`.
     prompts: str = ""  # A file of prompts: [text, JSON or a table](train.md#prompts).
@@ -278,6 +281,8 @@ def choose(
     defaults = layers.with_accumulate_for(defaults, user)
     if user.keys() & {"steps", "phases"}:  # a recipe's boundary holds only for its own numbers of steps and phases
         defaults.pop("boundary", None)
+    if "sizes" in user:
+        defaults.pop("size_shares", None)
     if user.keys() & {"attention", "compile", "keep_attention"}:
         defaults["tune"] = False
     config = resolved(Config(**defaults | user))

@@ -91,7 +91,8 @@ def prepare(
         start = states.start_weights(teacher, config) if config.start_from and not checkpointed else []
         batches = Batches(teacher, config, warn, resumed_sha256)
     if config.context > 1:
-        check_tokens(teacher, config, batches.encoded_prompts)
+        for bucket in batches.encoded_prompts:
+            check_tokens(batches.sized[bucket.size], config, [bucket.frames])
     if tuning_log and teacher.tunable and config.context == 1:  # context parallelism limits both choices
         config = _tuned(config, teacher, batches, tuning_log)
     for net in teacher.experts:
@@ -116,7 +117,7 @@ def _tuned(config: Config, teacher: Any, batches: Batches, log: Log) -> Config:
     trials = []
     if processes.rank() == 0:
         log("timing attention backends and torch.compile on one block; --set tune=false skips this")
-        trials = tuner.trials(teacher, batches.encoded_prompts[teacher.frames].read(torch.tensor([0])))
+        trials = tuner.trials(teacher, batches.main_prompts.read(torch.tensor([0])))
     trials = processes.broadcast(trials)
     for line in tuner.in_words(trials):
         log(line)
@@ -238,7 +239,7 @@ def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, Valid
     validation_set = None
     if config.probe_every:
         with during("validation"):
-            prompts = batches.encoded_prompts[teacher.frames].prompts
+            prompts = batches.main_prompts.prompts
             validation_set = ValidationSet(teacher, prompts, batches.split, reference, bars)
         if not (saved or reference):  # log the teacher's metrics now: for a large teacher they took hours
             run.log(0, **validation_set.reference.flat("teacher"))
@@ -271,19 +272,19 @@ def train_step(task: Task, state: State, stage: int) -> dict[str, float]:
     config, plan, batches = task.config, task.config.plan(), task.batches
     rng = random_stream(config.seed, Stream.UPDATE, stage, state.step)
     phase = plan.stages[stage][int(torch.randint(len(plan.stages[stage]), (), generator=rng))]
-    frames = batches.frames(state.step)
+    bucket = batches.bucket(state.step)
     level = batches.level(phase, stage, state.step) if state.fake else None
     nets, before_part = state.networks(task.teacher, level), batches.split.before_part
     critic_updates = plan.fits
-    if plan.has_fake and config.image_fits is not None and frames != task.teacher.frames:
+    if plan.has_fake and config.image_fits is not None and bucket.frames != task.teacher.frames:
         critic_updates = config.image_fits
     fresh_updates = critic_updates - 1 if critic_updates and plan.reuses_sample(phase) else critic_updates
 
     gaps = []
     for _ in range(fresh_updates):
-        batch = batches.draw(state, phase, frames, rng, level)
+        batch = batches.draw(state, phase, bucket, rng, level)
         gaps.append(fit_fake(nets, plan, phase, batch, config.accumulate, before_part))
-    batch = batches.draw(state, phase, frames, rng, level)
+    batch = batches.draw(state, phase, bucket, rng, level)
     states.set_learning_rate(state, config)
     update = update_student(nets, plan, phase, batch, config.accumulate, before_part)
     if fresh_updates < critic_updates:
@@ -306,12 +307,12 @@ def warm_start_step(task: Task, state: State) -> dict[str, float]:
     start = time.perf_counter()
     config, batches = task.config, task.batches
     plan = warm_start_plan(config.plan(), task.teacher.bounds)
-    rng, frames = random_stream(config.seed, Stream.WARM_START, state.step), batches.frames(state.step)
+    rng, bucket = random_stream(config.seed, Stream.WARM_START, state.step), batches.bucket(state.step)
     states.set_learning_rate(state, config)
     errors, norms = [], []
     for phase in plan.phases:
         nets = state.networks(task.teacher).with_student(state.experts[phase.expert])
-        batch = batches.draw_fresh(state, plan, phase, frames, rng)
+        batch = batches.draw_fresh(state, plan, phase, bucket, rng)
         with task.teacher.hold(nets.student.net):
             update = update_student(nets, plan, phase, batch, config.accumulate, batches.split.before_part)
         errors.append(float(processes.mean(update.gradient)))

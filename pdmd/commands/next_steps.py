@@ -32,7 +32,7 @@ def _sample_options(run: Path, task: Task) -> list[str]:
     teacher = task.teacher
     if teacher.domain == UNCONDITIONAL:
         return ["--out", "sheet.png"]
-    prompts = task.batches.encoded_prompts[teacher.frames].prompts
+    prompts = task.batches.main_prompts.prompts
     printable = [row for row, text in enumerate(prompts.texts) if text.isprintable()]
     row = min(printable, key=lambda row: abs(len(prompts.texts[row]) - PROMPT_LENGTH), default=0)
     options = ["--prompt", " ".join(prompts.texts[row].split())]

@@ -148,7 +148,9 @@ def _dry_run(source: ModelSource, config: Config, gpus: int) -> dict[str, Any]:
     """Print what a run would need, and return the numbers."""
     from pdmd.distributed import processes
     from pdmd.teachers.sources.names import NEEDS_NO_GPU
+    from pdmd.training.sizes import size_settings
 
+    size_settings(config, source)  # raises UserError for a teacher that takes no sizes
     if source.kind not in DRY_RUNS:
         raise UserError(NEEDS_NO_GPU)
     if sharing := processes.check_shares(config.batch, config.context, gpus):
@@ -170,7 +172,7 @@ def _computed_dry_run(source: ModelSource, config: Config, gpus: int) -> dict[st
     from pdmd.memory import advice, sizes
     from pdmd.training.experts import experts_warning, on_teachers_experts
 
-    size = sizes.size_of(source)
+    size = sizes.size_of_run(source, config)
     config = on_teachers_experts(config, size.bounds)
     if warning := experts_warning(config, size.bounds):
         _warn(warning)
@@ -272,12 +274,13 @@ def _load(
 
     from pdmd.distributed import processes
     from pdmd.memory import advice
-    from pdmd.memory.sizes import read_size
+    from pdmd.memory.sizes import read_size, size_of_run
     from pdmd.teachers import check_device
     from pdmd.teachers.sources.names import needs_few_steps
     from pdmd.train import prepare
     from pdmd.training.experts import on_teachers_experts
     from pdmd.training.schedule import share_of_start
+    from pdmd.training.sizes import size_settings
 
     is_tiny = source.kind == MIXTURE
     if is_tiny:  # on its tiny networks two threads mostly wait for each other
@@ -294,7 +297,9 @@ def _load(
             f"the run is short for ema={config.plan().ema:g}: {share:.0%} of the exported weights would be "
             f"{initial}; add --set ema=0, or train more steps"
         )
-    size = read_size(source, _warn)
+    first_size, *other_sizes = size_settings(config, source)
+    size = read_size(source, _warn, first_size)
+    size = size_of_run(source, config) if size and other_sizes else size
     config = on_teachers_experts(config, size.bounds) if size else config
     memory_warning = size and advice.check(size, config)
     if memory_warning:
@@ -336,7 +341,7 @@ def _advise_longer_prompts(task: Task) -> None:
     if not task.config.prompts or teacher.domain != "open" or teacher.first_frames:
         return
     reads_long_captions = all(limit.tokens >= LONG_CAPTION_TOKENS for limit in teacher.token_limits())
-    warning = short_warning(task.batches.encoded_prompts[teacher.frames].prompts.texts)
+    warning = short_warning(task.batches.main_prompts.prompts.texts)
     if reads_long_captions and warning:
         _warn(warning)
 

@@ -21,6 +21,8 @@ class Reader(Protocol):
     """Reads what a test world's prompts ask for and what its samples show. Results record its `name`."""
 
     name: str
+    #: The height and width of the samples that it can read.
+    size: tuple[int, int]
 
     def stated(self, prompt: str) -> dict[str, str]:
         """The factors that a prompt states. Raises ValueError for a prompt of another world."""

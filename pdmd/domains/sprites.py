@@ -12,7 +12,7 @@ from pdmd.sprites import grammar, reader, world
 
 
 class SpritesReader:
-    name = reader.NAME
+    name, size = reader.NAME, (world.SIZE, world.SIZE)
 
     def stated(self, prompt: str) -> dict[str, str]:
         return grammar.parse(prompt)

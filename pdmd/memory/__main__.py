@@ -11,7 +11,8 @@ from pdmd.config import make_config
 from pdmd.errors import check_number
 from pdmd.io.command import run_command
 from pdmd.memory.estimate import GB, host_memory, step_memory
-from pdmd.memory.sizes import find_size
+from pdmd.memory.sizes import size_of_run
+from pdmd.teachers.sources.names import find_planned
 from pdmd.training.experts import on_teachers_experts
 
 #: Names of version 0.1.0 for published sizes.
@@ -26,7 +27,8 @@ def main() -> None:
     parser.add_argument("--set", dest="settings", action="append", default=[], metavar="KEY=VALUE")
     args = parser.parse_args()
     check_number("--processes", min(args.processes))
-    config, size = make_config(args.method, args.teacher, None, args.settings), find_size(args.teacher)
+    config = make_config(args.method, args.teacher, None, args.settings)
+    size = size_of_run(find_planned(args.teacher), config)
     config = on_teachers_experts(config, size.bounds)
     tokens = f", {size.tokens} tokens a sample" if size.tokens else ""
     print(f"{args.teacher}: {size.parameters / GB:.2f} billion parameters{tokens}")

@@ -107,10 +107,17 @@ def step_memory(size: Size, config: Config, processes: int = 1) -> dict[str, flo
         EMA: 4 * trained_experts * count["student"] / processes if plan.ema else 0,
         CRITIC: TRAINED_BYTES * critic_count(size, config) * count["fake"] / processes,
         GATHERED: gathered,
-        POOL: 4 * size.latent * config.pool if frozen_experts else 0,
+        POOL: pool_bytes(size, config),
         ACTIVATIONS: 4 * size.autoencoder
         + max(graph + casts + latents + embeddings + samples * size.level_bytes, temporaries - gathered),
     }
+
+
+def pool_bytes(size: Size, config: Config) -> int:
+    """Bytes of the samples that a later phase starts from. Each size has its own pool."""
+    _, frozen_experts = student_counts(config)
+    latents = size.latent + sum(other.latent for other in size.smaller)
+    return 4 * latents * config.pool if frozen_experts else 0
 
 
 def keeps_attention(config: Config) -> bool:
@@ -226,19 +233,19 @@ def on_disk(size: Size, config: Config) -> tuple[float, float]:
     """Bytes of a checkpoint, and of the student's folder."""
     plan, count = config.plan(), trained_parameters(size, config)
     experts, lora = 4 * (1 + max(plan.experts)) * count["student"], config.student == "lora"
-    trained_experts, frozen_experts = student_counts(config)
+    trained_experts, _ = student_counts(config)
     adam_state = 8 * trained_experts * count["student"] + 12 * critic_count(size, config) * count["fake"]
     ema = 4 * trained_experts * count["student"] if plan.ema else 0
-    pool = 4 * size.latent * config.pool if frozen_experts else 0
     # Adapters are saved in two formats; a fully fine-tuned student is saved with the other parts of its pipeline.
     student = 2 * experts if lora else experts + 2 * size.encoder + 4 * size.autoencoder
-    return experts + adam_state + ema + pool, student
+    return experts + adam_state + ema + pool_bytes(size, config), student
 
 
 def embedding_bytes(size: Size, config: Config) -> int:
     """The most bytes that a run's encoded prompts take in their cache. Padding is not stored, so short prompts may take
-    less."""
-    return precision(config.device).itemsize * size.prompt * count_prompts(config)
+    less. A first frame is encoded at each size."""
+    elements = size.prompt + sum(other.first_frame_latent for other in size.smaller)
+    return precision(config.device).itemsize * elements * count_prompts(config)
 
 
 def step_flops(size: Size, config: Config) -> float:

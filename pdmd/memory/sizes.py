@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import torch
 from torch import nn
 
+from pdmd.config import Config
 from pdmd.distributed.sharding import blocks_of
 from pdmd.errors import UserError, explained
 from pdmd.io.hub import HubError
@@ -19,6 +20,7 @@ from pdmd.teachers.interface import DTYPES, TokenLimit
 from pdmd.teachers.runtime.embeddings import model_class
 from pdmd.teachers.sources.names import ModelSource, find_planned
 from pdmd.teachers.sources.published import Blueprint
+from pdmd.training.sizes import size_settings, size_shares
 
 if TYPE_CHECKING:  # they load diffusers
     from pdmd.memory.counting import Counts
@@ -69,6 +71,7 @@ class Size:
     per_rank: int = 0  # parameters of a LoRA adapter of rank 1
     tokens: int = 0  # of a sample
     prompt: int = 0  # elements of a prompt's embedding, with the first frame if the family takes one
+    first_frame_latent: int = 0  # those of these elements that are the first frame's
     encoder: int = 0  # parameters of the text encoder
     autoencoder: int = 0  # parameters of the autoencoder
     decoding: float = 0  # bytes for decoding a sample
@@ -79,6 +82,7 @@ class Size:
     guided: bool = True  # whether a step of the teacher takes two passes
     gains_from_batches: bool = False  # whether it is a stock teacher whose samples are small enough to be joined
     token_limits: Sequence[TokenLimit] = field(default=(), compare=False)  # of a stock teacher's text encoders
+    smaller: tuple[Size, ...] = ()  # the other sizes of a run that has several
 
     def forward_flops(self, length: float = 1.0) -> float:
         """Floating-point operations of a forward pass, for a sample with `length` times the usual tokens."""
@@ -114,8 +118,8 @@ def size_in(blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) ->
     latent, prompt = family.latent(vae, settings), PROMPT * config[family.text_width]
     decoding = math.prod(latent[-2:]) * (vae.get("scale_factor_spatial") or 8) ** 2 * decoder_bytes_per_pixel(vae)
     level_per_token = family.first_frames and bool(blueprint.options.get("expand_timesteps"))
-    if family.first_frames:  # extra input channels hold the first frame
-        prompt += (config.in_channels - config.out_channels) * math.prod(latent[1:])
+    first_frame_channels = config.in_channels - config.out_channels if family.first_frames else 0
+    first_frame_latent = first_frame_channels * math.prod(latent[1:])
     tokens, feed_forward = math.prod(latent[1:]) // 4, getattr(config, "ffn_dim", 4 * width)
     per_token = sum(m.weight.numel() for name, m in adapted.items() if not PROMPT_LAYERS.search(name))
     return Size(
@@ -132,7 +136,8 @@ def size_in(blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) ->
         attention_flops=4.0 * tokens**2 * width * len(blocks),
         tokens=tokens,
         latent=math.prod(latent),
-        prompt=prompt,
+        prompt=prompt + first_frame_latent,
+        first_frame_latent=first_frame_latent,
         encoder=count_parameters(encoder),
         autoencoder=count_parameters(autoencoder),
         decoding=decoding,
@@ -192,6 +197,20 @@ def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> 
             teacher: Any = empty_teacher(model, family, overrides)
             size = counted_size(teacher, count(teacher))
     return replace(size, bounds=tuple(model.student.bounds)) if model.student else size
+
+
+def size_of_run(source: ModelSource, config: Config) -> Size:
+    """The teacher's sizes with a run's `sizes` and `frames`. The largest samples decide the memory, and the operations
+    are the mean over the steps."""
+    sizes = [size_of(source, settings) for settings in size_settings(config, source)]
+    weighted = list(zip(size_shares(config), sizes, strict=True))
+    *smaller, largest = sorted(sizes, key=lambda size: size.latent)
+    return replace(
+        largest,
+        linear_flops=sum(share * size.linear_flops for share, size in weighted),
+        attention_flops=sum(share * size.attention_flops for share, size in weighted),
+        smaller=tuple(smaller),
+    )
 
 
 def counted_size(teacher: StockTeacher, counts: Counts) -> Size:

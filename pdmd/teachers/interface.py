@@ -355,6 +355,10 @@ class Teacher(Protocol):
         """Make samples of the same size, length and frame rate as another teacher of this kind, if they can change."""
         return
 
+    def at_size(self, height: int, width: int) -> Teacher:
+        """A teacher on the same networks, whose latents and conditions are for samples of this size in pixels."""
+        raise UserError(f"teacher {self.name} cannot change its size")
+
     def set_aspect_ratio(self, ratio: float) -> None:
         """Make samples of about this width / height and of the present area, if the teacher `edits` at any size."""
         return

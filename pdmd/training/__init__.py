@@ -7,6 +7,7 @@ state.py               the networks, optimisers and learning rates of each phase
 experts.py             a network of the student for each of the teacher's experts
 ema.py                 the EMA of the student's weights
 batches.py, pool.py    the samples that a training step starts from
+sizes.py               the sizes of the samples, and which one a step trains on
 training_prompts.py    the training prompts, encoded once
 prompt_images.py       the images that come with the prompts, and the shape of the samples
 validation.py          when to validate, the warnings, and the best student so far

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import product
 
 import torch
 from torch import Tensor
@@ -18,9 +19,11 @@ from pdmd.io.progress import Bars, no_bars
 from pdmd.plan import Phase, Plan
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.rollout import simulate
-from pdmd.teachers import Teacher, expert_at
+from pdmd.teachers import Prompts, Teacher, expert_at
 from pdmd.training import pool
 from pdmd.training.pool import Pool
+from pdmd.training.prompt_images import Cropped
+from pdmd.training.sizes import Bucket, parse_sizes, size_of_step
 from pdmd.training.state import State
 from pdmd.training.training_prompts import EncodedPrompts, LazyConditions, checksum, encoded, prompts_of
 
@@ -35,25 +38,43 @@ class Batches:
         self.teacher, self.config, self.plan = teacher, config, config.plan()
         saves_memory = config.accumulate > 1 or config.checkpointing  # then sampling uses micro-batches, too
         self.split = RowSplit(config.context, config.rows_at_once(processes.world_size()) if saves_memory else None)
-        with_stills = config.image_every > 0 and teacher.frames > 1 and not teacher.first_frames
-        prompts = prompts_of(config, teacher, [teacher.frames, *[1] * with_stills], warn, resumed_sha256)
+        self.with_stills = config.image_every > 0 and teacher.frames > 1 and not teacher.first_frames
+        prompts = prompts_of(config, teacher, [teacher.frames, *[1] * self.with_stills], warn, resumed_sha256)
         #: The checksum of all prompts and first frames.
         self.sha256 = checksum(prompts.values())
-        #: dict: The prompts by the number of frames of their samples. There are two entries if every
-        #: `config.image_every`-th step trains on single frames.
-        self.encoded_prompts: dict[int, EncodedPrompts] = {}
-        for frames, frame_prompts in prompts.items():
-            identical = (known for known in self.encoded_prompts.values() if known.prompts == frame_prompts)
-            self.encoded_prompts[frames] = next(identical, None) or encoded(
-                teacher, frame_prompts, show_progress=warn is not None
-            )
+        #: The teacher at each of the run's sizes.
+        self.sized = [teacher.at_size(*size) for size in parse_sizes(config)] or [teacher]
+        #: The prompts of each bucket: of each size, and of single frames too if every `image_every`-th step has those.
+        self.encoded_prompts: dict[Bucket, EncodedPrompts] = {}
+        for frames, size in product(prompts, range(len(self.sized))):
+            self.encoded_prompts[Bucket(frames, size)] = self._encode(prompts[frames], self.sized[size], bool(warn))
+        #: The bucket of each step so far.
+        self._schedule: list[Bucket] = []
         #: Makes a progress bar while a large pool is sampled.
         self.bars: Bars = no_bars
 
-    def frames(self, step: int) -> int:
-        """The number of frames that a step trains on: 1, or the teacher's."""
+    def _encode(self, prompts: Prompts, teacher: Teacher, show_progress: bool) -> EncodedPrompts:
+        """Buckets share their encoded prompts, unless each has first frames of its own size."""
+        if prompts.images and self.config.sizes:
+            return encoded(teacher, Prompts(prompts.texts, Cropped(prompts.images, *teacher.size)), show_progress)
+        identical = (known for known in self.encoded_prompts.values() if known.prompts == prompts)
+        return next(identical, None) or encoded(self.teacher, prompts, show_progress)
+
+    @property
+    def main_prompts(self) -> EncodedPrompts:
+        """The prompts for samples of the teacher's own size and length."""
+        return self.encoded_prompts[Bucket(self.teacher.frames)]
+
+    def bucket(self, step: int) -> Bucket:
+        """The size that a step trains on, and its number of frames: 1, or the teacher's."""
         every = self.config.image_every
-        return 1 if len(self.encoded_prompts) > 1 and step % every == every - 1 else self.teacher.frames
+        frames = 1 if self.with_stills and step % every == every - 1 else self.teacher.frames
+        return Bucket(frames, size_of_step(self.config, step))
+
+    def _earlier_steps(self, bucket: Bucket, step: int) -> int:
+        """How many of the steps before `step` trained on this bucket."""
+        self._schedule += map(self.bucket, range(len(self._schedule), step))
+        return self._schedule[:step].count(bucket)
 
     def level(self, phase: Phase, *step: int) -> float | None:
         """Pick the teacher's expert for this step, and return a noise level in its range. All t of the step then lie in
@@ -63,46 +84,48 @@ class Batches:
         rng = random_stream(self.config.seed, Stream.TEACHER_EXPERT, *step)
         return max(float(draw_t(self.plan, phase, torch.empty(1), rng)), phase.floor)  # float32 rounds 0.9 down
 
-    def draw(self, state: State, phase: Phase, frames: int, rng: torch.Generator, level: float | None = None) -> Batch:
+    def draw(
+        self, state: State, phase: Phase, bucket: Bucket, rng: torch.Generator, level: float | None = None
+    ) -> Batch:
         """This rank's rows of a batch. With `level`, all t belong to the same expert of the teacher."""
-        start, rows = self._starts(state, phase, frames, rng)
+        start, rows = self._starts(state, phase, bucket, rng)
         batch = draw(self.plan, phase, start, rows, rng, answered(self.teacher.bounds, level))
-        return self._own_rows(batch, rows, frames)
+        return self._own_rows(batch, rows, bucket)
 
-    def draw_fresh(self, state: State, plan: Plan, phase: Phase, frames: int, rng: torch.Generator) -> Batch:
+    def draw_fresh(self, state: State, plan: Plan, phase: Phase, bucket: Bucket, rng: torch.Generator) -> Batch:
         """This rank's rows of a batch for a phase of another plan, such as the warm start. It never uses a pool."""
-        z, rows = self._noise(self.config.batch, frames, rng)
-        start = self._simulate(state, plan.before(phase), z, rows, frames, len(z))
-        return self._own_rows(draw(plan, phase, start, rows, rng), rows, frames)
+        z, rows = self._noise(self.config.batch, bucket, rng)
+        start = self._simulate(state, plan.before(phase), z, rows, bucket, len(z))
+        return self._own_rows(draw(plan, phase, start, rows, rng), rows, bucket)
 
-    def _own_rows(self, batch: Batch, rows: Tensor, frames: int) -> Batch:
+    def _own_rows(self, batch: Batch, rows: Tensor, bucket: Bucket) -> Batch:
         """This rank's rows of a batch, with the conditions of their prompts."""
         local = self.split.own(len(rows))
-        cond = self.encoded_prompts[frames].read(rows[local])  # only this rank's: each has 8 to 13 MB for FLUX.2-klein
+        cond = self.encoded_prompts[bucket].read(rows[local])  # only this rank's: each has 8 to 13 MB for FLUX.2-klein
         return replace(batch[local], cond=cond)
 
-    def _starts(self, state: State, phase: Phase, frames: int, rng: torch.Generator) -> tuple[Tensor, Tensor]:
+    def _starts(self, state: State, phase: Phase, bucket: Bucket, rng: torch.Generator) -> tuple[Tensor, Tensor]:
         """Samples (batch, ...) at the phase's start, and the index of each sample's prompt."""
         before = self.plan.before(phase)
         if pool.has_pool(self.config, phase):
             stage = next(i for i, phases in enumerate(self.plan.stages) if phase in phases)
-            return self._pool(state, stage, before, frames).draw(self.config.batch, rng)
-        z, rows = self._noise(self.config.batch, frames, rng)
-        return self._simulate(state, before, z, rows, frames, len(z)), rows
+            return self._pool(state, stage, before, bucket).draw(self.config.batch, rng)
+        z, rows = self._noise(self.config.batch, bucket, rng)
+        return self._simulate(state, before, z, rows, bucket, len(z)), rows
 
-    def _noise(self, n: int, frames: int, rng: torch.Generator) -> tuple[Tensor, Tensor]:
+    def _noise(self, n: int, bucket: Bucket, rng: torch.Generator) -> tuple[Tensor, Tensor]:
         """Noise at the plan's first noise level, and the index of each sample's prompt."""
-        z = torch.randn((n, *self.teacher.shape(frames)), generator=rng).to(self.teacher.device)
+        z = torch.randn((n, *self.sized[bucket.size].shape(bucket.frames)), generator=rng).to(self.teacher.device)
         z = self.teacher.from_noise(z, self.plan.grid[0])
-        return z, torch.randint(len(self.encoded_prompts[frames].prompts), (n,), generator=rng)
+        return z, torch.randint(len(self.encoded_prompts[bucket].prompts), (n,), generator=rng)
 
     def _simulate(
-        self, state: State, before: tuple[Phase, ...], z: Tensor, rows: Tensor, frames: int, at_once: int
+        self, state: State, before: tuple[Phase, ...], z: Tensor, rows: Tensor, bucket: Bucket, at_once: int
     ) -> Tensor:
         """Run the noise z through the phases `before`. All samples pass through one expert before the next, since an
         expert may be offloaded. A sample's last digits can depend on its batch, so blocks of `at_once` samples stay
         together."""
-        prompts, velocity, count = self.encoded_prompts[frames], self.teacher.velocity, -(-len(z) // at_once)
+        prompts, velocity, count = self.encoded_prompts[bucket], self.teacher.velocity, -(-len(z) // at_once)
         bars = self.bars if count > 1 else no_bars  # a single block is quick
         for phase, update in zip(before, bars("samples for the next phase", [count] * len(before)), strict=True):
             run_phase, blocks = partial(simulate, velocity, state.experts, (phase,)), list[Tensor]()
@@ -117,24 +140,24 @@ class Batches:
             z = torch.cat(blocks)
         return z
 
-    def _pool(self, state: State, stage: int, before: tuple[Phase, ...], frames: int) -> Pool:
+    def _pool(self, state: State, stage: int, before: tuple[Phase, ...], bucket: Bucket) -> Pool:
         """The pool that a step of a later phase draws from. Blocks that are missing or outdated are sampled first."""
-        config, drawn, cached = self.config, state.step, state.pools.get(frames)
-        if len(self.encoded_prompts) > 1:  # only steps of this length count
-            drawn = drawn // config.image_every if frames == 1 else drawn - drawn // config.image_every
+        config, cached = self.config, state.pools.get(bucket)
+        drawn = self._earlier_steps(bucket, state.step)
         streams, sizes = pool.streams(config, state.step, drawn), pool.block_sizes(config)
         outdated = [i for i, stream in enumerate(streams) if cached is None or cached.streams[i] != stream]
         if cached and not outdated:
             return cached
+        key = bucket if bucket.size else (bucket.frames,)  # the first size has the seeds of a run with one size
         noise = [
-            self._noise(sizes[i], frames, random_stream(config.seed, Stream.POOL, stage, frames, *streams[i]))
+            self._noise(sizes[i], bucket, random_stream(config.seed, Stream.POOL, stage, *key, *streams[i]))
             for i in outdated
         ]
         z, rows = (torch.cat(blocks) for blocks in zip(*noise, strict=True))
         with during("sampling for the next phase"):
-            x = self._simulate(state, before, z, rows, frames, sizes[0])
+            x = self._simulate(state, before, z, rows, bucket, sizes[0])
         if cached is None:
-            cached = state.pools[frames] = Pool(x, rows, streams)
+            cached = state.pools[bucket] = Pool(x, rows, streams)
         else:
             cached.replace(outdated, x, rows, sizes[0])
             cached.streams = streams

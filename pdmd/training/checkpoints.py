@@ -24,6 +24,7 @@ from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import SUMS, changed_file, sums
 from pdmd.training import compat
 from pdmd.training.pool import Pool
+from pdmd.training.sizes import Bucket
 from pdmd.training.state import State
 
 #: The version of a folder; it rises when the content changes its meaning.
@@ -125,7 +126,7 @@ def save(state: State, folder: Path, keep: int) -> Path:
         checksum_lines = processes.all_gather(sums(temporary, written))
         if processes.rank() == 0:
             (temporary / NOTE).write_text(json.dumps({"version": VERSION}) + "\n")
-            pools = {frames: vars(pool) for frames, pool in state.pools.items()}  # the same on all ranks
+            pools = {tuple(bucket): vars(pool) for bucket, pool in state.pools.items()}  # the same on all ranks
             torch.save(pools, temporary / POOLS)
             (temporary / SUMS).write_text("".join([*checksum_lines, sums(temporary, [NOTE, POOLS])]))
             shutil.rmtree(path, ignore_errors=True)
@@ -148,10 +149,13 @@ def load(state: State, checkpoint: Path) -> None:
         _load_file(state, checkpoint)
 
 
-def _load_pools(state: State, stored: Mapping[int, Any]) -> None:
+def _load_pools(state: State, stored: Mapping[Any, Any]) -> None:
     """Restore the pools, which take half an hour to sample for a large model. Missing pools are sampled again later."""
     device = next(state.expert.net.parameters()).device
-    state.pools = {frames: Pool(**pool | {"x": pool["x"].to(device, copy=True)}) for frames, pool in stored.items()}
+    state.pools = {}
+    for key, pool in stored.items():
+        bucket = Bucket(key) if isinstance(key, int) else Bucket(*key)  # up to 0.4.0 the key was the number of frames
+        state.pools[bucket] = Pool(**pool | {"x": pool["x"].to(device, copy=True)})
 
 
 def _tensors(state: State, optimizers: bool) -> dict[str, Tensor]:

@@ -18,6 +18,7 @@ from pdmd.prompt_files.image_columns import image_columns, row_images, unused_co
 from pdmd.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import References, Teacher
 from pdmd.teachers.interface import aspect_ratio
+from pdmd.training.sizes import parse_sizes
 
 #: An image has the shape of the samples if their aspect ratios differ by at most this factor.
 SAME_SHAPE = 1.1
@@ -42,6 +43,26 @@ class ImageFiles(Sequence[References]):
         except UserError as error:
             raise UserError(f"{where}: {error}") from error
         return images[0] if len(images) == 1 else tuple(images)
+
+
+@dataclass(frozen=True)
+class Cropped(Sequence[References]):
+    """First frames, cropped at their centre to the aspect ratio of a size. A run with `sizes` uses each first frame at
+    every size, and the pipeline would stretch a wide image to fill a tall clip."""
+
+    images: Sequence[References]
+    height: int
+    width: int
+
+    def __len__(self) -> int:
+        return len(self.images)
+
+    def __getitem__(self, index: Any) -> Any:
+        image = np.asarray(self.images[index])
+        scale = min(image.shape[0] / self.height, image.shape[1] / self.width)
+        height, width = max(1, round(scale * self.height)), max(1, round(scale * self.width))
+        top, left = (image.shape[0] - height) // 2, (image.shape[1] - width) // 2
+        return image[top : top + height, left : left + width]
 
 
 def image_files(rows: Sequence[Row], folder: Path, edits: bool = False) -> ImageFiles:
@@ -101,16 +122,18 @@ def in_shape_of_images(config: Config, teacher: Teacher, resumed: bool, warn: Lo
     if config.aspect_ratio:
         teacher.set_aspect_ratio(config.aspect_ratio)
     if ratios and warn:
-        _warn_of_other_shapes(ratios, teacher.size, warn)
+        outcome = "pdmd crops them at their centre" if config.sizes else "crop them, or the pipeline may stretch them"
+        for size in parse_sizes(config) or [teacher.size]:
+            _warn_of_other_shapes(ratios, size, outcome, warn)
     return config
 
 
-def _warn_of_other_shapes(ratios: dict[str, float], size: tuple[int, int], warn: Log) -> None:
+def _warn_of_other_shapes(ratios: dict[str, float], size: tuple[int, int], outcome: str, warn: Log) -> None:
     """`ratios` has each image's aspect ratio by its line, and `size` is the height and width of the samples."""
     height, width = size
     others = [where for where, ratio in ratios.items() if abs(math.log(ratio * height / width)) > math.log(SAME_SHAPE)]
     if others:
         warn(
             f"{len(others):,} of {len(ratios):,} images, such as {others[0]}, have another shape than the samples, "
-            f"which are {width} wide and {height} high; crop them, or the pipeline may stretch them"
+            f"which are {width} wide and {height} high; {outcome}"
         )

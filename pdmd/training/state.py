@@ -24,6 +24,7 @@ from pdmd.trainees import Networks, Trainee
 from pdmd.training.ema import Ema, start_ema, swap_ema
 from pdmd.training.pool import Pool
 from pdmd.training.schedule import WARM_START, first_step, stage_of
+from pdmd.training.sizes import Bucket
 
 #: Devices for which torch has a fused AdamW.
 FUSED = ("cpu", "cuda", "mps", "xpu")
@@ -42,7 +43,7 @@ class State:
     `step` counts the student updates. `experts` are the student's networks; the experts of later phases are still
     copies of the teacher. `expert` and the critic `fake` are in training, and `fake` is None in a plan without a
     critic. `ema` is the EMA of the expert's weights, if the plan has an EMA. `pools` has the samples that the stage
-    starts from, by their number of frames. If several experts train together, and in a warm start, `expert` holds them
+    starts from, for each bucket. If several experts train together, and in a warm start, `expert` holds them
     in a ModuleDict, by their indices. An update changes only those that get a gradient.
     """
 
@@ -51,7 +52,7 @@ class State:
     expert: Trainee
     fake: Trainee | None
     ema: Ema | None
-    pools: dict[int, Pool] = field(default_factory=dict)
+    pools: dict[Bucket, Pool] = field(default_factory=dict)
 
     @property
     def trainees(self) -> dict[str, Trainee]:

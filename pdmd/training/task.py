@@ -15,9 +15,10 @@ from pdmd.run import PROBE_FILE
 from pdmd.teachers import Compute, Teacher
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.model_files import CARD
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.names import ModelSource, find_model
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
+from pdmd.training.sizes import size_settings
 from pdmd.training.state import State
 
 
@@ -34,15 +35,17 @@ class Task:
 
 
 def teacher_of(config: Config, compute: Compute, prove: bool = True, source: ModelSource | None = None) -> Teacher:
-    """The configuration's teacher, from `source` if its name is resolved already."""
+    """The configuration's teacher at the run's first size, from `source` if its name is resolved already."""
+    source = source or find_model(config.teacher)
     return load_teacher(
-        source or config.teacher,
+        source,
         config.guidance_weights,
         config.embeddings_folder,
         compute,
         config.negative_prompt,
         config.lora_files,
         config.teacher_lora_strength,
+        size_settings(config, source)[0],
         prove=prove,
     )
 

@@ -14,6 +14,7 @@ from pdmd.run import Run
 from pdmd.trainees import finite
 from pdmd.training import state as states
 from pdmd.training.schedule import WARM_START, first_step, stage_of
+from pdmd.training.sizes import Bucket
 from pdmd.training.state import State
 from pdmd.training.task import Task, write_student
 from pdmd.training.validation_metrics import MAX_SATURATION, MIN_DIVERSITY, CriticMonitor, critic_lag
@@ -109,7 +110,7 @@ def _critic_lag_metric(task: Task, state: State, stage: int) -> dict[str, float]
     phase = plan.stages[stage][0]
     level = batches.level(phase, *key)
     rng = random_stream(task.config.seed, Stream.VALIDATION, *key)
-    batch = batches.draw(state, phase, task.teacher.frames, rng, level)
+    batch = batches.draw(state, phase, Bucket(task.teacher.frames), rng, level)
     nets, before_part = state.networks(task.teacher, level), batches.split.before_part
     return {"fake_lag": critic_lag(nets, plan, phase, batch, task.config.accumulate, before_part)}
 

@@ -180,7 +180,7 @@ class ValidationSet:
         reader = domain_of(self.teacher.domain).reader
         for text, clip in zip(self.prompts.texts, self._decoded(x), strict=True):
             colours_and_contrasts.append(colour_and_contrast(clip[None]))
-            if reader:
+            if reader and reader.size == clip.shape[1:3]:
                 fidelities.append(reader.fidelity(reader.stated(text), reader.read(clip)))
             previews.append(clip[np.linspace(0, len(clip) - 1, min(PREVIEW_FRAMES, len(clip))).round().astype(int)])
         if show:

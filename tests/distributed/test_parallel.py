@@ -27,6 +27,7 @@ from pdmd.teachers.load import load_teacher
 from pdmd.train import Interrupted, check_tokens, prepare, train
 from pdmd.training import checkpoints, validation_metrics
 from pdmd.training import state as states
+from pdmd.training.sizes import Bucket
 from pdmd.training.training_prompts import EncodedPrompts
 from tests.support import tiny_pipelines
 from tests.support.forks import DONE, KILLED, Process, train_together
@@ -52,6 +53,7 @@ RUNS = {
     "warm": ("phased", "wan", (*SMALL, *LORA, "fake=lora", "fake_rank=2", "pool=4", "phases=3", "warm_start=1")),
     "experts": ("sgts", "wan", (*SMALL, *LORA, "fake_experts=true", "fake=full", "student_experts=true", "ema=0.5")),
     "full-experts": ("sgts", "wan", (*SMALL, "student=full", "fake=full", "student_experts=true", "probe_every=4")),
+    "sizes": ("phased", "wan", (*SMALL, *LORA, "pool=4", "generator_steps=6", "sizes=[32x32,16x48]", "image_every=3")),
     "judged": ("phased", "mixture", (*SMALL, "batch=16", "pool=16", "probe_every=1")),
     "paper": ("phased", "wan", (*SMALL, *LORA, "fake=full", "pool=0", "accumulate=2", "checkpointing=true")),
 }
@@ -133,7 +135,7 @@ def save_as_before(state: states.State, folder: Path, keep: int) -> None:
     folder.mkdir(exist_ok=True)
     content = {"experts": [net.state_dict() for net in state.experts], "fake": state.fake.net.state_dict()}
     content |= {"expert": state.expert.optimizer.state_dict(), "fake_optimizer": state.fake.optimizer.state_dict()}
-    pools = {frames: vars(pool) for frames, pool in state.pools.items()}
+    pools = {bucket.frames: vars(pool) for bucket, pool in state.pools.items()}
     torch.save({"version": 1, "step": state.step, **content, "average": state.ema, "pools": pools}, path)
     path.with_suffix(".json").write_text(json.dumps({"sha256": sha256(path), "version": 1, "step": state.step}))
 
@@ -184,9 +186,9 @@ def test_two_processes_share_a_warm_start(folder, two_processes):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("run", ["experts", "full-experts"])
-def test_two_processes_train_a_network_for_each_expert_as_one_does(tmp_path, run):
-    """In each update one of the sharded networks gets no gradient."""
+@pytest.mark.parametrize("run", ["experts", "full-experts", "sizes"])
+def test_two_processes_train_two_networks_or_several_sizes_as_one_does(tmp_path, run):
+    """In each update one of two sharded networks gets no gradient, and all processes must take the same size."""
     tiny_pipelines.wan(tmp_path / "wan", boundary=0.875, domain="open")
     assert two_train(tmp_path, run)[0] == DONE
     finish(start(tmp_path, "one", run))
@@ -287,7 +289,7 @@ def test_a_process_reads_only_its_own_prompts(wan_folder, monkeypatch):
     read, phase, read_all = [], task.config.plan().phases[0], EncodedPrompts.read
 
     def draw():
-        return task.batches.draw(None, phase, 5, torch.Generator().manual_seed(0))
+        return task.batches.draw(None, phase, Bucket(5), torch.Generator().manual_seed(0))
 
     whole = draw()
     monkeypatch.setattr(EncodedPrompts, "read", lambda bank, rows: read.append(len(rows)) or read_all(bank, rows))

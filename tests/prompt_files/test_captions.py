@@ -71,8 +71,8 @@ def test_a_run_resumes_with_the_prompts_that_it_began_with(tmp_path):
     config = make_config(teacher=str(tmp_path / "wan"), overrides=["prompt_count=5"])
     for prompts in compose(5, 0, clips=True), earlier_captions(5, 0):
         begun = checksum([Prompts(prompts)])
-        assert Batches(teacher, config, resumed_sha256=begun).encoded_prompts[teacher.frames].prompts.texts == prompts
-    assert Batches(teacher, config).encoded_prompts[teacher.frames].prompts == teacher.training_prompts(5, 0, False)
+        assert Batches(teacher, config, resumed_sha256=begun).main_prompts.prompts.texts == prompts
+    assert Batches(teacher, config).main_prompts.prompts == teacher.training_prompts(5, 0, False)
 
 
 def test_the_summary_has_how_long_the_prompts_are_and_how_often_each_is_used():

@@ -194,7 +194,7 @@ def test_a_resumed_run_has_the_prompts_that_it_began_with(tmp_path: Path, name: 
     (tmp_path / name).write_text(content)
     config = make_config("phased", "mixture", None, [f"prompts={tmp_path / name}"])
     batches = Batches(load_teacher("mixture"), config, resumed_sha256=checksum([Prompts(trained)]))
-    assert batches.encoded_prompts[1].prompts.texts == trained
+    assert batches.main_prompts.prompts.texts == trained
 
 
 @pytest.mark.skipif(not Path("/dev/fd").exists(), reason="needs pipes with a path")

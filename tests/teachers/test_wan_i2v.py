@@ -19,6 +19,7 @@ from pdmd.sprites import grammar, reader, world
 from pdmd.teachers import Pictured, load_teacher
 from pdmd.train import prepare, train
 from pdmd.training.batches import Batches
+from pdmd.training.sizes import Bucket
 from pdmd.training.training_prompts import checksum, prompts_of
 from tests.support import tiny_pipelines
 from tests.support.hostile_formats import pictured_prompts
@@ -99,7 +100,7 @@ def test_training_on_pairs_of_a_file(pairs, tmp_path):
     open_domain = tiny_pipelines.wan_i2v(tmp_path / "open", None, domain="open", steps=2)
     run = Run.create(tmp_path / "run", make_config("phased", str(open_domain), None, settings))
     task = prepare(run.config)
-    assert [*task.batches.encoded_prompts] == [task.teacher.frames]  # no single frames, whatever image_every says
+    assert [*task.batches.encoded_prompts] == [Bucket(5)]  # no single frames, whatever image_every says
     rows = []
     train(run, task, False, lambda *row: rows.append(row[-1]), lambda text: None)
     assert len(rows) == 2

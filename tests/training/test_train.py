@@ -29,6 +29,7 @@ from pdmd.training import checkpoints
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
 from pdmd.training.reporter import Reporter
+from pdmd.training.sizes import Bucket
 from pdmd.training.validation_metrics import ValidationMetrics
 from pdmd.training.validation_set import ValidationSet
 from tests.support.hostile_inputs import flipped
@@ -156,8 +157,8 @@ def test_each_step_of_a_later_phase_adds_new_samples_and_a_resumed_run_has_the_s
 
     def pool(state: states.State, step: int, batches: Batches = task.batches) -> set[tuple[float, ...]]:
         state.step = step
-        batches.draw(state, plan.phases[1], 1, random_stream(step))
-        return set(map(tuple, state.pools[1].x.flatten(1).tolist()))
+        batches.draw(state, plan.phases[1], Bucket(1), random_stream(step))
+        return set(map(tuple, state.pools[Bucket(1)].x.flatten(1).tolist()))
 
     state, *others = (states.begin(task.teacher, config, 1) for _ in range(4))
     seen = [pool(state, step) for step in range(6, 12)]

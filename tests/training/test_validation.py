@@ -165,7 +165,7 @@ def test_progress_is_measured_as_a_fraction_of_what_guidance_changes(monkeypatch
     config = make_config("phased", "sprites", None, ("prompt_count=8", "steps=2"))
     task = prepare(config)
     monkeypatch.setattr(ValidationSet, "_teacher_metrics", lambda *_: TEACHER)
-    probe = ValidationSet(task.teacher, task.batches.encoded_prompts[task.teacher.frames].prompts, task.batches.split)
+    probe = ValidationSet(task.teacher, task.batches.main_prompts.prompts, task.batches.split)
     began = state.begin(task.teacher, config)
     headway = GuidanceProgress(probe, config.plan(), began, 0)
     assert headway.measure() == pytest.approx(0, abs=1e-5)

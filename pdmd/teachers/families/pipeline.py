@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import math
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -166,6 +167,12 @@ class PipelineTeacher(Runner):
                 self.resized[key] = getattr(like.settings, key)
         self.settings = replace(self.settings, **self.resized)  # type: ignore[arg-type]
         self.size, self.frames, self.fps = like.size, like.frames, like.fps
+
+    def at_size(self, height: int, width: int) -> PipelineTeacher:
+        resized = copy.copy(self)
+        resized.size, resized.settings = (height, width), replace(self.settings, height=height, width=width)
+        check_size(resized)
+        return resized
 
     def run_as(self, compute: Compute) -> None:
         """Run the teacher's networks, and all networks that `network` returns from now on, as `compute` says."""

@@ -94,6 +94,12 @@ class WanI2V(Wan):
             raise UserError(f"frames {frames}: teacher {self.name} extends a first frame to {self.frames} frames")
         return super().shape(frames)
 
+    def at_size(self, height: int, width: int) -> Any:
+        resized: Any = super().at_size(height, width)
+        if self.embeddings is not None:
+            resized._frame_cache = self._frame_cache  # all sizes share one limit on host memory
+        return resized
+
     @torch.no_grad()
     def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> FirstFrames:
         """Raises UserError unless there is an image for each prompt."""
@@ -163,7 +169,8 @@ class WanI2V(Wan):
         frames = x.shape[2]
         levels = t[:, None].repeat(1, frames)  # of each latent frame
         levels[:, 0] = 0
-        levels = levels.repeat_interleave(self.tokens(self.frames) // frames, dim=1)  # of each token
+        frame_tokens = math.prod(x.shape[3:]) // math.prod(self.pipeline.transformer.config.patch_size)
+        levels = levels.repeat_interleave(frame_tokens, dim=1)  # of each token
         v = self.run(net, torch.cat([given, x[:, :, 1:]], dim=2), TIMESTEP_SCALE * levels, cond.embeds)
         # The first frame's velocity leads straight to the given latent, so every sample starts with it.
         return torch.cat([velocity_from_x0(x[:, :, :1], given, t), v[:, :, 1:]], dim=2)

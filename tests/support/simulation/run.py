@@ -44,6 +44,7 @@ from pdmd.teachers.sources.published import Blueprint
 from pdmd.trainees import Trainee
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
+from pdmd.training.sizes import Bucket
 from pdmd.training.state import State
 from tests.support.simulation.gpu import GPU, fake_gpu
 from tests.support.simulation.meter import Meter
@@ -84,12 +85,14 @@ class _Batches(Batches):
     def level(self, phase: Phase, *step: int) -> float | None:
         return (phase.low + phase.high) / 2 if self.config.fake_experts and self.teacher.bounds else None
 
-    def draw(self, state: State, phase: Phase, frames: int, rng: torch.Generator, level: float | None = None) -> Batch:
-        batch = super().draw(state, phase, frames, rng, level)
+    def draw(
+        self, state: State, phase: Phase, bucket: Bucket, rng: torch.Generator, level: float | None = None
+    ) -> Batch:
+        batch = super().draw(state, phase, bucket, rng, level)
         return _FirstMicroBatch(batch.start, batch.cond, phase.steps, batch.t, batch.eps)
 
     def _simulate(
-        self, state: State, before: tuple[Phase, ...], z: Tensor, rows: Tensor, frames: int, at_once: int
+        self, state: State, before: tuple[Phase, ...], z: Tensor, rows: Tensor, bucket: Bucket, at_once: int
     ) -> Tensor:
         return z
 
@@ -133,7 +136,7 @@ def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Pie
         batches.split = replace(batches.split, before_part=next_piece)
         train.train_step(train.Task(config, teacher, batches), state, stage)
         next_piece()
-        batch = batches.draw(state, plan.stages[stage][0], teacher.frames, torch.Generator())
+        batch = batches.draw(state, plan.stages[stage][0], Bucket(teacher.frames), torch.Generator())
         ((part, _),) = batch.parts(config.accumulate)
         with torch.no_grad():
             teacher.velocity(state.expert.net, part.start, part.t, part.cond)

@@ -104,7 +104,7 @@ def test_default_captions_fit_every_encoder_and_an_earlier_run_keeps_its_long_on
 def test_long_captions_are_advised_only_where_they_help(tokens: int, images: bool, advised: bool, capsys) -> None:
     limits = [TokenLimit("text_encoder", None, tokens), TokenLimit("text_encoder_2", None, 512)]
     teacher = SimpleNamespace(domain="open", first_frames=images, frames=1, token_limits=lambda: limits)
-    batches = SimpleNamespace(encoded_prompts={1: SimpleNamespace(prompts=Prompts(["a fox"]))})
+    batches = SimpleNamespace(main_prompts=SimpleNamespace(prompts=Prompts(["a fox"])))
     _advise_longer_prompts(SimpleNamespace(config=Config(prompts="p.txt"), teacher=teacher, batches=batches))
     assert ("60 to 150 words" in capsys.readouterr().err) == advised
 
