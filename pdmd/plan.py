@@ -188,9 +188,10 @@ class Plan:
 
     def level(self, expert: int) -> float:
         """The noise level that selects the teacher's network from which an expert is initialised, if the teacher has
-        several. It is 1 if the expert starts from pure noise, and otherwise the middle of the expert's first phase."""
+        several. It is 1 if the expert starts from pure noise, and otherwise the middle of the expert's first phase, or
+        its floor if that is higher."""
         phase = next(phase for phase in by_expert(self.phases) if phase.expert == expert)
-        return 1.0 if phase.start == 1 else (phase.start + phase.end) / 2
+        return 1.0 if phase.start == 1 else max((phase.start + phase.end) / 2, phase.floor)
 
     def fake_level(self, stage: int) -> float:
         """The noise level that selects the teacher's network from which the critic is initialised: the middle of the

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from pdmd.config import Config
@@ -18,12 +19,14 @@ def on_teachers_experts(config: Config, bounds: Sequence[float]) -> Config:
         return config
     experts = _teachers_experts(config.plan(), bounds)
     matched = replace(config, boundary=config.boundary or experts.count(experts[0]))
-    if not _follows_experts(matched.plan(), bounds):
-        raise UserError(
-            f"student_experts: teacher {config.teacher} has the experts {experts} for the steps, which "
-            f"boundary={matched.boundary} does not give; leave out {'boundary' if config.boundary else 'the setting'}"
-        )
-    return matched
+    with suppress(UserError):  # the method may take no such boundary
+        if _follows_experts(matched.plan(), bounds):
+            return matched
+    advice = "leave out boundary" if config.boundary else "set student_experts=false"
+    raise UserError(
+        f"student_experts: the steps belong to the experts {experts} of teacher {config.teacher}, which the networks "
+        f"of this {config.method} student cannot follow; {advice}"
+    )
 
 
 def experts_warning(config: Config, bounds: Sequence[float]) -> str:

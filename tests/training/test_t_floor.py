@@ -31,5 +31,6 @@ def test_t_is_clamped_and_all_of_it_goes_to_the_high_noise_expert(floor):
 
 def test_only_phases_on_the_high_noise_expert_have_the_floor():
     assert [phase.floor for phase in with_floor(phased(phases=4), 0.875).phases] == [0.875, 0.875, 0, 0]
+    assert with_floor(phased(phases=4), 0.9).level(1) == 0.9  # the middle of that phase is below the boundary
     with pytest.raises(UserError, match="set t_floor=0"):
         make_config("sgts", "mixture", None, ["t_floor=0.875"])
