@@ -41,7 +41,7 @@ def train(
         Path | None,
         typer.Option(
             help="A TOML file of settings, or paper: the paper's batch, networks and learning rates, but DMD's "
-            "normalised weight.  [the teacher's]"
+            "normalised weight. docs/paper.md has a recipe for each of its experiments.  [the teacher's]"
         ),
     ] = None,
     student: Annotated[

@@ -18,6 +18,7 @@ from pdmd.recipes.micro_batch import images_at_once
 from pdmd.teachers import EMBEDDED
 from pdmd.teachers.sources.names import ModelSource, find_planned
 
+FOLDER = Path(__file__).parent
 DEFAULT_METHOD = "phased"
 #: The default method for image teachers, where it matches DEFAULT_METHOD with one network in place of two. On clips,
 #: every method with one network lost something (reports/lora).
@@ -83,11 +84,12 @@ def find_recipe(recipe: Path | None, teacher: str | None, find: Callable[[str], 
 
     Raises UserError if the file or the teacher cannot be read.
     """
-    shipped = {file.stem: file for file in Path(__file__).parent.glob("*.toml")}
-    stated = {} if recipe is None or str(recipe) in shipped else _read(recipe, str(recipe))
-    model = find(str(teacher or stated.get("teacher") or "sprites"))
-    name = str(recipe) if str(recipe) in shipped else recipe_of(model)
-    base = _read(shipped[name], name)
+    is_shipped = str(recipe) in [file.stem for file in FOLDER.glob("*.toml")]
+    named = _shipped(str(recipe)) if is_shipped else {}
+    stated = {} if recipe is None or is_shipped else _read(recipe, str(recipe))
+    model = find(str(teacher or (named | stated).get("teacher") or "sprites"))
+    name = str(recipe) if is_shipped else recipe_of(model)
+    base = named or _shipped(name)
     for_images = name in ("default", "stable-diffusion") and compat.has_default_for_images(model)
     micro_batch = images_at_once(model) if name == "stable-diffusion" else None
     if not stated:
@@ -95,6 +97,13 @@ def find_recipe(recipe: Path | None, teacher: str | None, find: Callable[[str], 
     if compat.is_complete(stated, base):
         return Recipe(f"{recipe}, a complete recipe", model, compat.complete_recipe_defaults(stated), stated)
     return Recipe(f"{recipe} over the recipe {name}", model, base, stated, for_images, micro_batch)
+
+
+def _shipped(name: str) -> dict[str, Any]:
+    """The settings of a recipe in this folder, over those of the recipe that it `extends`."""
+    settings = _read(FOLDER / f"{name}.toml", name)
+    parent = settings.pop("extends", None)
+    return _shipped(parent) | settings if parent else settings
 
 
 def _read(path: Path, name: str) -> dict[str, Any]:

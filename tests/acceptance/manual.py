@@ -32,6 +32,7 @@ REPLACED = {
     "--nproc-per-node 8": "--standalone --nproc-per-node 2",
     "pip install nox && nox": "nox --no-venv --no-install",
     "generator_steps=720": "generator_steps=6",
+    "--out runs/paper-": "--set 'sizes=[32x32]' --set frames=5 --out runs/paper-",
     "warm_start=40": "warm_start=1",
     "phase_steps=[100]": "phase_steps=[1]",
 }
