@@ -14,7 +14,21 @@ from typing import Annotated, Any, Literal
 from pdmd.errors import UserError, check_choices, check_known
 from pdmd.io.files import cache_folder, parse_toml
 from pdmd.io.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
-from pdmd.plan import METHODS, FakeSamples, Interval, Plan, Regression, Target, WarmStart, Weight, on_grid, with_options
+from pdmd.plan import (
+    METHODS,
+    PAPER_NAMES,
+    FakeSamples,
+    Interval,
+    Plan,
+    Regression,
+    Target,
+    WarmStart,
+    Weight,
+    on_grid,
+    with_floor,
+    with_options,
+    with_two_networks,
+)
 from pdmd.recipes import DEFAULT_METHOD, Recipe, find_recipe
 from pdmd.teachers import Compute, Guidance, faster_dtype
 from pdmd.teachers.sources.names import ModelSource, find_planned, lora_paths
@@ -52,7 +66,7 @@ class Config:
     steps: Steps = 4  # Sampling steps of the student; `dmd` always has one.
     phases: Steps | None = None  # Number of phases: two by default for `phased`, one for `trajectory` and `path`.
     points: Count | None = None  # Teacher evaluations per step (`trajectory`: 2, `path`: 3).
-    boundary: Count | None = None  # Steps in the first phase (`phased` only; an even split by default).
+    boundary: Count | None = None  # Steps of the first network. `phased` splits evenly; others get a second network.
     shift: Positive = 5.0  # Time shift of the sampling steps; above 1 they move towards noise.
     grid: tuple[float, ...] = ()  # Set by pdmd if [the teacher's scheduler](pipelines.md#noise-levels) fixes the steps.
     sgts: bool | None = None  # Stop rollouts at a random step of the phase (`phased` only; on by default).
@@ -60,6 +74,7 @@ class Config:
     target: Target | None = None  # The critic's target: `exact`, `x0`, or `naive`, which is biased.
     weight: Weight | None = None  # Weight of the student's gradient: `paper`, or `normalised` as in DMD.
     t_shift: Positive = 1.0  # Time shift of t in training; 1 is uniform, and recipes for Wan use 5 to 8.
+    t_floor: Share = 0.0  # Clamp t to at least this in early phases whose steps all start above it.
     fake_samples: FakeSamples | None = None  # The critic learns from `stopped` or from `finished` rollouts.
     fits: CountOr0 | None = None  # Critic updates per student update.
     reuse_sample: bool | None = None  # The last critic update reuses the student's samples, which saves a rollout.
@@ -68,6 +83,7 @@ class Config:
     student: Training = "full"  # `full` fine-tuning of a copy of the teacher, or `lora` adapters.
     student_rank: Count = 64  # LoRA rank of the student.
     student_alpha: Positive = 8.0  # LoRA alpha of the student.
+    student_experts: bool = False  # Train a network for each of the teacher's experts; this sets `boundary`.
     fake: Training = "full"  # `full` or `lora`, for the critic.
     fake_rank: Count = 64  # LoRA rank of the critic.
     fake_alpha: Positive = 8.0  # LoRA alpha of the critic.
@@ -105,6 +121,9 @@ class Config:
     guidance_2: NotNegative | None = None  # The same for the low-noise expert of Wan2.2; needs `guidance`.
     negative_prompt: str | None = None  # What guidance steers away from.
     # Data
+    sizes: tuple[str, ...] = ()  # [Sizes to train on](train.md#several-sizes), each HEIGHTxWIDTH; else the teacher's.
+    size_shares: tuple[Positive, ...] = ()  # Each size's share of the steps; equal by default.
+    frames: Annotated[int, Range(1, 10**4)] | None = None  # Frames of a clip; 1 trains a video model on images.
     image_every: CountOr0 = 4  # Train every n-th step on single frames; 0: never.
     image_fits: CountOr0 | None = None  # Critic updates in such a step; by default `fits`.
     prompts: str = ""  # A file of prompts: [text, JSON or a table](train.md#prompts).
@@ -125,6 +144,8 @@ class Config:
     @cache  # noqa: B019 - settings are few and small; the memory estimate needs the plan many times
     def plan(self) -> Plan:
         """The method's plan with this run's settings. Raises UserError for a setting that the method does not take."""
+        if self.method not in METHODS and self.method in PAPER_NAMES:
+            raise UserError(f"no method {self.method!r}: in Phased DMD that is --method {PAPER_NAMES[self.method]}")
         check_known(f"no method {self.method!r}", self.method, METHODS)
         make_plan = METHODS[self.method]
         options: dict[str, Any] = {"phases": self.phases, "boundary": self.boundary, "interval": self.interval}
@@ -132,6 +153,8 @@ class Config:
         options = {name: value for name, value in options.items() if value is not None}
         parameters = signature(make_plan).parameters
         takes_all = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
+        splits_phases = (takes_all or "boundary" in parameters) and self.phases != 1
+        network_boundary = None if splits_phases else options.pop("boundary", None)
         unsupported = [] if takes_all else [name for name in options if name not in parameters]
         for name in unsupported:
             del options[name]
@@ -139,9 +162,11 @@ class Config:
                 raise UserError(f"method {self.method} takes no {'sgts' if name == 'random_stop' else name}")
         try:
             plan = make_plan(**options)
+            plan = with_two_networks(plan, network_boundary) if network_boundary else plan
             if len(self.grid) not in (0, len(plan.grid)):
                 raise ValueError(f"grid needs {len(plan.grid)} noise levels; leave it out")
             plan = on_grid(plan, self.grid) if self.grid else plan
+            plan = with_floor(plan, self.t_floor) if self.t_floor else plan
         except ValueError as error:
             raise UserError(f"method {self.method}: {error}") from error
         if self.warm_start:
@@ -228,11 +253,13 @@ def make_config(
 @dataclass(frozen=True)
 class Choice:
     """A command's settings, and the recipe that they come from, with its resolved teacher. `reason` says which method
-    was chosen and why; it is empty if the user named the method, or if the teacher has only one default."""
+    was chosen and why; it is empty if the user named the method, or if the teacher has only one default.
+    `warning` names a setting of the user's that has no effect."""
 
     config: Config
     recipe: Recipe
     reason: str
+    warning: str = ""
 
 
 def choose(
@@ -254,12 +281,19 @@ def choose(
     defaults = layers.with_accumulate_for(defaults, user)
     if user.keys() & {"steps", "phases"}:  # a recipe's boundary holds only for its own numbers of steps and phases
         defaults.pop("boundary", None)
+    if "sizes" in user:
+        defaults.pop("size_shares", None)
     if user.keys() & {"attention", "compile", "keep_attention"}:
         defaults["tune"] = False
     config = resolved(Config(**defaults | user))
     check_files(config)
-    config.plan()
-    return Choice(config, layers, reason)
+    steps, warning = len(config.plan().experts), ""
+    if user.get("steps", steps) != steps:
+        warning = (
+            f"method {config.method} ignores steps={config.steps} and has {steps}; for DMD with {config.steps} steps, "
+            "use --method few-step"
+        )
+    return Choice(config, layers, reason, warning)
 
 
 def _options(method: str | None, teacher: str | None, overrides: Sequence[str]) -> dict[str, Any]:

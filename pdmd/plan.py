@@ -4,7 +4,7 @@ A student makes a sample in N steps. A phase is a run of consecutive steps, from
 has its own network, the phase's expert. Phases are trained one after the other, or all together; the phases that are
 trained together are called a stage in the code. Most methods also train a critic, the fake score network. These methods
 can begin with a warm start, in which the student learns by regression as in `path`. CausVid (arXiv 2412.07772) starts
-from regression, too.
+from regression, too. A method with one network can have two instead, which train together: see `with_two_networks`.
 
 | method     | steps | phases | gradient through                | t drawn from          | critic's target |
 |------------|-------|--------|---------------------------------|-----------------------|-----------------|
@@ -46,8 +46,9 @@ class Phase:
     """Consecutive steps of the sampling trajectory, and how they are trained.
 
     `times` are the phase's noise levels, from the end of the previous phase down to its own end s. The student's
-    samples are compared with the teacher's at noise levels t between `low` and `high`. `expert` is the index of the
-    network that takes the steps.
+    samples are compared with the teacher's at noise levels t between `low` and `high`, which are clamped to at least
+    `floor`. `expert` is the index of the network that takes the steps. With a `boundary` it takes only that many, and
+    the next expert takes the rest.
 
     By default only the last step carries gradient. With `full_graph` the gradient flows through all steps. With
     `each_step` every step gets a gradient, but it does not flow through later steps, so only one step's graph is in
@@ -62,6 +63,8 @@ class Phase:
     full_graph: bool = False
     random_stop: bool = False
     each_step: bool = False
+    boundary: int | None = None
+    floor: float = 0.0
 
     @property
     def start(self) -> float:
@@ -75,6 +78,24 @@ class Phase:
     @property
     def steps(self) -> int:
         return len(self.times) - 1
+
+    @property
+    def experts(self) -> tuple[int, ...]:
+        """The index of the expert that takes each step."""
+        first_steps = self.boundary or self.steps
+        return (self.expert,) * first_steps + (self.expert + 1,) * (self.steps - first_steps)
+
+
+def by_expert(phases: Sequence[Phase]) -> list[Phase]:
+    """The phases cut at their boundaries, so that each part is sampled by one expert."""
+    parts = []
+    for phase in phases:
+        if phase.boundary is None:
+            parts.append(phase)
+        else:
+            parts.append(replace(phase, times=phase.times[: phase.boundary + 1], boundary=None))
+            parts.append(replace(phase, times=phase.times[phase.boundary :], expert=phase.expert + 1, boundary=None))
+    return parts
 
 
 @dataclass(frozen=True)
@@ -135,12 +156,16 @@ class Plan:
     @property
     def experts(self) -> tuple[int, ...]:
         """The index of the expert that takes each step."""
-        return tuple(phase.expert for phase in self.phases for _ in phase.times[1:])
+        return tuple(expert for phase in self.phases for expert in phase.experts)
 
     @property
     def stages(self) -> tuple[tuple[Phase, ...], ...]:
         """The phases in the order of training: one at a time, or all together if they are interleaved."""
         return (self.phases,) if self.interleaved else tuple((phase,) for phase in self.phases)
+
+    def trained_experts(self, stage: int) -> list[int]:
+        """The indices of the experts that a stage trains."""
+        return sorted({part.expert for part in by_expert(self.stages[stage])})
 
     def before(self, phase: Phase) -> tuple[Phase, ...]:
         """The phases that run before this phase."""
@@ -163,9 +188,10 @@ class Plan:
 
     def level(self, expert: int) -> float:
         """The noise level that selects the teacher's network from which an expert is initialised, if the teacher has
-        several. It is 1 if the expert starts from pure noise, and otherwise the middle of the expert's first phase."""
-        phase = next(phase for phase in self.phases if phase.expert == expert)
-        return 1.0 if phase.start == 1 else (phase.start + phase.end) / 2
+        several. It is 1 if the expert starts from pure noise, and otherwise the middle of the expert's first phase, or
+        its floor if that is higher."""
+        phase = next(phase for phase in by_expert(self.phases) if phase.expert == expert)
+        return 1.0 if phase.start == 1 else max((phase.start + phase.end) / 2, phase.floor)
 
     def fake_level(self, stage: int) -> float:
         """The noise level that selects the teacher's network from which the critic is initialised: the middle of the
@@ -176,7 +202,7 @@ class Plan:
         """The middle of each part of the critic's range of noise levels, when that range is cut at `bounds`. These are
         the boundaries between the teacher's experts, from the highest down."""
         phases = self.stages[stage]
-        low, high = min(phase.low for phase in phases), max(phase.high for phase in phases)
+        low, high = min(max(phase.low, phase.floor) for phase in phases), max(phase.high for phase in phases)
         inner_bounds = [bound for bound in bounds if low < bound < high]
         return [(s + t) / 2 for t, s in pairwise((high, *inner_bounds, low))]
 
@@ -280,6 +306,8 @@ METHODS: dict[str, Callable[..., Plan]] = {
     "trajectory": trajectory,
     "path": path,
 }
+#: What Phased DMD calls a method, if that is not its name here.
+PAPER_NAMES = {"dmd2": "sgts"}
 
 
 def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:
@@ -294,13 +322,47 @@ def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:
         return int(expert_at(plan.level(phase.expert), bounds))
 
     phases = []
-    for _, group in groupby(plan.phases, teacher_network):
+    for _, group in groupby(by_expert(plan.phases), teacher_network):
         first, *others = group
         times = first.times
         for phase in others:
             times += phase.times[1:]
         phases.append(Phase(times, times[-1], 1.0, first.expert, each_step=True))
     return replace(plan.warm_start.method, phases=tuple(phases), interleaved=True)
+
+
+def with_two_networks(plan: Plan, boundary: int) -> Plan:
+    """The plan with one expert for its first `boundary` steps, and another for the rest. Its phases stay the same,
+    so both experts train together. Phased DMD's baseline on Wan2.2 is SGTS with two such networks.
+
+    Raises ValueError if the plan has several experts already, or if the boundary leaves an expert without a step.
+    """
+    steps = len(plan.experts)
+    if max(plan.experts) > 0:
+        raise ValueError("each of its phases has a network already; leave out boundary or phases")
+    if not 1 <= boundary < steps:
+        raise ValueError(f"no boundary after step {boundary} of {steps} leaves each of two networks a step")
+    phases, steps_left = [], boundary
+    for phase in plan.phases:
+        if steps_left <= 0:
+            phases.append(replace(phase, expert=1))
+        else:
+            phases.append(replace(phase, boundary=steps_left if steps_left < phase.steps else None))
+        steps_left -= phase.steps
+    return replace(plan, phases=tuple(phases))
+
+
+def with_floor(plan: Plan, floor: float) -> Plan:
+    """The plan with t clamped to at least `floor` in the phases before the last whose steps all start above it. On
+    Wan2.2, Phased DMD thus leaves its first phase to the teacher's high-noise expert.
+
+    Raises ValueError if there is no such phase.
+    """
+    *early, last = plan.phases
+    clamped = [replace(phase, floor=floor) if phase.times[-2] > floor else phase for phase in early]
+    if clamped == early:
+        raise ValueError(f"no phase before the last has all its steps above t_floor={floor:g}; set t_floor=0")
+    return replace(plan, phases=(*clamped, last))
 
 
 def on_grid(plan: Plan, grid: Sequence[float]) -> Plan:

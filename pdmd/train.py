@@ -23,11 +23,12 @@ from pdmd.run import Run
 from pdmd.step import fit_fake, fit_fake_on, reused_samples, update_student
 from pdmd.teachers import Teacher
 from pdmd.teachers.sources.names import ModelSource, find_model
-from pdmd.trainees import Networks, NotFinite
+from pdmd.trainees import NotFinite
 from pdmd.training import checkpoints, compat
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
 from pdmd.training.ema import update_ema
+from pdmd.training.experts import experts_warning, on_teachers_experts
 from pdmd.training.prompt_images import in_shape_of_images
 from pdmd.training.reporter import Reporter
 from pdmd.training.schedule import WARM_START, stage_name, stage_of
@@ -82,15 +83,16 @@ def prepare(
             teacher = teacher_of(config, config.compute, source=source)
         teacher.shape(teacher.frames)  # raises UserError if the family makes no clips of this length
         config = in_shape_of_images(config, teacher, bool(resumed_sha256), warn)
-        config = on_teachers_grid(config, teacher)
+        config = on_teachers_experts(on_teachers_grid(config, teacher), teacher.bounds)
         teacher.check_student(config.plan().grid, lora="lora" in (config.student, config.fake))
         if warn:
-            for difference in teacher.differences():
-                warn(difference)
+            for warning in filter(None, (*teacher.differences(), experts_warning(config, teacher.bounds))):
+                warn(warning)
         start = states.start_weights(teacher, config) if config.start_from and not checkpointed else []
         batches = Batches(teacher, config, warn, resumed_sha256)
     if config.context > 1:
-        check_tokens(teacher, config, batches.encoded_prompts)
+        for bucket in batches.encoded_prompts:
+            check_tokens(batches.sized[bucket.size], config, [bucket.frames])
     if tuning_log and teacher.tunable and config.context == 1:  # context parallelism limits both choices
         config = _tuned(config, teacher, batches, tuning_log)
     for net in teacher.experts:
@@ -115,7 +117,7 @@ def _tuned(config: Config, teacher: Any, batches: Batches, log: Log) -> Config:
     trials = []
     if processes.rank() == 0:
         log("timing attention backends and torch.compile on one block; --set tune=false skips this")
-        trials = tuner.trials(teacher, batches.encoded_prompts[teacher.frames].read(torch.tensor([0])))
+        trials = tuner.trials(teacher, batches.main_prompts.read(torch.tensor([0])))
     trials = processes.broadcast(trials)
     for line in tuner.in_words(trials):
         log(line)
@@ -237,7 +239,7 @@ def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, Valid
     validation_set = None
     if config.probe_every:
         with during("validation"):
-            prompts = batches.encoded_prompts[teacher.frames].prompts
+            prompts = batches.main_prompts.prompts
             validation_set = ValidationSet(teacher, prompts, batches.split, reference, bars)
         if not (saved or reference):  # log the teacher's metrics now: for a large teacher they took hours
             run.log(0, **validation_set.reference.flat("teacher"))
@@ -270,19 +272,19 @@ def train_step(task: Task, state: State, stage: int) -> dict[str, float]:
     config, plan, batches = task.config, task.config.plan(), task.batches
     rng = random_stream(config.seed, Stream.UPDATE, stage, state.step)
     phase = plan.stages[stage][int(torch.randint(len(plan.stages[stage]), (), generator=rng))]
-    frames = batches.frames(state.step)
+    bucket = batches.bucket(state.step)
     level = batches.level(phase, stage, state.step) if state.fake else None
     nets, before_part = state.networks(task.teacher, level), batches.split.before_part
     critic_updates = plan.fits
-    if plan.has_fake and config.image_fits is not None and frames != task.teacher.frames:
+    if plan.has_fake and config.image_fits is not None and bucket.frames != task.teacher.frames:
         critic_updates = config.image_fits
     fresh_updates = critic_updates - 1 if critic_updates and plan.reuses_sample(phase) else critic_updates
 
     gaps = []
     for _ in range(fresh_updates):
-        batch = batches.draw(state, phase, frames, rng, level)
+        batch = batches.draw(state, phase, bucket, rng, level)
         gaps.append(fit_fake(nets, plan, phase, batch, config.accumulate, before_part))
-    batch = batches.draw(state, phase, frames, rng, level)
+    batch = batches.draw(state, phase, bucket, rng, level)
     states.set_learning_rate(state, config)
     update = update_student(nets, plan, phase, batch, config.accumulate, before_part)
     if fresh_updates < critic_updates:
@@ -305,12 +307,12 @@ def warm_start_step(task: Task, state: State) -> dict[str, float]:
     start = time.perf_counter()
     config, batches = task.config, task.batches
     plan = warm_start_plan(config.plan(), task.teacher.bounds)
-    rng, frames = random_stream(config.seed, Stream.WARM_START, state.step), batches.frames(state.step)
+    rng, bucket = random_stream(config.seed, Stream.WARM_START, state.step), batches.bucket(state.step)
     states.set_learning_rate(state, config)
     errors, norms = [], []
     for phase in plan.phases:
-        nets = Networks(task.teacher, replace(state.expert, net=state.experts[phase.expert]), None)
-        batch = batches.draw_fresh(state, plan, phase, frames, rng)
+        nets = state.networks(task.teacher).with_student(state.experts[phase.expert])
+        batch = batches.draw_fresh(state, plan, phase, bucket, rng)
         with task.teacher.hold(nets.student.net):
             update = update_student(nets, plan, phase, batch, config.accumulate, batches.split.before_part)
         errors.append(float(processes.mean(update.gradient)))
