@@ -21,7 +21,7 @@ from .media.generate import Generation
 from .media.matching.prompts import how_matched
 from .media.sample_folder import Media, read_media
 from .media.timed import generate_and_time
-from .media.unloaded import loaded, takes_no_batches
+from .media.unloaded import loaded, takes_no_batches, unload
 from .metrics.table import METRICS, compares_seeds, spec
 from .report.markdown import markdown
 from .report.pictures import write_picture
@@ -47,7 +47,9 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
     Returns the path of each result.json. In a distributed run only rank 0 measures, and the other ranks return [].
     """
     suite, out, shard = request.suite, request.out, request.shard
-    networks = load_networks(request, matched) if shard.rank == 0 else {}
+    # The models need the GPU first. Until they have left it, the metrics' networks are only checked, on the CPU.
+    shares_gpu = bool(request.models) and request.device != "cpu"
+    networks = load_networks(request, matched, "cpu" if shares_gpu else None) if shard.rank == 0 else {}
     generations = []
     for model in request.models:
         prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
@@ -75,6 +77,9 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
             speeds[name] = _generate(generation, request, bar, warned)
         if shard.rank > 0:
             return []
+        if shares_gpu:
+            unload(request.models)
+            networks = load_networks(request, matched, fetch=False)
         base = request.base or _teacher_of_a_world(request)
         generated = [replace(read_media(out / name, suite.name), speed=speed) for name, speed in speeds.items()]
         all_media = [*sorted(generated, key=lambda media: media.name != base), *folders]
@@ -140,14 +145,17 @@ def delete_reports(folder: Path) -> None:
         (folder / name).unlink(missing_ok=True)
 
 
-def load_networks(request: Request, matched: Sequence[Media]) -> dict[str, Any]:
-    """Load the networks that the metrics need, by name. Networks without weights are left out.
+def load_networks(
+    request: Request, matched: Sequence[Media], device: str | None = None, fetch: bool = True
+) -> dict[str, Any]:
+    """Load the networks that the metrics need, by name, on the `device` or else on the request's. Networks without
+    weights are left out. Without `fetch`, nothing is downloaded even if the request allows it.
 
     The vision-language model is slow on a CPU and fills most of a small GPU, so on these devices it is loaded only if
     `request.weights` names it. Raises UserError for bad weights, and if VBench is asked for but is not installed or has
     no weights.
     """
-    suite, weights, device = request.suite, request.weights, request.device
+    suite, weights, device = request.suite, request.weights, device or request.device
     domains = {model.domain for model in request.models} | {media.domain for media in matched}
     metrics: set[str] = set()
     for domain in domains:
@@ -157,10 +165,10 @@ def load_networks(request: Request, matched: Sequence[Media]) -> dict[str, Any]:
     if not request.models and not any(media.has_seeds for media in matched):
         metrics = {name for name in metrics if not compares_seeds(name)}
     needed = {METRICS[name].network for name in metrics} - ({"raft"} if request.flow else set())
-    if "qwen_vl" not in weights and not has_room(device):
+    if "qwen_vl" not in weights and not has_room(request.device):
         needed.discard("qwen_vl")
     names = [name for name in SOURCES if name in needed]
-    if request.fetch:
+    if fetch and request.fetch:
         weights = {**weights, **fetch_missing(names, weights)}
     networks = {name: load(name, weights, device) for name in names}
     if request.dynamic_degree == "vbench" and "raft" in needed:

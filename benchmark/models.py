@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -12,9 +12,9 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import without_path
 from pdmd.memory.machine import duration
+from pdmd.origin import origin_of, run_of
 from pdmd.teachers import Compute
-from pdmd.teachers.interface import GUIDANCE_OFF
-from pdmd.teachers.sources.names import FUNCTION, SIZE_KEYS, ModelSource
+from pdmd.teachers.sources.names import FUNCTION, ModelSource
 from pdmd.teachers.sources.sampling import EULER, Sampling, short_name
 
 from .media.unloaded import Group, Memory, Unloaded
@@ -24,13 +24,10 @@ from .request import Request
 from .results.result import Result
 
 if TYPE_CHECKING:  # folders of media need no torch
-    from pdmd.origin import Origin
     from pdmd.sample import Model
 
 #: The network calls of a teacher's sample if its student does not record them: 40 steps with guidance.
 DEFAULT_TEACHER_CALLS = 80
-#: The settings that a base shares with a model that is built on it, so that their samples can be compared.
-SHARED_WITH_BASE = (*SIZE_KEYS, "domain", "image")
 
 
 @dataclass(frozen=True)
@@ -44,10 +41,27 @@ class Overrides:
     lora: Sequence[str] = ()
     strengths: Sequence[float] = ()
     scheduler: str | None = None
+    height: int | None = None
+    width: int | None = None
 
-    @property
-    def first_steps(self) -> int | None:
-        return self.steps[0] if self.steps else None
+    def applied_to(self, source: ModelSource) -> Row:
+        """A model with the steps, the guidance and the negative prompt."""
+        steps = self.steps[0] if self.steps else None
+        source = source.with_options(steps=steps, guidance=self.guidance, negative_prompt=self.negative_prompt)
+        return Row(source, sweep=self.steps)
+
+
+@dataclass(frozen=True)
+class Row:
+    """A model of the table, with all its settings in `source`. With several steps in `sweep` it stands for several
+    rows. `name` replaces the model's own."""
+
+    source: ModelSource
+    sweep: Sequence[int] = ()
+    name: str = ""
+
+    def changed(self, source: ModelSource) -> Row:
+        return replace(self, source=source)
 
 
 @dataclass(frozen=True)
@@ -67,67 +81,162 @@ def plan_models(
     Each model is loaded once here, so that none fails after hours of sampling the others. Raises UserError if a model
     cannot be loaded, if an override fits no model, or if the teacher cannot be found.
     """
-    students = [source for source in sources if source.student]
+    has_students = any(source.student for source in sources)
     has_lora = bool(overrides.lora) or any(source.sampling.lora for source in sources)
-    with_teacher = with_teacher or bool(untrained and (students or has_lora))
-    if untrained and not with_teacher:  # the first model is the teacher
-        sources = [_with_euler_steps(sources[0]), *sources[1:]]
-    # With --lora, the steps and the guidance are the LoRA's.
-    of_teacher = Overrides(overrides.compute) if overrides.lora else overrides
-    origin = _common_origin(students, of_teacher) if with_teacher and students else None  # before minutes of loading
-    base = _common_base(sources, overrides, bool(untrained)) if with_teacher and not students else None
+    with_teacher = with_teacher or bool(untrained and (has_students or has_lora))
+    rows = _rows(sources, overrides, teacher_takes_overrides=with_teacher and has_students)
+    teacher = _teacher_row(rows, overrides) if with_teacher else None  # before minutes of loading
+    if teacher and has_students:
+        rows = [_sampled_as(teacher.source, row) for row in rows]
+    if untrained and teacher:
+        teacher = _with_euler_steps(teacher)
+    elif untrained:  # the first model is the teacher
+        rows[0] = _with_euler_steps(rows[0])
 
-    loaders = _loaders(sources, overrides, teacher_takes_overrides=origin is not None)
-    if untrained and not with_teacher:
-        loaders[0] = sources[0], partial(_with_untrained, loaders[0][1], untrained)
-    memory, models, student_size = Memory(), list[Unloaded](), None
-    for source, load in reversed(loaders):  # so that the first is still in memory when its turn comes
-        models[:0] = memory.describe(Group(load, runs_user_code=source.kind == FUNCTION))
-        if source.student:
-            student_size = _size_of(models[0].load())
-    if origin:
-        load_teacher = partial(_load_origin, origin, students[0], student_size, of_teacher)
-    elif base:
-        load_teacher = partial(_load, base, Overrides(overrides.compute), None)
-    if origin or base:
-        load_rows = partial(_with_untrained, load_teacher, untrained) if untrained else load_teacher
-        models = _teacher_first(memory.describe(Group(load_rows)), models)
+    memory, described = Memory(), list[list[Unloaded]]()
+    for row in reversed(rows):  # so that the first is still in memory when its turn comes
+        has_untrained = row is rows[0] and not teacher
+        described.insert(0, memory.describe(_group(row, overrides.compute, untrained if has_untrained else None)))
+    models = [model for of_row in described for model in of_row]
+    if teacher:
+        student = next((of_row[0] for row, of_row in zip(rows, described, strict=True) if row.source.student), None)
+        teacher = _at_size_of(student, teacher) if student else teacher
+        teachers = memory.describe(_group(teacher, overrides.compute, untrained))
+        _note_unknown_guidance(teacher.source, teachers[0])
+        models = _teacher_first(teachers, models)
     _complete_functions(models)
     return models
 
 
-def _loaders(
-    sources: Sequence[ModelSource], overrides: Overrides, teacher_takes_overrides: bool
-) -> list[tuple[ModelSource, Callable[[], list[Model]]]]:
-    """A loader for each named model and LoRA strength. The overrides apply to pipelines and to the teacher. If there is
-    neither, students and functions get the overrides, and refuse them."""
-    pipelines = [source for source in sources if not source.student and source.kind != FUNCTION]
+def _rows(sources: Sequence[ModelSource], overrides: Overrides, teacher_takes_overrides: bool) -> list[Row]:
+    """A row for each named model and LoRA strength. The overrides apply to pipelines and to the teacher. If there is
+    neither, students and functions get the overrides, and refuse them. The size applies to all."""
+    sources = [source.with_options(height=overrides.height, width=overrides.width) for source in sources]
+    pipelines = [source for source in sources if _is_pipeline(source)]
     if overrides.strengths and not overrides.lora and not any(source.sampling.lora for source in pipelines):
         raise UserError("--lora-strength needs a LoRA: add --lora FILE, or leave it out")
     if not pipelines and (overrides.lora or overrides.scheduler):
         raise UserError("--lora and --scheduler change a pipeline, but no student or function; name one with --model")
-    loaders: list[tuple[ModelSource, Callable[[], list[Model]]]] = []
+    rows = []
     for source in sources:
-        if source.student or source.kind == FUNCTION:
-            own = Overrides(overrides.compute) if pipelines or teacher_takes_overrides else overrides
-            loaders.append((source, partial(_load, source, own, None)))
-            continue
-        changed = source.sampled_with(Sampling(lora=overrides.lora or None, scheduler=overrides.scheduler))
-        name = "-".join([Path(source.name).name, *dict.fromkeys(map(short_name, overrides.lora))])
-        strengths: list[float | None] = list(dict.fromkeys(overrides.strengths)) if changed.sampling.lora else []
-        for strength in strengths or [None]:
-            variant = changed.sampled_with(Sampling(lora_strength=strength))
-            label = f"{name}-strength-{strength:g}" if len(strengths) > 1 else name
-            loaders.append((variant, partial(_load, variant, overrides, label)))
-    return loaders
+        if _is_pipeline(source):
+            rows += _rows_of_pipeline(_fitted_to_others(source, sources), overrides)
+        elif pipelines or teacher_takes_overrides:
+            rows.append(Row(source))
+        else:
+            rows.append(overrides.applied_to(source))
+    return rows
 
 
-def _load(source: ModelSource, overrides: Overrides, name: str | None) -> list[Model]:
+def _is_pipeline(source: ModelSource) -> bool:
+    return not source.student and source.kind != FUNCTION
+
+
+def _rows_of_pipeline(source: ModelSource, overrides: Overrides) -> list[Row]:
+    if overrides.lora or source.sampling.lora:  # its base is the model as it was named
+        source = replace(source, stands_for=source.stands_for or source)
+    source = source.sampled_with(Sampling(lora=overrides.lora or None, scheduler=overrides.scheduler))
+    name = "-".join([Path(source.name).name, *dict.fromkeys(map(short_name, overrides.lora))])
+    strengths: list[float | None] = list(dict.fromkeys(overrides.strengths)) if source.sampling.lora else []
+    rows = []
+    for strength in strengths or [None]:
+        row = overrides.applied_to(source.sampled_with(Sampling(lora_strength=strength)))
+        rows.append(replace(row, name=f"{name}-strength-{strength:g}" if len(strengths) > 1 else name))
+    return rows
+
+
+def _fitted_to_others(pipeline: ModelSource, sources: Sequence[ModelSource]) -> ModelSource:
+    """A pipeline whose samples pair with those of the other models.
+
+    A function probably calls a pipeline itself, so beside it a pipeline keeps its own noise. A student that edits has
+    the shape of its training images, which its base takes too unless it states a size.
+    """
+    students = [source.pipeline for source in sources if source.student]
+    if not students and any(source.kind == FUNCTION for source in sources):
+        return pipeline.sampled_with(Sampling(noise="pipeline"))
+    settings = pipeline.pipeline.settings
+    if {"height", "width"} & {*settings, *(settings.get("call") or {}), *pipeline.options}:
+        return pipeline
+    for student in students:
+        edits = student.settings.get("image") and student.settings.get("frames") == 1
+        if edits and student.files.class_name == pipeline.pipeline.files.class_name:
+            return pipeline.with_options(height=student.settings.get("height"), width=student.settings.get("width"))
+    return pipeline
+
+
+def _teacher_row(rows: Sequence[Row], overrides: Overrides) -> Row:
+    """The teacher of the students. Without students, the base to which the other models add a LoRA or other settings.
+    Raises UserError if they have different ones."""
+    students = [row.source for row in rows if row.source.student]
+    if not students:
+        first, *others = [row.source for row in rows if row.source.stands_for]
+        for other in others:
+            if other.spec != first.spec:
+                advice = "name one first with --model instead"
+                raise UserError(f"{first.name} and {other.name} have different bases; {advice}")
+        return Row(origin_of(first))
+
+    of_teacher = Overrides(overrides.compute) if overrides.lora else overrides  # with --lora, they are the LoRA's
+    teachers = [of_teacher.applied_to(origin_of(student)) for student in students]
+    identities = [_teacher_identity(teacher.source, of_teacher) for teacher in teachers]
+    for student, identity in zip(students, identities, strict=True):
+        if identity != identities[0]:
+            raise UserError(
+                f"{students[0].name} and {student.name} differ in their teacher, its fine-tune or its guidance; "
+                "measure one at a time, or name a teacher with --model in place of --with-teacher"
+            )
+    return teachers[0]
+
+
+def _teacher_identity(teacher: ModelSource, overrides: Overrides) -> dict[str, object]:
+    """What identifies a student's teacher, wherever its files are."""
+    assert teacher.teacher_of
+    assert teacher.teacher_of.student
+    recorded = teacher.teacher_of.student.teacher
+    setup = {key: recorded.get(key) for key in ("sha256", "fine_tune", "negative_prompt", "settings")}
+    if overrides.negative_prompt is not None:
+        del setup["negative_prompt"]
+    return setup | {"guidance": teacher.options.get("guidance")}
+
+
+def _sampled_as(teacher: ModelSource, row: Row) -> Row:
+    """If a row names the students' teacher itself, it takes the teacher's Euler steps, and so is measured once."""
+    names_it = row.source.spec == teacher.spec and not (row.source.sampling.stated or teacher.sampling.lora)
+    return _with_euler_steps(row) if names_it and _is_pipeline(row.source) else row
+
+
+def _with_euler_steps(row: Row) -> Row:
+    """A pipeline with the steps of pdmd's training, which the untrained rows have too, unless it states a scheduler."""
+    if row.source.kind == FUNCTION or row.source.sampling.scheduler:
+        return row
+    return row.changed(row.source.sampled_with(Sampling(scheduler=EULER)))
+
+
+def _at_size_of(student: Unloaded, teacher: Row) -> Row:
+    height, width = student.size
+    return teacher.changed(
+        teacher.source.with_options(height=height, width=width, frames=student.frames, fps=student.fps)
+    )
+
+
+def _note_unknown_guidance(teacher: ModelSource, model: Unloaded) -> None:
+    student = teacher.teacher_of
+    if student and "guidance" not in teacher.options and not run_of(student):
+        guidance = model.identity["guidance"]
+        log(f"{student.name} does not record its teacher's guidance: using {guidance}, or add --guidance W")
+
+
+def _group(row: Row, compute: Compute, untrained: Untrained | None) -> Group:
+    return Group(partial(_load, row, compute, untrained), runs_user_code=row.source.kind == FUNCTION)
+
+
+def _load(row: Row, compute: Compute, untrained: Untrained | None) -> list[Model]:
     from pdmd.sample import load_source
 
-    model = load_source(source, overrides.first_steps, overrides.guidance, overrides.compute, overrides.negative_prompt)
-    model.name = name or model.name
-    return _sweep(model, overrides.steps)
+    model = load_source(row.source, compute)
+    model.name = row.name or model.name
+    models = _sweep(model, row.sweep)
+    return _with_untrained(models, untrained) if untrained else models
 
 
 def _sweep(model: Any, all_steps: Sequence[int]) -> list[Model]:
@@ -142,25 +251,18 @@ def _sweep(model: Any, all_steps: Sequence[int]) -> list[Model]:
     return sweep
 
 
-def _with_untrained(load: Callable[[], list[Model]], untrained: Untrained) -> list[Model]:
-    """Load the models, and insert the untrained rows after the first model, which must be a teacher."""
+def _with_untrained(models: Sequence[Model], untrained: Untrained) -> list[Model]:
+    """Insert the untrained rows after the first model, which must be a teacher."""
     from pdmd.sample import Guided
 
     from .untrained import untrained_rows
 
-    teacher, *others = load()
+    teacher, *others = models
     if not isinstance(teacher, Guided):
         raise UserError(
             f"--with-untrained needs a teacher with pdmd's own steps as the first model, not {teacher.name}"
         )
     return [teacher, *untrained_rows(teacher, untrained.calls, untrained.solvers), *others]
-
-
-def _with_euler_steps(source: ModelSource) -> ModelSource:
-    """A pipeline with the steps of pdmd's training, which the untrained rows have too, unless it states a scheduler."""
-    if source.kind == FUNCTION or source.sampling.scheduler:
-        return source
-    return source.sampled_with(Sampling(scheduler=EULER))
 
 
 def _teacher_first(teacher: Sequence[Unloaded], models: Sequence[Unloaded]) -> list[Unloaded]:
@@ -182,87 +284,6 @@ def _complete_functions(models: Sequence[Unloaded]) -> None:
     for model in models:
         if other and model.group.runs_user_code and model.domain == "open":
             model.domain = other.domain
-
-
-def _common_base(sources: Sequence[ModelSource], overrides: Overrides, with_euler_steps: bool) -> ModelSource:
-    """The model that the named ones add a LoRA or other settings to, at their size. Raises UserError if they have
-    different bases."""
-    from pdmd.foreign.choice import choose
-
-    pipelines = [source for source in sources if source.kind != FUNCTION]
-    changed = [source for source in pipelines if source.stands_for or source.sampling.lora or overrides.lora]
-    first, *others = changed
-    for other in others:
-        if other.spec != first.spec:
-            raise UserError(f"{first.name} and {other.name} have different bases; name one first with --model instead")
-    model = first.stands_for or first
-    shared = {key: value for key, value in first.overrides.items() if key in SHARED_WITH_BASE}
-    if size := _size_in_call(first.overrides):
-        shared["call"] = {**(model.settings.get("call") or {}), **size}
-    suffix = choose(first.sampled_with(Sampling(lora=overrides.lora or None)), overrides.first_steps or 1).sampling
-    sampling = replace(model.sampling, lora=None, lora_strength=None, prompt_suffix=suffix.prompt_suffix)
-    base = replace(model, student=None, stands_for=model, overrides=shared, sampling=sampling)
-    return _with_euler_steps(base) if with_euler_steps else base
-
-
-def _size_in_call(settings: Mapping[str, Any]) -> dict[str, Any]:
-    from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
-
-    call = settings.get("call") or {}
-    return {name: value for name, value in call.items() if name in ("height", "width", *LENGTH_ARGUMENTS)}
-
-
-def _common_origin(students: Sequence[ModelSource], overrides: Overrides) -> Origin:
-    """The teacher that all students were distilled from. Raises UserError if their teachers differ."""
-    from pdmd.origin import origin_of
-
-    changes = {"guidance": overrides.guidance, "negative_prompt": overrides.negative_prompt}
-    changes = {key: value for key, value in changes.items() if value is not None}
-    origins = [origin_of(student) for student in students]
-    for student, origin in zip(students, origins, strict=True):
-        if _teacher_identity(student, origin, changes) != _teacher_identity(students[0], origins[0], changes):
-            raise UserError(
-                f"{students[0].name} and {student.name} differ in their teacher, its fine-tune or its guidance; "
-                "measure one at a time, or name a teacher with --model in place of --with-teacher"
-            )
-    return replace(origins[0], **changes)  # type: ignore[arg-type]
-
-
-def _teacher_identity(student: ModelSource, origin: Origin, overrides: Mapping[str, object]) -> dict[str, object]:
-    """What identifies a student's teacher, wherever its files are."""
-    assert student.student
-    recorded = student.student.teacher
-    setup = {key: recorded.get(key) for key in ("sha256", "fine_tune", "negative_prompt", "settings")}
-    return {**setup, "guidance": origin.guidance, **overrides}
-
-
-@dataclass(frozen=True)
-class SampleSize:
-    """What `Teacher.resize` reads of another teacher, without its networks."""
-
-    settings: Any
-    size: tuple[int, int]
-    frames: int
-    fps: int
-
-
-def _size_of(student: Any) -> SampleSize:
-    teacher = student.teacher
-    return SampleSize(teacher.settings, teacher.size, teacher.frames, teacher.fps)
-
-
-def _load_origin(origin: Origin, source: ModelSource, size: SampleSize | None, overrides: Overrides) -> list[Model]:
-    """The teacher of the student `source`, set to the student's size."""
-    from pdmd.origin import load_origin
-    from pdmd.sample import Guided
-
-    teacher = load_origin(origin, source, overrides.compute)
-    if overrides.guidance in GUIDANCE_OFF:
-        teacher.turn_guidance_off()
-    teacher.resize(size)
-    if origin.guidance is None and not origin.from_run:
-        log(f"{source.name} does not record its teacher's guidance: using {teacher.guidance}, or add --guidance W")
-    return _sweep(Guided(teacher, overrides.first_steps, overrides.compute), overrides.steps)
 
 
 def _same(first: Model, second: Model) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from typing import Annotated
 
 import numpy as np
@@ -28,7 +28,10 @@ class Speed:
 
     `waiting_share` is the share of the denoising time in which other programs had the CPU; it is None on a GPU.
     `batch_spread` is the standard deviation of the batches' denoising times over their mean; it is None for one batch.
-    Results up to version 0.4.0 have neither.
+    Early results have neither.
+
+    A model that sampled in batches is also timed on single samples, since many models take no batches. Those are the
+    `unbatched` seconds; results up to version 0.4.0 have none.
 
     Of a function, only the whole time is known. It counts as denoising, and the calls and the other parts are None.
     """
@@ -45,6 +48,15 @@ class Speed:
     first_sample: str
     waiting_share: Annotated[float, Range(0, 1)] | None = None
     batch_spread: Annotated[float, Range(0, 10**9)] | None = None
+    unbatched_denoising_seconds: Annotated[float, Range(1e-9, 10**9)] | None = None
+    unbatched_decoder_seconds: Seconds | None = None
+
+    def unbatched(self) -> Speed:
+        """The speed with batches of 1, if it is known; otherwise this speed."""
+        if self.unbatched_denoising_seconds is None:
+            return self
+        denoising, decoder = self.unbatched_denoising_seconds, self.unbatched_decoder_seconds
+        return replace(self, batch_size=1, denoising_seconds=denoising, decoder_seconds=decoder)
 
     @property
     def seconds(self) -> float:
@@ -135,10 +147,13 @@ class Speedup:
 
 
 def speedup(base: Speed | None, student: Speed | None) -> Speedup | None:
-    """How much faster the student is; None unless both were timed."""
+    """How much faster the student is; None unless both were timed. If their batch sizes differ, the times of single
+    samples are compared."""
     if base is None or student is None:
         return None
     calls = base.network_calls / student.network_calls if base.network_calls and student.network_calls else None
+    if base.conditions != student.conditions and base.unbatched().conditions == student.unbatched().conditions:
+        base, student = base.unbatched(), student.unbatched()
     if base.conditions != student.conditions:
         return Speedup(calls, None, None, f"times are not compared: {student.conditions} against {base.conditions}")
     end_to_end = base.seconds / student.seconds

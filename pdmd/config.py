@@ -32,6 +32,7 @@ from pdmd.plan import (
 from pdmd.recipes import DEFAULT_METHOD, Recipe, find_recipe
 from pdmd.teachers import Compute, Guidance, faster_dtype
 from pdmd.teachers.sources.names import ModelSource, find_planned, lora_paths
+from pdmd.teachers.sources.sampling import is_on_disk
 
 Training = Literal["full", "lora"]
 Precision = Literal["float32", "bfloat16", "auto"]
@@ -58,7 +59,7 @@ class Config:
     # Start here
     method: str = DEFAULT_METHOD  # [The methods, and each teacher's default](train.md).
     teacher: str = "sprites"  # `sprites`, `sprites-i2v`, `mixture`, a folder, a checkpoint or a hub id.
-    teacher_lora: str = ""  # LoRA files to merge into the teacher, separated by commas; two for Wan2.2-A14B.
+    teacher_lora: str = ""  # LoRAs to merge into the teacher: files or `owner/name/FILE`, separated by commas.
     teacher_lora_strength: float = 1.0  # Strength of that LoRA.
     start_from: str = ""  # A student or a run to [initialise the student from](train.md#continue-training).
     seed: Annotated[int, Range(0, 2**62)] = 0  # Seed of the run.
@@ -367,7 +368,7 @@ def check_files(config: Config) -> None:
     for file in config.lora_files:
         if not file.endswith(".safetensors"):
             raise UserError(f"cannot read teacher_lora {file}: its name must end in .safetensors")
-        if not Path(file).is_file():
+        if is_on_disk(file) and not Path(file).is_file():
             raise UserError(f"cannot read teacher_lora {file}: there is no such file")
 
 

@@ -1,13 +1,13 @@
-"""A student's own teacher, as it was in training: the same weights, fine-tune, guidance and negative prompt.
+"""The model that a fast model was made from: a student's teacher as it was in training, or the base of a LoRA.
 
-A run's config.json says where all of these are. A student that has left its run has only names and checksums, so its
-teacher is looked for on the hub, in the working folder, and beside the student.
+A run's config.json says where the teacher and its fine-tune are. A student that has left its run has only names and
+checksums, so its teacher is looked for on the hub, in the working folder, and beside the student.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 from typing import Any
@@ -16,95 +16,101 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.io.hub import HUB_ID
 from pdmd.run_config import read_config
-from pdmd.teachers import EMBEDDED, Compute, Guidance, Teacher
-from pdmd.teachers.load import load_teacher
+from pdmd.teachers import EMBEDDED, PIPELINE, Guidance, Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, recorded_overrides
-from pdmd.teachers.sources.names import ModelSource, find_model, relocated
+from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource, find_model, relocated
+from pdmd.teachers.sources.public_students import recognised
+from pdmd.teachers.sources.sampling import EULER, Sampling
+
+#: The settings that a base shares with a model that is built on it, so that their samples can be compared.
+SHARED_WITH_BASE = (*SIZE_KEYS, "domain", "image")
 
 
-@dataclass(frozen=True)
-class Origin:
-    """Where a student's teacher is and how it was set up. None means the teacher's own default. `from_run` says that
-    these values come from a run's config.json, and are therefore complete."""
-
-    teacher: str
-    guidance: Guidance | None = None
-    negative_prompt: str | None = None
-    lora: Sequence[str] = ()
-    strength: float = 1.0
-    from_run: bool = False
-    settings: Mapping[str, Any] | None = None
-    pin: str = ""
-
-    def find(self) -> ModelSource:
-        """The teacher, at the commit that the student was trained on."""
-        return find_model(self.teacher, self.pin)
-
-
-def origin_of(source: ModelSource) -> Origin:
-    """Where a student's teacher is, and how it was set up. Raises UserError if its folder or a LoRA file is gone."""
-    assert source.student
-    recorded, run = source.student.teacher, source.folder.parent
+def origin_of(source: ModelSource) -> ModelSource:
+    """A student's teacher, or the model to which a LoRA or a folder of settings adds its changes. Raises UserError if
+    a student's teacher or its fine-tune is gone."""
+    if not source.student:
+        return _base_of(source)
     try:
-        guidance = _guidance(recorded.get("guidance"))
-        if (run / "config.json").is_file() and (run / "metrics.jsonl").is_file():
-            return _origin_of_run(run, guidance, source.student.teacher_pin)
-        fine_tune, negative_prompt = recorded.get("fine_tune") or {}, recorded.get("negative_prompt")
-        files = fine_tune.get("files", {})
-        return Origin(
-            teacher=_find_teacher(source),
-            guidance=guidance,
-            negative_prompt=None if negative_prompt is None else str(negative_prompt),
-            lora=tuple(_find_lora(name, checksum, source) for name, checksum in files.items()),
-            strength=float(fine_tune.get("strength", 1.0)),
-            settings=recorded_overrides(source.student),
-            pin=source.student.teacher_pin,
-        )
+        run = run_of(source)
+        teacher = _teacher_in_run(source, run) if run else _recorded_teacher(source)
     except (AttributeError, TypeError, ValueError) as error:
         raise UserError(f"{source.folder / STUDENT_FILE} is damaged; export or train the student again") from error
-
-
-def _origin_of_run(run: Path, guidance: Guidance | None, pin: str) -> Origin:
-    config, _ = read_config(run)
-    return Origin(
-        teacher=config.teacher,
-        guidance=config.guidance_weights if guidance is None else guidance,
-        negative_prompt=config.negative_prompt,
-        lora=tuple(config.lora_files),
-        strength=config.teacher_lora_strength,
-        from_run=True,
-        pin=pin,
-    )
-
-
-def load_origin(origin: Origin, source: ModelSource, compute: Compute) -> Teacher:
-    """The teacher of the student `source`. Raises UserError if it cannot be loaded, or if it has changed since the
-    student was trained."""
-    try:
-        teacher = load_teacher(
-            origin.find(),
-            origin.guidance,
-            None,
-            compute,
-            origin.negative_prompt,
-            origin.lora,
-            origin.strength,
-            origin.settings,
-        )
-    except UserError as error:
-        raise UserError(f"cannot load the teacher of {source.name}: {error}") from error
-    _check_unchanged(teacher, origin, source)
+    if teacher.kind != PIPELINE:  # it has no settings
+        return replace(teacher, sampling=Sampling(), options={}, teacher_of=None)
     return teacher
 
 
-def _check_unchanged(teacher: Teacher, origin: Origin, source: ModelSource) -> None:
+def run_of(source: ModelSource) -> Path | None:
+    """The folder of the run that a student lies in, if it does."""
+    run = source.folder.parent
+    return run if (run / "config.json").is_file() and (run / "metrics.jsonl").is_file() else None
+
+
+def _teacher_in_run(source: ModelSource, run: Path) -> ModelSource:
+    assert source.student
+    config, _ = read_config(run)
+    teacher = _teacher(source, config.teacher, config.lora_files, config.teacher_lora_strength)
+    teacher = teacher.with_options(guidance=config.guidance_weights, negative_prompt=config.negative_prompt)
+    return teacher.with_options(guidance=_guidance(source.student.teacher.get("guidance")))
+
+
+def _recorded_teacher(source: ModelSource) -> ModelSource:
+    assert source.student
+    recorded = source.student.teacher
+    fine_tune, negative_prompt = recorded.get("fine_tune") or {}, recorded.get("negative_prompt")
+    files = [_find_lora(name, checksum, source) for name, checksum in fine_tune.get("files", {}).items()]
+    teacher = _teacher(source, _find_teacher(source), files, float(fine_tune.get("strength", 1.0)))
+    teacher = replace(teacher, overrides={**teacher.overrides, **recorded_overrides(source.student)})
+    return teacher.with_options(
+        guidance=_guidance(recorded.get("guidance")),
+        negative_prompt=None if negative_prompt is None else str(negative_prompt),
+    )
+
+
+def _teacher(source: ModelSource, name: str, lora: Sequence[str], strength: float) -> ModelSource:
+    """The teacher with this name and fine-tune, at the commit of its student `source`, with the steps of training."""
+    assert source.student
+    try:
+        teacher = find_model(name, source.student.teacher_pin)
+    except UserError as error:
+        raise type(error)(f"cannot load the teacher of {source.name}: {error}") from error
+    sampling = Sampling(lora or None, strength if lora else None, EULER)
+    return replace(teacher, sampling=sampling, teacher_of=source)
+
+
+def _base_of(source: ModelSource) -> ModelSource:
+    """The base at the size of the model that is built on it, and with the same prompts."""
+    model = source.stands_for or source
+    shared = {key: value for key, value in source.overrides.items() if key in SHARED_WITH_BASE}
+    if size := _size_in_call(source.overrides):
+        shared["call"] = {**(model.settings.get("call") or {}), **size}
+    public = recognised(model.name, model.files.class_name, source.sampling)
+    prompts = public.sampling.changed_by(source.sampling) if public else source.sampling
+    sampling = replace(model.sampling, lora=None, lora_strength=None, prompt_suffix=prompts.prompt_suffix)
+    sampling = sampling.changed_by(Sampling(noise=source.sampling.noise))
+    base = replace(model, student=None, stands_for=model, overrides=shared, sampling=sampling)
+    return replace(base, options=source.size_options)
+
+
+def _size_in_call(settings: Mapping[str, Any]) -> dict[str, Any]:
+    from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
+
+    call = settings.get("call") or {}
+    return {name: value for name, value in call.items() if name in ("height", "width", *LENGTH_ARGUMENTS)}
+
+
+def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
+    """Raises UserError if the teacher that was loaded from an `origin` has changed since its student was trained."""
+    source = origin.teacher_of
+    assert source
     assert source.student
     recorded, identity = source.student.teacher, teacher.identity()
     checksum = recorded.get("sha256")
     if all(keys.get("sha256") != checksum for keys in chain([identity], teacher.earlier_identities())):
-        changed = origin.teacher
+        changed = origin.name
     elif not _same_adapters(recorded.get("fine_tune") or {}, identity.get("fine_tune") or {}):
-        changed = ", ".join(origin.lora) or "the fine-tune"
+        changed = ", ".join(origin.sampling.lora_names) or "the fine-tune"
     else:
         return
     raise UserError(

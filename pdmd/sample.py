@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from itertools import pairwise
@@ -17,16 +17,17 @@ from torch import Tensor, nn
 from pdmd.errors import UserError, during, warn
 from pdmd.flow import euler
 from pdmd.foreign import function_model
-from pdmd.foreign.words import sampling_in_words
+from pdmd.foreign.words import OFFLOADED, sampling_in_words
 from pdmd.io.progress import Update
 from pdmd.rollout import SHRINK, along_path, predict_and_correct
 from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import PIPELINE, Compute, Cond, References, Teacher
-from pdmd.teachers.interface import CONFIGURATION, GUIDANCE_OFF, TokenLimit
+from pdmd.teachers.family import student_identity
+from pdmd.teachers.interface import AS_PIPELINE, CONFIGURATION, GUIDANCE_OFF, TokenLimit
 from pdmd.teachers.load import load_student, load_teacher
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.teachers.sources.names import FUNCTION, ModelSource, find_sampled
-from pdmd.teachers.sources.sampling import EULER, Sampling, Strength, lora_file
+from pdmd.teachers.sources.sampling import EULER, Sampling, Strength
 
 T = TypeVar("T")
 #: A teacher warms up with this many steps: all of them could take minutes.
@@ -99,9 +100,10 @@ def expert_flow(
     grid: Sequence[float],
     progress: Update | None = None,
 ) -> Tensor:
-    """A student's Euler steps over the grid, each by its expert. One expert at a time stays on the device."""
+    """A student's Euler steps over the grid, each by its expert. Unless the teacher is `roomy`, one expert at a time
+    stays on the device."""
     for t, s, k in counted(zip(grid, grid[1:], expert_of_step, strict=False), progress):
-        teacher.keep_on_device([nets[k]], nets)
+        teacher.keep_on_device(nets if teacher.roomy else [nets[k]], nets)
         x = euler(x, teacher.velocity(nets[k], x, x.new_full((len(x),), t), cond), t, s)
     return x
 
@@ -128,9 +130,10 @@ class Sampler(ABC):
     def __init__(self, teacher: Teacher, name: str) -> None:
         self.teacher, self.name = teacher, name
         self.domain, self.first_frames = teacher.domain, teacher.first_frames
-        self.fps, self.frames = teacher.fps, teacher.frames
+        self.fps, self.frames, self.noise_order = teacher.fps, teacher.frames, teacher.noise_order
         #: For a model from the hub, owner/name@commit.
         self.pin, self.device = teacher.pin, teacher.device
+        teacher.keep_all_if_they_fit()
 
     @property
     @abstractmethod
@@ -142,6 +145,11 @@ class Sampler(ABC):
         """Its solver, steps and guidance, in words."""
         identity = self.identity
         return sampling_in_words(identity["sampler"].capitalize(), identity["steps"], identity["guidance"])
+
+    @property
+    def size(self) -> tuple[int, int]:
+        """The height and width of its samples."""
+        return self.teacher.size
 
     @property
     def negative_prompt(self) -> str:
@@ -206,7 +214,18 @@ class Sampler(ABC):
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, len(x)):
             cond = self.teacher.encode(self._with_suffix(prompts), images)
         with during("sampling"), self._timing(DENOISING, len(x)):
-            return flow(x, cond.to(self.teacher.device)), cond
+            return self._offloading_if_needed(flow, x, cond.to(self.teacher.device)), cond
+
+    def _offloading_if_needed(self, flow: Callable[[Tensor, Cond], Tensor], x: Tensor, cond: Cond) -> Tensor:
+        """Return flow(x, cond). If the experts leave it too little memory, offload the idle ones from now on."""
+        try:
+            return flow(x, cond)
+        except torch.OutOfMemoryError:
+            if not self.teacher.roomy or len(self.teacher.experts) < 2:
+                raise
+        self.teacher.roomy = False  # outside the except block, whose traceback keeps the tensors alive
+        warn(OFFLOADED.format(name=self.name, device=self.device))
+        return flow(x, cond)
 
     def encode_ahead(self, batches: Sequence[Sequence[str]]) -> None:
         """Encode the prompts of several calls of `generate` together, and drop those that were encoded before. A text
@@ -238,6 +257,8 @@ class Guided(Sampler):
     steps, as the rival of a student."""
 
     untrained = False
+    #: The noise levels of the student whose LoRA is merged into the teacher. It takes them if it has as many steps.
+    student_grid: Sequence[float] = ()
 
     def __init__(self, teacher: Teacher, steps: int | None = None, compute: Compute | None = None) -> None:
         super().__init__(teacher, teacher.name)
@@ -248,9 +269,11 @@ class Guided(Sampler):
     def identity(self) -> dict[str, Any]:
         teacher = self.teacher
         sampler = {"sampler": "euler", "steps": self.steps, "shift": teacher.shift, "guidance": teacher.guidance}
-        stated = {"untrained": self.untrained, "prompt_suffix": self.prompt_suffix}
+        stated: dict[str, Any] = {"untrained": self.untrained, "prompt_suffix": self.prompt_suffix}
+        if self._follows_student(self.steps):
+            stated["grid"] = list(self.student_grid)
         stated = {key: value for key, value in stated.items() if value}
-        return teacher.identity() | sampler | self.compute.stated | stated
+        return teacher.identity() | sampler | self.compute.stated_with(teacher.identity()) | stated
 
     @property
     def negative_prompt(self) -> str:
@@ -259,8 +282,17 @@ class Guided(Sampler):
     def with_steps(self, steps: int) -> Guided:
         """The teacher with another number of Euler steps, on the same networks."""
         model = Guided(self.teacher, steps, self.compute)
-        model.prompt_suffix = self.prompt_suffix
+        model.prompt_suffix, model.student_grid = self.prompt_suffix, self.student_grid
         return model
+
+    def follow_student(self, grid: Sequence[float], boundaries: Sequence[float]) -> None:
+        """Take the steps of the student whose LoRA is merged into the teacher, and change experts where it does."""
+        self.student_grid = grid
+        if len(boundaries) == len(self.teacher.bounds):
+            self.teacher.bounds = list(boundaries)
+
+    def _follows_student(self, steps: int) -> bool:
+        return len(self.student_grid) == steps + 1
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         return self._euler_steps(x, cond, self.steps, self.progress)
@@ -269,7 +301,7 @@ class Guided(Sampler):
         return self._euler_steps(x, cond, min(WARM_UP_STEPS, self.steps))
 
     def _euler_steps(self, z: Tensor, cond: Cond, steps: int, progress: Update | None = None) -> Tensor:
-        grid = self.teacher.grid(steps)
+        grid = self.student_grid if self._follows_student(steps) else self.teacher.grid(steps)
         return guided_flow(self.teacher, self.teacher.from_noise(z, grid[0]), cond, grid, True, progress)
 
     @property
@@ -300,6 +332,9 @@ class PredictorCorrector(Guided):
 
 class Student(Sampler):
     """A finished student: each of its few steps is made by one of its experts, without guidance."""
+
+    #: What its student.json records of its teacher.
+    distilled_from: Mapping[str, Any] | None = None
 
     def __init__(
         self,
@@ -359,86 +394,101 @@ def load_model(
     if callable(spec):
         _refuse_options("the function", steps, guidance, negative_prompt, *sampling.stated)
         return function_model.of_function(spec, compute or Compute())
-    return load_source(find_sampled(spec).sampled_with(sampling), steps, guidance, compute, negative_prompt)
+    source = find_sampled(spec).sampled_with(sampling)
+    return load_source(source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt), compute)
 
 
-def load_source(
-    source: ModelSource,
-    steps: int | None = None,
-    guidance: float | None = None,
-    compute: Compute | None = None,
-    negative_prompt: str | None = None,
-) -> Model:
-    """The model of a source that `find_sampled` has resolved. `steps`, `guidance` and `negative_prompt` replace a
-    pipeline's own. Raises UserError if they are given for a student or a function."""
-    if steps is not None and steps < 1:
-        raise UserError(f"{steps} steps: sampling takes at least one")
+def load_source(source: ModelSource, compute: Compute | None = None) -> Model:
+    """The model of a source, with all its settings. Every model that is sampled is loaded here.
+
+    Raises UserError if it cannot be loaded, or cannot follow a setting.
+    """
+    if source.options.get("steps", 1) < 1:
+        raise UserError(f"{source.options['steps']} steps: sampling takes at least one")
     compute = compute or Compute()
     if source.kind == FUNCTION:
-        _refuse_options(source.name, steps, guidance, negative_prompt, *source.sampling.stated)
+        _refuse_options(source.name, *source.options, *source.sampling.stated)
         return function_model.of_file(source.folder, source.spec, compute)
+    if source.teacher_of:
+        return _load_origin(source, compute)
     if source.student:
-        return _load_student(source, (steps, guidance, negative_prompt), compute)
+        return _load_student(source, compute)
     if source.kind != PIPELINE:
         if source.sampling.stated:
             raise UserError(f"{source.name} takes no prompts, and no {' or '.join(source.sampling.stated)} either")
-        return _load_guided(source, steps, guidance, compute, negative_prompt, {})
+        return _load_guided(source, compute)
 
-    from pdmd.foreign.choice import choose, explain_guidance, takes_euler_steps  # they load diffusers
+    from pdmd.foreign.choice import explain_guidance, takes_euler_steps, with_makers_settings  # they load diffusers
     from pdmd.foreign.pipeline_model import load_pipeline_model
+    from pdmd.foreign.student_lora import as_trained
 
-    choice = choose(source, steps)
-    explain_guidance(source, guidance)
-    if takes_euler_steps(source, choice):
-        source = replace(source, sampling=choice.sampling)
-        return _load_guided(source, steps, guidance, compute, negative_prompt, dict(choice.from_makers))
-    options = {"steps": steps, "guidance": guidance, "negative_prompt": negative_prompt}
-    return load_pipeline_model(source, choice, {key: x for key, x in options.items() if x is not None}, compute)
+    source, student_header = as_trained(source)
+    if not student_header:
+        source = with_makers_settings(source)
+    explain_guidance(source)
+    if not takes_euler_steps(source):
+        return load_pipeline_model(source, compute)
+    model = _load_guided(source, compute)
+    if student_header:
+        model.follow_student(student_header.grid, student_header.boundaries)
+    return model
 
 
 def _refuse_options(function: str, *options: object) -> None:
     if any(option is not None for option in options):
-        raise UserError(f"{function} samples by its own code, so it takes no steps, guidance, LoRA or scheduler")
+        raise UserError(f"{function} samples by its own code, so it takes no steps, guidance, size, LoRA or scheduler")
 
 
-def _load_guided(
-    source: ModelSource,
-    steps: int | None,
-    guidance: float | None,
-    compute: Compute,
-    negative_prompt: str | None,
-    settings: dict[str, Any],
-) -> Guided:
-    """A teacher with pdmd's Euler steps. `settings` replace those of its pdmd.json."""
-    sampling = source.sampling
+def _load_guided(source: ModelSource, compute: Compute) -> Guided:
+    """A teacher with pdmd's Euler steps."""
+    sampling, options = source.sampling, source.options
     if sampling.timesteps:
         raise UserError(f"{source.name} has timesteps, which the scheduler {EULER} does not take; remove either")
     teacher = load_teacher(
         replace(source, sampling=Sampling()),
-        guidance,
+        options.get("guidance"),
         compute=compute,
-        negative_prompt=negative_prompt,
-        lora=[str(lora_file(name)) for name in sampling.lora_names],
+        negative_prompt=options.get("negative_prompt"),
+        lora=sampling.lora_names,
         strength=sampling.strength,
-        settings=settings,
     )
-    if guidance in GUIDANCE_OFF or teacher.guidance == 0:
+    if options.get("guidance") in GUIDANCE_OFF or teacher.guidance == 0:
         teacher.turn_guidance_off()
+    if source.size_options:
+        teacher.resize(source.size_options)
     for difference in teacher.differences():
         warn(difference)
-    model = Guided(teacher, steps, compute)
+    if sampling.noise and teacher.noise_order != AS_PIPELINE:
+        warn(f"{source.name} takes pdmd's Euler steps, which start from other noise than its pipeline")
+    model = Guided(teacher, options.get("steps"), compute)
     model.prompt_suffix = sampling.prompt_suffix or ""
     return model
 
 
-def _load_student(source: ModelSource, options: Sequence[object], compute: Compute) -> Student:
-    student = source.student
+def _load_origin(source: ModelSource, compute: Compute) -> Guided:
+    """A student's teacher, as it was in training."""
+    from pdmd.origin import check_unchanged
+
+    assert source.teacher_of
+    try:
+        model = _load_guided(source, compute)
+    except UserError as error:
+        raise UserError(f"cannot load the teacher of {source.teacher_of.name}: {error}") from error
+    check_unchanged(model.teacher, source)
+    return model
+
+
+def _load_student(source: ModelSource, compute: Compute) -> Student:
+    student, size = source.student, source.size_options
     assert student
-    if any(option is not None for option in options):
+    if source.options.keys() - size.keys():
         raise UserError(f"{source.name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
     if source.sampling.stated:
         raise UserError(f"{source.name} is a student, which takes no {' or '.join(source.sampling.stated)}")
     teacher, experts, identity = load_student(source, compute)
+    if size:
+        teacher.resize(size)
+        identity = teacher.identity() | student_identity(source)
     model = Student(teacher, Path(source.name).name, experts, student.grid, student.experts, identity | compute.stated)
-    model.pin = source.pin
+    model.pin, model.distilled_from = source.pin, student.teacher
     return model

@@ -88,8 +88,8 @@ def _bench(options: Options) -> dict[str, Any]:
     if names and not options.quiet:
         print(f"loading {visible(', '.join(names))}")  # it takes a while
     models = _plan(options, sources, compute) if names else []
-    if options.batch_size is None and any(model.one_at_a_time for model in models):
-        requests = [replace(request, batch_size=1) for request in requests]  # or their times could not be compared
+    if options.batch_size is None:
+        requests = [_with_default_batch_size(request, models) for request in requests]
     if options.action:
         _prepare_i2v(models[0].load(), requests[0], options.out or Path("bench/first-frames"))
         return {}
@@ -107,6 +107,12 @@ def _bench(options: Options) -> dict[str, Any]:
     return measured
 
 
+def _with_default_batch_size(request: Request, models: Sequence[Unloaded]) -> Request:
+    from ..media.batch_size import default_batch_size
+
+    return replace(request, batch_size=default_batch_size(models, request.suite.frames, request.device))
+
+
 def _plan(options: Options, sources: Sequence[ModelSource], compute: Compute) -> list[Unloaded]:
     """The models to measure. Prints how each is sampled."""
     from ..models import Overrides, Untrained, plan_models
@@ -119,6 +125,8 @@ def _plan(options: Options, sources: Sequence[ModelSource], compute: Compute) ->
         options.lora or (),
         options.lora_strength or (),
         options.scheduler,
+        options.height,
+        options.width,
     )
     untrained = Untrained(options.untrained_calls or (), options.untrained_solver or ())
     models = plan_models(sources, overrides, options.with_teacher, untrained if options.wants_untrained else None)
@@ -133,7 +141,7 @@ def _check(options: Options) -> list[Suite]:
     file does not exist. This needs no torch."""
     from pdmd.prompt_files.prompt_file import read_rows
     from pdmd.teachers.sources.names import check_sampled
-    from pdmd.teachers.sources.sampling import STRENGTHS, check_lora
+    from pdmd.teachers.sources.sampling import STRENGTHS, check_lora, check_sides
 
     models, media, prompts = options.model or [], options.media or [], options.prompts
     if options.action and (options.action != "prepare-i2v" or media or len(models) > 1):
@@ -156,6 +164,9 @@ def _check(options: Options) -> list[Suite]:
         raise UserError("--steps, --guidance, --negative-prompt are for sampling a teacher; --media is already there")
     if not models and (options.lora or options.lora_strength or options.scheduler):
         raise UserError("--lora, --lora-strength and --scheduler change a pipeline; name it with --model")
+    if media and not models and (options.height or options.width):
+        raise UserError("--height and --width are for sampling a model; --media is already there")
+    check_sides(options.height, options.width)
     for strength in options.lora_strength or ():
         check_number("--lora-strength", strength, STRENGTHS.low, STRENGTHS.high)
     check_number("--limit", options.limit)

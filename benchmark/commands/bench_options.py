@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from pdmd.teachers.sources.sampling import LORA_HELP, SCHEDULER_HELP
+from pdmd.teachers.sources.sampling import HEIGHT_HELP, LORA_HELP, SCHEDULER_HELP, WIDTH_HELP
 
 from ..suites import SUITES
 
@@ -123,10 +123,13 @@ class Options:
     negative_prompt: Annotated[
         str | None, typer.Option(help="A pipeline's negative prompt.  [the family's default]")
     ] = None
+    height: Annotated[int | None, typer.Option(help=HEIGHT_HELP)] = None
+    width: Annotated[int | None, typer.Option(help=WIDTH_HELP)] = None
     batch_size: Annotated[
         int | None,
         typer.Option(
-            help="Samples generated at once. Another size changes their last digits.  [8; 1 if a model needs that]"
+            help="Samples generated at once. Another size changes their last digits.  "
+            "[8; fewer if they are large for the GPU, or if a model takes no batches]"
         ),
     ] = None
     clips: Annotated[bool, typer.Option("--clips", help="For diversity: generate clips instead of images.")] = False

@@ -19,7 +19,10 @@ if TYPE_CHECKING:
     from pdmd.teachers.sources.names import ModelSource
 
 #: The options that only make sense for models with prompts.
-PROMPT_OPTIONS = ("action", "suite", "media", "names", "prompts", "lora", "lora_strength", "scheduler")
+PROMPT_OPTIONS = (
+    *("action", "suite", "media", "names", "prompts"),
+    *("lora", "lora_strength", "scheduler", "height", "width"),
+)
 #: The options that students of the teacher mixture use.
 MIXTURE_OPTIONS = ("model", "steps", "out", "quiet", "json", "with_teacher")
 #: The options that unconditional models use.
@@ -79,7 +82,8 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> dict[str
 
     names = [source.name for source in sources]
     _check(options, names, "of the teacher mixture", MIXTURE_OPTIONS)
-    models = [load_source(source, None if options.with_teacher else options.last_steps) for source in sources]
+    steps = None if options.with_teacher else options.last_steps
+    models = [load_source(source.with_options(steps=steps)) for source in sources]
     if options.with_teacher and "mixture" not in names:
         models.append(load_model("mixture", options.last_steps))
     out = options.out or Path("bench") / MIXTURE

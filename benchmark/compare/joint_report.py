@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 from pdmd.errors import UserError
 from pdmd.io.files import write_text
@@ -12,6 +13,7 @@ from ..metrics.table import LIKENESS, title
 from ..report.markdown import is_teacher, is_untrained, joint
 from ..report.overview import ABSENT, BASE, Overview, Row
 from ..report.results_page import labelled, results_page
+from ..results.result import Result
 from ..results.saved import SavedResult, read_all_saved
 from ..speed import speedup
 from .align.values import align_saved
@@ -21,6 +23,7 @@ from .judge.gates import FAILED
 from .judge.verdict import judge
 from .render import words
 from .render.answer import beside_the_shares, gained_and_kept, shares_kept
+from .render.sampling import other_sampling
 
 NAMED_PROMPTS = 3  # in one line
 NO_GATES = Gates("none", ())
@@ -49,13 +52,49 @@ def compare_and_report(paths: Sequence[Path], out: Path) -> tuple[list[Path], Ov
 
 
 def base_first(paths: Sequence[Path]) -> list[SavedResult]:
-    """Load the results at these paths, in their order, but with the base first: the first teacher that is not an
-    untrained row, or else the first result."""
+    """Load the results at these paths, in their order, but with the base first. That is a student's teacher if it is
+    among them, and otherwise the first result that is not an untrained row."""
     saved = []
     for path in paths:
         saved += read_all_saved(path)
-    base = next((entry for entry in saved if is_teacher(entry.result) and not is_untrained(entry.result)), saved[0])
+    models = [entry for entry in saved if not is_untrained(entry.result)] or saved
+    base = _teacher_among(models) or models[0]
     return [base, *(entry for entry in saved if entry is not base)]
+
+
+def _teacher_among(models: Sequence[SavedResult]) -> SavedResult | None:
+    """The model that a student records as its teacher, with as many network calls as in training. Sampled in another
+    way it may be a fast model itself, so then it counts only against a student that is named first."""
+    for student in models:
+        if student.result.generation.get("model", {}).get("kind") != "student":
+            continue
+        recorded = student.result.generation.get("teacher")
+        teachers = [entry for entry in models if _may_be_teacher(entry.result, recorded)]
+        for teacher in teachers:
+            if recorded and _calls_of(teacher.result) == recorded.get("network_calls"):
+                return teacher
+        if teachers and student is models[0]:
+            return teachers[0]
+    return None
+
+
+def _may_be_teacher(result: Result, recorded: Mapping[str, Any] | None) -> bool:
+    """Whether a model has the weights that a student has `recorded`. Results up to version 0.4.0 have no record. Their
+    students may have an older checksum, so the name counts too."""
+    if recorded is None or not is_teacher(result):
+        return is_teacher(result)
+    model = result.generation["model"]
+    same_base = model.get("sha256") == recorded.get("sha256") or result.model == Path(str(recorded.get("name"))).name
+    return same_base and _lora_checksums(model) == _lora_checksums(recorded)
+
+
+def _lora_checksums(identity: Mapping[str, Any]) -> list[str]:
+    return list((identity.get("fine_tune") or {}).get("files", {}).values())
+
+
+def _calls_of(result: Result) -> int:
+    """The network calls of a sample; 0 if the result does not have them."""
+    return (result.speed and result.speed.network_calls) or 0
 
 
 def against_base(by_label: Mapping[str, SavedResult]) -> Overview:
@@ -88,6 +127,8 @@ def _judged_row(label: str, heading: str, base: SavedResult, entry: SavedResult)
         verdict, with_reason = words.word(comparison.verdict), words.verdict_words(comparison)
         remarks = [with_reason] if with_reason != verdict else []
     remarks += beside_the_shares(comparison)
+    if not is_untrained(entry.result):  # its name has its solver
+        remarks += other_sampling(base.result, entry.result)
     if comparison.speedup and comparison.speedup.problem:
         remarks.append(comparison.speedup.problem)
     line = [f"{heading}: {'; '.join(remarks)}"] if remarks else []
@@ -117,9 +158,8 @@ def keeps_as_much(row: Row, model: Row) -> bool:
     return True
 
 
-def _calls(untrained: Row) -> int:
-    """The network calls of an untrained row; 0 if its result does not have them."""
-    return (untrained.speed and untrained.speed.network_calls) or 0
+def _calls(row: Row) -> int:
+    return _calls_of(row.saved.result)
 
 
 def differences(comparison: Comparison) -> list[str]:

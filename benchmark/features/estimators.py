@@ -16,6 +16,8 @@ from ..metrics.common.inputs import PairFlow
 
 #: A network holds this lock while it runs, since it uses all cores or the GPU. Other threads decode clips meanwhile.
 NETWORK_LOCK = Lock()
+#: In the reason why a sample has no value. Such a score is not cached, because more memory would give a value.
+LACK_OF_MEMORY = "has too little memory"
 #: Pixels. RAFT's correlation pyramid degenerates if a side is shorter.
 MIN_SIDE = 128
 

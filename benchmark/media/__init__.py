@@ -3,6 +3,8 @@
 sample_folder.py  a folder of samples and the record of how they were made; scoring reads nothing else
 manifest.py       the folder's list of samples
 generate.py       generates such a folder from a model, prompts and seeds
+earlier.py        keeps the samples that another model has left under the same name
+batch_size.py     how many samples are generated at once
 timed.py          times the model while it generates
 first_frames.py   the input images of the image-to-video suite
 folder_files.py   which files in another tool's folder are images or videos

@@ -7,10 +7,11 @@ The folder of one model and suite:
     manifest.jsonl      all samples; written before the first is generated and after the last
     others.jsonl        samples that this run does not ask for: a run of fewer prompts does not lose the rest
     generation.json     what made them: model, settings, prompt file
+    earlier/            what other models of this name have left
 
 Scoring reads these files and nothing else. Generation is deterministic to the last bit. The other samples in a batch
 can change a sample's last digits, so each batch is a fixed slice of the suite's samples, and the last batch is padded.
-Another batch size gives other samples, which replace the old ones.
+Another batch size gives other samples.
 
 Under torchrun, only generation is sharded: rank 0 gathers all samples, measures them and writes the result.
 """
@@ -39,6 +40,7 @@ from pdmd.teachers.sources.model_files import pin_record
 from pdmd.teachers.sources.names import FUNCTION
 
 from ..suites import FirstFrame, Prompt, PromptSet, Suite, first_frames_record, prompts_record
+from .earlier import make_room
 from .manifest import Sample, is_file, line, read_manifest
 
 if TYPE_CHECKING:
@@ -109,25 +111,37 @@ class Generation:
     def record(self) -> dict[str, Any]:
         """The content of generation.json."""
         suite, model = self.suite, self.model
-        return {
-            "suite": {
-                "name": suite.name,
-                "version": suite.version,
-                "seeds": list(suite.seeds),
-                "own_noise": True,  # no two prompts share a seed
-            },
-            "model": {"name": model.name, "domain": model.domain, **model.identity}
-            | pin_record(getattr(model, "pin", "")),
-            "computed": {key: model.identity.get(key, default) for key, default in DEFAULT_COMPUTE.items()},
-            "prompts": prompts_record(self.prompts),
-            "media": {
-                "fps": str(as_fraction(model.fps)),
-                "frames": suite.frames,
-                "video": codec_record(self.codec),
-                "image": "PNG",
-                "batch_size": self.batch_size,
-            },
-        } | first_frames_record(self.prompts)
+        return (
+            {
+                "suite": {
+                    "name": suite.name,
+                    "version": suite.version,
+                    "seeds": list(suite.seeds),
+                    "own_noise": True,  # no two prompts share a seed
+                },
+                "model": {"name": model.name, "domain": model.domain, **model.identity}
+                | pin_record(getattr(model, "pin", "")),
+                "computed": {key: model.identity.get(key, default) for key, default in DEFAULT_COMPUTE.items()},
+                "prompts": prompts_record(self.prompts),
+                "media": {
+                    "fps": str(as_fraction(model.fps)),
+                    "frames": suite.frames,
+                    "video": codec_record(self.codec),
+                    "image": "PNG",
+                    "batch_size": self.batch_size,
+                },
+            }
+            | first_frames_record(self.prompts)
+            | _origins(model)
+        )
+
+
+def _origins(model: Any) -> dict[str, Any]:
+    """What a comparison needs to know of a model's noise, and of a student's teacher."""
+    record = {"noise": model.noise_order} if hasattr(model, "noise_order") else {}
+    if teacher := getattr(model, "distilled_from", None):
+        record["teacher"] = {key: teacher.get(key) for key in ("name", "sha256", "fine_tune", "network_calls")}
+    return record
 
 
 def generate(
@@ -146,10 +160,12 @@ def generate(
         _call(model.warm_up, generation, generation.samples()[:1])  # type: ignore[attr-defined]
     wanted = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
     if shard.rank == 0:
+        _adopt_earlier_samples(generation, out, wanted)
+        if not any(sample.identity in wanted for sample in _listed_samples(out)):
+            make_room(out, generation.record())
         write_text(out / "generation.json", json.dumps(generation.record(), indent=2) + "\n")
         for half_written in (out / "media").glob(PART):
             half_written.unlink()
-        _adopt_earlier_samples(generation, out, wanted)
         _gather(out, wanted, lambda sample: is_file(out, sample.file) and digest(out / sample.file) == sample.sha256)
     shard.wait()
     samples = {str(sample.identity): sample for sample in read_manifest(out / "manifest.jsonl")}
@@ -224,8 +240,7 @@ def _adopt_earlier_samples(generation: Generation, out: Path, wanted: Mapping[st
     """Give today's identity to the samples of earlier versions, which hashed other files of a model, or did not
     identify its configuration. They count only if they have the size and length that the model makes now."""
     model: Any = generation.model
-    manifest = out / "manifest.jsonl"
-    samples = read_manifest(manifest, torn_tail=True) if manifest.is_file() else []
+    samples = _listed_samples(out)
     was_released = CONFIGURATION in model.identity and hasattr(model, "earlier_identities")
     if not was_released or all(sample.identity in wanted for sample in samples):
         return
@@ -243,7 +258,12 @@ def _adopt_earlier_samples(generation: Generation, out: Path, wanted: Mapping[st
     except UserError:  # it is made again
         return
     adopted = [replace(sample, identity=now_called.get(str(sample.identity), sample.identity)) for sample in samples]
-    write_text(manifest, "".join(map(line, adopted)))
+    write_text(out / "manifest.jsonl", "".join(map(line, adopted)))
+
+
+def _listed_samples(out: Path) -> list[Sample]:
+    manifest = out / "manifest.jsonl"
+    return read_manifest(manifest, torn_tail=True) if manifest.is_file() else []
 
 
 def _shape(generation: Generation) -> tuple[int, ...]:

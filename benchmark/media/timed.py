@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
 
 #: If all samples are there, one batch is generated again to time it, unless that is known to take longer than this.
 LONGEST_RETIMING_SECONDS = 60
+#: This many samples are also timed without a batch. A CPU makes only one, unless a sample takes under QUICK_SECONDS.
+UNBATCHED_SAMPLES, QUICK_SECONDS = 3, 0.1
 
 
 @runtime_checkable
@@ -59,7 +62,23 @@ def generate_and_time(
             if earlier and still_holds and earlier.seconds * earlier.batch_size > LONGEST_RETIMING_SECONDS:
                 return earlier
             next(generate_batches(generation, [first_batch]))
-    return speed_of(model, stopwatch, generation.batch_size, first_sample)
+    speed = speed_of(model, stopwatch, generation.batch_size, first_sample)
+    return speed if generation.batch_size == 1 else _with_unbatched(speed, generation, model)
+
+
+def _with_unbatched(speed: Speed, generation: Generation, model: Timed) -> Speed:
+    """Time a few single samples too, so that the model can be compared with one that takes no batches."""
+    from pdmd.stopwatch import DECODER, DENOISING
+
+    count = UNBATCHED_SAMPLES if speed.seconds < QUICK_SECONDS or model.device.type != "cpu" else 1
+    singles = [[sample] for sample in generation.samples()[:count]]
+    with timing(model) as stopwatch:
+        for _ in generate_batches(replace(generation, batch_size=1), singles):
+            pass
+    seconds = stopwatch.seconds_a_sample()
+    return replace(
+        speed, unbatched_denoising_seconds=seconds[DENOISING], unbatched_decoder_seconds=seconds.get(DECODER)
+    )
 
 
 @contextmanager

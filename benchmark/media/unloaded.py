@@ -35,7 +35,7 @@ class Memory:
     def models_of(self, group: Group) -> Sequence[Model]:
         """The group's models. Those of another group are freed before they are loaded."""
         if group is not self.group:
-            self._free()
+            self.free()
             repeats_warnings = group.was_loaded and not group.runs_user_code
             with redirect_stderr(io.StringIO()) if repeats_warnings else nullcontext():
                 self.models = group.load()
@@ -47,15 +47,16 @@ class Memory:
         described = []
         for index, model in enumerate(self.models_of(group)):
             outline = model.name, model.domain, model.first_frames, model.fps, model.frames, model.identity
-            sampling = getattr(model, "sampling", "")
-            described.append(Unloaded(*outline, sampling, takes_no_batches(model), self, group, index))
+            sampling, size = getattr(model, "sampling", ""), getattr(model, "size", (0, 0))
+            described.append(Unloaded(*outline, sampling, size, takes_no_batches(model), self, group, index))
         return described
 
-    def _free(self) -> None:
+    def free(self) -> None:
+        """Give back the memory of the models, and of the metrics' networks of an earlier suite."""
         import torch
 
         had_models, self.group, self.models = bool(self.models), None, ()
-        if had_models:
+        if had_models or torch.cuda.is_available():
             gc.collect()  # pipelines have reference cycles
             torch.cuda.empty_cache()
 
@@ -63,7 +64,8 @@ class Memory:
 @dataclass(eq=False)
 class Unloaded:
     """A model that may not be in memory: the one at `index` in its `group`. Its name, domain and frame rate may be
-    changed. `sampling` says how it is sampled, and `one_at_a_time` whether it takes no batches."""
+    changed. `sampling` says how it is sampled, and `one_at_a_time` whether it takes no batches. `size` is the height
+    and width of its samples, with 0 where they are not known."""
 
     name: str
     domain: str
@@ -72,6 +74,7 @@ class Unloaded:
     frames: int
     identity: dict[str, Any]
     sampling: str
+    size: tuple[int, int]
     one_at_a_time: bool
     memory: Memory = field(repr=False)
     group: Group = field(repr=False)
@@ -88,6 +91,12 @@ class Unloaded:
 
 def takes_no_batches(model: Model) -> bool:
     return getattr(model, "one_at_a_time", False)
+
+
+def unload(models: Sequence[Model]) -> None:
+    """Free those of the models that can be loaded again."""
+    for memory in {model.memory for model in models if isinstance(model, Unloaded)}:
+        memory.free()
 
 
 def loaded(model: Model) -> Model:

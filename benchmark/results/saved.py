@@ -15,6 +15,7 @@ from pdmd.io.csv_file import read_csv
 from pdmd.io.files import parse_json, refuse_pointers
 from pdmd.media import path_inside
 
+from ..media.earlier import EARLIER
 from ..media.manifest import MANIFEST, Sample, grouped
 from ..media.matching.pairing import own_table
 from . import compat, embeddings, result
@@ -160,8 +161,15 @@ def saved_in(folder: Path) -> list[Path]:
     if not _results_of(folder / SETS_FILE) and is_result(folder):
         return [locate(folder)]
     files = [file for file in folder.rglob("result.json") if file.parent.name != FIRST_BASELINE]
+    files = [file for file in files if not _is_set_aside(file, folder)]
     earlier_sets = [file for file in folder.rglob(SETS_FILE) if _results_of(file) == []]
     return sorted([file for file in files if is_result(file.parent)] + earlier_sets)
+
+
+def _is_set_aside(file: Path, folder: Path) -> bool:
+    """Whether a result lies in the `earlier` of a model's folder, somewhere below this folder."""
+    earlier = file.parent.parent
+    return earlier.name == EARLIER and folder in earlier.parents and (earlier.parent / "generation.json").is_file()
 
 
 def read_saved(path: Path) -> SavedResult:

@@ -92,7 +92,7 @@ def teacher_among(sources: Sequence[ModelSource]) -> ModelSource:
     """The first teacher among the models, or else the first student's own teacher. Raises UserError if that teacher is
     a local folder that cannot be found."""
     teacher = next((source for source in sources if not source.student), None)
-    return teacher or origin_of(sources[0]).find()
+    return teacher or origin_of(sources[0])
 
 
 def bench(
@@ -109,7 +109,7 @@ def bench(
     `out`. With `steps`, the reference is the teacher with that many Euler steps. Raises UserError if a model cannot be
     loaded."""
     source = teacher_among(sources)
-    teacher = load_source(source, steps, compute=compute)
+    teacher = load_source(source.with_options(steps=steps), compute)
     assert isinstance(teacher, Guided)
     samplers = samplers_of(teacher, converged=steps is None)
     models = _by_name([other for other in sources if other is not source])

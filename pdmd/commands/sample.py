@@ -9,7 +9,15 @@ import typer
 
 from pdmd.errors import UserError, check_number, visible, warn
 from pdmd.io.files import check_place
-from pdmd.teachers.sources.sampling import LORA_HELP, SCHEDULER_HELP, STRENGTHS, Sampling
+from pdmd.teachers.sources.sampling import (
+    HEIGHT_HELP,
+    LORA_HELP,
+    SCHEDULER_HELP,
+    STRENGTHS,
+    WIDTH_HELP,
+    Sampling,
+    check_sides,
+)
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
@@ -33,6 +41,8 @@ def sample(
     ] = None,
     out: Annotated[Path | None, typer.Option(help=".mp4, or .png for an image or a contact sheet.")] = None,
     frames: Annotated[int | None, typer.Option(help="1 makes an image.  [the model's default]")] = None,
+    height: Annotated[int | None, typer.Option(help=HEIGHT_HELP)] = None,
+    width: Annotated[int | None, typer.Option(help=WIDTH_HELP)] = None,
     steps: Annotated[int | None, typer.Option(help="A pipeline's sampling steps.")] = None,
     guidance: Annotated[float | None, typer.Option(help="A pipeline's guidance weight; 0 and 1 turn it off.")] = None,
     negative_prompt: Annotated[
@@ -56,6 +66,8 @@ def sample(
 
     check_number("--lora-strength", lora_strength, STRENGTHS.low, STRENGTHS.high)
     source = find_sampled(model).sampled_with(Sampling(lora, lora_strength, scheduler))
+    source = source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt)
+    source = source.with_options(height=height, width=width)
     unconditional = source.kind == UNCONDITIONAL
     seeds = seed or list(range(SHEET_SAMPLES if unconditional else 1))
     if prompt and unconditional:
@@ -66,6 +78,7 @@ def sample(
     for number in seeds:
         check_number("--seed", number, 0, 2**62)
     check_number("--frames", frames)
+    check_sides(height, width)
     check_number("--steps", steps, 1, 1000)
     check_number("--guidance", guidance, 0, 1000)
     for file in image or ():
@@ -80,7 +93,7 @@ def sample(
     from pdmd.sample import Sampler, load_source, unread_text
 
     announce(f"loading {model}")
-    loaded = load_source(source, steps, guidance, compute, negative_prompt)
+    loaded = load_source(source, compute)
     path = _output_path(loaded, prompt, image, frames, len(seeds), out)
     images = [_read_references(image)] * len(seeds) if image else None
     if source.takes_prompts:
@@ -130,7 +143,7 @@ def _follow_shape(teacher: Teacher, source: ModelSource, images: References) -> 
         size_is_set = bool(source.student.lora and source.settings.keys() & {"height", "width"})
     else:
         size_is_set = teacher.size_is_set
-    if teacher.edits and not size_is_set:
+    if teacher.edits and not (size_is_set or source.size_options):
         teacher.set_aspect_ratio(aspect_ratio(images))
 
 

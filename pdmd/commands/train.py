@@ -276,7 +276,7 @@ def _load(
     from pdmd.memory import advice
     from pdmd.memory.sizes import read_size, size_of_run
     from pdmd.teachers import check_device
-    from pdmd.teachers.sources.names import needs_few_steps
+    from pdmd.teachers.sources.public_students import needs_few_steps
     from pdmd.train import prepare
     from pdmd.training.experts import on_teachers_experts
     from pdmd.training.schedule import share_of_start

@@ -16,6 +16,7 @@ from pdmd.memory.machine import GB, disk_room
 from pdmd.teachers import PIPELINE, UNCONDITIONAL, Compute
 from pdmd.teachers.sources.model_files import CARD
 from pdmd.teachers.sources.names import ModelSource, check_name, find_model
+from pdmd.teachers.sources.sampling import EULER, Sampling
 
 if TYPE_CHECKING:
     from pdmd.export.stored import Export
@@ -56,8 +57,8 @@ def export(
 ) -> Path:
     """Write a run's student into the new folder `to`, and return that folder.
 
-    `tables` are Markdown for the model card. Adapters are merged in float32 on the device of `compute`, and the result
-    is rounded once to its dtype. ONNX graphs are always float32, and can be made of a teacher too. For a large student,
+    `tables` are Markdown for the model card. Adapters are merged on the device of `compute`, and the weights get its
+    dtype. ONNX graphs are always float32, and can be made of a teacher too. For a large student,
     the memory and disk space that the export needs are logged.
 
     Raises UserError if `model` is not a student that can be exported, if LoRA files are requested for a fully
@@ -70,7 +71,11 @@ def export(
         from pdmd.export import onnx_graphs
         from pdmd.sample import Sampler, load_source
 
-        sampler = load_source(source, compute=replace(compute, dtype="float32"))
+        if source.kind == PIPELINE and not source.student:
+            if source.sampling.scheduler not in (None, EULER):
+                raise UserError(f"ONNX graphs take Euler steps; remove the scheduler from {source.name}/pdmd.json")
+            source = source.sampled_with(Sampling(scheduler=EULER))
+        sampler = load_source(source, replace(compute, dtype="float32"))
         assert isinstance(sampler, Sampler)
         with whole_folder(to) as folder:
             onnx_graphs.write(sampler, folder)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -21,10 +21,10 @@ from pdmd.export.stored import ERRORS, Export, base_of, read_change, without_wei
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.interface import Compute
 from pdmd.teachers.load_empty import empty_network
-from pdmd.teachers.runtime.lora import FineTune, in_dtype, product
+from pdmd.teachers.runtime.lora import in_dtype, with_change
 from pdmd.teachers.runtime.stored_weights import load_network
 from pdmd.teachers.sources.headers import scales_in, tensor_files
-from pdmd.teachers.sources.model_files import CARD, STUDENT_FILE
+from pdmd.teachers.sources.model_files import CARD, MERGED, STUDENT_FILE
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.pipeline_folder import chosen_weights
 from pdmd.teachers.sources.quantised import read_weight
@@ -48,6 +48,9 @@ def as_pipeline(source: ModelSource, compute: Compute) -> Export:
         teacher.change_encoders(read_change(file, teacher.experts[0].state_dict()).encoders)
     memory, written = zip(*(expert.sizes(compute.dtype) for expert in experts), strict=True)
     other_bytes = sum(_folder_bytes(folder / part) for part in ("vae", *teacher.encoders))
+
+    if student.lora:
+        student = replace(student, teacher=student.teacher | {MERGED: True})
 
     def write(to: Path) -> None:
         save_pipeline(teacher, parts, student, to, lambda k, expert_folder: experts[k].save(compute, expert_folder))
@@ -83,25 +86,28 @@ class Expert:
     def sizes(self, dtype: str) -> tuple[float, float]:
         """The bytes of memory that `save` needs, and the bytes that it writes.
 
-        The memory holds one shard, the LoRA files, and three float32 copies of the largest weight.
+        The memory holds one shard, the LoRA files, and five float32 copies of the largest weight.
         """
         weights = in_dtype(empty_network(self.folder), getattr(torch, dtype)).state_dict()
         shard_bytes = []
         for names in _split(weights).filename_to_tensors.values():
             shard_bytes.append(sum(weights[name].nbytes for name in names))
         lora_bytes = sum(file.stat().st_size for file in self.loras)
-        return max(shard_bytes) + 12 * max(x.numel() for x in weights.values()) + lora_bytes, sum(shard_bytes)
+        return max(shard_bytes) + 20 * max(x.numel() for x in weights.values()) + lora_bytes, sum(shard_bytes)
 
     def save(self, compute: Compute, to: Path) -> None:
-        """Write the transformer in diffusers' format, one shard at a time. Weights are merged in float32 and rounded
-        once. Raises UserError if the files do not fit together."""
+        """Write the transformer in diffusers' format, one shard at a time. It gets the weights that
+        loading the student in this dtype gives. Raises UserError if the files do not fit together."""
         try:
             net: Any = in_dtype(empty_network(self.folder), getattr(torch, compute.dtype))
             weights, read = net.state_dict(), _reader(net, self.folder)
             changes = [read_change(file, weights) for file in self.loras]
 
             def merged_weight(name: str) -> Tensor:
-                return _merged(name, read(name).to(compute.device), changes).to("cpu", weights[name].dtype)
+                weight = read(name).to(compute.device, weights[name].dtype)
+                for change in changes:
+                    weight = with_change(name, weight, change)
+                return weight.cpu()
 
             net.save_config(to)
             split = _split(weights)
@@ -137,15 +143,3 @@ def _reader(net: Any, folder: Path) -> Callable[[str], Tensor]:
     if not net.state_dict().keys() <= stored.keys():  # an older format, which diffusers can convert
         return load_network(type(net), folder).state_dict().__getitem__
     return partial(read_weight, stored=stored, scales=scales_in(stored))
-
-
-def _merged(name: str, x: Tensor, changes: Sequence[FineTune]) -> Tensor:
-    """A weight with these changes, in float32."""
-    x = x.float()
-    for change in changes:
-        if name in change.others:
-            x = x + change.others[name].to(x.device)
-        if name.endswith(".weight") and (factors := change.factors.get(name.removesuffix(".weight"))):
-            a, b = (factor.to(x.device) for factor in factors)
-            x = x + product(a, b)
-    return x

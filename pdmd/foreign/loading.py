@@ -8,13 +8,19 @@ from typing import Any
 
 import diffusers
 import torch
-from torch import nn
+from diffusers.models.autoencoders.vae import DiagonalGaussianDistribution
+from torch import Tensor, nn
+from torch.utils._pytree import tree_map, tree_map_only
 
 from pdmd.errors import UserError, explained, warn, without_logged_warnings
 from pdmd.foreign import modular
+from pdmd.foreign.words import OFFLOADED
 from pdmd.io.checksums import cached_sha256, json_sha256
-from pdmd.teachers.runtime.embeddings import follow_tokenizer_file, load_encoder, model_class
-from pdmd.teachers.runtime.stored_weights import complete_network
+from pdmd.teachers.families.stock.recording import in_float32
+from pdmd.teachers.families.stock.tiles import enable_tiles
+from pdmd.teachers.runtime.embeddings import load_encoder, model_class
+from pdmd.teachers.runtime.reading import AUTOENCODER, complete, read_pipeline
+from pdmd.teachers.runtime.runner import fit_on
 from pdmd.teachers.sources.pipeline_folder import (
     LIBRARIES,
     SAFETY_CHECKER,
@@ -24,11 +30,8 @@ from pdmd.teachers.sources.pipeline_folder import (
     variant_of,
 )
 
-#: The share of a GPU's free memory that a pipeline's weights may fill. Larger pipelines offload their idle parts.
-WEIGHTS_ON_GPU = 0.85
 
-
-def read_pipeline(files: PipelineFolder, kind: Any, dtype: torch.dtype, name: str) -> Any:
+def whole_pipeline(files: PipelineFolder, kind: Any, dtype: torch.dtype, name: str) -> Any:
     """The pipeline of the class `kind` in a downloaded folder, without its safety checker and its watermark, which
     would distort measurements. Raises UserError if a part is missing or damaged."""
     given: dict[str, Any] = {}
@@ -41,11 +44,7 @@ def read_pipeline(files: PipelineFolder, kind: Any, dtype: torch.dtype, name: st
         for part, (library, model) in files.parts.items():
             if library == "transformers" and model_class(model) and part not in given:
                 given[part] = load_encoder(files, part, dtype)
-        dtypes = {part: _dtype_of(model, dtype) for part, (_, model) in files.parts.items()} | {"default": dtype}
-        pipeline = kind.from_pretrained(files.path, dtype=dtypes, variant=files.variant, **given)
-        for part, loaded in pipeline.components.items():
-            if part not in given:
-                _complete(loaded, files, part, files.weights_of(part))
+        pipeline = read_pipeline(files, kind, given, {"default": dtype})
     if getattr(pipeline, "watermark", None):
         pipeline.watermark = None
     return pipeline
@@ -62,8 +61,10 @@ def fill_modular_pipeline(pipeline: Any, files: PipelineFolder, dtype: torch.dty
         folder, subfolder = place
         weights = chosen_weights(folder.inside(subfolder), files.index[part][2].get("variant"))
         with explained(f"cannot load the {part} of {name}"):
-            parts[part] = _read_part(library, model, folder.path / subfolder, weights, dtype)
-            _complete(parts[part], folder, subfolder, weights)
+            parts[part] = _read_part(
+                library, model, folder.path / subfolder, weights, torch.float32 if part == AUTOENCODER else dtype
+            )
+            complete(parts[part], folder, subfolder, weights)
         if folder is not files:
             elsewhere += [cached_sha256(folder.path / file) for file in weights if file.endswith(WEIGHT_SUFFIXES)]
     options = {key: value for key, value in files.options.items() if key in pipeline.config}
@@ -78,31 +79,59 @@ def _read_part(library: str, model: str, folder: Path, weights: list[str], dtype
     if not issubclass(kind, nn.Module):
         return kind.from_pretrained(folder)
     variant = variant_of(weights[0]) if weights else None
-    return kind.from_pretrained(folder, dtype=_dtype_of(model, dtype), variant=variant)
+    return kind.from_pretrained(folder, dtype=dtype, variant=variant)
 
 
-def _dtype_of(model: str, dtype: torch.dtype) -> torch.dtype:
-    """Wan's makers run their autoencoder in float32."""
-    return torch.float32 if model == "AutoencoderKLWan" else dtype
+def convert_for_autoencoder(pipeline: Any, dtype: torch.dtype) -> bool:
+    """Let a pipeline that computes in `dtype` use its autoencoder, which is in float32. Returns False if it needs no
+    help: Wan's pipelines are written for that."""
+    vae = getattr(pipeline, AUTOENCODER, None)
+    if vae is None or dtype == torch.float32 or isinstance(vae, diffusers.AutoencoderKLWan):
+        return False
+    decode, encode = vae.decode, vae.encode
 
+    def decode_in_float32(*args: Any, **kwargs: Any) -> Any:
+        args, kwargs = tree_map_only(Tensor, in_float32, (args, kwargs))
+        return decode(*args, **kwargs)
 
-def _complete(part: Any, files: PipelineFolder, subfolder: str, weights: list[str]) -> None:
-    """Account for all tensors of a network, and make a tokenizer follow its file."""
-    if isinstance(part, diffusers.ModelMixin):
-        complete_network(part, [files.path / file for file in weights])
-    else:
-        follow_tokenizer_file(part, files.path / subfolder)
+    def encode_in_float32(*args: Any, **kwargs: Any) -> Any:
+        args, kwargs = tree_map_only(Tensor, in_float32, (args, kwargs))
+        return tree_map(in_dtype, encode(*args, **kwargs))
+
+    def in_dtype(latents: Any) -> Any:
+        if isinstance(latents, DiagonalGaussianDistribution):
+            return type(latents)(latents.parameters.to(dtype))
+        return latents.to(dtype) if isinstance(latents, Tensor) else latents
+
+    vae.decode, vae.encode = decode_in_float32, encode_in_float32
+    return True
 
 
 def move_to(pipeline: Any, device: torch.device, name: str) -> None:
-    """Put a pipeline on a device. If it does not fit on a GPU, only the part that is running is there."""
-    size = 0
-    for part in pipeline.components.values():
-        if isinstance(part, nn.Module):
-            size += sum(p.numel() * p.element_size() for p in part.parameters())
-    can_offload = device.type == "cuda" and hasattr(pipeline, "enable_model_cpu_offload")
-    if can_offload and size > WEIGHTS_ON_GPU * torch.cuda.mem_get_info(device)[0]:
-        warn(f"{name} does not fit on {device}, so its idle parts are offloaded; its seconds include their transfers")
-        pipeline.enable_model_cpu_offload(device=device)
-    else:
+    """Put a pipeline on a device. If its weights do not fit on a GPU, only the part that is running is there."""
+    nets = [part for part in pipeline.components.values() if isinstance(part, nn.Module)]
+    if fit_on(device, nets) or not offload(pipeline, device, name):
         pipeline.to(device)
+
+
+def save_memory(pipeline: Any, device: torch.device, name: str) -> bool:
+    """After a GPU has run out of memory: offload the pipeline's idle parts, or if that is done, decode in tiles.
+    Returns False if nothing is left to try."""
+    if device.type != "cuda":
+        return False
+    if offload(pipeline, device, name):
+        return True
+    if enable_tiles(getattr(pipeline, "vae", None)):
+        warn(f"{name} has too little memory on {device}, so its samples are decoded in tiles")
+        return True
+    return False
+
+
+def offload(pipeline: Any, device: torch.device, name: str) -> bool:
+    """Keep only the running part of a pipeline on the GPU. Returns False if it already does that, or cannot."""
+    if not hasattr(pipeline, "enable_model_cpu_offload") or getattr(pipeline, "_all_hooks", None):
+        return False
+    warn(OFFLOADED.format(name=name, device=device))
+    index = torch.cuda.current_device() if device.index is None else device.index  # diffusers would take cuda:0
+    pipeline.enable_model_cpu_offload(device=torch.device("cuda", index))
+    return True

@@ -44,7 +44,10 @@ class Meter:
         return self.stopwatch.now() if self.stopwatch else None
 
     def _before_call(self, net: nn.Module, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
-        self.first_call = self.first_call or self._now()
+        if self.first_call is None:
+            if offloading := getattr(net, "_hf_hook", None):  # loading the first denoiser is no part of denoising
+                offloading.pre_forward(net)
+            self.first_call = self._now()
         inputs = [kwargs.get("hidden_states"), *args, *kwargs.values()]
         self.calls += next((len(x) for x in inputs if _is_batch(x)), 1)
 

@@ -14,12 +14,12 @@ import torch
 from PIL import Image
 from torch import Tensor, nn
 
-from pdmd.errors import UserError, during, explained, warn, without_logged_warnings
+from pdmd.errors import UserError, during, explained, first_line, warn, without_logged_warnings
 from pdmd.foreign import modular
-from pdmd.foreign.choice import Choice
 from pdmd.foreign.fastwan import FastWanPipeline, FastWanScheduler
-from pdmd.foreign.loading import fill_modular_pipeline, move_to, read_pipeline
+from pdmd.foreign.loading import convert_for_autoencoder, fill_modular_pipeline, move_to, save_memory, whole_pipeline
 from pdmd.foreign.meter import Meter
+from pdmd.foreign.noise import noise_order, starting_from
 from pdmd.foreign.pixels import as_pixels
 from pdmd.foreign.schedulers import LEVELS, chosen_scheduler, fix_levels, scheduler_class
 from pdmd.foreign.words import guides, sampling_in_words
@@ -29,13 +29,14 @@ from pdmd.teachers import Compute, References, check_device
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT
 from pdmd.teachers.families.stock import arguments
 from pdmd.teachers.families.stock.prompts import takes_several_references
-from pdmd.teachers.fine_tune import identity_of, merge_into_pipeline
-from pdmd.teachers.interface import CONFIGURATION, TokenLimit, each_image, only_image
+from pdmd.teachers.fine_tune import identity_of, merge
+from pdmd.teachers.interface import AS_PIPELINE, CONFIGURATION, TokenLimit, each_image, only_image
 from pdmd.teachers.load_pipeline import hide_bars
 from pdmd.teachers.prompt_text import pipeline_limits
 from pdmd.teachers.sources.kinds import call_parameters, length_argument, pipeline_class
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.public_students import FASTWAN
 from pdmd.teachers.sources.sampling import Sampling, lora_file
 
 #: The names of the parts that denoise.
@@ -53,18 +54,18 @@ class PipelineModel:
 
     weights        what identifies its weights and its scheduler's options
     levels         its fixed `timesteps` or `sigmas`, if it has any
-    prompt_suffix  text that is appended to each prompt
+    noise_order    the order of its noise, as in `Teacher`
     network_calls  those of the last sample; None before it, and if the pipeline has no U-Net or transformer
     """
 
     pipeline: Any
+    source: ModelSource
     name: str
     settings: Settings
     compute: Compute
     weights: Mapping[str, Any]
     levels: Mapping[str, Any] = field(default_factory=dict)
-    prompt_suffix: str = ""
-    pin: str = ""
+    noise_order: str = AS_PIPELINE
     network_calls: int | None = None
     progress: Update | None = None
     stopwatch: Stopwatch | None = None
@@ -73,7 +74,8 @@ class PipelineModel:
 
     def __post_init__(self) -> None:
         kind, settings = type(self.pipeline), self.settings
-        self.device = torch.device(self.compute.device)
+        self.device, self.pin = torch.device(self.compute.device), self.source.pin
+        self.prompt_suffix = self.source.sampling.prompt_suffix or ""
         self.domain, self.fps, self.first_frames = settings.domain, settings.fps, bool(settings.image)
         length = length_argument(kind)
         #: 0 if only the pipeline's call knows the length of its clips.
@@ -98,12 +100,20 @@ class PipelineModel:
         texts = {"negative_prompt": self.negative_prompt, "prompt_suffix": self.prompt_suffix}
         stated = {"shift": self.settings.shift, **texts, **self.levels}
         stated = {key: value for key, value in stated.items() if value}
-        return {**self.weights, **sampler, **stated, "call": self._arguments(None)} | self.compute.stated
+        if self.noise_order != AS_PIPELINE:
+            stated["noise"] = self.noise_order
+        identity = {**self.weights, **sampler, **stated, "call": self._arguments(None)}
+        return identity | self.compute.stated_with(self.weights)
 
     @property
     def sampling(self) -> str:
         """Its scheduler, steps and guidance, in words."""
         return sampling_in_words(self.scheduler_name, self.settings.steps, self.settings.guidance)
+
+    @property
+    def size(self) -> tuple[int, int]:
+        """The height and width of its samples; 0 where only the pipeline's call knows them."""
+        return self.settings.height, self.settings.width
 
     @property
     def negative_prompt(self) -> str:
@@ -120,7 +130,7 @@ class PipelineModel:
         images: Sequence[References] | None = None,
     ) -> None:
         """Make the first sample without timing it. Not every pipeline can take fewer steps."""
-        self._call(prompts[0], seeds[0], frames, images[0] if images else None, "np")
+        self._sample(prompts[0], seeds[0], frames, images[0] if images else None, stopwatch=None)
 
     def generate(
         self,
@@ -132,12 +142,7 @@ class PipelineModel:
         """Pixels, uint8 (n, frames, H, W, 3), without any sound. Raises UserError if the pipeline fails."""
         samples = []
         for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
-            meter = Meter(denoisers(self.pipeline), self.stopwatch)
-            with meter.one_sample():
-                output = self._call(prompt, seed, frames, images[i] if images else None, "np")
-                with explained(f"{self.name}, with seed {seed}"):
-                    samples.append(as_pixels(output))
-            self.network_calls = meter.calls or None
+            samples.append(self._sample(prompt, seed, frames, images[i] if images else None, self.stopwatch))
         return np.stack(samples)
 
     def latents(
@@ -150,8 +155,33 @@ class PipelineModel:
         """The latents (n, ...) that the pipeline returns if it does not decode them."""
         samples = []
         for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
-            samples.append(self._call(prompt, seed, frames, images[i] if images else None, "latent"))
+            with during("sampling"):
+                samples.append(self._call(prompt, seed, frames, images[i] if images else None, "latent"))
         return torch.cat(samples)
+
+    def _sample(
+        self, prompt: str, seed: int, frames: int | None, images: References | None, stopwatch: Stopwatch | None
+    ) -> np.ndarray:
+        """The pixels of one sample. If the GPU runs out of memory, the sample is made again with less."""
+        with during("sampling"):
+            while True:
+                try:
+                    return self._metered(prompt, seed, frames, images, stopwatch)
+                except MemoryError as error:
+                    failure = MemoryError(first_line(error.__cause__ or error))  # a traceback keeps the tensors alive
+                if not save_memory(self.pipeline, self.device, self.name):
+                    raise failure
+
+    def _metered(
+        self, prompt: str, seed: int, frames: int | None, images: References | None, stopwatch: Stopwatch | None
+    ) -> np.ndarray:
+        meter = Meter(denoisers(self.pipeline), stopwatch)
+        with meter.one_sample():
+            output = self._call(prompt, seed, frames, images, "np")
+            with explained(f"{self.name}, with seed {seed}"):
+                pixels = as_pixels(output)
+        self.network_calls = meter.calls or None
+        return pixels
 
     def _call(self, prompt: str, seed: int, frames: int | None, images: References | None, output_type: str) -> Any:
         """The first of the pipeline's outputs for one sample."""
@@ -168,7 +198,12 @@ class PipelineModel:
         call |= self._arguments(frames) | {"prompt": prompt + self.prompt_suffix}
         if images is not None:
             call["image"] = self._as_pil(images)
-        with during("sampling"), explained(f"{self.name} cannot sample"), self._seeded(seed), without_logged_warnings():
+        with (
+            explained(f"{self.name} cannot sample"),
+            self._seeded(seed),
+            starting_from(self.pipeline, self.noise_order, seed),
+            without_logged_warnings(),
+        ):
             return self.pipeline(**call)[0]
 
     def _arguments(self, frames: int | None) -> dict[str, Any]:
@@ -214,10 +249,8 @@ def _has_scheduler(pipeline: Any) -> bool:
     return getattr(pipeline, "scheduler", None) is not None
 
 
-def load_pipeline_model(
-    source: ModelSource, choice: Choice, options: Mapping[str, Any], compute: Compute
-) -> PipelineModel:
-    """Load a pipeline. `options` are settings that replace those of its pdmd.json and of its makers.
+def load_pipeline_model(source: ModelSource, compute: Compute) -> PipelineModel:
+    """Load a pipeline with all settings of its source.
 
     Raises UserError if it cannot be loaded, or if it cannot follow a setting. What the small files can show is refused
     before the weights are downloaded.
@@ -225,13 +258,13 @@ def load_pipeline_model(
     check_device(compute.device)
     hide_bars()
     model, name, dtype = source.pipeline, Path(source.name).name, getattr(torch, compute.dtype)
-    pipeline, kind, sampling = None, pipeline_class(model.files.class_name), choice.sampling
+    pipeline, kind, sampling = None, pipeline_class(model.files.class_name), source.sampling
     if model.files.is_modular:
         pipeline = modular.empty_pipeline(model.files)
         kind = type(pipeline)
-    elif choice.is_fastwan:
+    elif source.public is FASTWAN:
         kind = FastWanPipeline
-    keys, levels = _checked_keys(kind, name, {**model.settings, **choice.from_makers}, options, sampling)
+    keys, levels = _checked_keys(kind, name, model.settings, source.options, sampling)
     if sampling.scheduler_config:
         scheduler_class(sampling.scheduler_config)
     lora_files = [str(lora_file(lora)) for lora in sampling.lora_names]
@@ -241,16 +274,18 @@ def load_pipeline_model(
     if pipeline:
         weights["other_parts"] = fill_modular_pipeline(pipeline, files, dtype, source.name)
     else:
-        pipeline = read_pipeline(files, kind, dtype, source.name)
+        pipeline = whole_pipeline(files, kind, dtype, source.name)
     identity: dict[str, Any] = {**weights, CONFIGURATION: files.configuration_sha256, **files.options}
+    if convert_for_autoencoder(pipeline, dtype):
+        identity["autoencoder"] = "float32"
+    settings = replace(arguments.default_settings(pipeline), **keys)
     if lora_files:
-        merge_into_pipeline(pipeline, denoisers(pipeline), lora_files, sampling.strength, name)
+        merge(pipeline, denoisers(pipeline), lora_files, sampling.strength, name, settings)
         identity["fine_tune"] = identity_of(lora_files, sampling.strength)
     if sampling.scheduler_config:
         identity["scheduler"] = sampling.scheduler_config
 
-    settings = replace(arguments.default_settings(pipeline), **keys)
-    if choice.is_fastwan and not sampling.scheduler_config:
+    if source.public is FASTWAN and not sampling.scheduler_config:
         settings, pipeline.scheduler = replace(settings, shift=0.0), FastWanScheduler()
     _set_scheduler(pipeline, name, settings, sampling, levels)
     settings = _set_guidance(pipeline, name, settings, keys)
@@ -258,7 +293,9 @@ def load_pipeline_model(
     move_to(pipeline, torch.device(compute.device), name)
     if any("audio" in part or "vocoder" in part for part in files.parts):
         warn(f"{name} also makes sound, which pdmd neither saves nor measures")
-    return PipelineModel(pipeline, name, settings, compute, identity, levels, sampling.prompt_suffix or "", source.pin)
+    return PipelineModel(
+        pipeline, source, name, settings, compute, identity, levels, noise_order(source, kind, settings)
+    )
 
 
 def _checked_keys(

@@ -6,6 +6,8 @@ from collections.abc import Sequence
 
 from pdmd.teachers.interface import GUIDANCE_OFF, Guidance
 
+OFFLOADED = "{name} does not fit on {device}, so its idle parts are offloaded, which takes time"
+
 
 def sampling_in_words(scheduler: str, steps: int, guidance: Guidance) -> str:
     """Such as "LCMScheduler, 4 steps, no guidance"."""

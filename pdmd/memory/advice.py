@@ -38,7 +38,8 @@ from pdmd.memory.passes import updates_in_words
 from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_summary import summary
 from pdmd.teachers.sources.names import ModelSource
-from pdmd.teachers.sources.published import FREE_STUDENTS, HUB_IDS
+from pdmd.teachers.sources.public_students import student_of
+from pdmd.teachers.sources.published import HUB_IDS
 
 #: Settings that save memory, in the order in which they are offered. `accumulate` is set to one sample a micro-batch.
 SAVINGS: dict[str, Any] = {
@@ -157,10 +158,11 @@ def _busy(config: Config, processes: int) -> int:
 
 def free_student(config: Config) -> str | None:
     """A line that names a published student of the teacher, unless the run distils the user's own fine-tune."""
-    student = FREE_STUDENTS.get(HUB_IDS.get(config.teacher, config.teacher))
+    student = student_of(HUB_IDS.get(config.teacher, config.teacher))
     if not student or config.teacher_lora or config.start_from:
         return None
-    return f"Before you pay for a run, try this base's free student: {student}"
+    advice = f"Before you pay for a run, try this base's free student: {student.as_options}"
+    return f"{advice} (in its makers' program: {student.obstacle})" if student.obstacle else advice
 
 
 def check_download(source: ModelSource, size: Size) -> str | None:

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from pdmd.errors import visible, warn
+from pdmd.foreign.words import guides
 from pdmd.memory.machine import HOUR, SHORT_RUN_FLOPS, duration, speed
-from pdmd.memory.sizes import read_size
+from pdmd.memory.sizes import Size, read_size
 
 #: Frames of a clip for each frame of its latent, after the first.
 FRAMES_PER_LATENT = 4
@@ -15,13 +16,12 @@ FRAMES_PER_LATENT = 4
 def outlook(model: Any, samples: int, frames: int | None) -> str:
     """A line with the estimated time, if sampling takes more than an hour. It is empty for shorter work, and for models
     that pdmd did not load. `frames` is the length of each clip; None stands for the model's default."""
-    source = getattr(getattr(model, "teacher", None), "source", None)
-    size = source and read_size(source, warn, model.identity.get("settings"))
+    size = _size_of(model)
     if size is None:
         return ""
     identity, latent_frames = model.identity, 1 + (size.frames - 1) // FRAMES_PER_LATENT
     length = (1 + ((frames or size.frames) - 1) // FRAMES_PER_LATENT) / latent_frames
-    passes = identity["steps"] * (2 if size.guided and identity["guidance"] != 1 else 1)
+    passes = identity["steps"] * (2 if size.guided and guides(identity["guidance"]) else 1)
     flops, device = samples * passes * size.forward_flops(length), identity.get("device", "cpu")
     if flops < SHORT_RUN_FLOPS:
         return ""
@@ -29,3 +29,14 @@ def outlook(model: Any, samples: int, frames: int | None) -> str:
     if seconds < HOUR:
         return ""
     return f"takes:  about {duration(seconds)} on {device} for {samples:,} samples of {visible(model.name)}"
+
+
+def _size_of(model: Any) -> Size | None:
+    if source := getattr(getattr(model, "teacher", None), "source", None):
+        resized = getattr(model.teacher, "resized", {})
+        return read_size(source, warn, {**model.identity.get("settings", {}), **resized})
+    if source := getattr(
+        model, "source", None
+    ):  # some pipelines that can be called cannot be counted, which is no fault
+        return read_size(source, lambda reason: None, source.options)
+    return None

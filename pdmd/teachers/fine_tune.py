@@ -1,10 +1,10 @@
-"""Merges the user's own adapter files into a teacher, so that the student learns from the fine-tuned model."""
+"""Merges the user's own adapter files into a pipeline: into a teacher, or into a model that is sampled."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -17,32 +17,46 @@ from pdmd.io.checksums import sha256
 from pdmd.teachers.adapter_files import ParameterChange, peft_config_of, read_changes
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.layer_names import TEXT_ENCODER, Convert, EncoderNames, LayerNames, Targets
-from pdmd.teachers.runtime.lora import FineTune, change_encoder
+from pdmd.teachers.runtime.lora import FineTune, change_encoder, changed
 from pdmd.teachers.sources.headers import stated_training
-from pdmd.teachers.sources.model_files import SETTINGS_FILE
+from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 from pdmd.teachers.sources.sampling import Strength
 
 #: The noise levels of two experts, in the order of their files.
 EXPERTS = ("high", "low")
 
 
-def merge(teacher: PipelineTeacher, files: Sequence[str], strength: Strength) -> None:
-    """Merge adapter files into a teacher. Several denoisers take the files in turn, so each gets equally many.
+def merge(
+    pipeline: Any,
+    denoisers: Sequence[nn.Module],
+    files: Sequence[str],
+    strength: Strength,
+    name: str,
+    settings: Settings,
+    teacher: PipelineTeacher | None = None,
+) -> list[FineTune]:
+    """Merge adapter files into a pipeline's denoisers and text encoders, and return what changed in each denoiser.
+    Several denoisers take the files in turn, so each gets equally many. `name` is the model's name in messages. If the
+    pipeline is a `teacher`'s, that teacher loads and changes the text encoders, since it may not keep them in memory.
 
     The files may use the layer names of diffusers, ComfyUI, PEFT, kohya, DiffSynth-Studio or OneTrainer. Raises
     UserError if any part of a file does not fit.
     """
-    pipeline, clip_skip = teacher.pipeline, (teacher.settings.call or {}).get("clip_skip")
-    teacher.merged = _merge_denoisers(pipeline, teacher.experts, files, strength, teacher.name)
+    merged = _merge_denoisers(pipeline, denoisers, files, strength, name)
     for file, factor in _with_strengths(files, strength):
-        _warn_of_other_training(file, pipeline, clip_skip)
-        if changes_encoders(file):
-            with teacher.encoders_on_device(), _fitting(file, teacher.name):  # DoRA depends on their weights
-                changes = _encoder_changes(pipeline, file, factor)
+        _warn_of_other_training(file, pipeline, (settings.call or {}).get("clip_skip"))
+        if not changes_encoders(file):
+            continue
+        with teacher.encoders_on_device() if teacher else nullcontext(), _fitting(file, name):
+            changes = _encoder_changes(pipeline, file, factor)  # DoRA depends on the encoders' weights
+            if teacher:
                 teacher.change_encoders(changes)
-            for merged in teacher.merged:  # all denoisers share the encoders
-                merged.add(FineTune({}, {}, changes))
-    teacher.fine_tune = identity_of(files, strength)
+            else:
+                for encoder, change in changes.items():
+                    change_encoder(getattr(pipeline, encoder), change)
+        for of_denoiser in merged:  # all denoisers share the encoders
+            of_denoiser.add(FineTune({}, {}, changes))
+    return merged
 
 
 def identity_of(files: Sequence[str], strength: Strength) -> dict[str, Any]:
@@ -65,19 +79,6 @@ def _with_strengths(files: Sequence[str], strength: Strength) -> list[tuple[Path
     if len(strengths) != len(files):
         raise UserError(f"{len(strengths)} strength(s) for {len(files)} LoRA file(s); give one for each, or one number")
     return list(zip(map(Path, files), strengths, strict=True))
-
-
-def merge_into_pipeline(
-    pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str], strength: Strength, name: str
-) -> None:
-    """Merge adapter files into the `denoisers` and text encoders of a loaded diffusers pipeline, as `merge` does for a
-    teacher. `name` is the model's name in messages. Raises UserError if any part of a file does not fit."""
-    _merge_denoisers(pipeline, denoisers, files, strength, name)
-    for file, factor in _with_strengths(files, strength):
-        _warn_of_other_training(file, pipeline, clip_skip=None)
-        with _fitting(file, name):
-            for encoder, change in _encoder_changes(pipeline, file, factor).items():
-                change_encoder(getattr(pipeline, encoder), change)
 
 
 def _merge_denoisers(
@@ -180,7 +181,7 @@ def _merge_layer(
     for name, rows in targets.items():
         p, added = parameters[name], difference[rows]
         if not dry:
-            p.data = (p.float() + added.to(p.device)).to(p.dtype)
+            p.data = changed(p.data, added)
         if change.factors and p.ndim in (2, 4):  # a linear layer, or a convolution of images
             a, b = change.factors
             a, b = a.reshape(len(a), *p.shape[1:]), b.reshape(len(b), len(a), *[1] * (p.ndim - 2))

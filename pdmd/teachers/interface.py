@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, TypeVar, get_args
@@ -29,6 +29,9 @@ CONFIGURATION = "configuration"
 Guidance = float | Sequence[float]
 #: Model cards write either number for sampling without guidance. As a weight w, 0 would drop the prompt.
 GUIDANCE_OFF = (1.0, 0.0)
+#: The order in which a seed's random numbers fill a latent: as the pipeline itself does, token by token, or as the
+#: pixels of an unpacked latent. Results record it.
+AS_PIPELINE, AS_TOKENS, AS_PIXELS = "pipeline", "tokens", "pixels"
 Dtype = Literal["float32", "bfloat16"]
 DTYPES = get_args(Dtype)
 #: The supported device types, as torch names them.
@@ -132,6 +135,12 @@ class Compute:
         settings = {"dtype": self.dtype, "device": self.device}
         return {key: value for key, value in settings.items() if value != getattr(Compute, key)}
 
+    def stated_with(self, weights: Mapping[str, Any]) -> dict[str, str]:
+        """`stated`, for a model with this identity of its weights. In bfloat16, version 0.4.0 lost a part of each LoRA
+        that it merged, so its samples of such a model must not be reused."""
+        is_rounded = "fine_tune" in weights and self.dtype == "bfloat16"
+        return self.stated | ({"rounding": "stochastic"} if is_rounded else {})
+
 
 def check_device(device: str) -> None:
     """Raises UserError if the device is unknown or not available."""
@@ -227,6 +236,8 @@ class Teacher(Protocol):
     bounds: Sequence[float] = ()
     #: Whether all experts fit on the device at once.
     roomy: bool = False
+    #: The order of the noise in its latents, against that of its pipeline.
+    noise_order: str = AS_PIPELINE
     #: What `prove` has shown, as a line for the log.
     proof: str = ""
 
@@ -351,9 +362,9 @@ class Teacher(Protocol):
         """For each way in which earlier versions hashed the same files, the keys of `identity` with their values."""
         return ()
 
-    def resize(self, like: Any) -> None:
-        """Make samples of the same size, length and frame rate as another teacher of this kind, if they can change."""
-        return
+    def resize(self, size: Mapping[str, int]) -> None:
+        """Make samples of another `height`, `width`, number of `frames` or `fps`. Raises UserError if it cannot."""
+        raise UserError(f"{self.name} makes samples of one size; leave out {' and '.join(size)}")
 
     def at_size(self, height: int, width: int) -> Teacher:
         """A teacher on the same networks, whose latents and conditions are for samples of this size in pixels."""
@@ -372,6 +383,10 @@ class Teacher(Protocol):
     def keep_on_device(self, nets: Sequence[nn.Module], others: Sequence[nn.Module], t: float | None = None) -> None:
         """Keep `nets` and the teacher's expert for noise level t on the device. `others` and the teacher's other
         experts are offloaded to the CPU, and move to the device only while they run."""
+        return
+
+    def keep_all_if_they_fit(self) -> None:
+        """For sampling: set `roomy` if the device has room for all experts."""
         return
 
     def is_offloaded(self, t: float) -> bool:

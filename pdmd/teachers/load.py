@@ -11,7 +11,7 @@ from pdmd.errors import UserError, explained, warn
 from pdmd.teachers.family import Family, TeacherOptions
 from pdmd.teachers.interface import MIXTURE, PIPELINE, UNCONDITIONAL, Compute, Guidance, Teacher
 from pdmd.teachers.sources.names import ModelSource, find_model, lora_paths
-from pdmd.teachers.sources.sampling import EULER, Strength
+from pdmd.teachers.sources.sampling import EULER, Strength, lora_file
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
     from torch import nn
@@ -44,16 +44,17 @@ def load_teacher(
     `spec` may also be a name that `find_model` has resolved.
 
     `guidance` and `negative_prompt` override the teacher's defaults. `embeddings` is a folder that caches prompt
-    embeddings, so that the text encoder is in memory only while it is needed. `lora` names LoRA files to merge into the
-    teacher's transformers at the given `strength`. `settings` are keys as in a pdmd.json. Without `prove`, a stock
-    teacher has its networks, but cannot run them.
+    embeddings, so that the text encoder is in memory only while it is needed. `lora` names LoRA files, on the disk or
+    on the hub, to merge into the teacher's transformers at the given `strength`. `settings` are keys as in a pdmd.json.
+    Without `prove`, a stock teacher has its networks, but cannot run them.
 
     Raises UserError if `spec` names no model, if the model cannot be loaded, or if it fails its proof.
     """
     source = find_model(spec) if isinstance(spec, str) else spec
     _check_sampling_keys(source)
     settings = {**source.overrides, **(settings or {})}
-    options = TeacherOptions(compute or Compute(), guidance, embeddings, lora, strength, settings)
+    files = [str(lora_file(name)) for name in lora]
+    options = TeacherOptions(compute or Compute(), guidance, embeddings, files, strength, settings)
     teacher = _family(source.kind).load_teacher(source, options)
     if negative_prompt is not None:
         teacher.set_negative_prompt(negative_prompt)

@@ -12,6 +12,7 @@ import torch
 
 from pdmd.errors import explained, without_logged_warnings
 from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.runtime.reading import read_pipeline
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.pipeline_folder import read_table
 
@@ -25,7 +26,7 @@ def empty_teacher(source: ModelSource, family: type[PipelineTeacher], overrides:
         given |= {part: family.absent_encoder(files, part) for part in family.encoders}
         given |= {part: empty_network(files.path / part) for part, entry in files.parts.items() if _is_network(*entry)}
         with without_logged_warnings():  # loading the weights logs them
-            pipeline = family.pipeline_class.from_pretrained(files.path, **given)
+            pipeline = read_pipeline(files, family.pipeline_class, given, {"default": torch.float32})
         settings = family.settings_for(pipeline, {**source.settings, **overrides})
         teacher = family(pipeline, Path(source.name).name, files.path, settings)
     teacher.set_source(source)

@@ -22,20 +22,20 @@ from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.families.wan_i2v import WanI2V
 from pdmd.teachers.families.z_image import ZImage
 from pdmd.teachers.family import Family, TeacherOptions, student_identity
-from pdmd.teachers.fine_tune import merge
+from pdmd.teachers.fine_tune import identity_of, merge
 from pdmd.teachers.interface import Compute, Teacher, check_device
 from pdmd.teachers.load_empty import empty_teacher
 from pdmd.teachers.runtime.embeddings import (
     Embeddings,
-    follow_tokenizer_file,
     load_encoder,
     precision,
 )
-from pdmd.teachers.runtime.lora import in_dtype, plain
-from pdmd.teachers.runtime.stored_weights import complete_network, load_network
+from pdmd.teachers.runtime.lora import Adapted, merged_in_place, plain
+from pdmd.teachers.runtime.reading import read_pipeline
+from pdmd.teachers.runtime.stored_weights import load_network, round_stochastically
 from pdmd.teachers.sources.headers import warn_once
 from pdmd.teachers.sources.kinds import pipeline_class
-from pdmd.teachers.sources.model_files import recorded_overrides, refuse_newer
+from pdmd.teachers.sources.model_files import MERGED, recorded_overrides, refuse_newer
 from pdmd.teachers.sources.names import SHIPPED, ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.single_file import MayBeLora
@@ -54,11 +54,7 @@ FAMILIES: dict[str, type[PipelineTeacher]] = {
 
 def family_of(source: ModelSource, overrides: Mapping[str, Any]) -> type[PipelineTeacher]:
     """The class of a pipeline's teacher, if `overrides` change its settings. Raises UserError if the model is no
-    pipeline, or cannot be a teacher.
-
-    A family's own code serves only the call that it was written for. So a pipeline is left to its own loop if the
-    settings change that call, and if it has an image encoder, as Wan2.1 for image to video has.
-    """
+    pipeline, or cannot be a teacher."""
     files = source.files
     if not files.index:
         raise MayBeLora(
@@ -66,13 +62,21 @@ def family_of(source: ModelSource, overrides: Mapping[str, Any]) -> type[Pipelin
             "the hub)"
         )
     hide_bars()
-    family = FAMILIES.get(files.class_name)
-    changes_call = {"call", "image"} & {*source.settings, *overrides} or "image_encoder" in files.parts
-    if family and not changes_call:
+    if family := own_family(source, overrides):
         return family
     if pipeline_class(files.class_name) is None:
         refuse_newer(files.path)
     return stock_family(files, source.name)
+
+
+def own_family(source: ModelSource, overrides: Mapping[str, Any]) -> type[PipelineTeacher] | None:
+    """The pipeline's class in FAMILIES; None if it would be a stock teacher.
+
+    A family's own code serves only the call that it was written for. So a pipeline is left to its own loop if the
+    settings change that call, and if it has an image encoder, as Wan2.1 for image to video has.
+    """
+    changes_call = {"call", "image"} & {*source.settings, *overrides} or "image_encoder" in source.files.parts
+    return None if changes_call else FAMILIES.get(source.files.class_name)
 
 
 def load_teacher(source: ModelSource, options: TeacherOptions) -> PipelineTeacher:
@@ -89,13 +93,21 @@ def load_teacher(source: ModelSource, options: TeacherOptions) -> PipelineTeache
         teacher = _load_pipeline(model.unpacked(), options)
     teacher.name, teacher.overrides = Path(source.name).name, dict(options.settings)
     if options.lora:
-        merge(teacher, list(options.lora), options.strength)
+        files, strength = options.lora, options.strength
+        teacher.merged = merge(
+            teacher.pipeline, teacher.experts, files, strength, teacher.name, teacher.settings, teacher
+        )
+        teacher.fine_tune = identity_of(files, strength)
     return teacher
 
 
 def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
-    """A student's proven teacher, its experts and its identity."""
+    """A student's proven teacher, its experts and its identity. Adapters that have a transformer to themselves are
+    merged into it, as in an export, because adapters slow sampling down."""
     teacher, experts = _load_experts(source, TeacherOptions(compute))
+    adapters = [net for net in experts if isinstance(net, Adapted)]
+    if adapters and len({id(net.base) for net in adapters}) == len(adapters):
+        experts = [merged_in_place(net) for net in adapters]
     teacher.prove()
     return teacher, experts, teacher.identity() | student_identity(source)
 
@@ -127,7 +139,11 @@ def _load_pipeline(source: ModelSource, options: TeacherOptions) -> PipelineTeac
     if options.embeddings is not None:
         teacher.embeddings = Embeddings(options.embeddings, files, family.encoders, family.conditioning_parts)
     if source.student:
-        teacher.set_experts(_full_experts(teacher, source.student.expert_count, dtype), source.student.bounds)
+        experts = _full_experts(teacher, source.student.expert_count, dtype)
+        if source.student.teacher.get(MERGED):
+            for name, net in zip(teacher.expert_names(len(experts)), experts, strict=True):
+                round_stochastically(net, teacher.folder / name)
+        teacher.set_experts(experts, source.student.bounds)
     teacher.run_as(compute)
     return teacher
 
@@ -140,14 +156,7 @@ def _read_pipeline(
     for part in family.encoders:
         given[part] = load_encoder(files, part, encoder_dtype) if encoder_dtype else family.absent_encoder(files, part)
     dtypes = {family.denoiser: dtype, "transformer_2": dtype, "default": torch.float32}
-    pipeline = family.pipeline_class.from_pretrained(files.path, dtype=dtypes, variant=files.variant, **given)
-    for name, part in pipeline.components.items():
-        if isinstance(part, nn.Module) and name not in given:
-            complete_network(part, [files.path / file for file in files.weights_of(name)])
-    for encoder in family.encoders:
-        tokenizer = encoder.replace("text_encoder", "tokenizer")
-        follow_tokenizer_file(getattr(pipeline, tokenizer, None), files.path / tokenizer)
-    return pipeline
+    return read_pipeline(files, family.pipeline_class, given, dtypes)
 
 
 def _full_experts(teacher: PipelineTeacher, count: int, dtype: torch.dtype) -> list[nn.Module]:
@@ -163,10 +172,10 @@ def _full_experts(teacher: PipelineTeacher, count: int, dtype: torch.dtype) -> l
 
 
 def _merged(source: ModelSource, options: TeacherOptions) -> PipelineTeacher:
-    """Load a LoRA student as a teacher. Its adapters are merged into copies of the base in float32."""
+    """Load a LoRA student as a teacher. Its adapters are merged into copies of the base."""
     base, adapted = _load_experts(source, TeacherOptions(Compute(), embeddings=options.embeddings))
     assert source.student
-    experts = [in_dtype(plain(net), getattr(torch, options.compute.dtype)) for net in adapted]
+    experts = [plain(net, getattr(torch, options.compute.dtype)) for net in adapted]
     setattr(base.pipeline, base.denoiser, experts[0])  # frees the base's networks
     if getattr(base.pipeline, "transformer_2", None) is not None:
         base.pipeline.transformer_2 = experts[-1]

@@ -19,7 +19,8 @@ from pdmd.sample import load_model, noise
 from pdmd.teachers import Lora
 from pdmd.teachers.fine_tune import merge_file
 from pdmd.teachers.load import load_teacher, save_student
-from pdmd.teachers.sources.names import find_model, needs_few_steps
+from pdmd.teachers.sources.names import find_model
+from pdmd.teachers.sources.public_students import needs_few_steps
 from pdmd.train import prepare, train
 from tests.support import tiny_pipelines
 

@@ -14,6 +14,7 @@ from ...stats import Interval
 from ..gate_files import NON_INFERIOR
 from ..judge.comparison import DECIMALS, Change, Comparison
 from ..judge.gates import ABOVE_CHANCE, BY_FLOW, FAILED, NOT_MEASURED, PASSED, Outcome
+from .sampling import SAMPLING, other_sampling
 
 UNGUARDED = "nothing here checks that the samples show their prompts: look at them before you trust a gain"
 METRIC_HEAD = ("metric", "base", "student", "change", "n", "p")
@@ -125,6 +126,8 @@ def current_answers(comparison: Comparison) -> list[MetricAnswer]:
         if count.student > count.base:
             sentences.append(MetricAnswer(count.name, count.text, count.status if count.status != PASSED else ""))
     sentences += [MetricAnswer(preference.name, str(preference), "") for preference in comparison.people]
+    if remarks := other_sampling(comparison.results.base.result, comparison.results.student.result):
+        sentences.append(MetricAnswer(SAMPLING, "; ".join(remarks), ""))
     return sorted(sentences, key=lambda a: a.status != FAILED)
 
 

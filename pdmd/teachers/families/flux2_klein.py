@@ -15,6 +15,7 @@ from torch import Tensor, nn
 from pdmd.flow import time_grid
 from pdmd.teachers.families.images import PATCH, ImageTeacher, pack, unpack
 from pdmd.teachers.families.pipeline import ComfyUI
+from pdmd.teachers.interface import AS_PIXELS
 from pdmd.teachers.runtime.embeddings import Rows
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.published import PUBLISHED
@@ -32,6 +33,7 @@ class Flux2Klein(ImageTeacher):
     )
     comfyui_prefix = "transformer."
     template_tokens = 12
+    noise_order = AS_PIXELS
     stock_dtype = "torch.bfloat16"  # the stock pipeline does not convert latents for its autoencoder
 
     @property

@@ -160,13 +160,12 @@ class PipelineTeacher(Runner):
         self.settings = replace(self.settings, negative_prompt=prompt)
         self.__dict__.pop("_no_prompt", None)
 
-    def resize(self, like: PipelineTeacher) -> None:
-        """Make samples of the same size, length and frame rate as another model."""
-        for key in "height", "width", "frames", "fps":
-            if getattr(self.settings, key) != getattr(like.settings, key):
-                self.resized[key] = getattr(like.settings, key)
-        self.settings = replace(self.settings, **self.resized)  # type: ignore[arg-type]
-        self.size, self.frames, self.fps = like.size, like.frames, like.fps
+    def resize(self, size: Mapping[str, int]) -> None:
+        self.resized |= {key: value for key, value in size.items() if value != getattr(self.settings, key)}
+        settings = self.settings = replace(self.settings, **self.resized)  # type: ignore[arg-type]
+        self.size, self.frames, self.fps = (settings.height, settings.width), settings.frames, settings.fps
+        if hasattr(self, "multiple"):  # a stock teacher asks its pipeline
+            check_size(self)
 
     def at_size(self, height: int, width: int) -> PipelineTeacher:
         resized = copy.copy(self)

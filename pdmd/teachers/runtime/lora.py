@@ -24,6 +24,8 @@ from pdmd.teachers.interface import Lora
 #: The change B A of each layer's weight, by the layer's name: A (rank, in) and B (out, rank). For a convolution, A is
 #: (rank, in, height, width) and B (out, rank, 1, 1).
 Factors = dict[str, tuple[Tensor, Tensor]]
+#: Stochastic rounding repeats this many random numbers. It is a prime, so that no two rows of a weight get the same.
+ROUNDING_PERIOD = 65521
 
 
 @dataclass
@@ -65,12 +67,50 @@ def product(a: Tensor, b: Tensor) -> Tensor:
     return (b.flatten(1) @ a.flatten(1)).reshape(len(b), *a.shape[1:])
 
 
+def changed(weight: Tensor, difference: Tensor) -> Tensor:
+    """weight + difference, in the weight's dtype. Every merge of a LoRA goes through here."""
+    return rounded(weight.float() + difference.to(weight.device), weight.dtype)
+
+
+def rounded(x: Tensor, dtype: torch.dtype) -> Tensor:
+    """The float32 weight x, which has a LoRA's change, in a dtype.
+
+    Rounding to the nearest bfloat16 would undo most changes below a thousandth of the weight, so x is rounded
+    stochastically: up or down, with x as the mean (reports/lora). The random numbers are the same on every device.
+    """
+    if dtype != torch.bfloat16:
+        return x.to(dtype)
+    dropped_bits = 2**16
+    rng = torch.Generator().manual_seed(0)
+    period = torch.randint(dropped_bits, (ROUNDING_PERIOD,), generator=rng, dtype=torch.int32).to(x.device)
+    offsets = period.repeat(math.ceil(x.numel() / ROUNDING_PERIOD))[: x.numel()].view(x.shape)
+    bits = (x.view(torch.int32) + offsets) & -dropped_bits
+    return bits.view(torch.float32).to(dtype)
+
+
+def with_change(name: str, weight: Tensor, change: FineTune) -> Tensor:
+    """The parameter with this name after a change."""
+    if name in change.others:
+        weight = changed(weight, change.others[name])
+    if name.endswith(".weight") and (factors := change.factors.get(name.removesuffix(".weight"))):
+        a, b = (factor.to(weight.device) for factor in factors)
+        weight = changed(weight, product(a, b))
+    return weight
+
+
+def merge_factors(net: nn.Module, factors: Factors) -> None:
+    """Merge low-rank changes into the weights of a network that has no adapters."""
+    for path, (a, b) in factors.items():
+        weight = net.get_parameter(f"{path}.weight")
+        weight.data = changed(weight.data, product(a.to(weight.device), b.to(weight.device)))
+
+
 def change_encoder(encoder: nn.Module, change: FineTune) -> None:
-    """Merge a change into a text encoder's weights. Each difference is added in float32."""
+    """Merge a change into a text encoder's weights."""
 
     def add(name: str, difference: Tensor) -> None:
         weight = encoder_parameter(encoder, name)
-        weight.data = (weight.float() + difference.to(weight.device)).to(weight.dtype)
+        weight.data = changed(weight.data, difference)
 
     for path, (a, b) in change.factors.items():
         add(f"{path}.weight", product(a, b))
@@ -180,17 +220,30 @@ def adapters_of(base: nn.Module) -> list[nn.Module]:
     return [part for layer in layers_of(base).values() for part in (layer.lora_A, layer.lora_B)]
 
 
-def plain(net: nn.Module) -> nn.Module:
-    """A float32 copy of a network without adapters. The adapter of an `Adapted` is merged into the copy."""
-    name = net.name if isinstance(net, Adapted) else None
-    merged = copy.deepcopy(base_of(net))
+def plain(net: nn.Module, dtype: torch.dtype = torch.float32) -> nn.Module:
+    """A copy of a network without adapters, in a dtype. The adapter of an `Adapted` is merged into the copy."""
+    merged = without_adapters(copy.deepcopy(base_of(net)))
     for p in merged.parameters():
         p.data = p.data.float()
-    for path, layer in layers_of(merged).items():
-        if name is not None:
-            layer.merge(adapter_names=[name])
-        merged.set_submodule(path, layer.get_base_layer())
+    if dtype != torch.float32:
+        in_dtype(merged, dtype)
+    if isinstance(net, Adapted):
+        merge_factors(merged, net.factors())
     return merged
+
+
+def merged_in_place(net: Adapted) -> nn.Module:
+    """The base of an adapter, with that adapter merged into its weights. Any other adapter on it is lost."""
+    factors = net.factors()
+    merge_factors(without_adapters(net.base), factors)
+    return net.base
+
+
+def without_adapters(base: nn.Module) -> nn.Module:
+    """Remove all adapters from a network, and return it."""
+    for path, layer in layers_of(base).items():
+        base.set_submodule(path, layer.get_base_layer())
+    return base
 
 
 def in_dtype(net: Any, dtype: torch.dtype) -> nn.Module:

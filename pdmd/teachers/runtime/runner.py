@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import warnings
 from abc import abstractmethod
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Any, ClassVar, TypeVar
 
@@ -25,6 +25,8 @@ CPU = torch.device("cpu")
 CPU_COPY = "_pdmd_home"
 #: diffusers' names for the attention backends, other than torch's default, that have a backward pass.
 ATTENTION = {"cudnn": "_native_cudnn", "flash3": "_flash_3_hub"}
+#: In sampling, weights may fill this share of a GPU. What does not fit is offloaded while it is idle.
+WEIGHTS_ON_GPU = 0.85
 #: The most traces that torch.compile keeps for a block.
 RECOMPILE_LIMIT = 64
 T = TypeVar("T")
@@ -35,6 +37,17 @@ warnings.filterwarnings("ignore", message="Mismatch dtype between input and weig
 
 def place(net: nn.Module) -> torch.device:
     return next(net.parameters()).device
+
+
+def fit_on(device: torch.device, nets: Iterable[nn.Module]) -> bool:
+    """Whether the networks leave room for sampling if all of them are on the device. Only a CUDA GPU can say no."""
+    if device.type != "cuda":
+        return True
+    weights = {id(p): p for net in nets for p in net.parameters()}.values()
+    already_there = sum(p.nbytes for p in weights if p.device.type == "cuda")
+    torch.cuda.empty_cache()  # what torch has cached does not count as free
+    free, _ = torch.cuda.mem_get_info(device)
+    return sum(p.nbytes for p in weights) <= WEIGHTS_ON_GPU * (free + already_there)
 
 
 def move(net: nn.Module, device: torch.device, returns: bool = False) -> None:
@@ -139,7 +152,7 @@ class Runner(Teacher):
         An adapter keeps its base on the device too. A critic with several adapters does not: their bases are loaded
         one at a time.
         """
-        if processes.world_size() > 1:  # all networks are sharded, so none is offloaded
+        if not self.movable:  # all networks are sharded, so none is offloaded
             return
         needed_experts = self.experts if self.roomy else [] if t is None else [self.owner(t)]
         stay: list[nn.Module] = []
@@ -154,6 +167,9 @@ class Runner(Teacher):
         for net in dict.fromkeys(stay):
             if place(net) != self.device:
                 move(net, self.device)
+
+    def keep_all_if_they_fit(self) -> None:
+        self.roomy = fit_on(self.device, self.experts)
 
     def copies_on_cpu(self) -> AbstractContextManager[None]:
         return offloaded(self.movable, self.device)
@@ -214,7 +230,10 @@ class Runner(Teacher):
         owner = expert_at(t, self.bounds)
         for k, (net, w) in enumerate(zip(self.experts, self.weights, strict=True)):
             rows = (owner == k).nonzero().flatten()
-            if processes.any_rank(len(rows) > 0):  # all ranks must call a sharded network together
+            is_needed = len(rows) > 0
+            if sharding.is_sharded(net):  # all ranks must call it together
+                is_needed = processes.any_rank(is_needed)
+            if is_needed:
                 computed = rows if len(rows) else owner.new_zeros(1)
                 v[rows] = self.guided_by(net, w, x[computed], t[computed], cond[computed])[: len(rows)]
         return v

@@ -11,7 +11,7 @@ import torch
 from diffusers import ModelMixin
 from torch import nn
 
-from pdmd.teachers.runtime.lora import encoder_parameter
+from pdmd.teachers.runtime.lora import encoder_parameter, rounded
 from pdmd.teachers.sources.headers import (
     NEEDS_SPARSE_ATTENTION,
     QUANTISATION_MARK,
@@ -33,6 +33,15 @@ def load_network(architecture: Any, folder: Path, dtype: torch.dtype = torch.flo
     net = architecture.from_pretrained(folder, dtype=dtype, variant=variant(folder))
     complete_network(net, [folder / name for name in chosen_weights(file.name for file in folder.glob("*"))])
     return net
+
+
+def round_stochastically(net: nn.Module, folder: Path) -> None:
+    """Read the weights that a network has in bfloat16 again from its folder, where a LoRA is merged into them. In
+    loading them, diffusers has rounded most of a small LoRA away."""
+    stored = tensor_files(folder / name for name in chosen_weights(file.name for file in folder.glob("*")))
+    for name, p in net.named_parameters():
+        if p.dtype == torch.bfloat16:
+            p.data = rounded(read_weight(name, stored, {}).float(), p.dtype)
 
 
 def complete_network(net: Any, files: Sequence[Path]) -> None:

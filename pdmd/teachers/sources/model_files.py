@@ -21,6 +21,8 @@ STUDENT_FILE, SETTINGS_FILE = "student.json", "pdmd.json"
 CARD = "README.md"
 #: The key under which runs, students and results record a model's commit on the hub, as owner/name@commit.
 PIN = "hub"
+#: The key in a student's `teacher` which says that its weights are that teacher's with adapters merged into them.
+MERGED = "merged_lora"
 #: The format of student.json. Increase it when older versions would misread the file.
 FORMAT = 1
 #: Defaults for the keys that version 0.1.0 did not write.

@@ -29,9 +29,9 @@ from pdmd.teachers.sources.model_files import (
     recorded_overrides,
 )
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, read_table
-from pdmd.teachers.sources.public_students import lora_by_hub_id
+from pdmd.teachers.sources.public_students import PublicStudent, lora_by_hub_id, needs_few_steps
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, Blueprint
-from pdmd.teachers.sources.sampling import Sampling, check_lora, short_name
+from pdmd.teachers.sources.sampling import Sampling, check_lora
 
 RUNS = Path("runs")  # where runs go without --out
 STUDENT = "student"  # the finished student's folder inside a run's
@@ -42,8 +42,6 @@ SHIPPED = {
 }
 #: The classes of pipelines that make images without a prompt, with a U-Net.
 UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
-#: Names of models and LoRA files that were made for a few steps. FLUX.2-klein-4B was, FLUX.2-klein-base-4B was not.
-FEW_STEP = re.compile(r"turbo|lightning|lightx2v|fastwan|schnell|distill|klein-\d", re.IGNORECASE)
 #: The kind of a model that is a function in a Python file, and how it is named.
 FUNCTION, FUNCTION_NAME = "function", re.compile(r"(.+\.py):(\w+)")
 NEEDS_NO_GPU = "teacher mixture needs no GPU: it trains on a CPU in a minute"
@@ -67,7 +65,8 @@ class Outline:
 
 @dataclass(frozen=True)
 class ModelSource:
-    """What a model's name stands for. Everything here comes from small files; `downloaded` gets the weights.
+    """What a model's name stands for, and every setting with which it is sampled. Everything here comes from small
+    files; `downloaded` gets the weights.
 
     name        as the user gave it
     spec        the name that finds the model itself from any working directory
@@ -80,6 +79,10 @@ class ModelSource:
                 other keys, the `overrides`, change. Such a folder is always a teacher
     planned     for a dry run of a published model, which has no files: its architecture
     needed_by   the LoRA students whose base it is
+    options     what a command or a run states, which replaces all other settings: steps, guidance, negative_prompt
+                and SIZE_KEYS
+    public      the public student that it is, once `with_makers_settings` has looked
+    teacher_of  the student whose teacher it is, and with whose records it must agree
     """
 
     name: str
@@ -94,6 +97,9 @@ class ModelSource:
     planned: Blueprint | None = None
     needed_by: tuple[str, ...] = ()
     sampling: Sampling = field(default_factory=Sampling)
+    options: Mapping[str, Any] = field(default_factory=dict)
+    public: PublicStudent | None = None
+    teacher_of: ModelSource | None = None
 
     @property
     def folder(self) -> Path:
@@ -128,6 +134,8 @@ class ModelSource:
             below, changed = self.stands_for.pipeline, self.overrides
         elif self.student and self.student.lora:
             below, changed = self.base.pipeline, recorded_overrides(self.student)
+        elif self.overrides:
+            below, changed = self, self.overrides
         else:
             return self
         return replace(below, settings={**below.settings, **changed})
@@ -197,6 +205,15 @@ class ModelSource:
             check_lora(name)
         all_loras = [*self.sampling.lora_names, *sampling.lora_names]
         return replace(self, sampling=replace(self.sampling.changed_by(sampling), lora=all_loras or None))
+
+    def with_options(self, **options: Any) -> ModelSource:
+        """The model with these `options` in place of its own. None changes nothing."""
+        stated = {key: value for key, value in options.items() if value is not None}
+        return replace(self, options={**self.options, **stated}) if stated else self
+
+    @property
+    def size_options(self) -> dict[str, int]:
+        return {key: value for key, value in self.options.items() if key in SIZE_KEYS}
 
     def unpacked(self) -> ModelSource:
         """The model with a folder. A checkpoint in a single file is converted, unless the cache has it."""
@@ -431,11 +448,6 @@ def _read_base(name: str) -> tuple[str, dict[str, Any], Sampling] | None:
     if public := lora_by_hub_id(base):
         return public.base, overrides, replace(sampling, lora=[*public.sampling.lora_names, *sampling.lora_names])
     return base, overrides, sampling
-
-
-def needs_few_steps(name: str) -> bool:
-    """Whether the name of a model or a LoRA file says that it is distilled already."""
-    return bool(FEW_STEP.search(short_name(name)))
 
 
 def lora_paths(text: str) -> list[str]:

@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.teachers.sources.published import HUB_IDS
-from pdmd.teachers.sources.sampling import Sampling, as_on_hub
+from pdmd.teachers.sources.sampling import Sampling, as_on_hub, short_name
 
 SDXL = "stabilityai/stable-diffusion-xl-base-1.0"
-WAN_LIGHTNING = "lightx2v/Wan2.2-Lightning/Wan2.2-T2V-A14B-4steps-lora-250928"
+#: Words in the name of any other model or LoRA which say that it was made for few steps.
+FEW_STEP_WORDS = re.compile(r"turbo|lightning|lightx2v|fastwan|schnell|distill|klein-\d", re.IGNORECASE)
 #: The pipeline that FastVideo's folders name. diffusers does not have it.
 FASTWAN_PIPELINE = "WanDMDPipeline"
 
@@ -26,7 +27,8 @@ class PublicStudent:
     source    where its makers say how to sample it
     settings  its settings, as in a pdmd.json
     sampling  its other keys; for a LoRA, with the files that `hub_id` stands for
-    base      for a LoRA, the model that `hub_id` stands for; empty for a whole model
+    base      the hub id of the model that it was distilled from, if that is public
+    obstacle  why pdmd cannot sample it; empty if it can
     """
 
     hub_id: str
@@ -35,6 +37,33 @@ class PublicStudent:
     settings: Mapping[str, Any]
     sampling: Sampling = field(default_factory=Sampling)
     base: str = ""
+    obstacle: str = ""
+
+    @property
+    def is_lora(self) -> bool:
+        return bool(self.sampling.lora)
+
+    @property
+    def as_options(self) -> str:
+        """How to name it in a command. Where several students share a repository, its hub id stands for the first."""
+        first = lora_by_hub_id(self.hub_id)
+        if first is None or first.base == self.base:
+            return self.hub_id
+        return " ".join([f"--model {self.base}", *(f"--lora {file}" for file in self.sampling.lora_names)])
+
+
+def _wan_lightning(task: str, folder: str) -> PublicStudent:
+    hub_id = "lightx2v/Wan2.2-Lightning"
+    files = [f"{hub_id}/{folder}/{expert}_noise_model.safetensors" for expert in ("high", "low")]
+    pattern, source = r"wan2\.?2.*(lightning|4steps-lora)", "wan/configs in ModelTC/Wan2.2-Lightning"
+    settings = {"steps": 4, "shift": 5.0, "guidance": 1.0}
+    return PublicStudent(hub_id, pattern, source, settings, Sampling(lora=files), HUB_IDS[f"wan2.2-{task}-a14b"])
+
+
+def _klein(size: str) -> PublicStudent:
+    """Its model_index.json says that it is distilled, which gives it its steps."""
+    hub_id, base = f"black-forest-labs/FLUX.2-klein-{size}B", HUB_IDS[f"flux.2-klein-base-{size}b"]
+    return PublicStudent(hub_id, rf"^flux\.?2.klein.{size}b$", "its model_index.json", {}, base=base)
 
 
 def _lcm_lora(version: str, base: str) -> PublicStudent:
@@ -49,16 +78,11 @@ FASTWAN = PublicStudent(
     r"^fastwan",
     "FastVideo's DmdDenoisingStage",
     {"steps": 3, "guidance": 1.0},
+    base=HUB_IDS["wan2.2-ti2v-5b"],
 )
 PUBLIC_STUDENTS = (
-    PublicStudent(
-        "lightx2v/Wan2.2-Lightning",
-        r"wan2\.?2.*(lightning|4steps-lora)",
-        "wan/configs in ModelTC/Wan2.2-Lightning",
-        {"steps": 4, "shift": 5.0, "guidance": 1.0},
-        Sampling(lora=[f"{WAN_LIGHTNING}/{expert}_noise_model.safetensors" for expert in ("high", "low")]),
-        HUB_IDS["wan2.2-t2v-a14b"],
-    ),
+    _wan_lightning("t2v", "Wan2.2-T2V-A14B-4steps-lora-250928"),
+    _wan_lightning("i2v", "Wan2.2-I2V-A14B-4steps-lora-rank64-Seko-V1"),
     PublicStudent(
         "lightx2v/Qwen-Image-Lightning",
         r"qwen.image.lightning",
@@ -92,9 +116,29 @@ PUBLIC_STUDENTS = (
         {"steps": 4, "call": {"guidance_scale": 0.0, "max_sequence_length": 256}},
     ),
     PublicStudent(
-        "Tongyi-MAI/Z-Image-Turbo", r"^z.image.turbo$", "the example of ZImagePipeline", {"steps": 8, "guidance": 0.0}
+        "Tongyi-MAI/Z-Image-Turbo",
+        r"^z.image.turbo$",
+        "the example of ZImagePipeline",
+        {"steps": 8, "guidance": 0.0},
+        base=HUB_IDS["z-image"],
     ),
+    _klein("4"),
+    _klein("9"),
     FASTWAN,
+    replace(
+        FASTWAN,
+        hub_id="FastVideo/FastWan2.1-T2V-1.3B-Diffusers",
+        base=HUB_IDS["wan2.1-1.3b"],
+        obstacle="it needs FastVideo's sparse attention",
+    ),
+    PublicStudent(
+        "lightx2v/Wan2.1-T2V-14B-StepDistill-CfgDistill",
+        r"^wan2\.?1.t2v.14b.stepdistill",
+        "",
+        {},
+        base=HUB_IDS["wan2.1-14b"],
+        obstacle="it is not in diffusers' format",
+    ),
     PublicStudent(
         "Efficient-Large-Model/Sana_Sprint_1.6B_1024px_diffusers",
         r"^sana.sprint",
@@ -108,7 +152,7 @@ def lora_by_hub_id(name: str) -> PublicStudent | None:
     """The public student that is a LoRA in the repository with this name. A revision applies to its files."""
     repository, at, revision = name.partition("@")
     for student in PUBLIC_STUDENTS:
-        if student.base and student.hub_id.lower() == repository.lower():
+        if student.is_lora and student.hub_id.lower() == repository.lower():
             files = [
                 file.replace(student.hub_id, student.hub_id + at + revision) for file in student.sampling.lora_names
             ]
@@ -122,13 +166,24 @@ def recognised(model: str, pipeline_class: str, sampling: Sampling) -> PublicStu
     for lora in sampling.lora_names:
         last_parts = "/".join(as_on_hub(Path(lora)).parts[-2:])
         for student in PUBLIC_STUDENTS:
-            if student.base and re.search(student.pattern, last_parts, re.IGNORECASE):
+            if student.is_lora and re.search(student.pattern, last_parts, re.IGNORECASE):
                 steps = re.search(r"(?<![\d.])([1-9]\d?)steps", last_parts)
                 return replace(student, settings={**student.settings, "steps": int(steps[1])}) if steps else student
     if pipeline_class == FASTWAN_PIPELINE:
         return FASTWAN
     folder = as_on_hub(Path(model.partition("@")[0])).name
     for student in PUBLIC_STUDENTS:
-        if not student.base and re.search(student.pattern, folder, re.IGNORECASE):
+        if not (student.is_lora or student.obstacle) and re.search(student.pattern, folder, re.IGNORECASE):
             return student
     return None
+
+
+def student_of(base: str) -> PublicStudent | None:
+    """The public student of the model with this hub id."""
+    return next((student for student in PUBLIC_STUDENTS if student.base == base), None)
+
+
+def needs_few_steps(name: str) -> bool:
+    """Whether the name of a model or a LoRA file says that it is distilled already."""
+    is_public = recognised(name, "", Sampling(lora=name))
+    return bool(is_public or FEW_STEP_WORDS.search(short_name(name)))

@@ -191,15 +191,3 @@ PUBLISHED = {
     ),
 }
 HUB_IDS = {name: model.hub_id for name, model in PUBLISHED.items() if model.hub_id}
-#: Few-step students that others have published, by the hub id of their base.
-FREE_STUDENTS = {
-    HUB_IDS["wan2.1-1.3b"]: "FastVideo/FastWan2.1-T2V-1.3B-Diffusers",
-    HUB_IDS["wan2.1-14b"]: "lightx2v/Wan2.1-T2V-14B-StepDistill-CfgDistill",
-    HUB_IDS["wan2.2-t2v-a14b"]: "lightx2v/Wan2.2-Lightning",
-    HUB_IDS["wan2.2-i2v-a14b"]: "lightx2v/Wan2.2-Lightning",
-    HUB_IDS["wan2.2-ti2v-5b"]: "FastVideo/FastWan2.2-TI2V-5B-FullAttn-Diffusers",
-    HUB_IDS["qwen-image"]: "lightx2v/Qwen-Image-Lightning",
-    HUB_IDS["z-image"]: "Tongyi-MAI/Z-Image-Turbo",
-    HUB_IDS["flux.2-klein-base-4b"]: "black-forest-labs/FLUX.2-klein-4B",
-    HUB_IDS["flux.2-klein-base-9b"]: "black-forest-labs/FLUX.2-klein-9B",
-}

@@ -6,9 +6,9 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from pathlib import Path, PurePosixPath
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError, check_number, warn
 from pdmd.io import hub
 from pdmd.io.files import refuse_pointers, with_home
 from pdmd.io.strict import Range
@@ -26,7 +26,10 @@ STRENGTHS = Range(-100, 100)
 Strength = float | Sequence[float]
 #: The folders of a repository's files in the hub's cache.
 IN_HUB_CACHE = re.compile(r"models--([^/]+?)--([^/]+)/snapshots/[^/]+")
-#: The help of the options that stand for two of the keys.
+#: The most pixels on a side of a sample.
+MAX_SIDE = 16384
+#: The help of the options that `pdmd sample` and `pdmd bench` share.
+HEIGHT_HELP, WIDTH_HELP = (f"The samples' {side} in pixels.  [the model's own]" for side in ("height", "width"))
 LORA_HELP = "A LoRA to merge into the pipeline: a file, or owner/name/FILE on the hub; repeatable."
 SCHEDULER_HELP = f"A scheduler of diffusers, or {EULER} for the steps of pdmd's training.  [the pipeline's own]"
 
@@ -40,6 +43,7 @@ class Sampling:
     scheduler      a scheduler of diffusers: its name, or its `_class_name` with options; or EULER
     timesteps      the timesteps of the steps
     prompt_suffix  text that is appended to each prompt
+    noise          "pipeline" lets the pipeline order its noise, also if its students get another order
     """
 
     lora: Sequence[str] | str | None = None
@@ -47,6 +51,7 @@ class Sampling:
     scheduler: dict[str, Any] | str | None = None
     timesteps: Sequence[int | float] | None = None
     prompt_suffix: str | None = None
+    noise: Literal["pipeline"] | None = None
 
     @property
     def stated(self) -> dict[str, Any]:
@@ -77,6 +82,12 @@ class Sampling:
 SAMPLING_KEYS = tuple(field.name for field in fields(Sampling))
 
 
+def check_sides(height: int | None, width: int | None) -> None:
+    """Raises UserError if the options --height and --width are out of range."""
+    check_number("--height", height, 1, MAX_SIDE)
+    check_number("--width", width, 1, MAX_SIDE)
+
+
 def split_keys(keys: Mapping[str, Any], folder: Path) -> tuple[dict[str, Any], Sampling]:
     """The keys of the pdmd.json in a folder: its settings, and its sampling. Paths then start at the working folder."""
     settings = {key: value for key, value in keys.items() if key not in SAMPLING_KEYS}
@@ -84,25 +95,25 @@ def split_keys(keys: Mapping[str, Any], folder: Path) -> tuple[dict[str, Any], S
     names = []
     for name in sampling.lora_names:
         path = folder / with_home(name)
-        names.append(name if HUB_LORA.fullmatch(name) and not _is_on_disk(name, folder) else str(path))
+        names.append(name if HUB_LORA.fullmatch(name) and not is_on_disk(name, folder) else str(path))
     return settings, replace(sampling, lora=names or None)
 
 
-def _is_on_disk(name: str, folder: Path = Path()) -> bool:
+def is_on_disk(name: str, folder: Path = Path()) -> bool:
     """Whether a name is meant as a path: its first part exists, or it cannot be a name on the hub."""
     return not HUB_LORA.fullmatch(name) or (folder / PurePosixPath(name).parts[0]).is_dir()
 
 
 def check_lora(name: str) -> None:
     """Raises UserError if a LoRA's name is a path at which there is no LoRA."""
-    if _is_on_disk(name):
+    if is_on_disk(name):
         lora_file(name)
 
 
 def lora_file(name: str) -> Path:
     """The file of a LoRA, which is downloaded if it is on the hub. A folder or a repository stands for its only LoRA.
     Raises UserError if there is no such file."""
-    if _is_on_disk(name):
+    if is_on_disk(name):
         path = Path(with_home(name))
         if path.is_dir():
             path /= _only_lora(name, [file.name for file in path.glob("*.safetensors")])

@@ -17,7 +17,8 @@ from pdmd.export.formats import export
 from pdmd.io.checksums import sha256
 from pdmd.sample import load_model
 from pdmd.teachers import Lora
-from pdmd.teachers.fine_tune import merge_into_pipeline
+from pdmd.teachers.families.stock.arguments import default_settings
+from pdmd.teachers.fine_tune import merge
 from pdmd.teachers.layer_names import LayerNames
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.original_names import original_layers
@@ -69,7 +70,7 @@ def merged(pipeline, tmp_path: Path, *files: Tensors, metadata: dict[str, str] |
     for tensors, path in zip(files, paths, strict=True):
         save_file(tensors, path, metadata)
     denoiser = pipeline.components.get("unet") or pipeline.transformer
-    merge_into_pipeline(pipeline, [denoiser], paths, 1.0, "tiny")
+    merge(pipeline, [denoiser], paths, 1.0, "tiny", default_settings(pipeline))
     return weights(pipeline)
 
 

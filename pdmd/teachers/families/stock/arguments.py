@@ -14,7 +14,7 @@ from pdmd.teachers.families.qwen_image import QwenImage
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.families.wan_i2v import WanI2V
 from pdmd.teachers.families.z_image import ZImage
-from pdmd.teachers.interface import GUIDANCE_OFF
+from pdmd.teachers.interface import AS_PIPELINE, AS_TOKENS, GUIDANCE_OFF
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, call_parameters, length_argument
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 
@@ -81,6 +81,12 @@ def _default_guidance(pipeline: Any) -> float:
         return float(guider.config.get("guidance_scale", 1.0)) if guider.config.get("enabled", True) else 1.0
     weight = default(type(pipeline), guidance_argument(type(pipeline)))
     return 1.0 if weight is None else float(weight)
+
+
+def noise_order_of(kind: Any) -> str:
+    """The order of a stock teacher's noise. It is drawn in the shape that the scheduler gets, so it differs from the
+    pipeline's own noise if that is packed into tokens."""
+    return AS_TOKENS if hasattr(kind, "_pack_latents") else AS_PIPELINE
 
 
 def guidance_argument(kind: Any) -> str | None:

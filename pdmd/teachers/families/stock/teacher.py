@@ -82,6 +82,7 @@ class StockTeacher(PipelineTeacher):
         self.warnings: list[str] = []
         self.first_frames = bool(settings.image)
         self.several_references = takes_several_references(self.pipeline_class)
+        self.noise_order = arguments.noise_order_of(self.pipeline_class)
         self.size_is_set = bool(settings.height or settings.width)
         with refusing(self.name, self.pipeline):
             self.levels = noise_levels(pipeline.scheduler, settings.shift)
@@ -242,8 +243,8 @@ class StockTeacher(PipelineTeacher):
         self.surveys = {self.frames: survey}
         self.prompt_encoder = PromptEncoder(self, survey)
 
-    def resize(self, like: PipelineTeacher) -> None:
-        super().resize(like)
+    def resize(self, size: Mapping[str, int]) -> None:
+        super().resize(size)
         if self.resized:
             self.prove()
 

@@ -1,0 +1,83 @@
+"""Keeps a folder's samples when another model, or another sampler, comes under the same name.
+
+Samples can take hours, so they move into earlier/SAMPLER-HASH/ with their result. They move back when their model does.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections.abc import Mapping
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import UserError, warn
+from pdmd.io.checksums import json_sha256
+from pdmd.io.files import parse_json, without_path
+from pdmd.teachers.sources.model_files import PIN
+
+EARLIER, RECORD = "earlier", "generation.json"
+#: What a benchmark writes beside that record, with the samples last. Anything else in the folder is the user's.
+FILES = (
+    *("result.json", "report.md", "report.html", "clips.png", "seeds.png"),
+    *("items.csv", "prompts.csv", "embeddings.npz", "dinov[23].npz", "manifest*.jsonl", "others.jsonl", "media"),
+)
+
+
+def make_room(out: Path, record: Mapping[str, Any]) -> None:
+    """Prepare a folder for the samples that this content of generation.json describes. Raises UserError if files cannot
+    be moved."""
+    try:
+        previous = _record_in(out)
+        if previous and _name_of(previous) != _name_of(record) and any((out / "media").glob("[!.]*")):
+            _set_aside(out, previous)
+        if not any((out / "media").glob("[!.]*")):
+            _bring_back(out, out / EARLIER / _name_of(record))
+    except OSError as error:
+        raise UserError(f"cannot move the earlier samples in {out}: {error.strerror}; give another --out") from error
+
+
+def _record_in(folder: Path) -> Mapping[str, Any] | None:
+    """None if there is no record. Without one, nothing says whose the samples are."""
+    try:
+        record = parse_json((folder / RECORD).read_bytes())
+        _name_of(record)
+    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+        return None
+    return record
+
+
+def _name_of(record: Mapping[str, Any]) -> str:
+    """A folder's name for all samples that one model makes in one way, whatever their prompts."""
+    model = {key: value for key, value in without_path(record["model"]).items() if key not in ("name", "domain", PIN)}
+    media = {key: record["media"].get(key) for key in ("fps", "video", "batch_size")}
+    sampler = re.sub(r"\W+", "-", str(model.get("sampler") or model.get("kind")))
+    return f"{sampler}-{json_sha256([model, media], sort_keys=True)[:8]}"
+
+
+def _set_aside(out: Path, record: Mapping[str, Any]) -> None:
+    name = _name_of(record)
+    places = (out / EARLIER / (f"{name}-{number}" if number > 1 else name) for number in count(1))
+    place = next(place for place in places if not (place / "media").exists())
+    _move(out, place)
+    warn(f"{out} had the samples of another model, sampler or batch size; they are now in {place}")
+
+
+def _bring_back(out: Path, place: Path) -> None:
+    if place.is_dir():
+        _move(place, out)
+        if not any(place.iterdir()):
+            place.rmdir()
+
+
+def _move(folder: Path, to: Path) -> None:
+    """Move a folder's samples and result. The samples move last, and both folders have the record until then, so
+    that the next run completes a move that was interrupted."""
+    to.mkdir(parents=True, exist_ok=True)
+    if (folder / RECORD).is_file():
+        shutil.copyfile(folder / RECORD, to / RECORD)
+    for pattern in FILES:
+        for entry in list(folder.glob(pattern)):
+            entry.replace(to / entry.name)
+    (folder / RECORD).unlink(missing_ok=True)

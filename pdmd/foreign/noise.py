@@ -1,0 +1,65 @@
+"""Gives a pipeline the noise that its students get from the same seed.
+
+All draw the same random numbers. But a pipeline that packs its latents into tokens puts them in other places than
+pdmd's samplers do, and then a base and its student would show unrelated scenes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import torch
+from torch import Tensor
+
+from pdmd.teachers.families.images import PATCH, pack
+from pdmd.teachers.families.stock.arguments import noise_order_of
+from pdmd.teachers.interface import AS_PIPELINE, AS_PIXELS, AS_TOKENS
+from pdmd.teachers.load_pipeline import own_family
+from pdmd.teachers.sources.kinds import call_parameters, length_argument
+from pdmd.teachers.sources.model_files import Settings
+from pdmd.teachers.sources.names import ModelSource
+
+
+def noise_order(source: ModelSource, kind: Any, settings: Settings) -> str:
+    """The order of the noise that a pipeline of the class `kind` starts from: that of its students. It keeps its own if
+    the user says so, and if it mixes an image into its first latents."""
+    mixes_image = settings.image and (length_argument(kind) or "strength" in call_parameters(kind))
+    if source.sampling.noise or mixes_image or not hasattr(kind, "prepare_latents"):
+        return AS_PIPELINE
+    family = own_family(source.pipeline, {})
+    return family.noise_order if family else noise_order_of(kind)
+
+
+@contextmanager
+def starting_from(pipeline: Any, order: str, seed: int) -> Iterator[None]:
+    """Inside this block, the pipeline's first latents are the seed's noise in this order."""
+    if order == AS_PIPELINE:
+        yield
+        return
+    prepare_latents = pipeline.prepare_latents
+
+    def with_students_noise(*args: Any, **kwargs: Any) -> Any:
+        prepared = prepare_latents(*args, **kwargs)
+        if isinstance(prepared, Tensor):
+            return _noise_like(prepared, order, seed)
+        tokens, *others = prepared
+        return _noise_like(tokens, order, seed, others[0]), *others
+
+    pipeline.prepare_latents = with_students_noise
+    try:
+        yield
+    finally:
+        del pipeline.prepare_latents
+
+
+def _noise_like(tokens: Tensor, order: str, seed: int, positions: Any = None) -> Tensor:
+    """Noise in the shape of packed latents (1, tokens, channels). AS_PIXELS needs FLUX.2's `positions` of the tokens,
+    (1, tokens, 4), of which the second and the third are the row and the column."""
+    noise = torch.randn(tokens.shape, generator=torch.Generator().manual_seed(seed))
+    if order == AS_TOKENS:
+        return noise.to(tokens)
+    assert order == AS_PIXELS
+    rows, columns = (int(positions[..., axis].max()) + 1 for axis in (1, 2))
+    return pack(noise.view(1, -1, 1, PATCH * rows, PATCH * columns)).to(tokens)

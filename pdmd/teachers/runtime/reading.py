@@ -1,0 +1,37 @@
+"""Reads a diffusers pipeline from its folder: for a teacher, for calling it unchanged, or without its weights."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import torch
+
+from pdmd.teachers.runtime.embeddings import follow_tokenizer_file
+from pdmd.teachers.runtime.stored_weights import complete_network
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
+
+#: The name of a pipeline's autoencoder, which always runs in float32.
+AUTOENCODER = "vae"
+
+
+def read_pipeline(files: PipelineFolder, kind: Any, given: Mapping[str, Any], dtypes: Mapping[str, torch.dtype]) -> Any:
+    """The pipeline of the class `kind`, with the `given` parts in place of those in its folder. `dtypes` has the
+    precision of parts by their names, and that of all other parts under "default".
+
+    Raises ValueError if a network lacks weights, or would be wrong without some tensors of its files.
+    """
+    dtypes = {**dtypes, AUTOENCODER: torch.float32}
+    pipeline = kind.from_pretrained(files.path, dtype=dtypes, variant=files.variant, **given)
+    for name, part in pipeline.components.items():
+        if name not in given:
+            complete(part, files, name, files.weights_of(name))
+    return pipeline
+
+
+def complete(part: Any, files: PipelineFolder, subfolder: str, weights: list[str]) -> None:
+    """Account for all tensors of a network, and make a tokenizer follow its file."""
+    if isinstance(part, torch.nn.Module):
+        complete_network(part, [files.path / file for file in weights])
+    else:
+        follow_tokenizer_file(part, files.path / subfolder)
