@@ -13,6 +13,12 @@ import pdmd  # noqa: F401
 from tests.support import installation, sandbox
 
 
+def pytest_configure():
+    """Hide the machine's GPUs, also from the processes that a test starts, so that all machines run the same code. CUDA
+    reads the variable when it is first asked, which a test module's imports may do."""
+    os.environ["CUDA_VISIBLE_DEVICES"] = ""
+
+
 @pytest.fixture(autouse=True, scope="session")
 def cache(tmp_path_factory):
     """The cache is a temporary folder, so that no test writes into the user's home."""

@@ -4,4 +4,6 @@ manual       finds the commands in README.md and docs/, shortens them, and lists
 terminal     types a command into a pseudo-terminal, and reads its screen
 screens      what each command has to show
 stand_ins    the tiny models and files that take the place of those in the manual
+
+test_rehearsal.py runs the commands with `--device cuda` unchanged, on a simulated card and without a terminal.
 """

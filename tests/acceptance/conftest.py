@@ -60,5 +60,6 @@ def terminal(programs: Path, hub: Hub, tmp_path: Path) -> Terminal:
         "HF_ENDPOINT": hub.address,
         "HF_HUB_DISABLE_TELEMETRY": "1",
         "OMP_NUM_THREADS": "1",
+        "CUDA_VISIBLE_DEVICES": "",
     }
     return Terminal(home / "work", environment)

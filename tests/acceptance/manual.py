@@ -24,10 +24,10 @@ NOT_RUN = {
     "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14": f"{NEEDS_INDEX}; `nox -s tests` runs it",
 }
 
-#: What is replaced in a command, because tests have no GPU, no package index, and no server with the metrics' weights.
+#: What is replaced in a command that is typed, because tests have no GPU and no server with the metrics' weights.
+WITHOUT_GPU = {"--device cuda": "--device cpu", " --fetch": ""}
+#: What is replaced in every command, because tests have little time and no package index.
 REPLACED = {
-    "--device cuda": "--device cpu",
-    " --fetch": "",
     "--processes 8": "--processes 2",
     "--nproc-per-node 8": "--standalone --nproc-per-node 2",
     "pip install nox && nox": "nox --no-venv --no-install",
@@ -80,9 +80,10 @@ def kind_of(line: str) -> str:
     return words[0]
 
 
-def shortened(line: str, names: dict[str, str] | None = None) -> str:
-    """A command that takes seconds on a CPU. `names` has what the page's placeholders, such as RUN, stand for."""
-    for old, new in REPLACED.items():
+def shortened(line: str, names: dict[str, str] | None = None, on_card: bool = False) -> str:
+    """A command that takes seconds on a CPU. `names` has what the page's placeholders, such as RUN, stand for. A
+    command `on_card` is for the simulated card, and keeps its device and its downloads."""
+    for old, new in (REPLACED if on_card else WITHOUT_GPU | REPLACED).items():
         line = line.replace(old, new)
     for placeholder, name in (names or {}).items():
         line = re.sub(rf"\b{placeholder}\b", name, line)

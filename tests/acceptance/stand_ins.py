@@ -9,15 +9,18 @@ from functools import partial
 from pathlib import Path
 
 import numpy as np
+import timm
 import torch
 from diffusers import StableDiffusionPipeline
 from safetensors.torch import load_file, save_file
+from torchvision.models import alexnet
+from torchvision.models.optical_flow import raft_large
 from transformers import Dinov2Config, Dinov2Model
 
 from pdmd.media import write_png, write_video
-from pdmd.teachers.sources.public_students import lora_by_hub_id
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.single_files import original_checkpoint
+from tests.support.tiny_pipelines import in_bfloat16
 
 from .manual import ROOT
 
@@ -25,6 +28,13 @@ WAN, Z_IMAGE = "Wan-AI/Wan2.1-T2V-1.3B-Diffusers", "Tongyi-MAI/Z-Image"
 WAN_I2V, QWEN_EDIT = "Wan-AI/Wan2.2-I2V-A14B-Diffusers", "Qwen/Qwen-Image-Edit"
 WAN_LIGHTNING, QWEN_LIGHTNING = "lightx2v/Wan2.2-Lightning", "lightx2v/Qwen-Image-Lightning"
 CIFAR, SD15 = "google/ddpm-cifar10-32", "stable-diffusion-v1-5/stable-diffusion-v1-5"
+WAN_A14B, FLUX1 = "Wan-AI/Wan2.2-T2V-A14B-Diffusers", "black-forest-labs/FLUX.1-dev"
+#: The files in the public students' repositories. They are spelt out, so that a wrong name in pdmd's table fails.
+WAN_LIGHTNING_FILES = (
+    "Wan2.2-T2V-A14B-4steps-lora-250928/high_noise_model.safetensors",
+    "Wan2.2-T2V-A14B-4steps-lora-250928/low_noise_model.safetensors",
+)
+QWEN_LIGHTNING_FILES = ("Qwen-Image-Lightning-4steps-V2.0-bf16.safetensors",)
 
 
 def dinov2(folder: Path) -> Path:
@@ -35,35 +45,52 @@ def dinov2(folder: Path) -> Path:
     return folder
 
 
-def qwen_image(folder: Path) -> Path:
-    return tiny_pipelines.qwen_image(folder, domain="open")
+def wan21(folder: Path) -> Path:
+    return tiny_pipelines.wan21(folder, domain="open")
 
 
 def wan_a14b(folder: Path) -> Path:
-    return tiny_pipelines.wan(folder, domain="open", boundary=0.875)
+    tiny_pipelines.wan_two(folder, domain="open", boundary=0.875, guidance=[4.0, 3.0])
+    return in_bfloat16(folder, "text_encoder")
 
 
-def public_lora(hub_id: str, write_base: Callable[[Path], Path], folder: Path) -> Path:
-    """The repository of a public student that is a LoRA, with the files that pdmd asks for."""
-    student, base = lora_by_hub_id(hub_id), write_base(folder.with_name("base"))
-    assert student
-    for name in student.sampling.lora_names:
-        file = folder / name.removeprefix(f"{hub_id}/")
-        file.parent.mkdir(parents=True, exist_ok=True)
-        write_lora(file, base)
+def wan_i2v_a14b(folder: Path) -> Path:
+    return in_bfloat16(tiny_pipelines.wan22_i2v(folder, domain="open", boundary=0.9), "text_encoder")
+
+
+def qwen_image(folder: Path) -> Path:
+    return in_bfloat16(tiny_pipelines.qwen_image(folder, domain="open"))
+
+
+def z_image(folder: Path) -> Path:
+    return in_bfloat16(tiny_pipelines.z_image(folder, domain="open"))
+
+
+def flux1(folder: Path) -> Path:
+    return in_bfloat16(stock_pipelines.save(stock_pipelines.flux1, folder))
+
+
+def public_lora(files: Iterable[str], write_base: Callable[[Path], Path], folder: Path) -> Path:
+    """The repository of a public student that is a LoRA."""
+    base = write_base(folder.with_name("base"))
+    for seed, name in enumerate(files):
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        write_lora(folder / name, base, seed=seed)
     return folder
 
 
-#: By hub id, the function that writes a model's stand-in into a folder.
+#: By hub id, the function that writes a model's stand-in into a folder. A stand-in has what decides how pdmd treats the
+#: published model: its scheduler, open prompts, the precision of its files, and its number of experts.
 MODELS: dict[str, Callable[[Path], Path]] = {
-    WAN: partial(tiny_pipelines.wan, domain="open"),
-    "Wan-AI/Wan2.1-T2V-14B-Diffusers": partial(tiny_pipelines.wan, domain="open"),
-    WAN_I2V: partial(tiny_pipelines.wan_i2v, domain="open"),
-    Z_IMAGE: partial(tiny_pipelines.z_image, domain="open"),
-    "Wan-AI/Wan2.2-T2V-A14B-Diffusers": wan_a14b,
-    WAN_LIGHTNING: partial(public_lora, WAN_LIGHTNING, wan_a14b),
+    WAN: wan21,
+    "Wan-AI/Wan2.1-T2V-14B-Diffusers": wan21,
+    WAN_I2V: wan_i2v_a14b,
+    Z_IMAGE: z_image,
+    WAN_A14B: wan_a14b,
+    WAN_LIGHTNING: partial(public_lora, WAN_LIGHTNING_FILES, wan_a14b),
     "Qwen/Qwen-Image": qwen_image,
-    QWEN_LIGHTNING: partial(public_lora, QWEN_LIGHTNING, qwen_image),
+    QWEN_LIGHTNING: partial(public_lora, QWEN_LIGHTNING_FILES, qwen_image),
+    FLUX1: flux1,
     # Qwen-Image-Edit enlarges every image to a million pixels, which takes minutes even for a tiny copy.
     QWEN_EDIT: partial(stock_pipelines.save, stock_pipelines.kontext),
     "stabilityai/stable-diffusion-xl-base-1.0": partial(stock_pipelines.save, stock_pipelines.sdxl),
@@ -73,15 +100,27 @@ MODELS: dict[str, Callable[[Path], Path]] = {
 }
 
 
+def write_metric_networks(folder: Path) -> dict[str, Path]:
+    """RAFT, AlexNet and the small DINOv3 with random weights, by the names that `--weights` takes."""
+    with torch.random.fork_rng():
+        torch.manual_seed(0)
+        vit = timm.create_model("vit_small_patch16_dinov3", num_classes=0, global_pool="token")
+        nets = {"raft": raft_large(), "lpips_trunk": alexnet(), "dinov3": vit}
+    folder.mkdir()
+    for name, net in nets.items():
+        torch.save(net.state_dict(), folder / f"{name}.pth")
+    return {name: folder / f"{name}.pth" for name in nets}
+
+
 def copy_from_checkout(folder: Path, *paths: str) -> None:
     for path in paths:
         copy = shutil.copytree if (ROOT / path).is_dir() else shutil.copy
         copy(ROOT / path, folder / path)
 
 
-def write_lora(file: Path, model: Path, network: str = "transformer") -> None:
+def write_lora(file: Path, model: Path, network: str = "transformer", seed: int = 0) -> None:
     """A LoRA of rank 2 for the queries of a pipeline's network, with diffusers' names."""
-    rng, factors = torch.Generator().manual_seed(0), {}
+    rng, factors = torch.Generator().manual_seed(seed), {}
     for name, weight in load_file(model / network / "diffusion_pytorch_model.safetensors").items():
         if name.endswith(".to_q.weight"):
             layer = f"{network}.{name.removesuffix('.weight')}"

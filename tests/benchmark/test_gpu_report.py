@@ -18,6 +18,7 @@ from pdmd.memory.estimate import step_flops
 from pdmd.memory.machine import read_gpus
 from pdmd.memory.sizes import find_size
 from pdmd.plan import METHODS
+from tests.support.simulation.card import card
 
 ROOT = Path(__file__).resolve().parents[2]
 ROW = "import json, os, subprocess, time; print(json.dumps({'what': 'a'}), flush=True);"
@@ -79,6 +80,17 @@ def test_each_part_measures_something_on_the_cpu(part):
     row = next(rows_of(part, "cpu", True, 60))
     assert row["seconds"] > 0
     assert row.get("passed", True)
+
+
+def test_the_whole_job_runs_on_a_simulated_card():
+    """Whoever lends us a GPU should not spend its minutes on a mistake in this part."""
+    with card(1e9):
+        rows = list(rows_of("job", "cuda", True, 60))
+    assert [row["what"] for row in rows if not row["passed"]] == []
+    train, sample, _, *benchmarks, student_gate, lora_gate = rows
+    assert all(row["GB"] > 0 for row in (train, sample, *benchmarks))
+    assert "times as fast" in student_gate["answer"]
+    assert "times as fast" in lora_gate["answer"]
 
 
 @pytest.mark.parametrize("method", METHODS)

@@ -11,10 +11,8 @@ from pdmd.config import make_config
 from pdmd.memory import estimate, sizes
 from pdmd.memory.machine import MARGIN
 from pdmd.teachers.sources.published import PUBLISHED, WAN_NEGATIVE, Published
-from tests.support.simulation.run import simulate
+from tests.support.simulation.run import CARDS, simulate
 
-#: What a GPU is sold as -> the GB that it has. Smaller ones count in GiB; error correction takes a part of larger ones.
-CARDS = {24: 25.8, 32: 34.2, 48: 48.0, 80: 80.0}
 find_size = cache(sizes.find_size)
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 #: Name -> moment -> GB of one GPU by the default recipe, as the simulation counts them. To renew it, 8 minutes:

@@ -1,6 +1,5 @@
 """A tiny copy of each public student, served under its own name, gives the samples of its makers' instructions."""
 
-import json
 import math
 from itertools import pairwise
 from pathlib import Path
@@ -12,7 +11,7 @@ import torch
 
 from pdmd.sample import load_model
 from pdmd.teachers.sources.names import needs_few_steps
-from pdmd.teachers.sources.public_students import PUBLIC_STUDENTS, SDXL, WAN_LIGHTNING, recognised
+from pdmd.teachers.sources.public_students import PUBLIC_STUDENTS, SDXL, recognised
 from pdmd.teachers.sources.sampling import Sampling, short_name
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.hub import serving
@@ -56,19 +55,13 @@ def wan_text(pipeline, prompt: str) -> torch.Tensor:
 
 
 def tiny_wan(folder: Path, **options) -> Path:
-    """Wan with the scheduler of its published folders."""
-    tiny_pipelines.wan(folder, domain="open", **options)
-    unipc = diffusers.UniPCMultistepScheduler(use_flow_sigmas=True, flow_shift=3.0, prediction_type="flow_prediction")
-    unipc.save_pretrained(folder / "scheduler")
-    index = json.loads((folder / "model_index.json").read_text())
-    index["scheduler"] = ["diffusers", "UniPCMultistepScheduler"]
-    (folder / "model_index.json").write_text(json.dumps(index))
-    return folder
+    """Wan with the scheduler of its published folders, and open prompts."""
+    return tiny_pipelines.wan21(folder, domain="open", **options)
 
 
 def test_wan_lightning_and_its_base(hub, bench, tmp_path):
     base = tiny_wan(tmp_path / "wan", boundary=0.875, guidance=[4.0, 3.0])
-    pipeline, folder = load(base), tmp_path / "lightning" / Path(WAN_LIGHTNING).name
+    pipeline, folder = load(base), tmp_path / "lightning" / "Wan2.2-T2V-A14B-4steps-lora-250928"
     high = write_lora(folder / "high_noise_model.safetensors", pipeline.transformer, "transformer", seed=0)
     low = write_lora(folder / "low_noise_model.safetensors", pipeline.transformer_2, "transformer", seed=1)
     hub.publish(WAN, base), hub.publish("lightx2v/Wan2.2-Lightning", folder.parent)

@@ -96,9 +96,9 @@ class Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def serving(cache: Path) -> Iterator[Hub]:
+def serving(cache: Path, folder_of: Callable[[str], Path | None] = lambda _: None) -> Iterator[Hub]:
     """A hub that huggingface_hub talks to in this process, with an empty cache and retries that do not wait."""
-    with Hub() as hub, pytest.MonkeyPatch.context() as patch:
+    with Hub(folder_of) as hub, pytest.MonkeyPatch.context() as patch:
         Thread(target=hub.serve_forever, args=(0.01,), daemon=True).start()
         endpoint = hub.address
         patch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", endpoint + "/{repo_id}/resolve/{revision}/{filename}")

@@ -1,7 +1,12 @@
-"""Tiny pipelines with random weights: the real classes, but they train in seconds."""
+"""Tiny pipelines with random weights: the real classes, but they train in seconds.
+
+A model's scheduler and prompts decide whether pdmd samples it with Euler steps or calls its pipeline. `wan` is built
+like `sprites`, and takes Euler steps. Those in MODELS take the route of their published models.
+"""
 
 import json
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -22,12 +27,14 @@ from diffusers import (
     QwenImagePipeline,
     QwenImageTransformer2DModel,
     UNet2DModel,
+    UniPCMultistepScheduler,
     WanImageToVideoPipeline,
     WanPipeline,
     WanTransformer3DModel,
     ZImagePipeline,
     ZImageTransformer2DModel,
 )
+from safetensors.torch import load, save_file
 from transformers import (
     PreTrainedTokenizerFast,
     Qwen2_5_VLConfig,
@@ -63,6 +70,45 @@ def _save(folder: Path, pipeline, **settings) -> Path:
     pipeline.save_pretrained(folder)
     (folder / "pdmd.json").write_text(json.dumps(settings))
     return folder
+
+
+def with_unipc(folder: Path) -> Path:
+    """Give a Wan pipeline the scheduler that its published folders have."""
+    scheduler = UniPCMultistepScheduler(use_flow_sigmas=True, flow_shift=3.0, prediction_type="flow_prediction")
+    scheduler.save_pretrained(folder / "scheduler")
+    _change_json(folder / "model_index.json", scheduler=["diffusers", type(scheduler).__name__])
+    return folder
+
+
+def in_bfloat16(folder: Path, *parts: str) -> Path:
+    """Store these parts of a pipeline in bfloat16, or all of them if none is named."""
+    for file in folder.glob("*/*.safetensors"):
+        if parts and file.parent.name not in parts:
+            continue
+        tensors = {name: x.bfloat16() if x.is_floating_point() else x for name, x in load(file.read_bytes()).items()}
+        save_file(tensors, file, {"format": "pt"})
+        if file.name == "model.safetensors":  # transformers states the precision in the configuration too
+            _change_json(file.with_name("config.json"), dtype="bfloat16")
+    return folder
+
+
+def enlarge_vocabulary(folder: Path, size: float) -> None:
+    """Give a saved model of transformers unused tokens, until its weights take `size` bytes in bfloat16. That costs
+    memory, but no time."""
+    file, config = folder / "model.safetensors", json.loads((folder / "config.json").read_text())
+    text_config, tensors = config.get("text_config", config), load(file.read_bytes())
+    tables = [name for name in tensors if name.endswith(("shared.weight", "embed_tokens.weight", "lm_head.weight"))]
+    width = tensors[tables[0]].shape[1]
+    text_config["vocab_size"] = int(size / (2 * width * len(tables)))
+    for name in tables:
+        unused = text_config["vocab_size"] - len(tensors[name])
+        tensors[name] = torch.nn.functional.pad(tensors[name], (0, 0, 0, unused))
+    save_file(tensors, file, {"format": "pt"})
+    (folder / "config.json").write_text(json.dumps(config))
+
+
+def _change_json(file: Path, **keys: object) -> None:
+    file.write_text(json.dumps(json.loads(file.read_text()) | keys))
 
 
 def wan_transformer(channels: int = 4, heads: int = 2, image_channels: int = 0, **config) -> WanTransformer3DModel:
@@ -115,13 +161,24 @@ def wan_i2v(
     return _save(folder, pipeline, **{**CLIP, "guidance": [4.0, 2.0] if second else 3.0, **settings})
 
 
-def wan_two(folder: Path) -> Path:
-    return wan(folder, boundary=0.8, guidance=[4.0, 2.0])
+def wan21(folder: Path, **options) -> Path:
+    """`wan` with the published scheduler."""
+    return with_unipc(wan(folder, **options))
+
+
+def wan_two(folder: Path, **options) -> Path:
+    """Wan2.2-T2V-A14B, with its two experts."""
+    return wan21(folder, **{"boundary": 0.8, "guidance": [4.0, 2.0], **options})
+
+
+def wan22_i2v(folder: Path, **options) -> Path:
+    """`wan_i2v` with the published scheduler."""
+    return with_unipc(wan_i2v(folder, **options))
 
 
 def wan_5b(folder: Path) -> Path:
     pixels = {"in_channels": 12, "out_channels": 12, "patch_size": 2, "scale_factor_spatial": 16, "is_residual": True}
-    return wan(folder, vae_config=pixels)
+    return wan21(folder, vae_config=pixels)
 
 
 def wan_5b_i2v(folder: Path) -> Path:
@@ -236,10 +293,11 @@ def ltx(folder: Path) -> Path:
 
 #: The families under test, by name.
 FAMILIES = {
-    "wan2.1": wan, "wan2.2": wan_two, "qwen-image": qwen_image, "z-image": z_image, "flux2-klein": flux2_klein,
+    "wan2.1": wan21, "wan2.2": wan_two, "qwen-image": qwen_image, "z-image": z_image,
+    "flux2-klein": partial(flux2_klein, domain="open"),
 }  # fmt: skip
 #: With their relatives.
-MODELS = FAMILIES | {"wan2.2-5b": wan_5b, "wan2.2-5b-i2v": wan_5b_i2v, "wan2.2-i2v": wan_i2v}
+MODELS = FAMILIES | {"wan2.2-5b": wan_5b, "wan2.2-5b-i2v": wan_5b_i2v, "wan2.2-i2v": wan22_i2v}
 
 
 def stock_noise(teacher: PipelineTeacher, x: torch.Tensor) -> torch.Tensor:

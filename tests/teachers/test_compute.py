@@ -1,7 +1,6 @@
 """The ways to run networks change the loss trace by no more than they say."""
 
 import json
-import weakref
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -21,7 +20,8 @@ from pdmd.train import prepare, train
 from pdmd.training import state as states
 from pdmd.training.batches import answered
 from tests.support import tiny_pipelines
-from tests.support.fake_device import WAITING, FakeDevice
+from tests.support.moves import recorded_moves
+from tests.support.simulation.card import card
 
 SHORT = "generator_steps=4 batch=3 fits=1 pool=4 prompt_count=4 probe_every=0 lr=1e-3 fake_lr=1e-3".split()
 SHORT += tiny_pipelines.EXACT
@@ -123,15 +123,13 @@ def test_the_mixture_runs_as_it_is():
         load_teacher("mixture", compute=Compute(offload=True))
 
 
-def kept_by(monkeypatch, folder: str, stage: int, *settings: str) -> tuple:
-    """A teacher of two experts in a phase of adapters, and where its networks are; settled once."""
-    config = make_config(
-        "phased", folder, None, (*tiny_pipelines.EXACT, "student_rank=2", "fake_rank=2", "weight=paper", *settings)
-    )
+def first_phase_on_card(folder: str, *settings: str) -> tuple:
+    """The teacher, the plan and the state at the beginning of a run that offloads its idle experts."""
+    small = "student_rank=2", "fake_rank=2", "weight=paper", "device=cuda"
+    config = make_config("phased", folder, None, (*tiny_pipelines.EXACT, *small, *settings))
     teacher, plan = load_teacher(folder, None, None, config.compute), config.plan()
-    fake = FakeDevice(monkeypatch)
     experts = states.begin(teacher, config).experts
-    return teacher, plan, states.begin_stage(teacher, config, experts, stage, 0), fake
+    return teacher, plan, states.begin_stage(teacher, config, experts, 0, 0)
 
 
 @pytest.mark.parametrize(
@@ -146,31 +144,32 @@ def test_offloading_the_teachers_experts_keeps_the_gradients(tmp_path, monkeypat
     kinds = (f"student={student}", "fake=lora", "generator_steps=2", f"fake_experts={str(level is not None).lower()}")
 
     def gradients(moving: bool) -> list[torch.Tensor]:
-        with pytest.MonkeyPatch.context() as patch:
-            teacher, plan, state, fake = kept_by(patch, folder, 0, *kinds, setting)
+        with card(1e9), pytest.MonkeyPatch.context() as patch:
+            teacher, plan, state = first_phase_on_card(folder, *kinds, setting)
+            cond = teacher.encode(["a cross"] * 4).to("cuda")
+            teacher.unprompted(1)  # encoding moves networks too
             if not moving:
                 teacher.keep_on_device(teacher.experts, [])  # both are there to stay
-            fake.moves.clear()
-            most = []
+            moves, most = recorded_moves(patch), []
             hold = runner.Runner.hold
 
             @contextmanager
             def counted(self, net):
                 with hold(self, net):
-                    most.append(sum(fake.place(one).type == "cpu" for one in teacher.experts))
+                    most.append(sum(runner.place(one).type == "cuda" for one in teacher.experts))
                     yield
 
             patch.setattr(runner.Runner, "hold", counted)
-            phase, x, cond = plan.phases[0], noise(teacher, range(4), 5), teacher.encode(["a cross"] * 4)
+            phase, x = plan.phases[0], noise(teacher, range(4), 5)
             batch = step.draw(plan, phase, x, cond, step.random_stream(0), answered(teacher.bounds, level))
             assert len({bool(one < teacher.bounds[0]) for one in batch.t}) == (1 if level else 2)
             nets = state.networks(teacher, level)
             step.update_student(nets, plan, phase, batch, 2)
             assert set(most) == ({1} if moving else {2})
-            assert bool(fake.moves) == moving
+            assert bool(moves) == moving
             grown = [p.grad for p in state.expert.net.parameters() if p.grad is not None]
             step.fit_fake(nets, plan, phase, batch, 2)
-            came = [net for net, where in fake.moves if where == "runs"]
+            came = [net for net, where in moves if where == "cuda"]
             assert not (moving and level) or came == teacher.experts[::-1] * 2
             return [*grown, *(p.grad for p in state.fake.net.parameters() if p.grad is not None)]
 
@@ -180,19 +179,19 @@ def test_offloading_the_teachers_experts_keeps_the_gradients(tmp_path, monkeypat
         assert torch.equal(a, b)
 
 
-def test_a_graph_releases_weights_before_they_are_offloaded(tiny, monkeypatch):
+def test_a_graph_releases_weights_before_they_are_offloaded(tiny):
     """Moved away after a pass with gradient, an expert's weights are freed where its blocks are recomputed."""
     kinds = ("student=lora", "fake=lora", "checkpointing=true")
-    teacher, _, state, fake = kept_by(monkeypatch, str(tiny("wan2.2")), 0, *kinds)
-    base, x = teacher.experts[0], noise(teacher, [0], 5)
-    v = teacher.velocity(state.expert.net, x, torch.tensor([0.95]), teacher.encode(["a cross"]))
-    storages = [(p.untyped_storage(), p.nbytes) for name, p in base.named_parameters() if "lora_" not in name]
-    held = [(weakref.ref(storage), size) for storage, size in storages]
-    del storages
-    fake.move(base, WAITING)
-    left = sum(size for storage, size in held if storage() is not None) / sum(size for _, size in held)
-    assert v.requires_grad
-    assert left < 0.1
+    folder = str(tiny("wan2.2"))
+    with card(1e9) as gpu:
+        teacher, _, state = first_phase_on_card(folder, *kinds)
+        base, x = teacher.experts[0], noise(teacher, [0], 5)
+        v = teacher.velocity(state.expert.net, x, x.new_tensor([0.95]), teacher.encode(["a cross"]))
+        weights = sum(p.nbytes for name, p in base.named_parameters() if "lora_" not in name)
+        before = gpu.used
+        runner.move(base, runner.CPU)
+        assert v.requires_grad
+        assert before - gpu.used > 0.9 * weights
 
 
 @pytest.mark.parametrize("compiled", [False, pytest.param(True, marks=pytest.mark.slow)])

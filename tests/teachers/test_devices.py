@@ -16,12 +16,14 @@ from pdmd.teachers import Compute, Lora, check_device, compute_in, interface
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.runtime.embeddings import Embeddings, _read, _write, precision
+from pdmd.teachers.runtime.runner import place
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from tests.support import tiny_pipelines
-from tests.support.fake_device import WAITING, FakeDevice
+from tests.support.moves import recorded_moves
+from tests.support.simulation.card import card
 
 PROMPTS = ["a red circle", "two small blue squares moving left"]
-HALF = Compute("bfloat16")
+HALF, ON_CARD = Compute("bfloat16"), Compute(device="cuda")
 
 
 @pytest.mark.parametrize("kind", ["teacher", "full", "lora"])
@@ -31,7 +33,8 @@ def test_a_model_runs_in_bfloat16_and_says_so(wan_folder, tmp_path, kind):
         teacher, spec = load_teacher(str(wan_folder)), tmp_path
         nets = [teacher.network(1.0, Lora(f"expert_{k}", 2, 2, k) if kind == "lora" else None) for k in range(2)]
         save_student(teacher, nets, (1.0, 0.8, 0.0), (0, 1), tmp_path)
-    model, half = load_model(str(spec)), load_model(str(spec), compute=HALF)
+    scheduler = "euler" if kind == "teacher" else None
+    model, half = (load_model(str(spec), compute=compute, scheduler=scheduler) for compute in (None, HALF))
     x, y = (one.latents(PROMPTS, [0, 1], None) for one in (model, half))
     assert y.dtype == torch.float32
     assert 1e-5 < (x - y).norm() / x.norm() < 0.1
@@ -49,18 +52,17 @@ def test_experts_change_places_once_in_a_sample(tmp_path, monkeypatch, kind):
         lora = {1.0: Lora("first", 2, 2, 0), 0.5: Lora("second", 2, 2, 0)} if kind == "lora" else {}
         nets = [teacher.network(t, lora.get(t)) for t in (1.0, 0.5)]
         save_student(teacher, nets, (1.0, 0.9, 0.8, 0.4, 0.0), (0, 0, 1, 1), spec)
-    model = load_model(str(spec))
-    expected, own = model.latents(PROMPTS, [0, 1], None), model.teacher.experts
-    fake = FakeDevice(monkeypatch)
-    fake.move(own[0], WAITING)  # the first sample has ended with the second one on the device
-    nets = own if kind == "teacher" else list(dict.fromkeys((*own, *model.experts)))
-    if kind == "lora":
-        fake.move(model.experts[0], WAITING)
-    for _ in range(2):
-        fake.moves.clear()
-        assert torch.equal(model.latents(PROMPTS, [0, 1], None), expected)
-        assert len(fake.moves) == 2 * len(nets)
-        assert [fake.place(net).type == "cpu" for net in own] == [False, True]
+    moves = recorded_moves(monkeypatch)
+    with card(1e9):
+        model = load_model(str(spec), compute=ON_CARD)
+        model.teacher.roomy, own = False, model.teacher.experts
+        nets = own if kind == "teacher" else list(dict.fromkeys((*own, *model.experts)))
+        expected = model.latents(PROMPTS, [0, 1], None)  # it ends with the second expert on the card
+        for _ in range(2):
+            moves.clear()
+            assert torch.equal(model.latents(PROMPTS, [0, 1], None), expected)
+            assert len([net for net, _ in moves if net in nets]) == 2 * len(nets)
+            assert [place(net).type for net in own] == ["cpu", "cuda"]
 
 
 def test_a_torch_for_cpus_says_how_to_get_one_for_gpus(monkeypatch):
@@ -85,31 +87,35 @@ def test_a_driver_that_is_too_old_is_named(monkeypatch):
 
 def test_transformers_are_offloaded_for_the_text_encoder(wan_folder, tmp_path, monkeypatch):
     """An encoder can be as large as the transformer: 11 GB beside 3 for Wan2.1-1.3B."""
-    teacher, seen, embed = load_teacher(str(wan_folder), embeddings=tmp_path), [], Wan.embed
-    fake, (net,) = FakeDevice(monkeypatch), teacher.experts
-    monkeypatch.setattr(Wan, "embed", lambda self, prompts: seen.append(fake.place(net)) or embed(self, prompts))
-    teacher.encode(PROMPTS)
-    assert seen == [WAITING] * 3  # the negative prompt is encoded, too
-    assert fake.place(net) == teacher.device
+    seen, embed = [], Wan.embed
+    monkeypatch.setattr(Wan, "embed", lambda self, prompts: seen.append(place(net).type) or embed(self, prompts))
+    with card(1e9):
+        teacher = load_teacher(str(wan_folder), embeddings=tmp_path, compute=ON_CARD)
+        (net,) = teacher.experts
+        teacher.encode(PROMPTS)
+        assert seen == ["cpu"] * 3  # the negative prompt is encoded, too
+        assert place(net).type == "cuda"
 
 
 @pytest.mark.parametrize("call", ["embed", "_decode"])
 def test_transformers_are_offloaded_when_memory_runs_out(wan_folder, monkeypatch, call):
     """`pdmd sample` and `bench` keep the text encoder in the CPU's memory, and move the transformers only if they have
     to."""
-    teacher, own = load_teacher(str(wan_folder)), getattr(Wan, call)
-    fake, (net,), tried = FakeDevice(monkeypatch), teacher.experts, []
+    own, tried = getattr(Wan, call), []
 
     def small(self, x):
-        tried.append(fake.place(net))
-        if tried[-1] != WAITING:
+        tried.append(place(net).type)
+        if tried[-1] == "cuda":
             raise torch.OutOfMemoryError("CUDA out of memory")
         return own(self, x)
 
     monkeypatch.setattr(Wan, call, small)
-    teacher.encode(PROMPTS) if call == "embed" else teacher.decode(torch.zeros(1, *teacher.shape(5)))
-    assert tried == [teacher.device, WAITING]
-    assert fake.place(net) == teacher.device
+    with card(1e9):
+        teacher = load_teacher(str(wan_folder), compute=ON_CARD)
+        (net,), x = teacher.experts, torch.zeros(1, *teacher.shape(5), device="cuda")
+        teacher.encode(PROMPTS) if call == "embed" else teacher.decode(x)
+        assert tried == ["cuda", "cpu"]
+        assert place(net).type == "cuda"
 
 
 def test_a_gpu_computes_in_bfloat16_unless_told_otherwise(monkeypatch):
@@ -121,7 +127,7 @@ def test_a_gpu_computes_in_bfloat16_unless_told_otherwise(monkeypatch):
 
 def test_what_is_encoded_ahead_changes_no_sample(wan_folder, monkeypatch):
     """Batches that are not announced are encoded when they come."""
-    model, encoded, embed = load_model(str(wan_folder), steps=1), [], Wan.embed
+    model, encoded, embed = load_model(str(wan_folder), steps=1, scheduler="euler"), [], Wan.embed
     expected = [model.latents(batch, [0, 1], None) for batch in (PROMPTS, PROMPTS[::-1])]
     monkeypatch.setattr(Wan, "embed", lambda self, prompts: encoded.append(prompts) or embed(self, prompts))
     model.encode_ahead([PROMPTS, PROMPTS])

@@ -4,13 +4,14 @@ import json
 import re
 import shutil
 from collections.abc import Callable, Iterable
+from functools import partial
 from pathlib import Path
 
 import cv2
 import numpy as np
 import pytest
 import torch
-from diffusers import DiffusionPipeline, UniPCMultistepScheduler
+from diffusers import DiffusionPipeline, FlowMatchEulerDiscreteScheduler, UniPCMultistepScheduler
 from PIL import Image
 
 from pdmd.config import make_config
@@ -36,6 +37,7 @@ IMAGES = tiny_pipelines.images(PROMPTS)
 def stock_wan(folder: Path, z: torch.Tensor, grid: tuple[float, ...], prompt=PROMPTS, **given) -> torch.Tensor:
     pipeline = DiffusionPipeline.from_pretrained(folder)
     pipeline.set_progress_bar_config(disable=True)
+    pipeline.scheduler = FlowMatchEulerDiscreteScheduler()
 
     def set_timesteps(steps: int, device: object = None) -> None:
         # The stock scheduler's own grid ends elsewhere; over ours the latents must agree.
@@ -225,10 +227,11 @@ def test_the_weights_of_guidance_can_be_set_for_each_expert(tiny):
 @pytest.mark.parametrize("name", ["wan2.1", "qwen-image"])
 def test_guidance_steers_away_from_the_negative_prompt(tiny, tmp_path, name):
     """From that of the folder's pdmd.json, or of the run; the family's own is no other model."""
-    plain = load_model(str(tiny(name)), steps=2)
+    load = partial(load_model, str(tiny(name)), steps=2, scheduler="euler")
+    plain = load()
     own = plain.teacher.settings.negative_prompt
-    assert load_model(str(tiny(name)), steps=2, negative_prompt=own).identity == plain.identity
-    other = load_model(str(tiny(name)), steps=2, negative_prompt="a cross")
+    assert load(negative_prompt=own).identity == plain.identity
+    other = load(negative_prompt="a cross")
     away = other.latents(PROMPTS, [0, 1], None)
     assert not torch.equal(away, plain.latents(PROMPTS, [0, 1], None))
     assert other.identity == plain.identity | {"negative_prompt": "a cross"}
@@ -351,7 +354,7 @@ def test_a_transformer_of_another_teacher_is_one_line(tiny, tmp_path, refused, p
     odd = shutil.copytree(tiny("wan2.2" if part == "transformer_2" else "wan2.1"), tmp_path / "odd")
     tiny_pipelines.wan_transformer(**config).save_pretrained(odd / part)
     assert message in refused("train", "--teacher", odd, "--set", "prompt_count=1", "--out", tmp_path / "run")
-    assert message in refused("sample", odd, "--prompt", "a cross")
+    assert message in refused("sample", odd, "--prompt", "a cross", "--scheduler=euler")
 
 
 def test_lengths_that_a_family_does_not_make_are_refused(tiny):

@@ -13,12 +13,13 @@ from pdmd.config import make_config
 from pdmd.distributed import processes
 from pdmd.errors import UserError
 from pdmd.memory import estimate, sizes
+from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import runner
 from pdmd.training import state as states
 from pdmd.training import tuner
 from tests.support import stock_pipelines, tiny_pipelines
-from tests.support.fake_device import WAITING, FakeDevice
+from tests.support.simulation.card import card
 from tests.support.without_float64 import WithoutFloat64
 
 JOB = "train", "--resume", "--method=sgts", "--teacher=mixture", "--set=lr=1e-3", "--set=batch=8", "--out=run"
@@ -68,11 +69,12 @@ def test_processes_that_would_share_a_gpu_are_refused(monkeypatch, device, gpus,
 def test_start_from_copies_full_networks_off_the_device(wan_folder, monkeypatch):
     """The teacher is not sharded yet, so each GPU would hold all experts in float32."""
     config = make_config("phased", str(wan_folder), None, ["student=full", f"start_from={wan_folder}"])
-    teacher, places, plain = load_teacher(str(wan_folder)), [], runner.plain
-    copy, fake = plain(teacher.experts[0]), FakeDevice(monkeypatch)
-    monkeypatch.setattr(runner, "plain", lambda net: places.append(fake.place(net)) or copy)
-    assert len(states.start_weights(teacher, config)) == 2
-    assert places == [WAITING, WAITING]
+    places, plain = [], runner.plain
+    monkeypatch.setattr(runner, "plain", lambda net: places.append(runner.place(net).type) or plain(net))
+    with card(1e9):
+        teacher = load_teacher(str(wan_folder), compute=Compute(device="cuda"))
+        assert len(states.start_weights(teacher, config)) == 2
+    assert places == ["cpu", "cpu"]
     size = sizes.find_size(str(wan_folder))
     assert estimate.host_memory(size, config)["the weights of start_from"] == 3 * 4 * size.parameters
 

@@ -124,7 +124,11 @@ def test_experts_share_it_if_they_start_as_the_same_network_of_the_teacher(tiny,
     settings += " generator_steps=2 warm_start=2 phase_steps=[0]"
     task = trainer.prepare(make_config("phased", str(tiny(family)), None, settings.split()))
     model = load_model(str(trainer.train(Run.create(tmp_path / "run", task.config), task, False, Reporter())))
-    base, x, t = load_model(str(tiny(family))).teacher, torch.ones(1, *model.teacher.shape(1)), torch.tensor([0.5])
+    base, x, t = (
+        load_model(str(tiny(family)), scheduler="euler").teacher,
+        torch.ones(1, *model.teacher.shape(1)),
+        torch.tensor([0.5]),
+    )
     learned = [model.teacher.velocity(net, x, t, base.encode(["a cat"])) for net in model.experts]
     assert torch.equal(*learned) == (family == "wan2.1")
     for velocity, net in zip(learned, (base.experts[0], base.experts[-1]), strict=True):

@@ -3,8 +3,9 @@
 python -m pdmd.benchmark.studies.gpu [--out reports/gpu] [--part NAME ...]
 python -m pdmd.benchmark.studies.gpu --device cpu --tiny        # try the program itself, without a GPU
 
-Compares training and the benchmark's networks with the CPU, times a training step of Wan2.1-1.3B and 14B, and distils
-`sprites`. It writes a page and a JSON file after each part: reports/gpu/README.md says how to send them.
+Compares training and the benchmark's networks with the CPU, runs a whole job from training to the gate, times a
+training step of Wan2.1-1.3B and 14B, and distils `sprites`. It writes a page and a JSON file after each part:
+reports/gpu/README.md says how to send them.
 """
 
 from __future__ import annotations
@@ -38,13 +39,14 @@ NVIDIA_SMI = ("nvidia-smi", "--query-gpu=name,memory.total,driver_version,power.
 PARTS = {
     "device": ("What the GPU reaches", 90, "parts.kernels"),
     "losses": ("The same losses as on the CPU", 150, "training.losses"),
-    "start": ("The first minute of the README's command", 205, "training.first_minute"),
-    "wan2.1-1.3b": ("A training step of Wan2.1-1.3B", 260, "training.training_step"),
-    "wan2.1-14b": ("A training step of Wan2.1-14B", 355, "training.training_step"),
-    "student": ("A student of `sprites`", 445, "parts.student"),
-    "metrics": ("The benchmark's networks", 470, "parts.networks"),
-    "processes": ("Two processes", 495, "training.two_processes"),
-    "compile": ("Compiled blocks", 530, "training.compiled"),
+    "job": ("A whole job, from training to the gate", 210, "job.whole_job"),
+    "start": ("The first minute of the README's command", 260, "training.first_minute"),
+    "wan2.1-1.3b": ("A training step of Wan2.1-1.3B", 305, "training.training_step"),
+    "wan2.1-14b": ("A training step of Wan2.1-14B", 390, "training.training_step"),
+    "student": ("A student of `sprites`", 450, "parts.student"),
+    "metrics": ("The benchmark's networks", 475, "parts.networks"),
+    "processes": ("Two processes", 500, "training.two_processes"),
+    "compile": ("Compiled blocks", 535, "training.compiled"),
 }
 TINY_TIME_FACTOR = 4  # tiny sizes run on CPUs, which are slower, so the deadlines are multiplied by this
 LOG_CHARACTERS = 4000  # the report keeps this much of the end of a failed part's output

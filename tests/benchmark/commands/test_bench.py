@@ -65,7 +65,7 @@ def test_the_interval_of_a_share_that_is_kept_covers_the_truth() -> None:
 
 @pytest.mark.parametrize("family", tiny_pipelines.FAMILIES)
 def test_the_stated_network_calls_are_those_that_are_made(tiny, family) -> None:
-    model, rows = load_model(str(tiny(family)), steps=5), []
+    model, rows = load_model(str(tiny(family)), steps=5, scheduler="euler"), []
     for net in model.teacher.experts:
         net.register_forward_pre_hook(lambda net, arguments: rows.append(len(arguments[0])))
     prompts = ["a red circle", "a cross"]
@@ -75,7 +75,7 @@ def test_the_stated_network_calls_are_those_that_are_made(tiny, family) -> None:
 
 def test_the_parts_are_timed_apart_after_a_warm_up_and_never_from_the_cache(wan_folder, tmp_path, monkeypatch) -> None:
     """The clock only moves when a network runs, and the first call of each takes far longer."""
-    model, clock, seen = load_model(str(wan_folder), steps=3), [0.0], set()
+    model, clock, seen = load_model(str(wan_folder), steps=3, scheduler="euler"), [0.0], set()
     monkeypatch.setattr(stopwatch.time, "perf_counter", lambda: clock[0])
 
     def takes(method: str, seconds: float) -> None:

@@ -13,7 +13,7 @@ from pdmd.sample import load_model
 
 
 def test_untrained_rows_take_the_calls_that_their_names_say(wan_folder) -> None:
-    teacher, passes = load_model(str(wan_folder), steps=5), []
+    teacher, passes = load_model(str(wan_folder), steps=5, scheduler="euler"), []
     for net in teacher.teacher.experts:
         net.register_forward_pre_hook(lambda net, arguments: passes.append(len(arguments[0])))
     rows = untrained_rows(teacher)
@@ -57,11 +57,12 @@ def test_the_teacher_comes_before_a_rival(wan_folder) -> None:
     assert teacher.name != rival.name
 
 
-def test_guidance_0_is_no_guidance_and_keeps_the_prompt(wan_folder) -> None:
+@pytest.mark.parametrize("scheduler", ["euler", None])
+def test_guidance_0_is_no_guidance_and_keeps_the_prompt(wan_folder, scheduler) -> None:
     """Model cards write 0 for it. As a weight, 0 gave the sample of the negative prompt."""
-    zero, one = (load_model(str(wan_folder), steps=2, guidance=guidance) for guidance in (0, 1))
-    assert zero.network_calls == 2
+    zero, one = (load_model(str(wan_folder), steps=2, guidance=guidance, scheduler=scheduler) for guidance in (0, 1))
     assert np.array_equal(zero.generate(["a cross"], [0]), one.generate(["a cross"], [0]))
+    assert zero.network_calls == 2
 
 
 def test_bad_options_for_untrained_rows_are_refused(refused, tmp_path) -> None:

@@ -18,8 +18,10 @@ from pdmd.benchmark.suites import PromptSet, get_suite, load_prompts
 from pdmd.errors import UserError
 from pdmd.media import CODEC, LOSSLESS, Codec, read_video
 from pdmd.sample import Model, load_model
+from pdmd.teachers import Compute
 from pdmd.teachers.interface import CONFIGURATION
-from tests.support.fake_device import WAITING, FakeDevice
+from tests.support.moves import recorded_moves
+from tests.support.simulation.card import card
 from tests.support.tiny_pipelines import wan
 
 SUITE = get_suite("motion")
@@ -82,12 +84,11 @@ def test_samples_of_another_batch_size_are_made_again_and_never_mixed(prompts, m
 
 def test_the_text_encoder_comes_to_the_device_once(prompts, tmp_path, monkeypatch) -> None:
     """Not for each batch: it can be as large as the transformer."""
-    model = load_model(str(wan(tmp_path / "wan")), steps=1)
-    fake, encoder = FakeDevice(monkeypatch), model.teacher.pipeline.text_encoder
-    fake.move(encoder, WAITING)
-    fake.moves.clear()
-    generate(Generation(SUITE, prompts, model, batch_size=2, codec=LOSSLESS), tmp_path / "out")
-    assert [what for net, what in fake.moves if net is encoder] == ["runs", "waits"]
+    folder, moves = wan(tmp_path / "wan"), recorded_moves(monkeypatch)
+    with card(1e9):
+        model = load_model(str(folder), steps=1, compute=Compute(device="cuda"))
+        generate(Generation(SUITE, prompts, model, batch_size=2, codec=LOSSLESS), tmp_path / "out")
+    assert [where for net, where in moves if net is model.teacher.pipeline.text_encoder] == ["cuda", "cpu"]
 
 
 def test_a_half_written_sample_is_made_again(prompts, renderer, tmp_path) -> None:

@@ -1,7 +1,12 @@
-"""A training run on a simulated GPU. It finds tensors on the wrong device, and measures memory and FLOPs.
+"""Simulated GPUs. They find tensors on the wrong device, and measure memory.
 
-run.py        simulates a run; start here
-gpu.py        fake CUDA tensors
-meter.py      counts their memory and FLOPs
+card.py       a card that computes real values and has a memory limit, for whole commands with tiny models
+__main__.py   the command `pdmd` on that card, as a process of its own
+gpu.py        fake CUDA tensors without values, for models of the published sizes
+run.py        a training run on fake tensors
+bench.py      sampling and measuring on fake tensors
+integers.py   gives fake integers their values, for masks and token ids
+cuda.py       what card.py and gpu.py share
+meter.py      counts memory and FLOPs
 processes.py  a fake process group
 """

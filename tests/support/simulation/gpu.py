@@ -23,20 +23,30 @@ from torch._subclasses.fake_tensor import FakeTensor, FakeTensorMode
 from torch.autograd.graph import get_gradient_edge
 from torch.distributed.tensor import DTensor
 from torch.overrides import TorchFunctionMode
+from torch.utils._device import DeviceContext
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves, tree_map_only
 
+from tests.support.simulation.cuda import (
+    CPU,
+    DEVICE,
+    GPU,
+    IS_CPU,
+    IS_CUDA,
+    IS_META,
+    SET_DATA,
+    aten,
+    backward,
+    check_generator,
+    described_by_torch,
+)
 from tests.support.simulation.meter import Meter
 
-aten = torch.ops.aten
-GPU, NEUTRAL = torch.device("cuda", 0), torch.device("meta")
+NEUTRAL = torch.device("meta")
 #: Draws of integers on the CPU are real: they decide how many steps run, and on which rows.
 REAL = (aten.randint, aten.arange, aten.randperm)
 #: What a fake number is when the program looks at it.
 VALUES = {True: 1.0, False: 1}
-#: Attributes of a tensor, as a TorchFunctionMode sees them.
-DEVICE, SET_DATA = Tensor.device.__get__, Tensor.data.__set__  # type: ignore[attr-defined]
-IS_ON = (Tensor.is_cpu.__get__, Tensor.is_cuda.__get__, Tensor.is_meta.__get__)  # type: ignore[attr-defined]
 #: Calls that set up the GPU of their first argument.
 SET_UP = ("contiguous", "item", "tolist", "__getitem__", "__setitem__", "__float__", "__int__", "__index__")
 
@@ -51,10 +61,8 @@ class _Calls(TorchFunctionMode):
 
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         kwargs = kwargs or {}
-        if func is Tensor.backward:  # recomputed blocks call torch, too
-            with self:
-                run = torch.autograd.Variable._execution_engine.run_backward
-                return run(args, (torch.ones_like(args[0]),), False, False, (), True, True)
+        if func is Tensor.backward:
+            return backward(self, args[0])
         name = getattr(func, "__name__", "")
         if name in ("__get__", "__set__"):
             return self.attribute(func, args)
@@ -75,7 +83,7 @@ class _Calls(TorchFunctionMode):
         """Read or set an attribute of a tensor."""
         if func == DEVICE and isinstance(args[0], DTensor):
             return args[0]._local_tensor.device
-        if func in IS_ON:
+        if func in (IS_CPU, IS_CUDA, IS_META):
             self.arguments = {id(args[0])}
         try:
             result = func(*args)
@@ -132,11 +140,7 @@ class _Operations(TorchDispatchMode):
             return torch.empty(self.chosen * len(args[0]), 1, dtype=torch.long, device=args[0].device)
         if rng := kwargs.get("generator"):
             kwargs["generator"] = None
-            device = device or (inputs[0].device if inputs else torch.device("cpu"))
-            if rng.device.type != device.type:
-                raise RuntimeError(
-                    f"Expected a {device.type!r} device type for generator but found {rng.device.type!r}"
-                )
+            check_generator(rng, device or (inputs[0].device if inputs else CPU))
         result = func(*args, **kwargs)
         self.meter.count(func, args, kwargs, result)
         return result
@@ -187,6 +191,13 @@ def padded(sequences: list[Tensor], batch_first: bool, value: float, side: str) 
     return torch.stack([F.pad(x, (0, 0) * (x.ndim - 1) + (0, length - len(x)), value=value) for x in sequences])
 
 
+def tensor(data: Any, **options: Any) -> Tensor:
+    """`torch.tensor`, which needs a real GPU to read a list of tensors that are on one."""
+    if isinstance(data, list) and data and all(isinstance(x, FakeTensor) for x in data):
+        return torch.stack(data).to(dtype=options.get("dtype"))
+    return torch.tensor(data, **options)
+
+
 def numbers(x: Tensor) -> np.ndarray:
     """`Tensor.numpy` of a tensor without data: ones."""
     return np.broadcast_to(np.ones((), str(x.dtype).removeprefix("torch.")), x.shape)
@@ -194,6 +205,7 @@ def numbers(x: Tensor) -> np.ndarray:
 
 #: Functions that a fake GPU computes in another way.
 REPLACED = {
+    torch.tensor: tensor,
     Tensor.numpy: numbers,
     F.scaled_dot_product_attention: attention,
     Tensor.__deepcopy__: copied,
@@ -221,16 +233,22 @@ def fake_gpu(meter: Meter) -> Iterator[None]:
         meter.resized(storage)
         return result
 
+    set_default_device = DeviceContext.__init__
+
+    def without_meta(context: DeviceContext, device: torch.device) -> None:
+        """`with torch.device("meta")` makes tensors without data, as all fake ones are. NEUTRAL would mean the GPU."""
+        set_default_device(context, CPU if device == NEUTRAL else device)
+
     patch, calls = mock.patch.object, _Calls(meter)
     with ExitStack() as stack:
         stack.enter_context(warnings.catch_warnings(action="ignore"))  # about values, which are made up here
         with patch(torch.cuda, "is_available", return_value=False):  # a GPU that is there stays unused
             stack.enter_context(FakeTensorMode())
-        stack.enter_context(patch(torch.cuda, "is_available", return_value=True))
-        stack.enter_context(patch(torch.cuda, "is_bf16_supported", return_value=True))
+        stack.enter_context(described_by_torch(meter))
         stack.enter_context(patch(torch.utils, "swap_tensors", replace_data))
         stack.enter_context(patch(torch.UntypedStorage, "resize_", resized))
         stack.enter_context(patch(accelerate, "init_empty_weights", lambda **_: nullcontext()))  # fake ones are empty
+        stack.enter_context(patch(DeviceContext, "__init__", without_meta))
         stack.enter_context(_Operations(calls, meter))
         stack.enter_context(calls)
         yield

@@ -46,9 +46,12 @@ from pdmd.training import state as states
 from pdmd.training.batches import Batches
 from pdmd.training.sizes import Bucket
 from pdmd.training.state import State
-from tests.support.simulation.gpu import GPU, fake_gpu
+from tests.support.simulation.cuda import GPU
+from tests.support.simulation.gpu import fake_gpu
 from tests.support.simulation.meter import Meter
 
+#: What a GPU is sold as -> the GB that it has. Smaller ones count in GiB; error correction takes a part of larger ones.
+CARDS = {24: 25.8, 32: 34.2, 48: 48.0, 80: 80.0}
 #: All blocks are alike, so the whole network is extrapolated linearly from networks with these numbers of blocks.
 FEWER_BLOCKS, MORE_BLOCKS = 3, 4
 

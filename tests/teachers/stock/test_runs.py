@@ -10,14 +10,15 @@ from safetensors.torch import load_file
 from pdmd.config import make_config
 from pdmd.memory import estimate, sizes
 from pdmd.run import Run
+from pdmd.teachers import Compute
 from pdmd.teachers.families.stock.conditions import pack, unpack
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.embeddings import Embeddings
 from tests.distributed.test_parallel import SMALL, finish, same_losses, two_train
 from tests.support import real_size_pipelines
-from tests.support.fake_device import WAITING, FakeDevice
 from tests.support.forks import DONE
 from tests.support.round_trip import pdmd, train, write_prompts
+from tests.support.simulation.card import card
 from tests.support.stock_pipelines import PROMPTS, picture
 
 
@@ -35,18 +36,20 @@ def test_prompts_are_encoded_once_and_the_encoders_dropped(stock, tmp_path, monk
 
 @pytest.mark.parametrize("cached", [True, False])
 def test_the_denoiser_and_the_encoders_are_never_on_the_device_together(stock, tmp_path, monkeypatch, cached):
-    """While the teacher is proved. The fake device fails if an offloaded network is called."""
-    teacher = load_teacher(str(stock("flux1")), embeddings=tmp_path if cached else None, prove=False)
-    fake, (net,), seen = FakeDevice(monkeypatch), teacher.experts, []
+    """While the teacher is proved. The card fails if an offloaded network is called."""
+    folder, seen = str(stock("flux1")), set()
 
     def note(module, args):
-        if module is net or module is teacher.pipeline.text_encoder_2:
-            seen.append([fake.place(part) == WAITING for part in (net, teacher.pipeline.text_encoder_2)])
+        parts = teacher.experts[0], teacher.pipeline.text_encoder_2
+        if module in parts:
+            seen.add(tuple(part.device.type == "cuda" for part in parts))
 
-    with torch.nn.modules.module.register_module_forward_pre_hook(note):
-        teacher.prove()
-    assert {tuple(offloaded) for offloaded in seen} == {(True, False), (False, True)}
-    assert fake.place(net) == teacher.device
+    with card(1e9):
+        teacher = load_teacher(folder, None, tmp_path if cached else None, Compute(device="cuda"), prove=False)
+        with torch.nn.modules.module.register_module_forward_pre_hook(note):
+            teacher.prove()
+        assert teacher.experts[0].device.type == "cuda"
+    assert seen == {(True, False), (False, True)}
 
 
 def test_the_cache_holds_a_prompt_once_without_padding_or_the_negative_prompt(stock, tmp_path):

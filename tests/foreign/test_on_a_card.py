@@ -1,0 +1,90 @@
+"""Unmodified pipelines on a simulated card: where their parts are, and in what precision."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+from torch import nn
+
+from pdmd.foreign.pipeline_model import PipelineModel
+from pdmd.sample import load_model
+from pdmd.teachers import compute_in
+from tests.acceptance import stand_ins
+from tests.support.simulation.card import card
+from tests.support.tiny_pipelines import enlarge_vocabulary
+
+#: The bytes of a text encoder that is much larger than all else.
+TEXT_ENCODER = 20e6
+
+
+@pytest.fixture(scope="module")
+def wan(tmp_path_factory) -> Path:
+    folder = stand_ins.MODELS[stand_ins.WAN](tmp_path_factory.mktemp("card") / "wan")
+    enlarge_vocabulary(folder / "text_encoder", TEXT_ENCODER)
+    return folder
+
+
+def load_on_card(folder: Path, dtype: str | None = None) -> PipelineModel:
+    model = load_model(str(folder), steps=2, compute=compute_in("cuda", dtype))
+    assert isinstance(model, PipelineModel)
+    return model
+
+
+def networks_of(model: PipelineModel) -> dict[str, nn.Module]:
+    return {name: part for name, part in model.pipeline.components.items() if isinstance(part, nn.Module)}
+
+
+def test_a_pipeline_that_fits_stays_on_the_card(wan) -> None:
+    """Left on the CPU it would still sample, a hundred times slower, and the time would be recorded as the GPU's."""
+    with card(10 * TEXT_ENCODER) as gpu:
+        model = load_on_card(wan)
+        assert {net.device.type for net in networks_of(model).values()} == {"cuda"}
+        weights = gpu.uploaded
+        model.generate(["a red circle"], [0])
+    assert weights > TEXT_ENCODER
+    assert gpu.uploaded - weights < 0.001 * weights
+
+
+def test_a_pipeline_that_does_not_fit_is_offloaded_and_makes_the_same_clip(wan, capsys) -> None:
+    """The card holds the text encoder, but not the other parts and their work beside it."""
+    with card(10 * TEXT_ENCODER) as large:
+        expected = load_on_card(wan).generate(["a red circle"], [0])
+    assert "offloaded" not in capsys.readouterr().err
+    with card(1.01 * TEXT_ENCODER) as small:
+        model = load_on_card(wan)
+        assert small.used == 0
+        clip = model.generate(["a red circle"], [0])
+    assert TEXT_ENCODER < small.peak < small.size < large.peak
+    assert np.array_equal(clip, expected)
+    assert "offloaded" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("name", [stand_ins.WAN, stand_ins.FLUX1])
+@pytest.mark.parametrize(("option", "expected"), [(None, torch.bfloat16), ("float32", torch.float32)])
+def test_the_precision_is_the_options_and_not_the_files(tmp_path, name, option, expected) -> None:
+    """Wan2.1 is stored in float32, which would take twice the memory, and FLUX.1 in bfloat16."""
+    folder = stand_ins.MODELS[name](tmp_path / "model")
+    with card(1e9):
+        model = load_on_card(folder, option)
+        assert model.generate(["a red circle"], [0]).std() > 0
+    assert model.pipeline.transformer.proj_out.weight.dtype == expected
+    assert model.pipeline.text_encoder.dtype == expected
+    assert model.pipeline.vae.dtype == torch.float32
+
+
+@pytest.mark.parametrize(
+    ("name", "sampler"),
+    [
+        ("wan2.1", "UniPCMultistepScheduler"),
+        ("wan2.2", "UniPCMultistepScheduler"),
+        ("wan2.2-5b", "UniPCMultistepScheduler"),
+        ("wan2.2-i2v", "UniPCMultistepScheduler"),
+        ("flux2-klein", "FlowMatchEulerDiscreteScheduler"),
+        ("qwen-image", "euler"),
+        ("z-image", "euler"),
+    ],
+)
+def test_the_fixtures_are_sampled_as_their_published_models(tiny, name, sampler) -> None:
+    """Otherwise the tests would run other code than users do. Only "euler" is pdmd's own sampler."""
+    assert load_model(str(tiny(name))).identity["sampler"] == sampler

@@ -1,0 +1,45 @@
+"""Training, sampling and measuring fit the cards in README's table, at the published sizes."""
+
+import re
+
+import pytest
+
+from pdmd.memory.machine import GB
+from tests.scripts.card_peaks import COLUMNS, ROOT, readme_cards, usable_bytes
+
+
+def reported_peaks() -> dict[str, dict[str, float]]:
+    """The table in reports/gpu/README.md: GB by teacher and column."""
+    page = (ROOT / "reports/gpu/README.md").read_text(encoding="utf-8")
+    table = {}
+    for teacher, card, cells in re.findall(r"^\| (\S+) \| (\d+) GB \| (.*) \|$", page, re.MULTILINE):
+        values = [int(card), *map(float, cells.split(" | "))]
+        table[teacher] = dict(zip(("card", "usable", *COLUMNS), values, strict=True))
+    return table
+
+
+def test_the_reported_peaks_fit_the_cards_of_readme() -> None:
+    """A new row or a smaller card in README needs a simulation first."""
+    table = reported_peaks()
+    assert {teacher: row["card"] for teacher, row in table.items()} == readme_cards() != {}
+    for teacher, card in readme_cards().items():
+        assert table[teacher]["usable"] == round(usable_bytes(card) / GB, 1)
+        assert max(table[teacher][column] for column in COLUMNS) <= table[teacher]["usable"]
+
+
+def simulations() -> list[object]:
+    """Each cell of the table. Every push repeats one row, and the weekly tests repeat the others."""
+    cases = []
+    for teacher in readme_cards():
+        mark = pytest.mark.long if teacher == "Wan2.1-1.3B" else pytest.mark.slow
+        cases += [pytest.param(teacher, column, marks=mark) for column in COLUMNS]
+    return cases
+
+
+@pytest.mark.parametrize(("teacher", "column"), simulations())
+def test_the_simulation_still_finds_the_reported_peak(teacher: str, column: str) -> None:
+    """A change that needs more memory must show in the table."""
+    size = usable_bytes(readme_cards()[teacher])
+    peak = COLUMNS[column](teacher.lower(), size)
+    assert peak <= size
+    assert peak / GB == pytest.approx(reported_peaks()[teacher][column], rel=0.03)

@@ -1,0 +1,57 @@
+"""The simulated peaks of GPU memory of README's teachers, beside README's cards: the table in reports/gpu/README.md.
+
+python -m tests.scripts.card_peaks
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+from pdmd.config import make_config
+from pdmd.memory.machine import GB, MARGIN
+from tests.support.simulation import bench
+from tests.support.simulation.run import CARDS, simulate
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def training(name: str, size: float) -> float:
+    """Phased DMD by the default recipe, with validation. It needs more memory than the other methods."""
+    return max(simulate(make_config("phased", name)).values())
+
+
+#: A column of the table -> the function that returns its bytes, for a teacher's name and a card's usable bytes.
+COLUMNS: dict[str, Callable[[str, float], float]] = {
+    "training": training,
+    "student": bench.student,
+    "teacher, Euler": bench.euler_steps,
+    "teacher, pipeline": bench.pipeline,
+    "metrics": bench.measuring,
+}
+
+
+def readme_cards() -> dict[str, int]:
+    """The card that README names for each teacher, in the GB that it is sold with."""
+    rows = re.findall(r"^\| (\S+) \| (\d+) GB \|", (ROOT / "README.md").read_text(encoding="utf-8"), re.MULTILINE)
+    return {teacher: int(card) for teacher, card in rows}
+
+
+def usable_bytes(card: int) -> float:
+    """What a card has for tensors, without the margin for fragmentation and for CUDA itself."""
+    return CARDS[card] * GB * (1 - MARGIN)
+
+
+def main() -> None:
+    print(f"| teacher | card | usable | {' | '.join(COLUMNS)} |")
+    print("|---" * (3 + len(COLUMNS)) + "|")
+    for teacher, card in readme_cards().items():
+        size = usable_bytes(card)
+        peaks = [peak(teacher.lower(), size) for peak in COLUMNS.values()]
+        cells = [f"{value / GB:.1f}" for value in (size, *peaks)]
+        print(f"| {teacher} | {card} GB | {' | '.join(cells)} |", flush=True)
+
+
+if __name__ == "__main__":
+    main()
