@@ -177,11 +177,12 @@ class Run:
             write_bytes(path, b"".join(earlier_lines))
         self._tensorboard = SummaryWriter(self.folder / "tensorboard", purge_step=step + 1)
 
-    def first_row(self) -> dict[str, Any]:
-        """The first row of the log, which has the teacher's validation metrics; empty if it cannot be read."""
+    def teacher_row(self) -> dict[str, Any]:
+        """The last row of the log that has the teacher's validation metrics; empty if none can be read."""
         try:
             with self.metrics.open(encoding="utf-8") as file:
-                return dict(parse_json(file.readline()))
+                lines = [line for line in file if '"teacher/' in line and line.endswith("\n")]
+            return dict(parse_json(lines[-1])) if lines else {}
         except (OSError, ValueError, TypeError):
             return {}
 

@@ -36,7 +36,7 @@ from pdmd.training.signals import Signals
 from pdmd.training.state import State
 from pdmd.training.task import Task, teacher_of, write_student
 from pdmd.training.validation import StageValidator
-from pdmd.training.validation_metrics import ValidationMetrics
+from pdmd.training.validation_metrics import MOTION_IN, ValidationMetrics
 from pdmd.training.validation_set import ValidationSet
 
 #: A checkpoint is written at least this often, however long a step takes.
@@ -228,7 +228,7 @@ def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, Valid
     """The state to train from, and the validation set unless validation is off. Rows that were logged after the last
     checkpoint are dropped."""
     config, teacher, batches = task.config, task.teacher, task.batches
-    reference = processes.broadcast(ValidationMetrics.read(run.first_row(), "teacher")) if resume else None
+    reference = processes.broadcast(ValidationMetrics.read(run.teacher_row(), "teacher")) if resume else None
     saved = checkpoints.list_checkpoints(run.checkpoints) if resume else []  # a run may end before its first one
     if saved:
         last_saved_step = checkpoints.step_of(saved[-1])
@@ -241,8 +241,8 @@ def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, Valid
         with during("validation"):
             prompts = batches.main_prompts.prompts
             validation_set = ValidationSet(teacher, prompts, batches.split, reference, bars)
-        if not (saved or reference):  # log the teacher's metrics now: for a large teacher they took hours
-            run.log(0, **validation_set.reference.flat("teacher"))
+        if not reference:  # log the teacher's metrics now: for a large teacher they took hours
+            run.log(max(last_saved_step, 0), **validation_set.reference.flat("teacher"), **MOTION_IN)
     first_stage, _ = stage_of(config, 0)
     state = _load_state(run, task) if saved else states.begin(teacher, config, first_stage, start=task.start)
     task.start.clear()

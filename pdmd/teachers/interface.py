@@ -342,10 +342,6 @@ class Teacher(Protocol):
         """The pixels of latents with their conditions. Some pipelines put a prompt's image back into the sample."""
         return self.decode(x)
 
-    def latent_motion(self, x: Tensor) -> float:
-        """The RMS difference of consecutive frames of latents (n, channels, frames, height, width); 0 for images."""
-        return float(x.diff(dim=2).pow(2).mean().sqrt()) if x.ndim == 5 and x.shape[2] > 1 else 0.0
-
     @abstractmethod
     def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
         """n default prompts for training; with `image` for single images. Raises UserError if the family has none."""

@@ -17,7 +17,7 @@ from pdmd.training.schedule import WARM_START, first_step, stage_of
 from pdmd.training.sizes import Bucket
 from pdmd.training.state import State
 from pdmd.training.task import Task, write_student
-from pdmd.training.validation_metrics import MAX_SATURATION, MIN_DIVERSITY, CriticMonitor, critic_lag
+from pdmd.training.validation_metrics import MAX_SATURATION, MIN_DIVERSITY, MIN_MOTION, CriticMonitor, critic_lag
 from pdmd.training.validation_set import FIRST_CHECK, GuidanceProgress, ValidationSet
 
 #: An earlier student counts as better than the last student if its gap to the teacher is smaller by this much.
@@ -81,8 +81,8 @@ class StageValidator:
 def _validate(
     run: Run, task: Task, state: State, stage: int, validation_set: ValidationSet, warn: Log
 ) -> dict[str, float]:
-    """The validation metrics after a step. Warns if the student loses its diversity, over-saturates or ignores its
-    prompts, and keeps the best student of the last stage."""
+    """The validation metrics after a step. Warns if the student loses its diversity or its motion, over-saturates or
+    ignores its prompts, and keeps the best student of the last stage."""
     plan = task.config.plan()
     latents = finite("the validation sample", validation_set.sample(plan, state, stage))
     metrics = validation_set.measure(latents, partial(run.preview, f"step-{state.step:06d}"))
@@ -92,6 +92,9 @@ def _validate(
     if metrics.distance < MIN_DIVERSITY * validation_set.reference.distance:
         share = metrics.distance / validation_set.reference.distance
         warn(f"step {state.step}: the diversity is {share:.0%} of the teacher's; the student may be collapsing")
+    motion = metrics.motion_share(validation_set.reference)
+    if motion < MIN_MOTION:
+        warn(f"step {state.step}: the motion is {motion:.0%} of the teacher's; the student's clips may stand still")
     times = metrics.saturation(validation_set.reference)
     if times > MAX_SATURATION:
         warn(f"step {state.step}: colour or contrast is {times:.1f} times the teacher's; the student may over-saturate")

@@ -10,6 +10,7 @@ import math
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, replace
+from itertools import pairwise
 
 import numpy as np
 import torch
@@ -27,6 +28,13 @@ MIN_DIVERSITY = 0.5
 MAX_SATURATION = 1.5
 #: One of the 255 steps between black and white. It keeps ratios finite for grey and uniform frames.
 GREY_LEVEL = 1 / 255
+#: A change of a pixel by up to this many grey levels is no motion: an autoencoder makes a still clip flicker that much.
+FLICKER = 16
+#: The run warns if `motion` falls below MIN_MOTION times the teacher's, provided that the teacher's reaches
+#: CLEAR_MOTION.
+MIN_MOTION, CLEAR_MOTION = 0.25, 0.1 * GREY_LEVEL
+#: Marks the row of the teacher's metrics. Up to version 0.4.0, `motion` was measured in latents, and it had no mark.
+MOTION_IN = {"teacher/motion_in": "pixels"}
 #: The run warns if the critic's mean loss over LOSS_WINDOW steps grows to MAX_LOSS_GROWTH times its lowest value.
 LOSS_WINDOW, MAX_LOSS_GROWTH = 8, 20.0
 #: The run warns if `following` falls below MIN_FOLLOWING times the teacher's, provided that the teacher's reaches
@@ -41,7 +49,7 @@ class ValidationMetrics:
     """The metrics of a model's samples on the validation set.
 
     distance   diversity: the mean RMS distance between the latents of one prompt, in standard deviations
-    motion     the RMS difference of consecutive latent frames; 0 for images and for stock teachers
+    motion     the mean change of a pixel from frame to frame, without flicker, from 0 to 1; 0 for images
     colour     the mean difference between a pixel's largest and smallest channel, from 0 to 1
     contrast   the mean standard deviation of a frame's grey values, from 0 to 1
     fidelity   the share of the prompts' attributes that the samples show; None outside the built-in world
@@ -61,10 +69,12 @@ class ValidationMetrics:
 
     @staticmethod
     def read(row: Mapping[str, float], prefix: str) -> ValidationMetrics | None:
-        """The metrics in a row of the log; None if a required metric is missing."""
+        """The metrics in a row of the log; None if a required metric is missing, or if motion is that of latents."""
         try:
             distance, motion, colour, contrast = (row[f"{prefix}/{name}"] for name in REQUIRED_METRICS)
         except KeyError:
+            return None
+        if motion and not MOTION_IN.items() <= row.items():
             return None
         optional = row.get(f"{prefix}/fidelity"), row.get(f"{prefix}/following")
         return ValidationMetrics(distance, motion, colour, contrast, *optional)
@@ -84,6 +94,10 @@ class ValidationMetrics:
         if self.following is None or reference.following is None or reference.following < CLEAR_FOLLOWING:
             return 1.0
         return self.following / reference.following
+
+    def motion_share(self, reference: ValidationMetrics) -> float:
+        """`motion` as a share of the reference's; 1 if the reference hardly moves."""
+        return self.motion / reference.motion if reference.motion >= CLEAR_MOTION else 1.0
 
     def ignores_prompts(self, reference: ValidationMetrics) -> bool:
         """Whether these samples follow their prompts far less than the reference's do."""
@@ -111,6 +125,16 @@ def colour_and_contrast(pixels: np.ndarray) -> tuple[float, float]:
     frames = pixels.reshape(-1, *pixels.shape[-3:])
     colour = np.mean([np.ptp(frame, axis=-1).mean() for frame in frames])
     return float(colour / 255), float(np.mean([frame.mean(-1).std() for frame in frames]) / 255)
+
+
+def pixel_motion(clip: np.ndarray) -> float:
+    """The motion of a uint8 clip (frames, H, W, 3), from 0 to 1: the mean of how much more than FLICKER a pixel changes
+    from one frame to the next. It is 0 for an image."""
+    changes = []
+    for frame, following in pairwise(clip):
+        change = np.abs(following.astype(np.int16) - frame)
+        changes.append(np.maximum(change - FLICKER, 0).mean())
+    return float(np.mean(changes) / 255) if changes else 0.0
 
 
 class CriticMonitor:

@@ -26,7 +26,7 @@ from pdmd.rollout import simulate
 from pdmd.sample import guided_flow, noise
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher, expert_at
 from pdmd.training.state import State
-from pdmd.training.validation_metrics import ValidationMetrics, colour_and_contrast
+from pdmd.training.validation_metrics import ValidationMetrics, colour_and_contrast, pixel_motion
 
 PROMPTS, SEEDS = 4, 4
 #: Further prompts with one sample each, which only the student generates.
@@ -176,10 +176,11 @@ class ValidationSet:
         return float(gain), float((v_right - v_wrong).pow(2).sum())
 
     def _measure(self, x: Tensor, show: Callable[[np.ndarray], object] | None) -> ValidationMetrics:
-        colours_and_contrasts, fidelities, previews = [], [], []
+        colours_and_contrasts, motions, fidelities, previews = [], [], [], []
         reader = domain_of(self.teacher.domain).reader
         for text, clip in zip(self.prompts.texts, self._decoded(x), strict=True):
             colours_and_contrasts.append(colour_and_contrast(clip[None]))
+            motions.append(pixel_motion(clip))
             if reader and reader.size == clip.shape[1:3]:
                 fidelities.append(reader.fidelity(reader.stated(text), reader.read(clip)))
             previews.append(clip[np.linspace(0, len(clip) - 1, min(PREVIEW_FRAMES, len(clip))).round().astype(int)])
@@ -188,10 +189,9 @@ class ValidationSet:
             show(np.stack(previews).reshape(rows, -1, *previews[0].shape[1:]))
         groups = x.flatten(1).view(-1, self.seeds, x[0].numel())
         pairs = torch.stack([torch.pdist(g) for g in groups]) / x[0].numel() ** 0.5
-        motion = self.teacher.latent_motion(x)
         colour, contrast = map(float, np.mean(colours_and_contrasts, axis=0))
         fidelity = float(np.nanmean(fidelities)) if fidelities else None
-        return ValidationMetrics(float(pairs.mean()), motion, colour, contrast, fidelity)
+        return ValidationMetrics(float(pairs.mean()), float(np.mean(motions)), colour, contrast, fidelity)
 
     def _decoded(self, x: Tensor) -> Iterator[np.ndarray]:
         """The clips of latents, one at a time where they are large."""

@@ -17,7 +17,15 @@ from pdmd.teachers import load_teacher
 from pdmd.train import prepare, train
 from pdmd.training import state
 from pdmd.training.reporter import Reporter
-from pdmd.training.validation_metrics import MAX_SATURATION, ValidationMetrics, colour_and_contrast
+from pdmd.training.validation_metrics import (
+    CLEAR_MOTION,
+    FLICKER,
+    MAX_SATURATION,
+    MOTION_IN,
+    ValidationMetrics,
+    colour_and_contrast,
+    pixel_motion,
+)
 from pdmd.training.validation_set import EXTRA_PROMPTS, FIRST_CHECK, GuidanceProgress, ValidationSet
 from tests.training.test_train import weights
 
@@ -91,6 +99,50 @@ def test_metrics_come_back_from_the_log_and_those_of_an_older_run_are_measured_a
     assert ValidationMetrics.read(row, "teacher") == ValidationMetrics(1.0, 0.0, 0.0, 0.0, None)
     del row["teacher/colour"]
     assert ValidationMetrics.read(row, "teacher") is None
+    assert ValidationMetrics.read(TEACHER.flat("teacher") | MOTION_IN, "teacher") == TEACHER
+    assert ValidationMetrics.read(TEACHER.flat("teacher"), "teacher") is None  # its motion is that of latents
+
+
+def test_a_run_with_motion_in_latents_logs_its_teacher_again_once(tmp_path, cli):
+    assert cli("train", "--teacher=mixture", "--method=sgts", "--out=run", *(f"--set={s}" for s in SETTINGS)) == 0
+    log = tmp_path / "run/metrics.jsonl"
+    _, *rows = log.read_text().splitlines(keepends=True)
+    log.write_text("".join([json.dumps({"step": 0} | TEACHER.flat("teacher")) + "\n", *rows]))
+    for total in 9, 10:
+        assert cli("train", "--resume", "--out=run", f"--set=generator_steps={total}") == 0
+    rows = [row for row in map(json.loads, log.read_text().splitlines()) if "teacher/motion" in row]
+    assert [(row["step"], row["teacher/motion"]) for row in rows] == [(0, 0.5), (8, 0.0)]
+
+
+def test_motion_is_what_changes_by_more_than_flicker() -> None:
+    clip = np.full((3, 4, 4, 3), 100, np.uint8)
+    clip[1] -= FLICKER
+    assert pixel_motion(clip) == pixel_motion(clip[:1]) == 0
+    clip[2, :2] = 255  # half of the pixels, in one of two pairs of frames
+    assert pixel_motion(clip) == pytest.approx((255 - 100) / 255 / 4)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["sprites", "sprites-i2v"])
+@torch.no_grad()
+def test_frozen_clips_have_under_a_tenth_of_the_teachers_motion(name):
+    """They pass through the autoencoder, as a student's do. In latents they had more than half."""
+    teacher = load_teacher(name)
+    probe = ValidationSet(teacher, teacher.training_prompts(64, 0, False), RowSplit(), TEACHER)
+    moving, vae = guided_flow(teacher, probe.z, probe.cond, teacher.grid(4)), teacher.pipeline.vae
+    pixels = torch.from_numpy(teacher.pixels(moving, probe.cond)).permute(0, 4, 1, 2, 3) / 127.5 - 1
+    mean, std = (torch.tensor(x).view(-1, 1, 1, 1) for x in (vae.config.latents_mean, vae.config.latents_std))
+    frozen = (vae.encode(pixels[:, :, :1].expand_as(pixels)).latent_dist.mode() - mean) / std
+    assert probe.measure(frozen).motion_share(probe.measure(moving)) < 0.1
+
+
+@pytest.mark.parametrize(("teacher_motion", "warnings"), [(0.5, 1), (CLEAR_MOTION / 2, 0)])
+def test_a_run_warns_of_lost_motion_if_its_teacher_moves(tmp_path, monkeypatch, teacher_motion, warnings):
+    run, said = Run.create(tmp_path, make_config("sgts", "mixture", None, (*SETTINGS, "generator_steps=2"))), []
+    monkeypatch.setattr(ValidationSet, "_teacher_metrics", lambda *_: replace(TEACHER, motion=teacher_motion))
+    monkeypatch.setattr(ValidationSet, "measure", lambda *_: replace(TEACHER, motion=teacher_motion / 20))
+    train(run, prepare(run.config), False, Reporter(warn=said.append))
+    assert ["the motion is 5% of the teacher's" in line for line in said] == [True] * warnings
 
 
 IMAGES = (

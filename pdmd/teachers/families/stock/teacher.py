@@ -283,10 +283,6 @@ class StockTeacher(PipelineTeacher):
         """The survey for the length of these latents."""
         return next(known for known in self.surveys.values() if known.guided.latent == x.shape[1:])
 
-    def latent_motion(self, x: Tensor) -> float:
-        """0, because the pipeline does not say where the frames are in its latents."""
-        return 0.0
-
     def grid(self, steps: int) -> tuple[float, ...]:
         return self._grid_with(self.levels.scheduler(steps), steps)
 
