@@ -2,7 +2,7 @@
 
 The method, in reading order:  flow, plan, rollout, loss, step (with draw and trainees, its helpers)
 A run:                         config, recipes/, train, training/, run, distributed/, memory/
-Using a student:               sample, export/, origin (its teacher), stopwatch, modes (plots for the mixture)
+Using a student:               trained (its name), sample, solvers, export/, origin (its teacher), stopwatch, modes
 The models:                    teachers/, foreign/ (those of others), domains/, sprites/ (the built-in test world)
 The command line:              cli, commands/
 Files:                         io/, media/, prompt_files/

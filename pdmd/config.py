@@ -61,7 +61,7 @@ class Config:
     teacher: str = "sprites"  # `sprites`, `sprites-i2v`, `mixture`, a folder, a checkpoint or a hub id.
     teacher_lora: str = ""  # LoRAs to merge into the teacher: files or `owner/name/FILE`, separated by commas.
     teacher_lora_strength: float = 1.0  # Strength of that LoRA.
-    start_from: str = ""  # A student or a run to [initialise the student from](train.md#continue-training).
+    start_from: str = ""  # A student, run or checkpoint to [start the student from](train.md#continue-training).
     seed: Annotated[int, Range(0, 2**62)] = 0  # Seed of the run.
     # The method
     steps: Steps = 4  # Sampling steps of the student; `dmd` always has one.

@@ -18,7 +18,7 @@ from pdmd.io.hub import HUB_ID
 from pdmd.run_config import read_config
 from pdmd.teachers import EMBEDDED, PIPELINE, Guidance, Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, recorded_overrides
-from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource, find_model, relocated
+from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource, find_model, relocated, run_of_checkpoint
 from pdmd.teachers.sources.public_students import recognised
 from pdmd.teachers.sources.sampling import EULER, Sampling
 
@@ -43,6 +43,8 @@ def origin_of(source: ModelSource) -> ModelSource:
 
 def run_of(source: ModelSource) -> Path | None:
     """The folder of the run that a student lies in, if it does."""
+    if source.checkpoint:
+        return run_of_checkpoint(source.checkpoint)
     run = source.folder.parent
     return run if (run / "config.json").is_file() and (run / "metrics.jsonl").is_file() else None
 

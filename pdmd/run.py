@@ -19,7 +19,7 @@ import dataclasses
 import json
 import shlex
 import shutil
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from importlib.metadata import version
 from itertools import chain
 from pathlib import Path
@@ -37,14 +37,13 @@ from pdmd.media import contact_sheet, write_png
 from pdmd.run_config import VERSION, read_config
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_files import STUDENT_FILE, has_student, pin_record
-from pdmd.teachers.sources.names import RUNS, STUDENT
+from pdmd.teachers.sources.names import CHECKPOINTS, RUNS, STUDENT
 from pdmd.version import __version__
 
 #: Libraries whose versions a run records, because another version may round differently.
 LIBRARIES = ("torch", "diffusers", "peft", "numpy")
 #: A file in a folder best-STEP, with the gap between the student's validation metrics and the teacher's.
 PROBE_FILE = "probe.json"
-CHECKPOINTS = "checkpoints"
 
 
 class Run:
@@ -119,15 +118,9 @@ class Run:
 
     def _check_same(self, now: dict[str, Any], earlier: Iterable[dict[str, Any]]) -> None:
         """Raises UserError if the run was started with other prompts or another teacher."""
-        begun = self.begun_with
-        for keys in chain([{}], earlier):
-            identity = now["teacher"] | keys
-            if not begun.get("with_configuration"):  # earlier versions did not identify a teacher's configuration
-                identity.pop(CONFIGURATION, None)
-            if identity == begun.get("teacher"):
-                break
-        for what, value in ("teacher", identity), ("prompts", now["prompts"]):
-            if begun.get(what) != value:
+        same_teacher = is_same_teacher(self.begun_with, now["teacher"], earlier)
+        for what, is_same in ("teacher", same_teacher), ("prompts", self.begun_with.get("prompts") == now["prompts"]):
+            if not is_same:
                 raise UserError(
                     f"{self.folder} was not started with the same {what} (the checksum in its config.json differs); "
                     "restore what has changed, or start the run again with another --out"
@@ -221,6 +214,20 @@ class Run:
             self._tensorboard = None
         if self._lock is not None:
             self._lock.close()
+
+
+def is_same_teacher(
+    begun_with: Mapping[str, Any], teacher: Mapping[str, Any], earlier: Iterable[dict[str, Any]]
+) -> bool:
+    """Whether a run began with the teacher of this identity. `earlier` are the teacher's `earlier_identities`."""
+    current = json.loads(json.dumps(without_path(teacher)))  # tuples become lists, as in the file
+    for keys in chain([{}], earlier):
+        identity = current | keys
+        if not begun_with.get("with_configuration"):  # earlier versions did not identify a teacher's configuration
+            identity.pop(CONFIGURATION, None)
+        if identity == begun_with.get("teacher"):
+            return True
+    return False
 
 
 def new_folder(config: Config) -> Path:

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
-from itertools import pairwise
-from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import numpy as np
 import torch
@@ -20,16 +18,17 @@ from pdmd.foreign import function_model
 from pdmd.foreign.words import OFFLOADED, sampling_in_words
 from pdmd.io.progress import Update
 from pdmd.rollout import SHRINK, along_path, predict_and_correct
+from pdmd.solvers import expert_flow, guided_flow, noise
 from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import PIPELINE, Compute, Cond, References, Teacher
 from pdmd.teachers.family import student_identity
 from pdmd.teachers.interface import AS_PIPELINE, CONFIGURATION, GUIDANCE_OFF, TokenLimit
 from pdmd.teachers.load import load_student, load_teacher
 from pdmd.teachers.prompt_text import prompt_warnings
-from pdmd.teachers.sources.names import FUNCTION, ModelSource, find_sampled
+from pdmd.teachers.sources.names import FUNCTION, ModelSource
 from pdmd.teachers.sources.sampling import EULER, Sampling, Strength
+from pdmd.trained import find_trained
 
-T = TypeVar("T")
 #: A teacher warms up with this many steps: all of them could take minutes.
 WARM_UP_STEPS = 2
 
@@ -54,58 +53,6 @@ class Model(Protocol):
         images: Sequence[References] | None = None,
     ) -> np.ndarray:
         """One clip or image per prompt and seed: pixels, uint8 (n, frames, H, W, 3)."""
-
-
-def noise(teacher: Teacher, seeds: Sequence[int], frames: int) -> Tensor:
-    """Noise (n, *shape), one latent per seed. A seed gives the same noise in any batch."""
-    shape = teacher.shape(frames)
-    latents = [torch.randn(shape, generator=torch.Generator().manual_seed(seed)) for seed in seeds]
-    return torch.stack(latents).to(teacher.device)
-
-
-def counted(steps: Iterable[T], progress: Update | None) -> Iterator[T]:
-    """Yield the steps, and call `progress` before each step and at the end."""
-    all_steps = list(steps)
-    for i in range(len(all_steps) + 1):
-        if progress:
-            progress(i, len(all_steps))
-        yield from all_steps[i : i + 1]
-
-
-@torch.no_grad()
-def guided_flow(
-    teacher: Teacher,
-    x: Tensor,
-    cond: Cond,
-    grid: Sequence[float],
-    settle: bool = False,
-    progress: Update | None = None,
-) -> Tensor:
-    """The guided teacher's Euler steps from x at grid[0] to x at grid[-1]. With `settle` a network stays on the device
-    until the next network is needed."""
-    for t, s in counted(pairwise(grid), progress):
-        if settle:
-            teacher.keep_on_device((), (), t)
-        x = euler(x, teacher.guided(x, x.new_full((len(x),), t), cond), t, s)
-    return x
-
-
-@torch.no_grad()
-def expert_flow(
-    teacher: Teacher,
-    nets: Sequence[nn.Module],
-    expert_of_step: Sequence[int],
-    x: Tensor,
-    cond: Cond,
-    grid: Sequence[float],
-    progress: Update | None = None,
-) -> Tensor:
-    """A student's Euler steps over the grid, each by its expert. Unless the teacher is `roomy`, one expert at a time
-    stays on the device."""
-    for t, s, k in counted(zip(grid, grid[1:], expert_of_step, strict=False), progress):
-        teacher.keep_on_device(nets if teacher.roomy else [nets[k]], nets)
-        x = euler(x, teacher.velocity(nets[k], x, x.new_full((len(x),), t), cond), t, s)
-    return x
 
 
 def check_finite(x: Tensor, name: str, seeds: Sequence[int]) -> None:
@@ -384,17 +331,17 @@ def load_model(
     lora_strength: Strength | None = None,
     scheduler: dict[str, Any] | str | None = None,
 ) -> Model:
-    """A model by name: a run's folder, a student's folder, a built-in teacher, or a pipeline in a folder or on the hub.
-    `spec` may also be a function `make(prompt, seed)` that returns pixels, or its name as FILE.py:FUNCTION.
+    """A model by name: a run, a checkpoint, a student's folder, a built-in teacher, or a pipeline in a folder or on
+    the hub. `spec` may also be a function `make(prompt, seed)` that returns pixels, or its name as FILE.py:FUNCTION.
 
     The other arguments replace a pipeline's own settings, as the keys of a pdmd.json do. Raises UserError if there is
-    no such model, if the run is not finished, or if the device is not available.
+    no such model, or if the device is not available.
     """
     sampling = Sampling(lora, lora_strength, scheduler)
     if callable(spec):
         _refuse_options("the function", steps, guidance, negative_prompt, *sampling.stated)
         return function_model.of_function(spec, compute or Compute())
-    source = find_sampled(spec).sampled_with(sampling)
+    source = find_trained(spec, (compute or Compute()).device).sampled_with(sampling)
     return load_source(source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt), compute)
 
 
@@ -489,6 +436,6 @@ def _load_student(source: ModelSource, compute: Compute) -> Student:
     if size:
         teacher.resize(size)
         identity = teacher.identity() | student_identity(source)
-    model = Student(teacher, Path(source.name).name, experts, student.grid, student.experts, identity | compute.stated)
+    model = Student(teacher, source.short_name, experts, student.grid, student.experts, identity | compute.stated)
     model.pin, model.distilled_from = source.pin, student.teacher
     return model

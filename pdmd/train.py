@@ -22,15 +22,16 @@ from pdmd.prompt_files.prompt_file import Log
 from pdmd.run import Run
 from pdmd.step import fit_fake, fit_fake_on, reused_samples, update_student
 from pdmd.teachers import Teacher
-from pdmd.teachers.sources.names import ModelSource, find_model
+from pdmd.teachers.sources.names import ModelSource, find_model, names_checkpoint
 from pdmd.trainees import NotFinite
 from pdmd.training import checkpoints, compat
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
+from pdmd.training.checkpoint_student import student_of
 from pdmd.training.ema import update_ema
 from pdmd.training.experts import experts_warning, on_teachers_experts
 from pdmd.training.prompt_images import in_shape_of_images
-from pdmd.training.reporter import Reporter
+from pdmd.training.reporter import Reporter, ignore
 from pdmd.training.schedule import WARM_START, stage_name, stage_of
 from pdmd.training.signals import Signals
 from pdmd.training.state import State
@@ -78,6 +79,10 @@ def prepare(
     pin = processes.broadcast(source.pin)
     if pin != source.pin:  # the hub has changed between the requests of two ranks
         source = find_model(config.teacher, pin)
+    start_source = None
+    if config.start_from and not checkpointed and names_checkpoint(config.start_from):
+        start_source = _start_checkpoint(config, warn or ignore)
+        config = replace(config, start_from=start_source.name)
     with processes.main_process_first():
         with during("loading the teacher"):
             teacher = teacher_of(config, config.compute, source=source)
@@ -88,7 +93,7 @@ def prepare(
         if warn:
             for warning in filter(None, (*teacher.differences(), experts_warning(config, teacher.bounds))):
                 warn(warning)
-        start = states.start_weights(teacher, config) if config.start_from and not checkpointed else []
+        start = states.start_weights(teacher, config, start_source) if config.start_from and not checkpointed else []
         batches = Batches(teacher, config, warn, resumed_sha256)
     if config.context > 1:
         for bucket in batches.encoded_prompts:
@@ -98,6 +103,13 @@ def prepare(
     for net in teacher.experts:
         sharding.shard(net, teacher.device, config.context)
     return Task(config, teacher, batches, start, source)
+
+
+def _start_checkpoint(config: Config, warn: Log) -> ModelSource:
+    """The student in the checkpoint of `start_from`. Rank 0 chooses the checkpoint, since its run may be going on."""
+    checkpoint = processes.broadcast(checkpoints.named(Path(config.start_from), warn))
+    with processes.main_process_first(), during("loading the teacher"):
+        return student_of(checkpoint, config.device, warn)
 
 
 def on_teachers_grid(config: Config, teacher: Teacher) -> Config:

@@ -63,7 +63,7 @@ def _bench(options: Options) -> dict[str, Any]:
     """Run the benchmark. Returns each result by its path, or each student of the teacher mixture by its name. In a
     distributed run only rank 0 has results."""
     from pdmd.teachers import compute_in
-    from pdmd.teachers.sources.names import find_sampled
+    from pdmd.trained import find_trained, with_each_checkpoint
 
     from ..results import provenance
 
@@ -74,7 +74,8 @@ def _bench(options: Options) -> dict[str, Any]:
         name = _newest_model()
         options, command = replace(options, model=[name]), provenance.command("--model", name)
     names = options.model or []
-    sources = [find_sampled(name) for name in names]
+    options = replace(options, model=with_each_checkpoint(names)) if names else options
+    sources = [find_trained(name, options.device) for name in options.model or []]
     has_teacher = options.lora or any(source.student or source.stands_for or source.sampling.lora for source in sources)
     if options.with_teacher and not has_teacher:
         raise UserError(

@@ -31,7 +31,8 @@ class Options:
         list[str] | None,
         typer.Option(
             metavar="<str>",
-            help="A run, a student, a diffusers pipeline, or FILE.py:FUNCTION; repeatable.  [the newest run]",
+            help="A run, a checkpoint or RUN/checkpoints for all, a student, a diffusers pipeline, or "
+            "FILE.py:FUNCTION; repeatable.  [the newest run]",
         ),
     ] = None
     lora: Annotated[list[str] | None, typer.Option(metavar="FILE", help=LORA_HELP)] = None

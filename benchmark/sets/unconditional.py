@@ -237,5 +237,5 @@ def _as_dicts(records: Mapping[str, Standing | Speed]) -> dict[str, dict[str, ob
 
 def _by_name(sources: Sequence[ModelSource]) -> dict[str, ModelSource]:
     """The models by their short names, or by the names as typed if two short ones are equal."""
-    by_short_name = {Path(source.name).name: source for source in sources}
+    by_short_name = {source.short_name: source for source in sources}
     return by_short_name if len(by_short_name) == len(sources) else {source.name: source for source in sources}

@@ -11,7 +11,7 @@ from pdmd.errors import UserError, visible
 
 
 def export(
-    model: Annotated[str, typer.Argument(metavar="RUN", help="A finished run, or a student's folder.")],
+    model: Annotated[str, typer.Argument(metavar="RUN", help="A run, a checkpoint, or a student's folder.")],
     to: Annotated[Path, typer.Argument(metavar="DIR", help="The folder to write.")],
     format: Annotated[
         str, typer.Option(help="diffusers: a pipeline with merged weights; lora: a file for each expert; onnx: graphs.")
@@ -32,6 +32,7 @@ def export(
     from pdmd.io.progress import announce
     from pdmd.teachers import compute_in
     from pdmd.teachers.sources.names import find_model
+    from pdmd.trained import find_trained
 
     check(model, to, format)
     if format == "onnx" and (result or dtype != "float32"):
@@ -43,7 +44,7 @@ def export(
     from pdmd.benchmark.results.result import load_all
     from pdmd.benchmark.results.saved import locate
 
-    source, tables = find_model(model), []
+    source, tables = find_trained(model, device, find_model), []
     for path in dict.fromkeys(result or []):
         results = load_all(locate(path) if path.is_dir() or path.suffix == ".json" else path)
         index = find_measured(source, path, [measured.generation.get("model", {}) for measured in results])

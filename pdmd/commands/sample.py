@@ -29,7 +29,9 @@ SHEET_SAMPLES, SHEET_COLUMNS = 64, 8
 
 
 def sample(
-    model: Annotated[str, typer.Argument(help="A run, a student, a diffusers pipeline, or FILE.py:FUNCTION.")],
+    model: Annotated[
+        str, typer.Argument(help="A run, a checkpoint, a student, a diffusers pipeline, or FILE.py:FUNCTION.")
+    ],
     prompt: Annotated[str | None, typer.Option(help="What to show; unconditional models take none.")] = None,
     image: Annotated[
         list[Path] | None,
@@ -62,10 +64,17 @@ def sample(
     mixture and its students, a picture shows 3,000 samples.
     """
     from pdmd.teachers import MIXTURE, UNCONDITIONAL, compute_in
-    from pdmd.teachers.sources.names import find_sampled
+    from pdmd.trained import find_trained
 
     check_number("--lora-strength", lora_strength, STRENGTHS.low, STRENGTHS.high)
-    source = find_sampled(model).sampled_with(Sampling(lora, lora_strength, scheduler))
+    check_number("--frames", frames)
+    check_sides(height, width)
+    check_number("--steps", steps, 1, 1000)
+    check_number("--guidance", guidance, 0, 1000)
+    for file in image or ():
+        if not file.exists():
+            raise UserError(f"--image {file} does not exist")
+    source = find_trained(model, device).sampled_with(Sampling(lora, lora_strength, scheduler))
     source = source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt)
     source = source.with_options(height=height, width=width)
     unconditional = source.kind == UNCONDITIONAL
@@ -77,13 +86,6 @@ def sample(
     prompt = prompt or ""
     for number in seeds:
         check_number("--seed", number, 0, 2**62)
-    check_number("--frames", frames)
-    check_sides(height, width)
-    check_number("--steps", steps, 1, 1000)
-    check_number("--guidance", guidance, 0, 1000)
-    for file in image or ():
-        if not file.exists():
-            raise UserError(f"--image {file} does not exist")
     if expected := source.outline:
         _output_path(expected, prompt, image, frames, len(seeds), out)  # before minutes of loading
     compute = compute_in(device, dtype)

@@ -189,10 +189,9 @@ DRY_RUNS = {UNCONDITIONAL: _timed_dry_run, PIPELINE: _computed_dry_run}
 def _dry_run_of_the_rest(folder: Path, changes: Mapping[str, Any], gpus: int, json: Path | None) -> None:
     """Print what a run with these `changes` would need, and how much of it is done. The run's folder is only read."""
     from pdmd.io.files import as_json, json_output
-    from pdmd.run import CHECKPOINTS
     from pdmd.run_config import read_config, teacher_pin
     from pdmd.teachers.sources.model_files import has_student
-    from pdmd.teachers.sources.names import STUDENT, find_planned
+    from pdmd.teachers.sources.names import CHECKPOINTS, STUDENT, find_planned
     from pdmd.training.checkpoints import last_step
     from pdmd.training.resume import amended
 

@@ -17,6 +17,7 @@ from pdmd.teachers import PIPELINE, UNCONDITIONAL, Compute
 from pdmd.teachers.sources.model_files import CARD
 from pdmd.teachers.sources.names import ModelSource, check_name, find_model
 from pdmd.teachers.sources.sampling import EULER, Sampling
+from pdmd.trained import find_trained
 
 if TYPE_CHECKING:
     from pdmd.export.stored import Export
@@ -64,9 +65,9 @@ def export(
     Raises UserError if `model` is not a student that can be exported, if LoRA files are requested for a fully
     fine-tuned student, or if the disk is too small.
     """
-    source = find_model(model) if isinstance(model, str) else model
-    check(source.name, to, form)
     compute = compute or Compute()
+    source = find_trained(model, compute.device, find_model) if isinstance(model, str) else model
+    check(source.name, to, form)
     if form == "onnx":
         from pdmd.export import onnx_graphs
         from pdmd.sample import Sampler, load_source
@@ -82,7 +83,7 @@ def export(
             write_sums(folder)
         return to
     if not source.student:
-        raise UserError(f"{source.name} is a teacher; export takes a finished run or a student's folder")
+        raise UserError(f"{source.name} is a teacher; export takes a run, a checkpoint or a student's folder")
     if source.kind not in EXPORTS:
         raise UserError(f"{source.name} is a student of {source.kind}, which is not a pipeline: use its run folder")
     job = EXPORTS[source.kind](source, form, compute)

@@ -95,9 +95,16 @@ def save_student(
     _family(teacher.kind).save_student(teacher, experts, grid, steps, to)
 
 
-def start_student(spec: str, teacher: Teacher, experts: Sequence[nn.Module], levels: Sequence[float]) -> None:
+def start_student(
+    spec: str,
+    teacher: Teacher,
+    experts: Sequence[nn.Module],
+    levels: Sequence[float],
+    source: ModelSource | None = None,
+) -> None:
     """Give each new expert the weights that the model `spec` has for the expert's noise level. That model is a run, a
-    student's folder, another model of the teacher's architecture, or LoRA files.
+    student's folder, another model of the teacher's architecture, or LoRA files. `source` is that model, if its name is
+    resolved already.
 
     Raises UserError if it does not fit the teacher, or does not fit into adapters of this rank.
     """
@@ -107,7 +114,7 @@ def start_student(spec: str, teacher: Teacher, experts: Sequence[nn.Module], lev
 
             from_files(lora_paths(spec), teacher, experts)
             return
-        source = find_model(spec)
+        source = source or find_model(spec)
         source = source.stands_for or source
         if source.kind != teacher.kind:
             raise ValueError("it is not a student of such a teacher")

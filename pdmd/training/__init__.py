@@ -14,6 +14,7 @@ validation.py          when to validate, the warnings, and the best student so f
 validation_set.py      the fixed prompts and noise for validation
 validation_metrics.py  the metrics of validation
 checkpoints.py         saving and loading the state
+checkpoint_student.py  the student in a checkpoint
 resume.py              the settings that a resumed run may change
 signals.py             Ctrl-C, SIGTERM and a closed terminal
 tuner.py               choosing the fastest attention backend and whether to compile

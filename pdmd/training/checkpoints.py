@@ -8,7 +8,6 @@ reads the single-file checkpoints of earlier versions.
 from __future__ import annotations
 
 import json
-import re
 import shutil
 import warnings
 from collections.abc import Collection, Mapping
@@ -17,11 +16,13 @@ from pathlib import Path
 from typing import Any
 
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from pdmd.distributed import processes, sharding
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import SUMS, changed_file, sums
+from pdmd.prompt_files.prompt_file import Log
+from pdmd.teachers.sources.names import CHECKPOINT_NAME, CHECKPOINTS
 from pdmd.training import compat
 from pdmd.training.pool import Pool
 from pdmd.training.sizes import Bucket
@@ -39,9 +40,28 @@ warnings.filterwarnings("ignore", message="torch.distributed is disabled")  # it
 
 def list_checkpoints(folder: Path) -> list[Path]:
     """The complete checkpoints of a folder, oldest first."""
-    named = [p for p in folder.glob("step-*") if re.fullmatch(r"step-\d{6,}(\.pt)?", p.name)]
-    complete = [p for p in named if (compat.checksum_file(p) if p.suffix else p / SUMS).exists()]
-    return sorted(complete, key=step_of)
+    paths = [path for path in folder.glob("step-*") if CHECKPOINT_NAME.fullmatch(path.name)]
+    return sorted(filter(_is_complete, paths), key=step_of)
+
+
+def _is_complete(checkpoint: Path) -> bool:
+    """Whether a checkpoint has its checksums, which are written last and removed first."""
+    return (compat.checksum_file(checkpoint) if checkpoint.suffix else checkpoint / SUMS).exists()
+
+
+def named(path: Path, warn: Log) -> Path:
+    """The checkpoint at `path`, or the newest in that run or folder of checkpoints. Raises UserError if there is none,
+    or if it is of a newer version."""
+    if not CHECKPOINT_NAME.fullmatch(path.name):
+        saved = list_checkpoints(path) or list_checkpoints(path / CHECKPOINTS)
+        if not saved:
+            raise UserError(f"{path} has no complete checkpoint; wait for one, or continue the run with --resume")
+        warn(f"{path} is not a finished student; using its newest checkpoint, {saved[-1].name}")
+        path = saved[-1]
+    elif not _is_complete(path):
+        raise UserError(f"checkpoint {path} is incomplete: it has no checksums; take another checkpoint")
+    _check_version(path)
+    return path
 
 
 def step_of(checkpoint: Path) -> int:
@@ -83,13 +103,25 @@ def _check_version(path: Path) -> None:
 
 def _damaged(path: Path) -> Path | None:
     """The first file of a checkpoint that does not match its checksum; None if all match. Only rank 0 reads them."""
-    damaged_file = None
-    if processes.rank() == 0:
-        if path.is_dir():
-            damaged_file = changed_file(path / SUMS)
-        elif not compat.is_intact(path):
-            damaged_file = path
-    return processes.broadcast(damaged_file)
+    return processes.broadcast(_changed_file(path) if processes.rank() == 0 else None)
+
+
+def _changed_file(path: Path) -> Path | None:
+    if path.is_dir():
+        return changed_file(path / SUMS)
+    return None if compat.is_intact(path) else path
+
+
+def check_intact(checkpoint: Path) -> None:
+    """Raises UserError if a checkpoint is damaged, or has been removed. Call it after reading a checkpoint of a run
+    that may still be going: torch does not notice that the shards of some ranks are missing."""
+    changed = _changed_file(checkpoint)
+    if changed and not _is_complete(checkpoint):
+        raise UserError(
+            f"checkpoint {checkpoint} was removed while it was being read; take a newer one, or raise the run's keep"
+        )
+    if changed:
+        raise UserError(f"checkpoint {changed} is damaged: its checksum does not match; take another checkpoint")
 
 
 def prune(folder: Path, keep: int) -> None:
@@ -147,6 +179,24 @@ def load(state: State, checkpoint: Path) -> None:
         _load_folder(state, checkpoint)
     else:
         _load_file(state, checkpoint)
+
+
+def load_network(net: nn.Module, checkpoint: Path, group: str) -> None:
+    """Load one group of a checkpoint's tensors, such as "average", into the parameters of a network that is not
+    sharded. Raises UserError if the checkpoint is damaged, has been removed, or does not fit."""
+    import torch.distributed.checkpoint as dcp
+
+    targets = {f"{group}.{name}": parameter.data for name, parameter in net.named_parameters()}
+    try:
+        if checkpoint.suffix:
+            saved = compat.tensors_in(compat.read(checkpoint), {})
+            for name, x in targets.items():
+                x.copy_(saved[name])
+        else:
+            dcp.load(targets, storage_reader=dcp.HuggingFaceStorageReader(str(checkpoint)), no_dist=True)
+    except (Exception, dcp.CheckpointException) as error:  # a damaged file may raise anything
+        check_intact(checkpoint)
+        raise UserError(f"checkpoint {checkpoint} does not fit its run's settings: {_cause(error)}") from error
 
 
 def _load_pools(state: State, stored: Mapping[Any, Any]) -> None:

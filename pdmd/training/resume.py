@@ -10,9 +10,8 @@ from typing import Any
 
 from pdmd.config import Config, check_files, resolved
 from pdmd.errors import UserError
-from pdmd.run import CHECKPOINTS
 from pdmd.teachers.sources.model_files import has_student
-from pdmd.teachers.sources.names import STUDENT
+from pdmd.teachers.sources.names import CHECKPOINTS, STUDENT
 from pdmd.training.checkpoints import last_step
 
 

@@ -20,6 +20,7 @@ from pdmd.draw import Stream, random_stream
 from pdmd.plan import warm_start_plan
 from pdmd.teachers import Lora, Teacher, expert_at
 from pdmd.teachers.load import start_student
+from pdmd.teachers.sources.names import ModelSource
 from pdmd.trainees import Networks, Trainee
 from pdmd.training.ema import Ema, start_ema, swap_ema
 from pdmd.training.pool import Pool
@@ -84,12 +85,12 @@ def begin(teacher: Teacher, config: Config, stage: int = 0, step: int = 0, start
     return begin_stage(teacher, config, experts, stage, step)
 
 
-def start_weights(teacher: Teacher, config: Config) -> list[StateDict]:
+def start_weights(teacher: Teacher, config: Config, source: ModelSource | None = None) -> list[StateDict]:
     """The weights that `start_from` gives each expert. They are put together in host memory, because the teacher
-    is not sharded yet. Raises UserError if that student does not fit."""
+    is not sharded yet. `source` is that student, if it is resolved already. Raises UserError if it does not fit."""
     with teacher.copies_on_cpu() if config.student == "full" else nullcontext():
         experts = first_experts(teacher, config)
-    start_student(config.start_from, teacher, experts, [config.plan().level(k) for k in range(len(experts))])
+    start_student(config.start_from, teacher, experts, [config.plan().level(k) for k in range(len(experts))], source)
     weights = []
     for net in experts:
         weights.append({name: parameter.detach().cpu() for name, parameter in net.named_parameters()})

@@ -23,7 +23,7 @@ from pdmd.flow import renoise
 from pdmd.io.progress import Bars, no_bars
 from pdmd.plan import Phase, Plan, by_expert
 from pdmd.rollout import simulate
-from pdmd.sample import guided_flow, noise
+from pdmd.solvers import guided_flow, noise
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher, expert_at
 from pdmd.training.state import State
 from pdmd.training.validation_metrics import ValidationMetrics, colour_and_contrast, pixel_motion

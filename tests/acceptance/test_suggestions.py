@@ -40,9 +40,7 @@ def test_ctrl_c_saves_and_says_how_to_resume(terminal) -> None:
     assert not stopped.had_row(screens.CRASH), stopped
     (resume,) = screens.suggestions(stopped)
 
-    refused = terminal.type(f"pdmd sample {shlex.quote(RUN)}")
-    assert refused.code == 2, refused
-    assert screens.suggestions(refused) == [resume], refused
+    assert "using its newest checkpoint" in screens.run(terminal, f"pdmd sample {shlex.quote(RUN)}").prose
 
     resumed = screens.run(terminal, resume)
     assert "resuming after step" in resumed.prose

@@ -84,11 +84,13 @@ def signal_last(number: int) -> Callable[[], object]:
 
 
 def faults(folder: Path) -> None:
-    """Stop a run, finish the run `begun`, and kill one."""
+    """Stop a run and start another from it, finish the run `begun`, and kill one."""
     try:
         finish(start(folder, "stopped", "lora"), at_cut=signal_last(signal.SIGTERM))
     except Interrupted as interrupted:
         print(f"stopped at {interrupted}", flush=True)
+    settings = *RUNS["lora"][2], "generator_steps=2", "lr=1e-15", f"start_from={folder / 'stopped'}"
+    finish(Run.create(folder / "from-checkpoint", make_config("phased", str(folder / "wan"), None, settings)))
     finish(Run.reopen(folder / "begun"), resume=True)
     finish(start(folder, "killed", "mixture"), at_cut=signal_last(signal.SIGKILL))
 
@@ -170,6 +172,15 @@ def same_student(a: Path, b: Path) -> None:
 def test_two_processes_log_the_losses_of_one_and_write_its_student(folder, two_processes):
     same_losses(folder / "two-mixture", folder / "one-mixture")
     same_student(folder / "two-mixture", folder / "one-mixture")
+
+
+@pytest.mark.long
+def test_the_checkpoints_of_two_processes_and_of_an_earlier_version_are_models(folder, two_processes):
+    """In the middle of a phase, where the student is the EMA."""
+    same_student(folder / "two-mixture/checkpoints/step-000004", folder / "two-mixture")
+    cut = f"checkpoints/step-{CUT:06d}"
+    same_student(folder / "begun" / f"{cut}.pt", folder / "stopped" / cut)
+    same_student(folder / "from-checkpoint", folder / "stopped" / cut)
 
 
 def test_two_processes_exchange_weights_in_bfloat16(folder, two_processes):

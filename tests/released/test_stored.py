@@ -75,6 +75,14 @@ def test_a_run_continues_to_the_same_student(stored, cli):
     assert then.keys() <= now.keys()
 
 
+def test_a_checkpoint_is_a_model(stored, cli):
+    """The run is unfinished, but its first expert is."""
+    assert cli("export", "run", "now", "--format=lora") == 0
+    now, then = (load_file(stored / folder / "expert_1.safetensors") for folder in ("now", "lora"))
+    assert now.keys() == then.keys()
+    assert all(np.array_equal(now[name], then[name]) for name in then)
+
+
 @pytest.mark.parametrize("model", ["student", "lora", "mixture-student"])
 def test_a_student_draws_the_same_picture(stored, cli, model):
     prompt = () if model == "mixture-student" else ("--prompt", "a red circle", "--frames", "1")

@@ -148,7 +148,7 @@ def test_start_from_takes_a_pipeline_that_predicts_the_same(model, cli, tmp_path
     assert torch.allclose(load_model(str(tmp_path / "run")).experts[0].conv_in.bias, net.conv_in.bias, atol=1e-2)
 
     checkpoint = max((tmp_path / "run" / "checkpoints").iterdir())
-    assert "is a checkpoint" in refused("train", "--teacher", model, f"--set=start_from={checkpoint}")
+    assert "is not a finished student" in refused("train", "--teacher", checkpoint)
     change(model / "scheduler" / "scheduler_config.json", prediction_type="v_prediction")
     for start in "tuned", "run":
         assert "predicts epsilon, the teacher's v_pred" in refused(

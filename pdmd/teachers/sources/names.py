@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import os
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -24,6 +25,7 @@ from pdmd.teachers.sources.model_files import (
     SETTINGS_FILE,
     STUDENT_FILE,
     StudentFile,
+    has_student,
     read_overrides,
     read_student,
     recorded_overrides,
@@ -35,6 +37,9 @@ from pdmd.teachers.sources.sampling import Sampling, check_lora
 
 RUNS = Path("runs")  # where runs go without --out
 STUDENT = "student"  # the finished student's folder inside a run's
+CHECKPOINTS = "checkpoints"  # the folder of a run's checkpoints
+#: The name of a checkpoint. Earlier versions wrote it as a single file.
+CHECKPOINT_NAME = re.compile(r"step-\d{6,}(\.pt)?")
 #: The teachers that ship with pdmd as folders.
 SHIPPED = {
     name: Path(__file__).parents[2] / "sprites" / folder
@@ -83,6 +88,7 @@ class ModelSource:
                 and SIZE_KEYS
     public      the public student that it is, once `with_makers_settings` has looked
     teacher_of  the student whose teacher it is, and with whose records it must agree
+    checkpoint  the checkpoint whose student it is; its `files` are then temporary
     """
 
     name: str
@@ -100,6 +106,14 @@ class ModelSource:
     options: Mapping[str, Any] = field(default_factory=dict)
     public: PublicStudent | None = None
     teacher_of: ModelSource | None = None
+    checkpoint: Path | None = None
+
+    @property
+    def short_name(self) -> str:
+        """Its name in tables and for folders of results. That of a checkpoint is RUN-step-N."""
+        if self.checkpoint:
+            return f"{run_of_checkpoint(self.checkpoint).resolve().name}-{self.checkpoint.stem}"
+        return Path(self.name).name
 
     @property
     def folder(self) -> Path:
@@ -187,7 +201,7 @@ class ModelSource:
     @property
     def outline(self) -> Outline | None:
         """What it generates; None if it must be loaded to know."""
-        name = Path(self.name).name
+        name = self.short_name
         if not self.takes_prompts:
             return Outline(name, domain=self.kind, frames=1, first_frames=False)
         settings = self.pipeline.settings
@@ -264,8 +278,8 @@ def find_model(name: str, pin: str = "") -> ModelSource:
     """Resolve a built-in name, a folder, a run, a single file or a hub id. `pin` is the commit that a run or a student
     has recorded for it. Of a model on the hub, the small files are downloaded.
 
-    Raises UserError if there is no such model, if a run is not finished, if a small file is damaged, and if the hub
-    fails while the cache lacks the model.
+    Raises UserError if there is no such model, if a small file is damaged, and if the hub fails while the cache lacks
+    the model. It also refuses checkpoints and unfinished runs, which `find_trained` resolves.
     """
     check_name(name)
     if based := _read_base(name):
@@ -319,6 +333,8 @@ def _find(name: str, pin: str) -> ModelSource:
         return ModelSource(name, name, MIXTURE, PipelineFolder(path, (), {}))
     if name in SHIPPED:
         return _described(name, name, PipelineFolder.read(SHIPPED[name]))
+    if names_checkpoint(name):
+        raise UserError(f"{name} is not a finished student; make one of it with: pdmd export {quote(name)} DIR")
     if not path.exists():
         snapshot, files = small_files(name, pin)
         return replace(_described(name, snapshot.repository, files), snapshot=snapshot)
@@ -336,17 +352,37 @@ def _find(name: str, pin: str) -> ModelSource:
         raise
 
 
+def names_checkpoint(name: str) -> bool:
+    """Whether a name is that of a checkpoint, of a run's folder of checkpoints, or of an unfinished run with some."""
+    path = Path(name).absolute()
+    if name in EMBEDDED or not path.exists():
+        return False
+    if CHECKPOINT_NAME.fullmatch(path.name):
+        return path.parent.name == CHECKPOINTS and not any((path / file).exists() for file in (INDEX, STUDENT_FILE))
+    run = path.parent if path.name == CHECKPOINTS and not (path / "config.json").exists() else path
+    if not (run / "config.json").is_file() or (path / INDEX).exists() or has_student(path / STUDENT):
+        return False
+    return any(CHECKPOINT_NAME.fullmatch(entry.name) for entry in (run / CHECKPOINTS).glob("step-*"))
+
+
+def run_of_checkpoint(checkpoint: Path) -> Path:
+    """The folder of the run that a checkpoint lies in."""
+    return Path(os.path.normpath(checkpoint / ".." / ".."))
+
+
 def _model_folder(path: Path) -> Path:
     """The folder of a run's student; any other folder itself."""
-    if path.parent.name == "checkpoints" and (path.parent.parent / "metrics.jsonl").is_file():
-        raise UserError(f"{path} is a checkpoint, which only --resume reads; name its run, {path.parent.parent}")
+    if (path / "checkpoint.json").is_file():
+        raise UserError(
+            f"{path} is a checkpoint without its run; put it into {CHECKPOINTS}/ beside the run's config.json"
+        )
     if not (path / "config.json").is_file() or (path / INDEX).exists():
         return path
     if (path / STUDENT / STUDENT_FILE).is_file():
         return path / STUDENT
     if "_class_name" in read_table(path / "config.json"):  # a network without its pipeline
         return path
-    raise UserError(f"run {path} is not finished; resume it with: pdmd train --resume --out {quote(str(path))}")
+    raise UserError(f"run {path} is not finished and has no checkpoint yet; wait for one, or continue it with --resume")
 
 
 def _described(name: str, spec: str, files: PipelineFolder) -> ModelSource:
