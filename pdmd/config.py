@@ -41,8 +41,11 @@ Steps = Annotated[int, Range(1, 1000)]
 Samples = Annotated[int, Range(0, 10**6)]
 #: A LoRA adapter needs this many times the learning rate of full fine-tuning to learn as fast.
 ADAPTER_RATE = 10
-#: The settings that a resumed run may change: where its files are, how it is computed and validated, and its length.
+#: The settings that a resumed run may change although they change what it learns. The run and its student record that.
+RECORDED_CHANGES = ("lr", "fake_lr", "warm_start_lr", "fits", "image_fits")
+#: All settings that a resumed run may change: also where its files are, how it is computed and validated, its length.
 ON_RESUME = (
+    *RECORDED_CHANGES,
     *("teacher", "teacher_lora", "start_from", "prompts", "embeddings"),
     *("device", "dtype", "accumulate", "context", "checkpointing", "offload", "compile", "attention", "tune"),
     *("keep_attention", "checkpoint_every", "keep", "probe_every", "stop_if_stuck", "generator_steps"),

@@ -1,7 +1,7 @@
 """A run's folder.
 
 config.json      all settings, the folder that their paths start from, the versions of libraries, and the checksums of
-                 teacher and prompts, and the teacher's commit on the hub
+                 teacher and prompts, the teacher's commit on the hub, and which learning rates changed at which step
 metrics.jsonl    one line per step, with validation metrics at some steps; its key `stage` is the phase's index
 tensorboard/     the same as curves
 checkpoints/     the newest few, each a folder step-N
@@ -29,14 +29,14 @@ import numpy as np
 import torch
 from torch.utils.tensorboard import SummaryWriter
 
-from pdmd.config import Config
+from pdmd.config import RECORDED_CHANGES, Config
 from pdmd.distributed import processes
 from pdmd.errors import UserError
 from pdmd.io.files import check_new, claim, parse_json, without_path, write_bytes
 from pdmd.media import contact_sheet, write_png
-from pdmd.run_config import VERSION, read_config
+from pdmd.run_config import VERSION, read_config, recorded_changes
 from pdmd.teachers.interface import CONFIGURATION
-from pdmd.teachers.sources.model_files import STUDENT_FILE, has_student, pin_record
+from pdmd.teachers.sources.model_files import STUDENT_FILE, Change, has_student, pin_record
 from pdmd.teachers.sources.names import CHECKPOINTS, RUNS, STUDENT
 from pdmd.version import __version__
 
@@ -141,10 +141,23 @@ class Run:
         """The step at which the run had finished before it was given more updates; None if it never was."""
         return self.content.get("finished_at")
 
+    @property
+    def changes(self) -> list[Change]:
+        """The learning rates and numbers of critic updates that changed during the run, oldest first."""
+        return recorded_changes(self.folder, self.content)
+
     def adopt(self, config: Config, last_checkpoint: int) -> None:
         """Continue with other settings, and record them in config.json. A finished student is kept as student-STEP."""
-        if config == self.config:
+        # If later checkpoints were deleted, the settings that changed after them now hold from this one on.
+        changes = [dataclasses.replace(change, step=min(change.step, last_checkpoint)) for change in self.changes]
+        if config == self.config and changes == self.changes:
             return
+        for setting in RECORDED_CHANGES:
+            old, new = getattr(self.config, setting), getattr(config, setting)
+            if old != new:
+                changes.append(Change(last_checkpoint, setting, old, new))
+        if changes:
+            self.content["changes"] = [dataclasses.asdict(change) for change in changes]
         if last_checkpoint == self.config.generator_steps < config.generator_steps:
             self.content["finished_at"] = last_checkpoint
             if self._lock and self.student.exists():

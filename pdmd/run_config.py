@@ -13,11 +13,12 @@ from pdmd.config import ON_RESUME, Config, from_dict
 from pdmd.errors import UserError
 from pdmd.io.files import parse_json
 from pdmd.io.hub import HUB_ID
+from pdmd.io.strict import check
 from pdmd.recipes.compat import with_missing_settings
 from pdmd.teachers import EMBEDDED
 from pdmd.teachers.compat import earlier_settings
-from pdmd.teachers.sources.model_files import PIN
-from pdmd.teachers.sources.names import relocated
+from pdmd.teachers.sources.model_files import PIN, Change, StudentFile, has_student
+from pdmd.teachers.sources.names import STUDENT, names_checkpoint, relocated
 from pdmd.version import is_newer
 
 #: The version of run folders; it rises when their layout or meaning changes.
@@ -76,6 +77,13 @@ def teacher_pin(content: Mapping[str, Any]) -> str:
     return str(begun_with.get(PIN, "")) if isinstance(begun_with, dict) else ""
 
 
+def recorded_changes(folder: Path, content: Mapping[str, Any]) -> list[Change]:
+    """The changes of settings in the `content` of a run's config.json, oldest first. Raises UserError if they are
+    damaged."""
+    stored = check(StudentFile, {"changes": content.get("changes")}, str(folder / "config.json"))
+    return stored["changes"] or []
+
+
 def changed_settings(folder: Path, stated: Mapping[str, Any]) -> dict[str, Any]:
     """Those of the `stated` settings that differ from the run's. Raises UserError if one of them may not change."""
     config, _ = read_config(folder, check_plan=False, teacher=stated.get("teacher", ""))
@@ -83,8 +91,10 @@ def changed_settings(folder: Path, stated: Mapping[str, Any]) -> dict[str, Any]:
     if changes.get("dtype") == "auto":  # the run keeps what that has chosen
         del changes["dtype"]
     if fixed := [key for key in changes if key not in ON_RESUME]:
+        has_weights = has_student(folder / STUDENT) or names_checkpoint(str(folder))
+        start = f" and --set {quote(f'start_from={folder}')}" if has_weights else ""
         raise UserError(
             f"{folder} has {fixed[0]} = {getattr(config, fixed[0])}, and {fixed[0]} cannot change; for other "
-            f"settings, start a new run with --set {quote(f'start_from={folder}')} (docs/train.md)"
+            f"settings, start a new run with another --out{start} (docs/train.md)"
         )
     return changes

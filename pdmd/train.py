@@ -166,6 +166,7 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
             for warning in differences + corrections:
                 report.warn(warning)
         run.adopt(task.config, processes.broadcast(checkpoints.last_step(run.checkpoints)))
+        task = replace(task, changes=run.changes)
         task.batches.bars = report.bars
         write_student(task, _all_steps(run, task, resume, report), run.student)
         return run.student

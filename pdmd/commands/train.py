@@ -63,7 +63,7 @@ def train(
         typer.Option(
             "--resume",
             help="Resume the run in --out, or start it if there is none yet. To train a finished run longer, add --set "
-            "generator_steps=N.",
+            "generator_steps=N. Learning rates and critic updates may change too.",
         ),
     ] = False,
     dry_run: Annotated[
@@ -246,10 +246,12 @@ def _resume(folder: Path, changes: Mapping[str, Any]) -> None:
     from pdmd.teachers.sources.model_files import has_student
     from pdmd.teachers.sources.names import find_model
     from pdmd.training.checkpoints import last_step
-    from pdmd.training.resume import amended
+    from pdmd.training.resume import amended, unused_changes
 
     with contextlib.closing(Run.reopen(folder, changes.get("teacher", ""))) as run:
         config = amended(folder, run.config, changes)
+        if unused := unused_changes(folder, config, changes):
+            _warn(f"no remaining update of {folder} uses {' or '.join(unused)}")
         if has_student(run.student) and config.generator_steps == run.config.generator_steps:
             print(visible(f"{folder} is finished: its student is {run.student}"))
             print(f"to train it further, add --set generator_steps=N with N above {config.generator_steps}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from pdmd.errors import UserError, explained, warn
 from pdmd.teachers.family import Family, TeacherOptions
 from pdmd.teachers.interface import MIXTURE, PIPELINE, UNCONDITIONAL, Compute, Guidance, Teacher
+from pdmd.teachers.sources.model_files import Change, read_student
 from pdmd.teachers.sources.names import ModelSource, find_model, lora_paths
 from pdmd.teachers.sources.sampling import EULER, Strength, lora_file
 
@@ -89,10 +91,18 @@ def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[n
 
 
 def save_student(
-    teacher: Teacher, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], to: Path
+    teacher: Teacher,
+    experts: Sequence[nn.Module],
+    grid: Sequence[float],
+    steps: Sequence[int],
+    to: Path,
+    changes: Sequence[Change] = (),
 ) -> None:
-    """Write a student's folder. `grid` has its noise levels, and `steps` the index of the expert for each step."""
+    """Write a student's folder. `grid` has its noise levels, and `steps` the index of the expert for each step.
+    `changes` are the settings that changed while it was trained."""
     _family(teacher.kind).save_student(teacher, experts, grid, steps, to)
+    if changes:
+        replace(read_student(to), changes=list(changes)).write(to)
 
 
 def start_student(

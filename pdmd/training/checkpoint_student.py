@@ -23,7 +23,7 @@ from pdmd.plan import warm_start_plan
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.recipes.compat import teacher_as_begun
 from pdmd.run import is_same_teacher
-from pdmd.run_config import read_config, teacher_pin
+from pdmd.run_config import read_config, recorded_changes, teacher_pin
 from pdmd.teachers import Compute, Teacher
 from pdmd.teachers.load import save_student
 from pdmd.teachers.sources.names import STUDENT, ModelSource, find_model, run_of_checkpoint
@@ -64,9 +64,10 @@ def _write(checkpoint: Path, folder: Path, device: str, warn: Log) -> None:
     if warning := _untrained_experts(config, step):
         warn(f"{checkpoint}: {warning}")
 
+    changes = [change for change in recorded_changes(run, content) if change.step < step]
     try:
         folder.mkdir()
-        save_student(teacher, experts, plan.grid, plan.experts, folder)
+        save_student(teacher, experts, plan.grid, plan.experts, folder, changes)
     except OSError as error:
         raise UserError(
             f"cannot write {folder}: {error.strerror}; make room, or set TMPDIR to a larger disk"

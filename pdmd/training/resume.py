@@ -1,4 +1,4 @@
-"""What may change when a run is resumed: where its files are, how it is computed, and how long it trains."""
+"""What may change when a run is resumed: where its files are, how it is computed, its learning rates, its length."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from pdmd.config import Config, check_files, resolved
+from pdmd.config import RECORDED_CHANGES, Config, check_files, resolved
 from pdmd.errors import UserError
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.names import CHECKPOINTS, STUDENT
@@ -31,6 +31,16 @@ def amended(folder: Path, config: Config, changes: Mapping[str, Any]) -> Config:
         check_files(config)
     config.plan()
     return config
+
+
+def unused_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> list[str]:
+    """The learning rates and numbers of critic updates among the `changes` that no remaining update of the run uses.
+    `config` has the changes already."""
+    done = last_step(folder / CHECKPOINTS)
+    used = {"warm_start_lr"} if done < config.warm_start else set()
+    if done < config.generator_steps:
+        used |= {"lr", "fake_lr", "fits", "image_fits"} if config.plan().has_fake else {"lr"}
+    return [setting for setting in RECORDED_CHANGES if setting in changes and setting not in used]
 
 
 def _check_length(folder: Path, config: Config, total: int) -> None:

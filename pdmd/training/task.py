@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from pdmd.io.files import whole_folder
 from pdmd.run import PROBE_FILE
 from pdmd.teachers import Compute, Teacher
 from pdmd.teachers.load import load_teacher, save_student
-from pdmd.teachers.sources.model_files import CARD
+from pdmd.teachers.sources.model_files import CARD, Change
 from pdmd.teachers.sources.names import ModelSource, find_model
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
@@ -25,13 +26,14 @@ from pdmd.training.state import State
 @dataclass(frozen=True)
 class Task:
     """What a configuration asks for, loaded and ready to train. `start` has the weights of `start_from` until the
-    experts have taken them. `source` is the teacher's resolved name."""
+    experts have taken them. `source` is the teacher's resolved name. `changes` are for the student's record."""
 
     config: Config
     teacher: Teacher
     batches: Batches
     start: list[states.StateDict] = field(default_factory=list)
     source: ModelSource | None = None
+    changes: Sequence[Change] = ()
 
 
 def teacher_of(config: Config, compute: Compute, prove: bool = True, source: ModelSource | None = None) -> Teacher:
@@ -67,7 +69,7 @@ def write_student(task: Task, state: State, to: Path, gap: float | None = None) 
             net.load_state_dict(trained)
     try:
         with whole_folder(to) as temporary:
-            save_student(teacher, experts, plan.grid, plan.experts, temporary)
+            save_student(teacher, experts, plan.grid, plan.experts, temporary, task.changes)
             if gap is not None:
                 (temporary / PROBE_FILE).write_text(json.dumps({"step": state.step, "gap": gap}))
             write_sums(temporary, CARD)

@@ -33,15 +33,15 @@ def test_the_same_command_starts_a_run_and_continues_it(cli, tmp_path, refused, 
     assert cli(*JOB, *recipe, "--set=generator_steps=2") == 0
     assert cli(*JOB, *recipe, "--set=generator_steps=3") == 0
     assert json.loads((tmp_path / "run" / "metrics.jsonl").read_text().splitlines()[-1])["step"] == 3
-    assert "has lr = 0.001, and lr cannot change" in refused(*JOB, *recipe, "--set=lr=2e-3")
+    assert "has batch = 8, and batch cannot change" in refused(*JOB, *recipe, "--set=batch=4")
     assert "method cannot change" in refused(*JOB, "--method=dmd")
 
 
 def test_a_recipe_that_really_differs_is_refused(cli, tmp_path, refused):
-    (tmp_path / "mine.toml").write_text("fits = 1\ngenerator_steps = 2\n")
+    (tmp_path / "mine.toml").write_text("seed = 1\ngenerator_steps = 2\n")
     assert cli(*JOB, "--recipe=mine.toml") == 0
-    (tmp_path / "mine.toml").write_text("fits = 2\ngenerator_steps = 2\n")
-    assert "fits cannot change" in refused(*JOB, "--recipe=mine.toml")
+    (tmp_path / "mine.toml").write_text("seed = 2\ngenerator_steps = 2\n")
+    assert "seed cannot change" in refused(*JOB, "--recipe=mine.toml")
 
 
 def test_values_may_be_written_as_python_writes_them():

@@ -51,7 +51,7 @@ def test_a_finished_run_with_more_updates_is_the_longer_run_bit_for_bit(cli, tmp
 def test_changes_that_a_run_cannot_take_leave_it_as_it_is(cli, refused, tmp_path):
     assert cli(*MIXTURE, "--set=generator_steps=4", "--out", "run") == 0
     resume, settings = ("train", "--resume", "--out", "run"), (tmp_path / "run/config.json").read_text()
-    assert "lr cannot change" in refused(*resume, "--set=lr=1")
+    assert "--set start_from=run" in refused(*resume, "--set=batch=4")
     assert "has made 4 updates" in refused(*resume, "--set=generator_steps=3")
     assert "not started with the same teacher" in refused(*resume, "--set=generator_steps=6", "--teacher", "sprites")
     shutil.rmtree(tmp_path / "run/checkpoints")

@@ -45,6 +45,16 @@ class LoraFiles:
 
 
 @dataclass(frozen=True)
+class Change:
+    """A setting that a run changed after `step` updates. None stands for the setting's default."""
+
+    step: CountOr0
+    setting: str
+    old: int | float | None
+    new: int | float | None
+
+
+@dataclass(frozen=True)
 class StudentFile:
     """The content of student.json.
 
@@ -53,6 +63,7 @@ class StudentFile:
     teacher  the teacher's identity, with its guidance in training and its network calls per sample, and under
              PIN its commit on the hub
     pdmd     the version that wrote the file
+    changes  the settings that changed while it was trained, if any did
     """
 
     grid: list[float]
@@ -61,6 +72,7 @@ class StudentFile:
     lora: LoraFiles | None = None
     format: Annotated[int, Range(1, FORMAT)] = FORMAT
     pdmd: str = __version__
+    changes: list[Change] | None = None
 
     @property
     def expert_count(self) -> int:

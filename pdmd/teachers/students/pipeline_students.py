@@ -72,7 +72,7 @@ def _has_scaled_weights(teacher: PipelineTeacher) -> bool:
 def _public(student: StudentFile) -> StudentFile:
     """The student's description with its teacher's name in place of the private path."""
     teacher = without_path(student.teacher) | {"name": stated_name(student.teacher)}
-    return StudentFile(student.grid, student.experts, teacher)
+    return StudentFile(student.grid, student.experts, teacher, changes=student.changes)
 
 
 def save_pipeline(
