@@ -5,8 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
-from collections.abc import Mapping
-from contextlib import AbstractContextManager
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -95,7 +94,7 @@ def train(
         from pdmd.distributed.launcher import launch
 
         raise typer.Exit(launch(sys.argv[1:], processes))
-    with _processes():
+    with _processes(out, dry_run):
         if resume:
             if out is None:
                 raise UserError("--resume needs --out, the folder of the run to resume")
@@ -215,13 +214,20 @@ def _check_not_under_srun() -> None:
         )
 
 
-def _processes() -> AbstractContextManager[None]:
-    """Under torchrun, join the process group, so that one rank reports an error for all. That loads torch."""
+@contextlib.contextmanager
+def _processes(out: Path | None, dry_run: bool) -> Iterator[None]:
+    """Under torchrun, join the process group, so that one rank reports an error for all. That loads torch. Raises
+    UserError if the ranks do not share the disk of `out`."""
     if "WORLD_SIZE" not in os.environ:
-        return contextlib.nullcontext()
+        yield
+        return
     from pdmd.distributed import processes
+    from pdmd.teachers.sources.names import RUNS
 
-    return processes.joined()
+    with processes.joined():
+        if processes.world_size() > 1 and not dry_run:
+            processes.check_shared_disk(out or RUNS)
+        yield
 
 
 def _begin(choice: Choice, out: Path | None, recipe: Path | None) -> None:

@@ -9,10 +9,12 @@ from __future__ import annotations
 import contextlib
 import io
 import os
+import secrets
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import timedelta
+from pathlib import Path
 from threading import Timer
 from typing import Any
 
@@ -21,6 +23,7 @@ import torch.distributed as dist
 from torch import Tensor
 
 from pdmd.errors import UserError, first_line
+from pdmd.io.files import check_place, nearest_existing
 
 #: How long a rank waits for the others; rank 0 may have to encode all prompts first. This applies only to collectives
 #: on the CPU, such as flags. A stuck collective on GPUs times out after torch's default of half an hour.
@@ -182,6 +185,26 @@ def mean(x: Tensor) -> Tensor:
     total = x.clone()
     dist.all_reduce(total)
     return total / world_size()
+
+
+def check_shared_disk(folder: Path) -> None:
+    """Raises UserError unless every rank sees a file that rank 0 writes where `folder` is, or will be. Each rank writes
+    its own part of a checkpoint, and the parts are useless on separate disks."""
+    marker = broadcast(nearest_existing(folder) / f".shared.part{secrets.randbelow(10**12)}")
+    if rank() == 0:
+        check_place("--out", folder, folder=True)
+        marker.touch()
+    try:
+        barrier()
+        sees_marker = all_gather(marker.exists())
+    finally:
+        if rank() == 0:
+            marker.unlink()
+    if not all(sees_marker):
+        raise UserError(
+            f"{folder} is on another disk for rank {sees_marker.index(False)} than for rank 0, so checkpoints could "
+            "not be resumed; give an --out on a disk that all machines share"
+        )
 
 
 def check_shares(batch: int, context: int, processes: int) -> str:

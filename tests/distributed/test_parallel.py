@@ -183,6 +183,21 @@ def test_the_checkpoints_of_two_processes_and_of_an_earlier_version_are_models(f
     same_student(folder / "from-checkpoint", folder / "stopped" / cut)
 
 
+def test_machines_with_their_own_disks_are_refused(tmp_path):
+    """Two working folders stand for two disks, and the folder above them for a shared one."""
+
+    def check(folder: Path) -> None:
+        disk = folder / f"machine-{processes.rank()}"
+        disk.mkdir()
+        os.chdir(disk)
+        processes.check_shared_disk(Path("../runs/a"))
+        with pytest.raises(UserError, match="runs/a is on another disk for rank 1"):
+            processes.check_shared_disk(Path("runs/a"))
+
+    assert two_train(tmp_path, check)[0] == DONE
+    assert not list(tmp_path.rglob(".shared*"))
+
+
 def test_two_processes_exchange_weights_in_bfloat16(folder, two_processes):
     """As they do by the default recipe. One and two processes round in another order."""
     finish(start(folder, "one-half", "half"))
