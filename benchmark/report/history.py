@@ -27,6 +27,8 @@ from .charts import Axis, axis
 from .results_page import PromptGroup, gallery, shown_values
 
 STEP = re.compile(r"\d+(?=\D*$)")  # the last number of a name
+CHECKPOINT = re.compile(r"(?P<run>.+)-step-0*(?P<updates>[1-9]\d*)")  # as pdmd bench names a run's checkpoints
+MAX_TICKS = 6  # labels under a plot
 CURVE_DETAILS = "size", "frames", "fps"  # details on which two values of a metric have to agree
 MIN_PROMPT_SHARE = 0.9  # of the larger result's prompts, for one curve; another tool's files may lack some
 MAX_SHOWN_RESULTS = 8  # results whose samples a page shows
@@ -36,7 +38,10 @@ ACCEPTED_COLOUR, LINE_COLOUR = "#1a7f37", "#2f6feb"
 
 @dataclass(frozen=True)
 class Point:
-    """One result in time. `path` is None for a baseline that was replaced. `reason` says why it was `accepted`."""
+    """One result in time. `path` is None for a baseline that was replaced. `reason` says why it was `accepted`.
+
+    Among the checkpoints of a run, `updates` is the checkpoint's step, and 0 for any other model, such as the teacher.
+    """
 
     model: str
     created: str
@@ -45,14 +50,24 @@ class Point:
     path: Path | None = None
     accepted: bool = False
     reason: str = ""
+    updates: int | None = None
 
     @property
     def day(self) -> str:
         return self.created[:10]
 
+    @property
+    def label(self) -> str:
+        """What stands under it on an axis."""
+        if self.updates is None:
+            return self.day
+        return f"update {self.updates}" if self.updates else self.model
+
     def continues(self, before: Point, metric: str) -> bool:
         """Whether two values of a metric lie on one curve. Another estimator, frame size or set of prompts begins a new
-        one."""
+        one, and a model beside a run's checkpoints stands alone."""
+        if before.updates == 0:
+            return False
         old, new = before.metrics[metric], self.metrics[metric]
         same = (old.details.get(key) == new.details.get(key) for key in CURVE_DETAILS)
         smaller_count, larger_count = sorted(metric.n + metric.missing for metric in (old, new))
@@ -116,8 +131,10 @@ def _points(loaded: Result, file: Path) -> Iterator[Point]:
 
 
 def in_order(points: Sequence[Point]) -> list[Point]:
-    """By the number in the models' names if that alone tells them apart, as for the checkpoints of a run; else by
-    date."""
+    """The checkpoints of a run by their updates, after any other models. Otherwise by the number in the models' names
+    if that alone tells them apart; else by date."""
+    if by_updates := _with_updates(points):
+        return sorted(by_updates, key=lambda point: (point.updates, point.created))
     numbers = [STEP.search(point.model) for point in points]
     texts = {STEP.sub("", point.model) for point in points}
     steps = [int(number[0]) for number in numbers if number]
@@ -126,12 +143,32 @@ def in_order(points: Sequence[Point]) -> list[Point]:
     return sorted(points, key=lambda point: point.created)
 
 
+def _with_updates(points: Sequence[Point]) -> list[Point]:
+    """The points with their `updates`, if they have several checkpoints of a single run, each once; otherwise none."""
+    matches = [CHECKPOINT.fullmatch(point.model) for point in points]
+    checkpoints = [match for match in matches if match]
+    runs, steps = {match["run"] for match in checkpoints}, {int(match["updates"]) for match in checkpoints}
+    if len(runs) != 1 or len(steps) < max(2, len(checkpoints)):
+        return []
+    updates = [int(match["updates"]) if match else 0 for match in matches]
+    return [replace(point, updates=count) for point, count in zip(points, updates, strict=True)]
+
+
+def places(points: Sequence[Point]) -> list[float]:
+    """Where each of the ordered points stands on its axis, from 0 to their number less 1. Checkpoints are spaced by
+    their updates, and all else evenly."""
+    steps = [point.updates for point in points if point.updates]
+    others = len(points) - len(steps)
+    of_checkpoints = [others + (len(steps) - 1) * (step - steps[0]) / (steps[-1] - steps[0]) for step in steps]
+    return [*range(others), *of_checkpoints]
+
+
 @dataclass(frozen=True)
 class Dot:
-    """A value on a curve. `number` is the result's, from 0. If `joined`, a line connects it to the previous dot."""
+    """A value on a curve. `number` is its place on the axis. If `joined`, a line connects it to the previous dot."""
 
     point: Point
-    number: int
+    number: float
     metric: Metric
     joined: bool
 
@@ -165,7 +202,7 @@ def curves(points: Sequence[Point]) -> list[Curve]:
     all_curves = []
     for name in sorted(names, key=lambda name: name != "fidelity"):
         dots: list[Dot] = []
-        for number, point in enumerate(points):
+        for number, point in zip(places(points), points, strict=True):
             if name in point.metrics:
                 joined = bool(dots) and point.continues(dots[-1].point, name)
                 dots.append(Dot(point, number, point.metrics[name], joined))
@@ -232,6 +269,15 @@ def _range(by_label: Mapping[str, Mapping[str, Mapping[str, float]]], names: Seq
     return 0.0
 
 
+def _ticks(points: Sequence[Point]) -> dict[float, str]:
+    """The labels of a plot's axis by their places: the last point's, and going back from it those that have room."""
+    ticks: dict[float, str] = {}
+    for place, point in reversed(list(zip(places(points), points, strict=True))):
+        if not ticks or min(ticks) - place >= len(points) / MAX_TICKS:
+            ticks[place] = point.label
+    return ticks
+
+
 def plot(points: Mapping[str, Sequence[Point]], path: Path) -> None:
     """Plot the curves of all suites into one image file."""
     from matplotlib.figure import Figure
@@ -257,8 +303,8 @@ def plot(points: Mapping[str, Sequence[Point]], path: Path) -> None:
                 else {"marker": "o", "color": LINE_COLOUR}
             )
             ax.plot(dot.number, dot.metric.value, ls="", ms=5, zorder=3, **marker)
-        ends = {0: points[suite][0].day, len(points[suite]) - 1: points[suite][-1].day}
-        ax.set_xticks([*ends], [visible(day) for day in ends.values()], fontsize=8)
+        ticks = _ticks(points[suite])
+        ax.set_xticks([*ticks], [visible(label) for label in ticks.values()], fontsize=8)
         ax.set_xlim(-0.5, len(points[suite]) - 0.5)
         ax.set_title(f"{suite}: {title(curve.name)}" if len(points) > 1 else title(curve.name), fontsize=10, loc="left")
         ax.tick_params(axis="y", labelsize=8)

@@ -43,6 +43,21 @@ def test_checkpoints_come_by_their_steps_and_others_by_date(tmp_path) -> None:
     assert [point.day[-2:] for point in histories([tmp_path])["motion"]] == ["01", "01", "02", "03"]
 
 
+def test_the_checkpoints_of_a_run_are_drawn_over_their_updates_after_the_teacher(cli, tmp_path) -> None:
+    for day, name in enumerate(["wan-step-000250", "wan-step-000050", "sprites", "wan-step-000100"], start=1):
+        dated(tmp_path / "bench" / name, f"2026-11-0{day}")
+    (points,) = histories([tmp_path / "bench"]).values()
+    assert [point.label for point in points] == ["sprites", "update 50", "update 100", "update 250"]
+    assert [(dot.number, dot.joined) for dot in curves(points)[0].dots] == [
+        (0, False),
+        (1, False),
+        (1.5, True),
+        (3, True),
+    ]
+    assert cli("history", "bench") == 0
+    assert "update 250" in (tmp_path / "history/history.html").read_text()
+
+
 def test_a_curve_ends_where_the_prompts_change(tmp_path) -> None:
     for day, n in (("2026-11-01", N), ("2026-11-02", N - 1), ("2026-11-03", N // 2), ("2026-11-04", N // 2)):
         dated(tmp_path / day, day, n=n)
