@@ -22,29 +22,34 @@ class UserError(Exception):
     with code 2."""
 
 
-#: What helps when the memory runs out, by what the program was doing.
+#: What helps when the memory runs out, by what the program was doing. Once a run has begun, training/advice.py knows
+#: better, from the run's settings.
 OUT_OF_MEMORY_ADVICE = {
-    "loading the teacher": "--set dtype=bfloat16 takes half",
+    "loading the teacher": "free some memory; --dry-run shows what the run needs, and which settings would fit",
     "encoding the prompts": "the text encoder needs the GPU for itself: end what else runs there",
-    "sampling for the next phase": "--set accumulate=N makes fewer samples at once",
-    "a training step": "--set accumulate=N splits the batch into micro-batches, and --dry-run shows what would fit",
-    "validation": "--set probe_every=0 skips it",
     "saving": "free some host memory",
-    "sampling": "make fewer samples at once, or take --dtype bfloat16",
+    "sampling": "make fewer samples at once, or smaller ones with --height and --width",
     "decoding": "make fewer or shorter samples at once",
 }
 
 
+class OutOfMemory(UserError):  # noqa: N818 - says what happened
+    """The memory ran out during an `activity`."""
+
+    def __init__(self, activity: str) -> None:
+        super().__init__(f"out of memory during: {activity}; {OUT_OF_MEMORY_ADVICE.get(activity, 'free some memory')}")
+        self.activity = activity
+
+
 @contextmanager
 def during(activity: str) -> Iterator[None]:
-    """Turn an out-of-memory error inside the block into a UserError with advice. `activity` is a key of
-    OUT_OF_MEMORY_ADVICE."""
+    """Turn an out-of-memory error inside the block into OutOfMemory, with advice for this activity."""
     try:
         yield
     except Exception as error:
         if not out_of_memory(error):
             raise
-        raise UserError(f"out of memory during: {activity}; {OUT_OF_MEMORY_ADVICE[activity]}") from error
+        raise OutOfMemory(activity) from error
 
 
 @contextmanager

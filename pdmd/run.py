@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import os
 import shlex
 import shutil
 from collections.abc import Iterable, Mapping
@@ -84,7 +85,17 @@ class Run:
     @property
     def resume_command(self) -> str:
         """The command that continues this run."""
-        return shlex.join(["pdmd", "train", "--resume", "--out", str(self.folder)])
+        return self.resume_command_with()
+
+    def resume_command_with(self, **settings: float) -> str:
+        """The command that continues this run with other settings, in as many processes. On several machines, the
+        options of torchrun are left to the user."""
+        words, count = ["train", "--resume", "--out", str(self.folder)], processes.world_size()
+        for key, value in settings.items():
+            words += ["--set", f"{key}={value:.3g}" if isinstance(value, float) else f"{key}={str(value).lower()}"]
+        if count > int(os.environ.get("LOCAL_WORLD_SIZE", count)):
+            return f"torchrun ... -m pdmd {shlex.join(words)}"
+        return shlex.join(["pdmd", *words, *(["--processes", str(count)] if count > 1 else [])])
 
     @property
     def begun_with(self) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import time
 from collections.abc import Iterable
 from contextlib import closing
@@ -24,7 +25,7 @@ from pdmd.step import fit_fake, fit_fake_on, reused_samples, update_student
 from pdmd.teachers import Teacher
 from pdmd.teachers.sources.names import ModelSource, find_model, names_checkpoint
 from pdmd.trainees import NotFinite
-from pdmd.training import checkpoints, compat
+from pdmd.training import advice, checkpoints, compat
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
 from pdmd.training.checkpoint_student import student_of
@@ -94,6 +95,8 @@ def prepare(
             for warning in filter(None, (*teacher.differences(), experts_warning(config, teacher.bounds))):
                 warn(warning)
         start = states.start_weights(teacher, config, start_source) if config.start_from and not checkpointed else []
+        if start_source:
+            shutil.rmtree(start_source.folder.parent)  # it is temporary, and the run may take days
         batches = Batches(teacher, config, warn, resumed_sha256)
     if config.context > 1:
         for bucket in batches.encoded_prompts:
@@ -158,7 +161,7 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
 
     Raises Interrupted once the state is saved, Diverged at a NaN or an infinity, and UserError for bad input.
     """
-    with closing(run):
+    with closing(run), advice.memory_advice(run, task.teacher.kind):
         if processes.rank() == 0:
             corrections = compat.correction_warnings(run)
             teacher, prompts = task.teacher, task.batches.sha256
@@ -192,7 +195,8 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Reporter) -> State:
                 state.step = step
                 row |= validator.after_step(row)
             except NotFinite as name:
-                raise _not_finite(run, step, stage, name) from None
+                problem = f"{name} is not finite at step {step}, {stage_name(stage)}"
+                raise Diverged(f"{problem}; {advice.after_nan(run, task, stage)}") from None
             run.log(step, stage=stage, **row)
             report.on_step(step, config.generator_steps, stage, row)
             stuck = validator.stuck
@@ -216,7 +220,7 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Reporter) -> State:
             if stop and step < config.generator_steps:
                 raise Interrupted(step)
             if stuck:
-                raise UserError(f"stopped and saved at step {step}: {stuck}; to continue anyway: {run.resume_command}")
+                raise UserError(f"stopped and saved at step {step}: {stuck}")
     checkpoints.prune(run.checkpoints, config.keep)  # the run may have been killed before it pruned for the last time
     return state
 
@@ -331,11 +335,3 @@ def warm_start_step(task: Task, state: State) -> dict[str, float]:
         errors.append(float(processes.mean(update.gradient)))
         norms.append(float(update.norm))
     return {"gradient": sum(errors) / len(errors), "gradient_norm": max(norms), "seconds": time.perf_counter() - start}
-
-
-def _not_finite(run: Run, step: int, stage: int, name: NotFinite) -> Diverged:
-    """The error that names the tensor, the step and the phase, and the checkpoint to go back to."""
-    saved = checkpoints.list_checkpoints(run.checkpoints)
-    fallback = f"the last good checkpoint is {saved[-1]}" if saved else "there is no checkpoint yet"
-    settings = "warm_start_lr" if stage == WARM_START else "lr or fake_lr"
-    return Diverged(f"{name} is not finite at step {step}, {stage_name(stage)}; {fallback}; lower {settings}")

@@ -308,7 +308,7 @@ def _load(
     size = read_size(source, _warn, first_size)
     size = size_of_run(source, config) if size and other_sizes else size
     config = on_teachers_experts(config, size.bounds) if size else config
-    memory_warning = size and advice.check(size, config)
+    memory_warning = size and advice.check(size, config, resumed=folder is None)
     if memory_warning:
         _warn(memory_warning)
     if folder and config.device == "cpu" and not is_tiny and torch.cuda.is_available():

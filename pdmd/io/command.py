@@ -153,7 +153,7 @@ def _line_for(error: Exception) -> str | None:
     if out_of_memory(error):
         if isinstance(error, MemoryError) and error.__cause__:  # `explained` says what was being read
             return f"out of memory: {error}; free some memory, or use bfloat16"
-        return "out of memory; make fewer at once: --batch-size, --set batch= or accumulate="
+        return "out of memory; free some memory, or in pdmd bench lower --batch-size"
     if isinstance(error, (UserError, OSError)):
         return str(error)
     if isinstance(error, ModuleNotFoundError) and error.name and not error.name.startswith("pdmd"):

@@ -149,7 +149,8 @@ def check_new(folder: Path) -> None:
     """Raises UserError if a new run cannot write into a folder, or would overwrite something there. The lock and the
     temporary files of a killed process do not count."""
     if folder.exists() and (not folder.is_dir() or any(not _is_leftover(path) for path in folder.iterdir())):
-        raise UserError(f"{folder} already exists; add --resume to continue it, or choose another --out")
+        resume = "add --resume to continue it, or " if (folder / "config.json").is_file() else ""
+        raise UserError(f"{folder} already exists; {resume}choose another --out")
     check_place("--out", folder, folder=True)
 
 

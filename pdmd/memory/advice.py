@@ -15,7 +15,7 @@ from typing import Any
 import torch
 
 from pdmd import distributed
-from pdmd.config import ADAPTER_RATE, Config
+from pdmd.config import ADAPTER_RATE, ON_RESUME, Config
 from pdmd.domains import captions
 from pdmd.errors import UserError, visible
 from pdmd.io import hub
@@ -69,8 +69,9 @@ ACTIVITY_LABELS = {
 Room = Callable[[str, int], float]
 
 
-def check(size: Size, config: Config) -> str | None:
-    """A warning that names settings that would fit, if a run probably needs more GPU or host memory than is free.
+def check(size: Size, config: Config, resumed: bool = False) -> str | None:
+    """A warning that names settings that would fit, if a run probably needs more GPU or host memory than is free. A
+    `resumed` run is offered only settings that it may change.
 
     Raises UserError if the run cannot fit, because its weights, gradients and optimiser states alone need more.
     """
@@ -81,7 +82,7 @@ def check(size: Size, config: Config) -> str | None:
         if needed > free_bytes:
             message = (
                 f"{config.teacher} needs about {needed / GB:.3g} GB on device {device}, where {free_bytes / GB:.3g} GB "
-                f"are free; {what_would_fit(size, config, processes, local)} (docs/teachers.md)"
+                f"are free; {what_would_fit(size, config, processes, local, resumed)} (docs/teachers.md)"
             )
             if least[device] > free_bytes:
                 raise UserError(message)
@@ -224,13 +225,13 @@ def share_of_memory(size: Size, config: Config, processes: int, room: Room) -> f
     return max(needed[device] / max(1, room(device, processes)) for device in needed)
 
 
-def settings_that_save(size: Size, config: Config, processes: int, room: Room) -> dict[str, Any]:
+def settings_that_save(size: Size, config: Config, processes: int, room: Room, resumed: bool = False) -> dict[str, Any]:
     """Settings that lower a run's share of the memory, added one by one until it fits or no setting is left."""
     changed: dict[str, Any] = {}
     share = share_of_memory(size, config, processes, room)
     for key, value in (SAVINGS | {"accumulate": max(1, config.batch * config.context // processes)}).items():
         candidate = replace(config, **changed, **{key: value})
-        if share <= 1:
+        if share <= 1 or (resumed and key not in ON_RESUME):
             continue
         new_share = share_of_memory(size, candidate, processes, room)
         if new_share < share:
@@ -264,14 +265,14 @@ def as_options(settings: Mapping[str, Any]) -> str:
     return " ".join(f"--set {key}={str(value).lower()}" for key, value in settings.items())
 
 
-def what_would_fit(size: Size, config: Config, processes: int, local: int) -> str:
+def what_would_fit(size: Size, config: Config, processes: int, local: int, resumed: bool = False) -> str:
     """What to set so that a run fits this machine: settings first, then more processes."""
 
     def room_here(device: str, count: int) -> float:
         gpus = max(1, torch.cuda.device_count()) if config.device.startswith("cuda") else count
         return room(device, local if count == processes else min(count, gpus))
 
-    changed = settings_that_save(size, config, processes, room_here)
+    changed = settings_that_save(size, config, processes, room_here, resumed)
     config = replace(config, **changed)
     count = processes_that_fit(size, config, processes, room_here)
     if count is None:

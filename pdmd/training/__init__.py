@@ -16,6 +16,7 @@ validation_metrics.py  the metrics of validation
 checkpoints.py         saving and loading the state
 checkpoint_student.py  the student in a checkpoint
 resume.py              the settings that a resumed run may change
+advice.py              what to change after a NaN or a lack of memory
 signals.py             Ctrl-C, SIGTERM and a closed terminal
 tuner.py               choosing the fastest attention backend and whether to compile
 compat.py              checkpoints and run folders of earlier versions

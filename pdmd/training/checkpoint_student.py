@@ -117,6 +117,6 @@ def _untrained_experts(config: Config, step: int) -> str:
     waiting = [expert for expert, update in first_update.items() if update > step]
     if not waiting:
         return ""
-    origin = "the warm start" if config.warm_start else config.start_from or "the teacher, without guidance"
+    origin = "the warm start" if config.warm_start else config.start_from or "the teacher"
     names = ", ".join(f"expert {expert + 1} (from update {first_update[expert]})" for expert in waiting)
     return f"training has not begun for {names}; such an expert has the weights of {origin}"

@@ -13,6 +13,7 @@ from pdmd.prompt_files.prompt_file import Log
 from pdmd.run import Run
 from pdmd.trainees import finite
 from pdmd.training import state as states
+from pdmd.training.advice import HIGHER, lower_rates
 from pdmd.training.schedule import WARM_START, first_step, stage_of
 from pdmd.training.sizes import Bucket
 from pdmd.training.state import State
@@ -49,7 +50,9 @@ class StageValidator:
         step, metrics = self.state.step, {}
         if "fake_loss" in row and self.critic_monitor.diverges(row["fake_loss"]):
             growth = self.critic_monitor.growth
-            self.warn(f"step {step}: the critic diverges: its loss grew {growth:.0f} times; lower fake_lr")
+            command = self.run.resume_command_with(fake_lr=lower_rates(self.task, self.stage)["fake_lr"])
+            problem = f"step {step}: the critic diverges: its loss grew {growth:.0f} times"
+            self.warn(f"{problem}; if the previews get worse, stop the run and lower fake_lr with: {command}")
         if self.validation_set is None:
             return {}
         due = step % self.task.config.probe_every == 0 or step == self.end
@@ -72,10 +75,11 @@ class StageValidator:
             return
         config = self.task.config
         seconds_left = step_seconds * (config.generator_steps - self.state.step)
+        command = self.run.resume_command_with(lr=HIGHER * config.lr)
         if config.stop_if_stuck and processes.any_rank(seconds_left > STUCK_SECONDS):
-            self.stuck = warning
+            self.stuck = f"{warning}; --resume continues anyway, or raise lr with: {command}"
         else:
-            self.warn(f"step {self.state.step}: {warning}")
+            self.warn(f"step {self.state.step}: {warning}; train longer, or stop the run and raise lr with: {command}")
 
 
 def _validate(

@@ -244,5 +244,5 @@ class GuidanceProgress:
             return ""
         return (
             f"the student has moved {moved:.2%} of the distance that guidance alone requires; at this speed it will "
-            f"reach {at_end:.0%} and hardly learn; raise lr, or train longer"
+            f"reach {at_end:.0%} and hardly learn"
         )

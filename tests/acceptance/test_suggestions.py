@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 
 import pytest
@@ -40,12 +41,29 @@ def test_ctrl_c_saves_and_says_how_to_resume(terminal) -> None:
     assert not stopped.had_row(screens.CRASH), stopped
     (resume,) = screens.suggestions(stopped)
 
-    assert "using its newest checkpoint" in screens.run(terminal, f"pdmd sample {shlex.quote(RUN)}").prose
+    sampled = terminal.type(f"pdmd sample {shlex.quote(RUN)}")
+    assert sampled.code == 0, sampled
+    assert "using its newest checkpoint" in sampled.prose
 
     resumed = screens.run(terminal, resume)
     assert "resuming after step" in resumed.prose
     rows = map(json.loads, (terminal.folder / RUN / "metrics.jsonl").read_text().splitlines())
     assert [row["step"] for row in rows if row["step"]] == list(range(1, steps + 1))
+
+
+def test_a_run_that_diverges_says_how_to_go_on(terminal) -> None:
+    command = f"pdmd train --teacher mixture --set lr=10 --set generator_steps=60 --out {shlex.quote(RUN)}"
+    diverged = terminal.type(command)
+    assert diverged.code == 2, diverged
+    assert "is not finite" in diverged.prose, diverged
+    assert not diverged.had_row(screens.CRASH), diverged
+    (resume,) = screens.suggestions(diverged)
+
+    resumed = screens.run(terminal, resume)
+    (in_wrong_mode,) = re.findall(r"\((\d+) % are in the wrong group", resumed.prose)
+    assert int(in_wrong_mode) < 20, resumed  # with lr=0.3, which makes no NaN, it is twice that
+    student = json.loads((terminal.folder / RUN / "student/student.json").read_text())
+    assert {"step": 0, "setting": "lr", "old": 10, "new": 5e-4} in student["changes"]
 
 
 def test_a_dry_run_of_a_resumed_run_changes_nothing(terminal) -> None:

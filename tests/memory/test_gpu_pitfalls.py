@@ -70,13 +70,13 @@ def test_a_resumed_run_does_not_measure_the_teacher_again(tmp_path, monkeypatch)
 @pytest.mark.parametrize(
     ("place", "moment"),
     [
-        ("pdmd.train.teacher_of", "loading the teacher; --set dtype=bfloat16"),
+        ("pdmd.train.teacher_of", "loading the teacher; free some memory; --dry-run"),
         (
             "pdmd.teachers.families.mixture.Mixture.encode",
             "encoding the prompts; the text encoder needs the GPU for itself",
         ),
-        ("pdmd.train.train_step", "a training step; --set accumulate=N"),
-        ("pdmd.training.validation._validate", "validation; --set probe_every=0"),
+        ("pdmd.train.train_step", "a training step; continue with: .* --set accumulate=4"),
+        ("pdmd.training.validation._validate", "validation; continue with: .* --set probe_every=0"),
         ("pdmd.training.checkpoints.save", "saving; free some host memory"),
     ],
 )

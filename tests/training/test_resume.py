@@ -112,7 +112,7 @@ def test_a_long_run_that_hardly_learns_stops_and_can_continue(cli, tmp_path, wan
     monkeypatch.setattr(GuidanceProgress, "warning", lambda *_: "it will hardly learn")
     options = "train", "--teacher", wan_folder, "--method=dmd", *TINY_OPTIONS, "--set=probe_every=9"
     assert cli(*options, "--out", "run") == 2
-    assert "step 1: it will hardly learn; to continue anyway: pdmd train --resume" in capfd.readouterr().err
+    assert "step 1: it will hardly learn; --resume continues anyway, or raise lr with: pdmd" in capfd.readouterr().err
     assert last_step(tmp_path / "run/checkpoints") == 1
     assert cli("train", "--resume", "--out", "run") == 0
     assert cli(*options, "--set=stop_if_stuck=false", "--out", "other") == 0

@@ -34,7 +34,7 @@ REMEDIES = {
     "the samples are burnt: sample the student without guidance; train with a lower guidance": (
         "garish harsh plastic sharpened tinted drifting"
     ),
-    "training may have been unstable: take an earlier checkpoint, or train with half the lr and fits=5": (
+    "training may have been unstable: take an earlier checkpoint, or train with half the lr and more fits": (
         "blank blocky seamed flicker unsteady steadiness jerky again cut"
     ),
     "the student is further from its teacher than the base is: train longer, or take another checkpoint": (

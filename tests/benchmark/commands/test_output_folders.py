@@ -111,4 +111,4 @@ def test_more_than_the_memory_holds_is_one_line(task, tmp_path, cli, capsys):
     finally:
         resource.setrlimit(resource.RLIMIT_AS, limits)
     said = capsys.readouterr().err.splitlines()[-1]
-    assert said.startswith("pdmd: out of memory during: a training step; --set accumulate=N")
+    assert said.startswith("pdmd: out of memory during: a training step; continue with: pdmd train --resume")

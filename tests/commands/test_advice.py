@@ -1,0 +1,112 @@
+"""Advice can be followed: each test provokes a message, does what it says, and sees that the command then works."""
+
+import json
+import re
+import shlex
+import shutil
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import torch
+
+from pdmd import train as trainer
+from pdmd.config import make_config
+from pdmd.distributed import processes
+from pdmd.run import Run
+from pdmd.teachers import PIPELINE, UNCONDITIONAL
+from pdmd.training.advice import _next_saving
+from pdmd.training.validation_metrics import CriticMonitor
+from tests.training.test_resume import TINY_OPTIONS
+
+MIXTURE = "train --teacher mixture --set batch=8 --set pool=16 --set probe_every=0 --set generator_steps=4 --out run"
+
+
+@pytest.fixture
+def type_in(cli, capfd) -> Callable[[str], tuple[int, str]]:
+    """A function that runs a line, and returns its exit code and its standard error."""
+
+    def run(line: str) -> tuple[int, str]:
+        capfd.readouterr()
+        return cli(*shlex.split(line)), capfd.readouterr().err
+
+    return run
+
+
+def printed_command(message: str) -> str:
+    return re.findall(r"with: pdmd (.*)", message)[-1]
+
+
+def test_a_checkpoint_that_has_diverged_is_left_behind(type_in, tmp_path):
+    """Its weights are finite, but so large that no learning rate helps."""
+    code, message = type_in(f"{MIXTURE} --set lr=1e4 --set checkpoint_every=1")
+    assert (code, "the last good checkpoint is run/checkpoints/step-000001" in message) == (2, True)
+    code, message = type_in(printed_command(message))
+    assert (code, "step-000001 may have diverged already; delete it" in message) == (2, True)
+    shutil.rmtree(tmp_path / "run/checkpoints/step-000001")
+    assert type_in(printed_command(message))[0] == 0
+
+
+@pytest.mark.parametrize(
+    ("options", "lowered"),
+    [("--method path --set lr=1e9", ["lr"]), ("--set warm_start=2 --set warm_start_lr=1e9", ["warm_start_lr"])],
+)
+def test_only_the_learning_rates_in_use_are_lowered(type_in, options, lowered):
+    command = printed_command(type_in(f"{MIXTURE} {options}")[1])
+    assert re.findall(r"--set (\w+)=", command) == lowered
+    assert type_in(command)[0] == 0
+
+
+def test_the_command_for_a_diverging_critic_lowers_its_learning_rate(type_in, monkeypatch):
+    monkeypatch.setattr(CriticMonitor, "diverges", lambda *_: True)
+    command = printed_command(type_in(f"{MIXTURE} --set fake_lr=1e-3")[1])
+    assert command == "train --resume --out run --set fake_lr=0.0005"
+    assert type_in(f"{command} --set generator_steps=5")[0] == 0
+
+
+@pytest.mark.long
+def test_a_lack_of_memory_gets_other_advice_each_time_until_none_is_left(type_in, wan_folder, monkeypatch):
+    def full(*_: object) -> None:
+        raise torch.OutOfMemoryError("CUDA out of memory.")
+
+    settings = "--set batch=3 --set accumulate=1 --set checkpointing=false"
+    with monkeypatch.context() as patch:
+        patch.setattr(trainer, "train_step", full)
+        _, message = type_in(f"train --teacher {wan_folder} {' '.join(TINY_OPTIONS)} {settings} --out run")
+        for setting in "accumulate=2", "accumulate=3", "checkpointing=true", "dtype=bfloat16":
+            assert printed_command(message) == f"train --resume --out run --set {setting}"
+            _, message = type_in(printed_command(message))
+        assert "no setting of this run saves more" in message
+    assert type_in("train --resume --out run")[0] == 0
+
+
+def test_offloading_is_offered_only_where_it_works():
+    config = replace(make_config("phased", "mixture"), batch=1, checkpointing=True, dtype="bfloat16", device="cuda")
+    assert _next_saving(config, PIPELINE, "a training step") == {"offload": True}
+    assert _next_saving(config, UNCONDITIONAL, "a training step") == {}
+    assert _next_saving(config, PIPELINE, "sampling for the next phase") == {}
+
+
+@pytest.mark.parametrize(
+    ("local", "command"),
+    [("4", "pdmd train --resume --out run --processes 4"), ("2", "torchrun ... -m pdmd train --resume --out run")],
+)
+def test_a_printed_command_keeps_the_processes(tmp_path, monkeypatch, local, command):
+    monkeypatch.chdir(tmp_path)
+    run = Run.create(Path("run"), make_config("phased", "mixture"))
+    monkeypatch.setattr(processes, "world_size", lambda: 4)
+    monkeypatch.setenv("LOCAL_WORLD_SIZE", local)
+    assert run.resume_command == command
+    run.close()
+
+
+def test_a_setting_that_cannot_change_leads_to_a_new_run(type_in, tmp_path):
+    """It starts from the stopped run, unless that has no checkpoint."""
+    assert type_in(MIXTURE)[0] == 0
+    shutil.rmtree(tmp_path / "run/student")
+    assert "another --out and --set start_from=run" in type_in("train --resume --out run --set seed=1")[1]
+    assert type_in(f"{MIXTURE} --set seed=1 --out again --set start_from=run")[0] == 0
+    assert json.loads((tmp_path / "again/config.json").read_text())["config"]["seed"] == 1
+    shutil.rmtree(tmp_path / "run/checkpoints")
+    assert "start_from" not in type_in("train --resume --out run --set seed=1")[1]
