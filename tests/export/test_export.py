@@ -254,20 +254,15 @@ def test_an_image_to_video_student_leaves_in_both_forms(tiny, student, tmp_path,
     torch.testing.assert_close(theirs, expected[:1], rtol=0, atol=1e-4)
 
 
-def test_adapters_are_merged_before_anything_is_rounded(wan_folder, tmp_path):
-    """In bfloat16 a base rounded first would swallow a small change, which is what a short distillation is."""
+def test_an_export_in_bfloat16_has_the_weights_that_pdmd_merges(wan_folder, tmp_path):
+    """For each of two experts on one base. tests/foreign/test_routes.py shows that a small change arrives whole."""
     run = write_student(wan_folder, 2, tmp_path / "student", change=1e-3)
-    for name in ("float32", "bfloat16"):
-        export(str(run), tmp_path / name, compute=Compute(name))
-    for expert in ("transformer", "transformer_2"):
-        whole, short = (
-            load_file(next((tmp_path / name / expert).glob("*.safetensors"))) for name in ("float32", "bfloat16")
-        )
-        assert all(torch.equal(short[key], x.to(short[key].dtype)) for key, x in whole.items())
+    export(str(run), tmp_path / "export", compute=Compute("bfloat16"))
     as_teacher = load_teacher(str(run), compute=Compute("bfloat16"))
     assert as_teacher.pipeline.transformer is as_teacher.experts[0]
-    ours = as_teacher.experts[1].state_dict()
-    assert all(torch.equal(ours[key], x) for key, x in short.items())
+    for name, expert in zip(("transformer", "transformer_2"), as_teacher.experts, strict=True):
+        ours, short = expert.state_dict(), load_file(next((tmp_path / "export" / name).glob("*.safetensors")))
+        assert all(torch.equal(ours[key], x) for key, x in short.items())
     assert short["blocks.0.attn1.to_q.weight"].dtype == torch.bfloat16
     assert short["blocks.0.scale_shift_table"].dtype == torch.float32  # as diffusers keeps it
 
@@ -386,7 +381,7 @@ def test_the_lines_in_the_docs_run_graphs_that_make_pdmds_own_latents_and_pixels
     (lines,) = re.findall(r"```python\n(import json.*?)```", docs.read_text(), re.S)
     got: dict = {}
     exec(lines.replace("DIR", str(tmp_path / "graphs")), got)
-    model = load_model(teacher)
+    model = load_model(teacher, scheduler="euler")  # its own is UniPC, which the graphs do not have
     start = np.random.default_rng(0).standard_normal([1, *got["model"]["latent"]], np.float32)
     x = model.flow(torch.tensor(start), model.teacher.encode(["a red circle"]))
     assert np.abs(got["x"] - x.numpy()).max() < 1e-3

@@ -1,12 +1,14 @@
-"""Unmodified pipelines on a simulated card: where their parts are, and in what precision."""
+"""Models on a simulated card: where their parts are, and in what precision."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 import torch
 from torch import nn
 
+from pdmd.benchmark.media.batch_size import default_batch_size
 from pdmd.foreign.pipeline_model import PipelineModel
 from pdmd.sample import load_model
 from pdmd.teachers import compute_in
@@ -58,6 +60,47 @@ def test_a_pipeline_that_does_not_fit_is_offloaded_and_makes_the_same_clip(wan, 
     assert TEXT_ENCODER < small.peak < small.size < large.peak
     assert np.array_equal(clip, expected)
     assert "offloaded" in capsys.readouterr().err
+
+
+def test_a_pipeline_whose_work_does_not_fit_beside_its_weights_is_offloaded(wan, capsys) -> None:
+    """Wan2.2-TI2V-5B has 24 GB of weights, and decodes with 20 more."""
+    with card(10 * TEXT_ENCODER) as gpu:
+        model = load_on_card(wan)
+        expected = model.generate(["a red circle"], [0])
+        gpu.size = gpu.peak - 1
+        assert np.array_equal(model.generate(["a red circle"], [0]), expected)
+    assert "offloaded" in capsys.readouterr().err
+
+
+def test_an_offloaded_pipeline_runs_on_the_card_of_its_process(wan) -> None:
+    """diffusers reads "cuda" as cuda:0. The simulated card refuses tensors for another."""
+    with card(1.01 * TEXT_ENCODER, index=3) as gpu:
+        load_on_card(wan).generate(["a red circle"], [0])
+    assert gpu.peak > TEXT_ENCODER
+
+
+def test_experts_that_fit_stay_on_the_card_while_they_are_timed(tiny) -> None:
+    """Swapping Wan2.2's experts moves 114 GB for each clip, which its unmodified pipeline does not."""
+    with card(1e9) as gpu:
+        model = load_model(str(tiny("wan2.2")), steps=4, compute=compute_in("cuda"), scheduler="euler")
+        cond = model.teacher.encode(["a red circle"]).to("cuda")
+        x = torch.zeros(1, *model.teacher.shape(model.frames), device="cuda")
+        model.flow(x, cond)
+        uploaded = gpu.uploaded
+        model.flow(x, cond)
+    assert gpu.uploaded - uploaded < 1000
+
+
+@pytest.mark.parametrize(
+    ("gigabytes", "frames", "size", "expected"),
+    [(25.8, 81, (480, 832), 1), (80, 81, (480, 832), 1), (25.8, 1, (1024, 1024), 8), (12.9, 1, (1024, 1024), 4)],
+)
+def test_the_default_batch_follows_from_the_cards_memory(gigabytes, frames, size, expected) -> None:
+    """Eight clips of Wan2.1-1.3B take 29 GB."""
+    model = SimpleNamespace(one_at_a_time=False, frames=frames, size=size)
+    with card(gigabytes * 1e9):
+        assert default_batch_size([model], None, "cuda") == expected
+    assert default_batch_size([model], None, "cpu") == 8
 
 
 @pytest.mark.parametrize("name", [stand_ins.WAN, stand_ins.FLUX1])

@@ -127,15 +127,15 @@ def test_guidance_that_is_not_the_cards_guidance_scale_is_explained(tmp_path, ca
 
 
 def test_only_one_model_is_in_memory(sd, bench, tmp_path, monkeypatch):
-    networks, read_pipeline = [], pipeline_model.read_pipeline
+    networks, whole_pipeline = [], pipeline_model.whole_pipeline
 
     def read_and_watch(*arguments):
         assert [network for network in networks if network()] == []
-        pipeline = read_pipeline(*arguments)
+        pipeline = whole_pipeline(*arguments)
         networks.append(weakref.ref(pipeline.unet))
         return pipeline
 
-    monkeypatch.setattr(pipeline_model, "read_pipeline", read_and_watch)
+    monkeypatch.setattr(pipeline_model, "whole_pipeline", read_and_watch)
     folders = [write_settings(tmp_path / f"sd-{steps}", base=str(sd), steps=steps) for steps in (1, 2)]
     gc.disable()  # the benchmark must not wait for the collector
     try:
@@ -186,8 +186,8 @@ def test_a_family_that_keeps_pdmds_steps_has_its_pipelines_samples(family, tmp_p
     assert gap(model, lambda prompt, seed: unchanged.generate([prompt], [seed])[0]) <= 1
 
 
-def test_flux2_klein_gets_the_noise_of_its_pipeline(tmp_path):
-    folder = tiny_pipelines.FAMILIES["flux2-klein"](tmp_path / "klein", domain="open", steps=3, guidance=2)
+def test_flux2_klein_can_keep_the_noise_of_its_pipeline(tmp_path):
+    folder = tiny_pipelines.FAMILIES["flux2-klein"](tmp_path / "klein", steps=3, guidance=2, noise="pipeline")
     assert gap(load_model(str(folder)), called(load(folder), **IMAGE, num_inference_steps=3, guidance_scale=2)) <= 1
 
 

@@ -10,8 +10,7 @@ import pytest
 import torch
 
 from pdmd.sample import load_model
-from pdmd.teachers.sources.names import needs_few_steps
-from pdmd.teachers.sources.public_students import PUBLIC_STUDENTS, SDXL, recognised
+from pdmd.teachers.sources.public_students import PUBLIC_STUDENTS, SDXL, needs_few_steps, recognised, student_of
 from pdmd.teachers.sources.sampling import Sampling, short_name
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.hub import serving
@@ -139,7 +138,7 @@ def test_sdxl_turbo(hub, bench, tmp_path, steps):
 
 
 def test_flux_schnell(hub, bench, tmp_path):
-    folder = saved(stock_pipelines.flux1, tmp_path / "flux", **IMAGE)
+    folder = saved(stock_pipelines.flux1, tmp_path / "flux", **IMAGE, noise="pipeline")
     hub.publish("black-forest-labs/FLUX.1-schnell", folder)
     result = bench("diversity", "--model=black-forest-labs/FLUX.1-schnell") / "FLUX.1-schnell"
     call = {"num_inference_steps": 4, "guidance_scale": 0.0, "max_sequence_length": 256}
@@ -203,6 +202,15 @@ def test_files_in_the_hubs_cache_are_known_by_their_repository():
     assert short_name(lora) == "lcm-lora-sdxl"
     assert recognised("hub/models--stabilityai--sdxl-turbo/snapshots/0a1b", "", Sampling()).settings["steps"] == 1
     assert needs_few_steps("hub/models--somebody--dream-lightning/snapshots/0a1b")
+
+
+def test_one_table_knows_each_student_and_its_base():
+    """The advice before a run, and the warning against a teacher that is distilled already, both read it."""
+    names = [name for student in PUBLIC_STUDENTS for name in student.sampling.lora_names or [student.hub_id]]
+    assert [name for name in names if not needs_few_steps(name)] == []
+    assert student_of(WAN).as_options == "lightx2v/Wan2.2-Lightning"
+    of_images = student_of("Wan-AI/Wan2.2-I2V-A14B-Diffusers").as_options.split()
+    assert [word.count("I2V") for word in of_images] == [0, 1, 0, 1, 0, 1]
 
 
 def test_the_manual_lists_each_public_student():

@@ -70,6 +70,23 @@ def test_a_sample_is_its_model_s_wherever_that_lies(prompts, make_renderer) -> N
     assert len(keys) == 1
 
 
+def test_another_model_of_the_same_name_destroys_no_sample(prompts, make_renderer, tmp_path) -> None:
+    """Each model gets its own samples back, with its result. The user's files stay where they are."""
+    first, second = make_renderer(), make_renderer(colour="red")
+    second.identity["version"] = 2
+    generate(Generation(SUITE, prompts, first), tmp_path)
+    (tmp_path / "result.json").write_text("the first")
+    (tmp_path / "notes.txt").write_text("mine")
+    before = contents(tmp_path)
+    generate(Generation(SUITE, prompts, second), tmp_path)
+    (earlier,) = (tmp_path / "earlier").iterdir()
+    assert contents(earlier) | {"notes.txt": b"mine"} == before
+    generate(Generation(SUITE, prompts, first), tmp_path)
+    assert before.items() <= contents(tmp_path).items()
+    generate(Generation(SUITE, prompts, second), tmp_path)
+    assert len(first.asked) == len(second.asked) == 8
+
+
 def test_samples_of_another_batch_size_are_made_again_and_never_mixed(prompts, make_renderer, tmp_path) -> None:
     model = make_renderer()
     model.fail_after = 2

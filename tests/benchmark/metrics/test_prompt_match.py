@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from pathlib import Path
+from unittest import mock
 
 import numpy as np
 import pandas as pd
@@ -127,6 +129,25 @@ def test_a_device_that_is_too_small_leaves_no_value_and_the_run_goes_on(folder, 
     for _ in range(2):
         with pytest.raises(ValueError, match="cpu has too little memory for qwen2_5_vl"):
             full.shows("", clip(1))
+
+
+def test_a_lack_of_memory_is_not_cached(folder, cli, tmp_path, monkeypatch) -> None:
+    """The user frees the card, and runs the command again."""
+    monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
+    (tmp_path / "clips").mkdir()
+    write_video(tmp_path / "clips/m000.mp4", clip(5), 8)
+
+    def is_missing() -> bool:
+        assert (
+            cli("bench", "--suite=motion", "--limit=1", "--media=clips", f"--weights=qwen_vl={folder}", "--out=out")
+            == 0
+        )
+        missing = json.loads((tmp_path / "out/clips/result.json").read_text())["missing"]
+        return "prompt_match" in [row["metric"] for row in missing]
+
+    with mock.patch.object(torch.nn.Module, "to", side_effect=torch.OutOfMemoryError):
+        assert is_missing()
+    assert not is_missing()
 
 
 def test_weights_of_another_model_are_one_clear_line(folder, tmp_path) -> None:

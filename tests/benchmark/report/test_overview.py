@@ -20,12 +20,20 @@ from tests.benchmark.compare.test_compare import flow, write
 TEACHER = Speed(80, 8.0, 0.0, 0.0, 16, 8, "a GPU", "bfloat16", "today", "0" * 64)
 
 
-def result(folder: Path, calls: int, motion: float = 1.0, waiting: float | None = None, **model: object) -> Path:
+def result(
+    folder: Path,
+    calls: int,
+    motion: float = 1.0,
+    waiting: float | None = None,
+    teacher: dict | None = None,
+    **model: object,
+) -> Path:
     """A result that has this share of the teacher's motion, and takes 0.1 seconds for each call."""
     speed = replace(TEACHER, network_calls=calls, denoising_seconds=calls / 10, waiting_share=waiting)
 
     def change(content: dict) -> None:
         content["generation"]["model"] |= model
+        content["generation"] |= {"teacher": teacher} if teacher else {}
         content["provenance"]["speed"] = asdict(speed)
 
     values = flow(1)
@@ -48,6 +56,20 @@ def overview_of(*paths: Path) -> Overview:
     overview = compare_and_report(paths, paths[0].parent / "report")[1]
     assert overview
     return overview
+
+
+def test_the_first_model_is_the_base_unless_a_student_records_another(tmp_path) -> None:
+    """Every pipeline counts as a teacher. A fast one became the base, which reversed the verdict."""
+    own = {"name": "wan", "sha256": "a", "network_calls": 80}
+    clips = result(tmp_path / "clips", 80, kind="function")
+    turbo = result(tmp_path / "turbo", 4, 0.6, kind="teacher", sha256="b")
+    wan = result(tmp_path / "wan", 80, kind="teacher", sha256="a")
+    few_steps = result(tmp_path / "wan-2-steps", 4, 0.6, kind="teacher", sha256="a")
+    student = result(tmp_path / "student", 4, teacher=own, kind="student")
+    assert [row.verdict for row in overview_of(clips, turbo).rows] == ["base", "FAILED"]
+    assert overview_of(turbo, few_steps, student, wan).base.label == "wan"
+    assert overview_of(clips, student, few_steps).base.label == "clips"
+    assert overview_of(student, turbo).base.label == "student"
 
 
 def test_the_teacher_is_the_base_and_each_verdict_is_that_of_a_comparison(results) -> None:
