@@ -103,6 +103,9 @@ def shipped_prompt_files(name: str) -> dict[str, str]:
 
 #: The solvers with which a benchmark samples the untrained teacher; sets/ladder.py has them.
 EULER, PREDICTOR_CORRECTOR = SOLVERS = ("euler", "pc")
+#: A teacher with CFG is also sampled without it, with twice the Euler steps for the same NFE.
+UNGUIDED = "unguided"
+UNTRAINED_SOLVERS = (*SOLVERS, UNGUIDED)
 
 MOTION = Suite(
     name="motion",

@@ -3,16 +3,40 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any
+
+from torch import Tensor
 
 from pdmd.errors import UserError
-from pdmd.sample import Guided
+from pdmd.sample import WARM_UP_STEPS, Guided, expert_flow
+from pdmd.teachers import Cond, expert_at
 
 from .report.terminal import log
 from .sets.ladder import rung
-from .suites import SOLVERS
+from .suites import SOLVERS, UNGUIDED, UNTRAINED_SOLVERS
 
 #: The network calls of the rows, as far as the teacher itself takes more.
 DEFAULT_CALLS = (4, 8, 16, 32)
+
+
+class Unguided(Guided):
+    """The teacher's Euler steps without CFG. That is what a student samples before its first update."""
+
+    @property
+    def identity(self) -> dict[str, Any]:
+        return super().identity | {"guidance": 1.0}
+
+    @property
+    def network_calls(self) -> int:
+        return self.steps
+
+    def flow(self, x: Tensor, cond: Cond) -> Tensor:
+        teacher, grid = self.teacher, self.teacher.grid(self.steps)
+        experts = [expert_at(t, teacher.bounds) for t in grid[:-1]]
+        return expert_flow(teacher, teacher.experts, experts, teacher.from_noise(x, grid[0]), cond, grid, self.progress)
+
+    def short_flow(self, x: Tensor, cond: Cond) -> Tensor:
+        return Unguided(self.teacher, min(WARM_UP_STEPS, self.steps)).flow(x, cond)
 
 
 def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence[str] = ()) -> list[Guided]:
@@ -21,21 +45,26 @@ def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence
 
     Raises UserError for calls that are too few for one step, or no fewer than the teacher's own.
     """
-    all_steps = set()
-    for wanted in calls or [default for default in DEFAULT_CALLS if default < teacher.network_calls]:
-        all_steps.add(_steps_within(teacher, wanted))
-    if not all_steps:
+    calls = sorted(set(calls)) or [default for default in DEFAULT_CALLS if default < teacher.network_calls]
+    if not calls:
         raise UserError(
             f"--with-untrained: {teacher.name} takes only {teacher.network_calls} network calls; "
             "choose fewer with --untrained-calls N"
         )
+    has_cfg = teacher.network_calls > teacher.steps
+    if UNGUIDED in solvers and not has_cfg:
+        raise UserError(f"--untrained-solver {UNGUIDED}: {teacher.name} has no guidance to leave out; choose euler")
+    guided_steps = sorted({_steps_within(teacher, wanted) for wanted in calls})
     rows = []
-    for solver in dict.fromkeys(solvers or SOLVERS):
-        for steps in sorted(all_steps):
-            row = rung(teacher, solver, steps)
+    for solver in dict.fromkeys(solvers or (UNTRAINED_SOLVERS if has_cfg else SOLVERS)):
+        if solver == UNGUIDED:
+            of_solver: list[Guided] = [Unguided(teacher.teacher, steps, teacher.compute) for steps in calls]
+        else:
+            of_solver = [rung(teacher, solver, steps) for steps in guided_steps]
+        for row in of_solver:
             row.name, row.untrained = f"{teacher.name}-{solver}-{row.network_calls}-calls", True
             row.prompt_suffix = teacher.prompt_suffix
-            rows.append(row)
+        rows += of_solver
     return rows
 
 
@@ -51,5 +80,5 @@ def _steps_within(teacher: Guided, calls: int) -> int:
     while calls_of(steps + 1) <= calls:
         steps += 1
     if calls_of(steps) < calls:
-        log(f"--untrained-calls {calls}: a guided step takes two calls, so this row has {calls_of(steps)}")
+        log(f"--untrained-calls {calls}: a guided step takes two calls, so the guided rows have {calls_of(steps)}")
     return steps

@@ -17,8 +17,8 @@ from ..suites import (
     DIVERSITY,
     FIRST_FRAMES,
     MOTION,
-    SOLVERS,
     SUITES,
+    UNTRAINED_SOLVERS,
     Suite,
     for_editing,
     get_suite,
@@ -155,7 +155,7 @@ def _check(options: Options) -> list[Suite]:
     if options.wants_untrained and media and not models:
         raise UserError("--with-untrained samples a teacher: name a student or a teacher with --model")
     for solver in options.untrained_solver or ():
-        check_known(f"--untrained-solver {solver}", solver, SOLVERS)
+        check_known(f"--untrained-solver {solver}", solver, UNTRAINED_SOLVERS)
     if options.suite == ALL and (prompts or media):
         raise UserError(f"{'--prompts' if prompts else '--media'} belongs to one suite; name it instead of --suite all")
     if options.names and not media:

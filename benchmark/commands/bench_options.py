@@ -60,7 +60,9 @@ class Options:
     untrained_solver: Annotated[
         list[str] | None,
         typer.Option(
-            metavar="NAME", help="The solver of the untrained rows: euler, or pc (predictor-corrector).  [both]"
+            metavar="NAME",
+            help="The solver of the untrained rows: euler, pc (predictor-corrector), or unguided (Euler without CFG); "
+            "repeatable.  [all]",
         ),
     ] = None
     media: Annotated[

@@ -10,6 +10,7 @@ from pdmd.benchmark.results.result import load
 from pdmd.benchmark.untrained import untrained_rows
 from pdmd.errors import UserError
 from pdmd.sample import load_model
+from tests.acceptance import stand_ins
 
 
 def test_untrained_rows_take_the_calls_that_their_names_say(wan_folder) -> None:
@@ -18,7 +19,7 @@ def test_untrained_rows_take_the_calls_that_their_names_say(wan_folder) -> None:
         net.register_forward_pre_hook(lambda net, arguments: passes.append(len(arguments[0])))
     rows = untrained_rows(teacher)
     names = [row.name.removeprefix(teacher.name) for row in rows]
-    assert names == ["-euler-4-calls", "-euler-8-calls", "-pc-4-calls", "-pc-8-calls"]
+    assert names == [f"-{solver}-{calls}-calls" for solver in ("euler", "pc", "unguided") for calls in (4, 8)]
     for row in rows:
         passes.clear()
         row.latents(["a cross"], [0])
@@ -26,6 +27,20 @@ def test_untrained_rows_take_the_calls_that_their_names_say(wan_folder) -> None:
     for calls in 1, 10:
         with pytest.raises(UserError, match=f"--untrained-calls {calls}"):
             untrained_rows(teacher, [calls])
+
+
+@pytest.mark.parametrize("name", [stand_ins.WAN_A14B, "stabilityai/stable-diffusion-xl-base-1.0"])
+def test_an_unguided_row_is_the_teacher_with_its_guidance_off(tmp_path, name) -> None:
+    """With two experts, and with a pipeline that scales its noise. The guided rows share its networks."""
+    folder = str(stand_ins.MODELS[name](tmp_path / "model"))
+    teacher, unguided = (load_model(folder, steps=4, guidance=w, scheduler="euler") for w in (3.0, 1.0))
+    guided = teacher.generate(["a cross"], [0])
+    (row,) = untrained_rows(teacher, [4], ["unguided"])
+    assert np.array_equal(row.generate(["a cross"], [0]), unguided.generate(["a cross"], [0]))
+    assert np.array_equal(teacher.generate(["a cross"], [0]), guided)
+    assert [row.name.split("-")[-3] for row in untrained_rows(unguided, [2])] == ["euler", "pc"]
+    with pytest.raises(UserError, match="no guidance to leave out"):
+        untrained_rows(unguided, [2], ["unguided"])
 
 
 def test_the_predictor_corrector_converges_faster_than_euler() -> None:
