@@ -190,7 +190,7 @@ class Run:
             try:
                 earlier_lines = [line for line in lines if line.endswith(b"\n") and json.loads(line)["step"] <= step]
             except (ValueError, KeyError, TypeError, RecursionError) as error:
-                raise UserError(f"{path} is damaged; rename it to resume without the logged values") from error
+                raise UserError(f"{path} is damaged; move it out of the run to resume without its values") from error
             write_bytes(path, b"".join(earlier_lines))
         self._tensorboard = SummaryWriter(self.folder / "tensorboard", purge_step=step + 1)
 

@@ -14,8 +14,10 @@ def find_trained(name: str, device: str = "cpu", find: Callable[[str], ModelSour
     The run's teacher is loaded on `device` for a moment. Raises UserError if there is no such model."""
     if not names_checkpoint(name):
         return find(name)
+    from pdmd.io.progress import announce
     from pdmd.training.checkpoint_student import student_of
 
+    announce(f"reading {name}")
     return student_of(Path(name), device, warn)
 
 

@@ -40,7 +40,7 @@ REMEDIES = {
     "the student is further from its teacher than the base is: train longer, or take another checkpoint": (
         "kernel_distance frechet_distance precision coverage mode_weights mode_spread"
     ),
-    'make the missing samples, or accept them with allow = ["missing"] in a gates file': "missing",
+    'make the missing samples, or accept them with allow = ["missing"] above the gates in --gates FILE': "missing",
 }
 
 
