@@ -36,6 +36,7 @@ from pdmd.memory.sizes import build_encoder
 from pdmd.sample import Guided, Model, Student
 from pdmd.teachers import Compute, Lora
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT, PipelineTeacher
+from pdmd.teachers.sources.names import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, QWEN25_VL_7B
 from tests.support.simulation.cuda import GPU
 from tests.support.simulation.gpu import fake_gpu
@@ -70,6 +71,7 @@ def loaded_teacher(name: str, device: str) -> PipelineTeacher:
     encoder = build_encoder(blueprint).requires_grad_(False).eval()
     teacher.pipeline.register_modules(text_encoder=encoder, tokenizer=tokenizer)
     teacher.embeddings = None
+    teacher.grid = lambda steps: tuple(np.linspace(1, 0, steps + 1).tolist())  # its own needs tensors with values
     return teacher
 
 
@@ -107,7 +109,8 @@ def pipeline(name: str, size: float) -> float:
         teacher.pipeline.set_progress_bar_config(disable=True)
         convert_for_autoencoder(teacher.pipeline, torch.bfloat16)
         move_to(teacher.pipeline, GPU, name)
-        generate_one_batch(PipelineModel(teacher.pipeline, name, replace(teacher.settings, steps=STEPS), COMPUTE, {}))
+        settings = replace(teacher.settings, steps=STEPS)
+        generate_one_batch(PipelineModel(teacher.pipeline, find_planned(name), name, settings, COMPUTE, {}))
     return meter.peak
 
 

@@ -198,6 +198,17 @@ def tensor(data: Any, **options: Any) -> Tensor:
     return torch.tensor(data, **options)
 
 
+def sampled(x: Tensor, grid: Tensor, *args: Any, **kwargs: Any) -> Tensor:
+    """`grid_sample`, whose fake version needs a real GPU."""
+    return x.new_empty(*x.shape[:2], *grid.shape[1:3])
+
+
+def unfolded(x: Tensor, kernel_size: int, padding: int, **options: Any) -> Tensor:
+    """`unfold` around each pixel, as RAFT calls it. Its fake version needs a real GPU too."""
+    assert kernel_size == 2 * padding + 1
+    return x.new_empty(len(x), x.shape[1] * kernel_size**2, x.shape[2] * x.shape[3])
+
+
 def numbers(x: Tensor) -> np.ndarray:
     """`Tensor.numpy` of a tensor without data: ones."""
     return np.broadcast_to(np.ones((), str(x.dtype).removeprefix("torch.")), x.shape)
@@ -208,6 +219,8 @@ REPLACED = {
     torch.tensor: tensor,
     Tensor.numpy: numbers,
     F.scaled_dot_product_attention: attention,
+    F.grid_sample: sampled,
+    F.unfold: unfolded,
     Tensor.__deepcopy__: copied,
     torch._C._nn.pad_sequence: padded,
 }
