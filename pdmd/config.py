@@ -59,7 +59,7 @@ class Config:
     # Start here
     method: str = DEFAULT_METHOD  # [The methods, and each teacher's default](train.md).
     teacher: str = "sprites"  # `sprites`, `sprites-i2v`, `mixture`, a folder, a checkpoint or a hub id.
-    teacher_lora: str = ""  # LoRAs to merge into the teacher: files or `owner/name/FILE`, separated by commas.
+    teacher_lora: str = ""  # LoRAs to merge, as files or `owner/name/FILE`, with commas; two for Wan2.2-A14B.
     teacher_lora_strength: float = 1.0  # Strength of that LoRA.
     start_from: str = ""  # A student or a run to [initialise the student from](train.md#continue-training).
     seed: Annotated[int, Range(0, 2**62)] = 0  # Seed of the run.

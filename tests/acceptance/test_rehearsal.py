@@ -224,8 +224,8 @@ def test_the_networks_of_the_papers_metrics_run_on_the_card(machine, suite, metr
 def test_two_processes_benchmark_two_experts(hub, tmp_path) -> None:
     """Only rank 0 warms up and measures, so the ranks hang if sampling has any collective. Each has its own card."""
     line = documented("docs/teachers.md", "torchrun", "bench").replace(" --fetch", " --with-teacher")
-    line = line.replace("-m pdmd", f"-m tests.support.simulation {CARD}")
-    words = shlex.split(shortened(line, {"RUN": WAN_LIGHTNING}, on_card=True))
+    line = shortened(line, {"RUN": WAN_LIGHTNING}, on_card=True)
+    words = shlex.split(line.replace("-m pdmd", f"-m tests.support.simulation {CARD}"))
     environment = {"PYTHONPATH": str(ROOT), "HF_ENDPOINT": hub.address, "HF_HUB_OFFLINE": "0"}
     environment |= {"HF_HUB_CACHE": str(tmp_path / "hub"), "HF_HUB_DISABLE_IMPLICIT_TOKEN": "1"}
     environment |= dict.fromkeys(("NO_PROXY", "no_proxy"), "127.0.0.1")

@@ -82,6 +82,7 @@ def test_each_part_measures_something_on_the_cpu(part):
     assert row.get("passed", True)
 
 
+@pytest.mark.long
 def test_the_whole_job_runs_on_a_simulated_card():
     """Whoever lends us a GPU should not spend its minutes on a mistake in this part."""
     with card(1e9):

@@ -59,7 +59,7 @@ def test_it_shares_a_table_with_its_base(cli, tmp_path, capfd):
         code + "make = lambda prompt, seed: model.generate([prompt], [seed])\nmake.fps = 8"
     )
     base = write_settings(tmp_path / "base", base="sprites", steps=2)
-    assert cli("bench", "--model=mine.py:make", "--model", base, "--limit=2", "--out=out") == 0
+    assert cli("bench", "--model", base, "--model=mine.py:make", "--limit=2", "--out=out") == 0
     rows = [line.split() for line in capfd.readouterr().out.splitlines()]
     assert next(row for row in rows if row[:2] == ["base", "4"])[-1] == "base"
     assert next(row for row in rows if row[:2] == ["mine-make", "–"])[3].rstrip("?").endswith("x")

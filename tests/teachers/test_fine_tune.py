@@ -52,11 +52,10 @@ def test_a_file_is_merged_with_its_strength(tiny, tmp_path, family, suffix):
     (file,) = own(tiny(family), tmp_path / "own")
     plain = load_teacher(folder)
     merged = load_teacher(folder, lora=[str(file.with_stem(file.stem + suffix))], strength=0.5)
-    adapter = load_model(str(tmp_path / "own"))
+    whole = load_model(str(tmp_path / "own")).experts[0].state_dict()
     for (name, before), after in zip(plain.experts[0].named_parameters(), merged.experts[0].parameters(), strict=True):
-        a_b = adapter.experts[0].parts().get(name.removesuffix(".weight"))
-        change = 0.5 * a_b[1].weight @ a_b[0].weight if a_b else 0
-        torch.testing.assert_close(after, before + change, rtol=0, atol=1e-6)
+        torch.testing.assert_close(after, (before + whole[name]) / 2, rtol=0, atol=1e-6)
+    assert not all(torch.equal(x, whole[name]) for name, x in plain.experts[0].named_parameters())
     assert merged.identity() != plain.identity()
 
 

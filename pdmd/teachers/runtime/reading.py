@@ -22,7 +22,9 @@ def read_pipeline(files: PipelineFolder, kind: Any, given: Mapping[str, Any], dt
     Raises ValueError if a network lacks weights, or would be wrong without some tensors of its files.
     """
     dtypes = {**dtypes, AUTOENCODER: torch.float32}
-    pipeline = kind.from_pretrained(files.path, dtype=dtypes, variant=files.variant, **given)
+    reads_weights = any(files.weights_of(name) for name in files.parts if name not in given)
+    variant = files.variant if reads_weights else None  # diffusers refuses a variant whose files are not downloaded
+    pipeline = kind.from_pretrained(files.path, dtype=dtypes, variant=variant, **given)
     for name, part in pipeline.components.items():
         if name not in given:
             complete(part, files, name, files.weights_of(name))
