@@ -19,11 +19,12 @@ def images_at_once(teacher: ModelSource) -> int | None:
         return None
     model = teacher.pipeline
     config = model.files.config("unet/config.json") or model.files.config("transformer/config.json")
-    cells = config.get("sample_size")
-    default_side = AUTOENCODER_SCALE * cells if isinstance(cells, int) and cells > 0 else UNKNOWN_SIDE
+    size = config.get("sample_size")  # one side of a square, or the height and the width
+    latent_sides = size if isinstance(size, list) and len(size) == 2 else [size, size]
     stated = {**(model.settings.get("call") or {}), **model.settings}
     pixels = 1
-    for key in "height", "width":
+    for key, cells in zip(("height", "width"), latent_sides, strict=True):
+        default_side = AUTOENCODER_SCALE * cells if isinstance(cells, int) and cells > 0 else UNKNOWN_SIDE
         side = stated.get(key)
         pixels *= side if isinstance(side, int) and side > 0 else default_side
     return max(1, PIXELS_AT_ONCE // pixels)

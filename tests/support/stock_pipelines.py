@@ -114,9 +114,9 @@ def dynamic_flow(**options: Any) -> Any:
 
 def unet(**options: Any) -> nn.Module:
     return diffusers.UNet2DConditionModel(
-        sample_size=4, block_out_channels=(8, 16), layers_per_block=1, attention_head_dim=2, norm_num_groups=2,
+        block_out_channels=(8, 16), layers_per_block=1, attention_head_dim=2, norm_num_groups=2,
         down_block_types=("DownBlock2D", "CrossAttnDownBlock2D"), up_block_types=("CrossAttnUpBlock2D", "UpBlock2D"),
-        **{"cross_attention_dim": WIDTH} | options,
+        **{"sample_size": 4, "cross_attention_dim": WIDTH} | options,
     )  # fmt: skip
 
 
@@ -129,8 +129,9 @@ def safety_checker() -> dict[str, Any]:
 
 
 def sd15() -> Built:
+    """Its settings state no size. Its U-Net's own size is that of IMAGE."""
     scheduler = diffusers.PNDMScheduler(**SD_BETAS, skip_prk_steps=True)
-    parts = image_autoencoder(), clip_text(), tokenizer(), unet(), scheduler
+    parts = image_autoencoder(), clip_text(), tokenizer(), unet(sample_size=(4, 6)), scheduler
     return diffusers.StableDiffusionPipeline(*parts, **safety_checker()), {"steps": 6}
 
 
