@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 BASE = "base"  # the row of the base model
-THREE_METHODS = "three-methods"  # the table of three_methods.py
+THREE_METHODS, PAPER_BASELINES = "three-methods", "paper-baselines"  # the tables of three_methods.py
 #: A column of items.csv: the mean flow of the objects that the reader of `sprites` sees, in pixels per frame. Empty
 #: for a clip in which no object is legible.
 FLOW_READ = "flow_read"
@@ -153,9 +153,10 @@ def guided(label: str, weight: float) -> str:
 
 
 SAME_PRICE = (
-    "Students with a critic use pdmd's recipe: an EMA, and one critic update per step on clips. All students cost the "
-    "same number of network calls, so their numbers of updates differ. How far `stepwise` pulls its steps to the "
-    "finished sample was chosen with training seed 0, on these same prompts."
+    "Students with a critic use pdmd's recipe: an EMA, and one critic update per step on clips. The numbers of "
+    "updates differ, to give about equal training compute: by [the protocol's count](protocol.md), `phased` gets 7.5 % "
+    "more than `sgts`. How far `stepwise` pulls its steps to the finished sample was chosen with training seed 0, on "
+    "these same prompts."
 )
 SAME_PRICE_CLAIMS = (
     "sgts, finished > sgts; phased, finished > phased; stepwise > sgts; phased > sgts; phased > stepwise"
@@ -245,7 +246,7 @@ TABLES = {
         in_all=False,
     ),
     "methods": Table(
-        "The methods at equal training cost",
+        "The methods at about equal training compute",
         images_and_clips({label: same_price(label) for label in UPDATES}, SAME_PRICE_CLAIMS, seeds=5),
         f"{SAME_PRICE} With **finished**, the critic learns from finished samples only (`fake_samples=finished`). "
         "The first two comparisons were chosen before the students were trained, the others when training seed 0 was "
