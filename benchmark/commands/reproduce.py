@@ -12,11 +12,13 @@ import typer
 from pdmd.errors import INTERRUPTED, UserError, check_known, check_number
 from pdmd.io.files import named_files
 
-from ..reproduce.tables import TABLES, THREE_METHODS
+from ..reproduce.tables import PAPER_BASELINES, TABLES, THREE_METHODS
 
 ALL = "all"
 IN_ALL = ("figure2", "modes", *(name for name, table in TABLES.items() if table.in_all))
-KNOWN = (THREE_METHODS, *IN_ALL, ALL, *(name for name, table in TABLES.items() if not table.in_all))
+BY_PROTOCOL = (PAPER_BASELINES, THREE_METHODS)  # only these tables need the weights of RAFT, LPIPS and DINOv2
+BY_PROTOCOL_TEXT = " and ".join(BY_PROTOCOL)
+KNOWN = (*BY_PROTOCOL, *IN_ALL, ALL, *(name for name, table in TABLES.items() if not table.in_all))
 
 
 def reproduce(
@@ -41,10 +43,10 @@ def reproduce(
         list[str] | None,
         typer.Option(
             metavar="NAME=PATH",
-            help=f"For {THREE_METHODS}: raft, lpips_trunk or dinov2; repeatable.  [libraries' caches]",
+            help=f"For {BY_PROTOCOL_TEXT}: raft, lpips_trunk or dinov2; repeatable.  [libraries' caches]",
         ),
     ] = None,
-    fetch: Annotated[bool, typer.Option("--fetch", help=f"For {THREE_METHODS}: download missing weights.")] = False,
+    fetch: Annotated[bool, typer.Option("--fetch", help=f"For {BY_PROTOCOL_TEXT}: download missing weights.")] = False,
 ) -> None:
     """Test the paper's claims on the built-in models.
 
@@ -53,8 +55,8 @@ def reproduce(
     check_known(f"there is no table {table!r}", table, KNOWN)
     check_number("--seeds", seeds)
     check_number("--limit", limit)
-    if (weights or fetch) and table != THREE_METHODS:
-        raise UserError(f"only {THREE_METHODS} takes --weights and --fetch; leave them out for {table}")
+    if (weights or fetch) and table not in BY_PROTOCOL:
+        raise UserError(f"only {BY_PROTOCOL_TEXT} take --weights and --fetch; leave them out for {table}")
     files = named_files("--weights", weights or [])
 
     from pdmd.train import Interrupted
@@ -70,8 +72,8 @@ def reproduce(
     comparisons = [name for name in wanted if name in TABLES]
     start = time.monotonic()
     try:
-        if THREE_METHODS in wanted:
-            print(three_methods.make(options), flush=True)
+        if table in BY_PROTOCOL:
+            print(three_methods.make(table, options), flush=True)
         if "figure2" in wanted:
             print(one_dimension.make(options), flush=True)
         if "modes" in wanted:
@@ -84,6 +86,6 @@ def reproduce(
     except Interrupted as stop:
         print(f"interrupted at step {stop}; the same command continues", file=sys.stderr)
         raise typer.Exit(INTERRUPTED) from None
-    if table != THREE_METHODS:
+    if table not in BY_PROTOCOL:
         print(out / "README.md")
     print(f"{(time.monotonic() - start) / 60:.0f} minutes")

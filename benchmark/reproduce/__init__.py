@@ -10,6 +10,6 @@ paper_page     a table's Markdown page, its CSV file, and its row in README.md
 
 sections, freeze        additional sections of single tables
 one_dimension, modes    the two tables that train no students of `sprites`
-three_methods           the table of the three methods, by a protocol that was fixed in advance
-replicates              its students and their measurements
+three_methods           the tables `three-methods` and `paper-baselines`, by protocols that were fixed in advance
+replicates              their students and their measurements
 """

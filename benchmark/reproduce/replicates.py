@@ -13,8 +13,10 @@ from typing import Any
 
 import numpy as np
 
+from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.io.files import claim
+from pdmd.memory.passes import BACKWARD, first_pools, passes
 from pdmd.sample import Guided, Sampler, load_model
 from pdmd.teachers.load import load_teacher
 
@@ -47,8 +49,6 @@ STUDENTS = {
     "phased": ("phased", "generator_steps=320"),
     "phased-4-phases": ("phased", "generator_steps=336", "phases=4"),
 }
-#: The rows of the first protocol.
-ROWS = (TEACHER, UNTRAINED, "dmd", "sgts", "phased")
 NETWORKS = ("raft", "lpips_trunk", "dinov2")
 #: A replicate's noises begin at its training seed times this number, and the teacher's second draw halfway to the next.
 NOISES = 10_000
@@ -106,7 +106,25 @@ class Replicate:
         return [row for row in rows if row not in saved]
 
 
-def complete(options: ReproduceOptions, rows: Sequence[str] = ROWS) -> list[dict[str, dict[str, Any]]]:
+def training_compute(config: Config) -> float:
+    """A student's training compute as the protocols count it, in forward passes of one sample.
+
+    Updates on single images have their own number of critic updates, and their own pool.
+    """
+
+    def compute(share_of_updates: float, fits: int) -> float:
+        counts = passes(replace(config, fits=fits))
+        per_sample = counts.forward + BACKWARD * (counts.student_backward + counts.critic_backward)
+        return share_of_updates * config.generator_steps * config.batch * per_sample + first_pools(config)
+
+    if not config.image_every:
+        return compute(1, config.fits)
+    image_share = 1 / config.image_every
+    image_fits = config.fits if config.image_fits is None else config.image_fits
+    return compute(1 - image_share, config.fits) + compute(image_share, image_fits)
+
+
+def complete(options: ReproduceOptions, rows: Sequence[str]) -> list[dict[str, dict[str, Any]]]:
     """The lines of each replicate, by row. Those of the `rows` that are not saved are trained and measured first.
 
     Raises UserError before the first training if the weights of a metric are missing.

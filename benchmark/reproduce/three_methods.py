@@ -1,12 +1,14 @@
-"""The page `three-methods`: DMD, DMD with SGTS and Phased DMD at equal cost, judged as reports/paper/protocol.md says.
+"""The pages `three-methods` and `paper-baselines`: DMD, SGTS and Phased DMD at equal training compute.
 
-replicates.py makes its measurements.
+Each page is judged as its protocol in reports/paper says. README's table is that of `paper-baselines`. replicates.py
+makes the measurements.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -18,15 +20,60 @@ from pdmd.io.files import write_text, write_whole
 from .. import stats
 from ..report.markdown import grid
 from .paper_page import origin
-from .replicates import FIRST_SEED, REPLICATES, ROWS, TEACHER, UNTRAINED, complete
+from .replicates import (
+    FIRST_SEED,
+    REPLICATES,
+    STUDENTS,
+    TEACHER,
+    UNGUIDED,
+    UNTRAINED,
+    Replicate,
+    complete,
+    training_compute,
+)
 from .students import ReproduceOptions
-from .tables import THREE_METHODS
-from .verdict import ALPHA, t_test
+from .tables import PAPER_BASELINES, THREE_METHODS
+from .verdict import ALPHA, t_test, unequal
 
 #: The saved line of each row, for each replicate.
 Replicates = Sequence[Mapping[str, Mapping[str, Any]]]
-LABELS = {TEACHER: "teacher", UNTRAINED: "teacher, untrained", "dmd": "DMD", "sgts": "DMD with SGTS"}
-LABELS |= {"phased": "Phased DMD"}
+LABELS = {
+    TEACHER: "teacher",
+    UNTRAINED: "undistilled, 2 steps with CFG",
+    UNGUIDED: "undistilled, 4 steps without CFG",
+    "dmd": "DMD, one step",
+    "few-step": "DMD, four steps",
+    "sgts": "SGTS",
+    "sgts-2-networks": "SGTS, two networks",
+    "phased": "Phased DMD",
+    "phased-4-phases": "Phased DMD, four phases",
+}
+
+
+@dataclass(frozen=True)
+class Protocol:
+    """What the `file` in reports/paper fixes: a page's rows, and the pairs of rows that it tests."""
+
+    title: str
+    file: str
+    rows: tuple[str, ...]
+    comparisons: tuple[tuple[str, str], ...]
+
+
+PROTOCOLS = {
+    THREE_METHODS: Protocol(
+        "One-step DMD, SGTS and Phased DMD at equal training compute",
+        "protocol.md",
+        (TEACHER, UNTRAINED, "dmd", "sgts", "phased"),
+        (("phased", "sgts"),),
+    ),
+    PAPER_BASELINES: Protocol(
+        "Phased DMD against the paper's own baselines",
+        "protocol-baselines.md",
+        tuple(LABELS),
+        (("phased", "few-step"), ("phased", "sgts-2-networks"), ("phased-4-phases", "phased")),
+    ),
+}
 
 
 @dataclass(frozen=True)
@@ -57,36 +104,50 @@ class Measure:
             return mean
         return f"{mean} ({interval.low:{style}} to {interval.high:{style}})"
 
+    def difference_text(self, differences: np.ndarray) -> str:
+        """The mean of the replicates' differences with its sign and interval. Percentages differ by points."""
+        return self.text(differences, "+", " points" if self.unit else "")
 
+
+DISTANCE = Measure("distance", "distance to the teacher", scale=1, digits=3, unit="")
+MOTION = Measure("optical_flow", "motion of clips (RAFT)", relative=True)
+DIVERSITY = Measure("lpips", "diversity of images (LPIPS)", relative=True)
+CLIP_FIDELITY = Measure("fidelity", "fidelity of clips", digits=1)
+IMAGE_FIDELITY = Measure("image_fidelity", "fidelity of images", digits=1)
 #: The three questions.
-TESTED = (
-    Measure("distance", "distance to the teacher", scale=1, digits=3, unit=""),
-    Measure("optical_flow", "motion (RAFT)", relative=True),
-    Measure("lpips", "diversity (LPIPS)", relative=True),
-)
-FIDELITY = Measure("fidelity", "fidelity of clips", digits=1)
+TESTED = (DISTANCE, MOTION, DIVERSITY)
+#: Samples that miss their prompt can pass for motion and diversity, so each stands beside the same samples' fidelity.
+FIDELITY_OF = {MOTION: CLIP_FIDELITY, DIVERSITY: IMAGE_FIDELITY}
+COLUMNS = (DISTANCE, MOTION, CLIP_FIDELITY, DIVERSITY, IMAGE_FIDELITY)
 OTHERS = (
     Measure("distance_same_noise", "distance, same noise", scale=1, digits=3, unit=""),
     Measure("dynamic_degree", "dynamic degree (RAFT)"),
     Measure("optical_flow_dis", "motion (DIS)", relative=True),
     Measure("dinov2_similarity", "DINOv2 similarity", scale=1, digits=3, unit=""),
-    Measure("image_fidelity", "fidelity of images", digits=1),
 )
 
 
-def make(options: ReproduceOptions) -> Path:
-    """Train and measure what is missing, and write the page with its picture. Returns the page's path."""
-    replicates = complete(options)
-    page = options.out / f"{THREE_METHODS}.md"
-    plot(replicates, page.with_suffix(".png"))
+def make(name: str, options: ReproduceOptions) -> Path:
+    """Train and measure what one of PROTOCOLS lacks, and write its page with a picture. Returns the page's path."""
+    protocol = PROTOCOLS[name]
+    replicates = complete(options, protocol.rows)
+    page = options.out / f"{name}.md"
+    plot(replicates, protocol.rows, page.with_suffix(".png"))
     seeds = f"{FIRST_SEED} to {FIRST_SEED + len(replicates) - 1}" if len(replicates) > 1 else FIRST_SEED
-    text = f"""# DMD, DMD with SGTS and Phased DMD at equal cost
+    text = f"""# {protocol.title}
 
-{verdicts(replicates)}
+{verdicts(replicates, protocol.comparisons)}
 
-{table(replicates, [*TESTED, FIDELITY], with_calls=True)}
+[The protocol]({protocol.file}) fixed these tests in advance. Holm's correction covers all of them, but not the
+intervals. The last column is the difference in fidelity (prompt accuracy) of the same clips or images. † marks models
+that are [not at equal fidelity](README.md#how-to-read-the-pages): a lead in diversity or motion may then come from
+samples that miss their prompt.
 
-![The three measures for each model: a dot for each replicate, and their mean with its interval]({THREE_METHODS}.png)
+## All models
+
+{table(replicates, protocol.rows, COLUMNS, with_nfe=True)}
+
+![The table's measures for each model: a dot for each replicate, and their mean with its interval]({name}.png)
 
 A value is the mean over the training seeds {seeds}, with its 95 % interval. Motion and diversity are shares of the
 teacher's. The distance is `frechet_sprites` to a draw of the teacher from other noises, so the teacher's own row shows
@@ -96,9 +157,15 @@ what no difference looks like.
 
 These decide nothing. A lower similarity means more diversity.
 
-{table(replicates, OTHERS)}
+{table(replicates, protocol.rows, OTHERS)}
 
-{_sources(replicates)}
+## Training compute
+
+The unit is a forward pass of one sample. A backward pass counts as two.
+
+{costs(options, protocol.rows)}
+
+{_sources(replicates, protocol.rows)}
 
 {origin(options)}
 """
@@ -106,58 +173,76 @@ These decide nothing. A lower similarity means more diversity.
     return page
 
 
-def table(replicates: Replicates, measures: Sequence[Measure], with_calls: bool = False) -> str:
-    """A Markdown table with a row for each model."""
-    rows = []
-    for row in ROWS:
-        calls = [replicates[0][row]["network_calls"]] if with_calls else []
-        rows.append([LABELS[row], *calls, *(measure.text(measure.of(row, replicates)) for measure in measures)])
-    return grid(["", *["calls"] * with_calls, *(measure.title for measure in measures)], rows)
+def table(replicates: Replicates, rows: Sequence[str], measures: Sequence[Measure], with_nfe: bool = False) -> str:
+    """A Markdown table of these models and measures."""
+    lines = []
+    for row in rows:
+        nfe = [replicates[0][row]["network_calls"]] if with_nfe else []
+        lines.append([LABELS[row], *nfe, *(measure.text(measure.of(row, replicates)) for measure in measures)])
+    return grid(["", *["NFE"] * with_nfe, *(measure.title for measure in measures)], lines)
 
 
-def verdicts(replicates: Replicates) -> str:
-    """The test of Phased DMD against SGTS for each question, as a Markdown table."""
+def verdicts(replicates: Replicates, comparisons: Sequence[tuple[str, str]]) -> str:
+    """The t test of each comparison for each question, with Holm's correction over all of them, as a Markdown table."""
     if len(replicates) < REPLICATES:
         return f"**No verdict:** the protocol tests {REPLICATES} replicates, and this page has {len(replicates)}."
-    leads = [measure.of("phased", replicates) - measure.of("sgts", replicates) for measure in TESTED]
+    tests = list(product(comparisons, TESTED))
+    leads = [measure.of(first, replicates) - measure.of(second, replicates) for (first, second), measure in tests]
     steps = stats.holm([t_test(lead) or 0.0 for lead in leads], ALPHA)
-    rows = []
-    for measure, lead, step in zip(TESTED, leads, steps, strict=True):
-        unit, interval = " points" if measure.unit else "", stats.t_interval(lead)
-        assert interval is not None
+    lines = []
+    for ((first, second), measure), lead, step in zip(tests, leads, steps, strict=True):
+        verdict = "no difference shown"
         if step.rejected:
-            verdict = f"**{'higher' if lead.mean() > 0 else 'lower'} for Phased DMD**"
-        else:
-            verdict = f"equal to within {max(-interval.low, interval.high):.{measure.digits}f}{unit}"
-        rows.append([measure.title, verdict, measure.text(lead, "+", unit), f"{step.adjusted:.2g}"])
-    return grid(["", "verdict", "Phased DMD less SGTS", "p after Holm"], rows)
+            verdict = "**higher**" if lead.mean() > 0 else "**lower**"
+        fidelity = _fidelity_gap(FIDELITY_OF[measure], first, second, replicates) if measure in FIDELITY_OF else ""
+        models = [LABELS[first], LABELS[second]]
+        lines.append([*models, measure.title, verdict, measure.difference_text(lead), f"{step.adjusted:.2g}", fidelity])
+    return grid(["model", "against", "measure", "verdict", "difference", "p after Holm", "fidelity"], lines)
 
 
-def _sources(replicates: Replicates) -> str:
-    """The commits and the metrics' weights behind the values."""
-    lines = [replicate[TEACHER] for replicate in replicates]
-    commits = sorted({line["commit"] for line in lines})
-    weights = set()
-    for line in lines:
-        weights |= {f"{name} {checksum[:8]}" for name, checksum in line["weights"].items()}
-    return f"Measured at commit {', '.join(commits)}, with the weights {', '.join(sorted(weights))}."
+def _fidelity_gap(fidelity: Measure, first: str, second: str, replicates: Replicates) -> str:
+    """The difference in fidelity between two rows, with † by the same rule as in the other tables."""
+    text = fidelity.difference_text(fidelity.of(first, replicates) - fidelity.of(second, replicates))
+    shares = [fidelity.of(row, replicates).mean() / fidelity.scale for row in (first, second, TEACHER)]
+    return f"{text} †" if unequal(*shares) else text
 
 
-def plot(replicates: Replicates, path: Path) -> None:
-    """A panel for each question, with the teacher's mean as a dashed line."""
-    figure = Figure(figsize=(9, 2.4), dpi=150, layout="constrained")
-    for axis, measure in zip(figure.subplots(1, len(TESTED), sharey=True), TESTED, strict=True):
-        for y, row in enumerate(ROWS):
+def costs(options: ReproduceOptions, rows: Sequence[str]) -> str:
+    """The networks, updates and training compute of the students among these rows, as a Markdown table."""
+    lines = []
+    for row, student in Replicate(options, 0).students().items():
+        if row in rows:
+            config = student.config(options)
+            networks = len(set(config.plan().experts))
+            lines.append([LABELS[row], networks, config.generator_steps, f"{training_compute(config):,.0f}"])
+    return grid(["", "networks", "updates", "training compute"], lines)
+
+
+def _sources(replicates: Replicates, rows: Sequence[str]) -> str:
+    """The commits and the metrics' weights behind the values of these rows."""
+    commits, weights = set(), set()
+    for lines, row in product(replicates, rows):
+        commits.add(lines[row]["commit"])
+        weights |= {f"{name} {checksum[:8]}" for name, checksum in lines[row]["weights"].items()}
+    return f"Measured at commit {' and '.join(sorted(commits))}, with the weights {', '.join(sorted(weights))}."
+
+
+def plot(replicates: Replicates, rows: Sequence[str], path: Path) -> None:
+    """A panel for each of COLUMNS, with the teacher's mean as a dashed line."""
+    figure = Figure(figsize=(11, 0.9 + 0.3 * len(rows)), dpi=150, layout="constrained")
+    for axis, measure in zip(figure.subplots(1, len(COLUMNS), sharey=True), COLUMNS, strict=True):
+        for y, row in enumerate(rows):
             values = measure.of(row, replicates)
-            colour = "#6b7280" if row in (TEACHER, UNTRAINED) else "#2f6feb"
+            colour = "#2f6feb" if row in STUDENTS else "#6b7280"
             axis.plot(values, np.full(len(values), y), "o", color=colour, alpha=0.3, ms=4, mew=0)
             axis.plot(values.mean(), y, "|", color=colour, ms=12, mew=2)
             if interval := stats.t_interval(values):
                 axis.plot([interval.low, interval.high], [y, y], color=colour, lw=2)
         axis.axvline(measure.of(TEACHER, replicates).mean(), color="#6b7280", lw=0.8, ls="--")
-        axis.set_title(measure.title + (", % of the teacher's" if measure.relative else ""), fontsize=9)
-        axis.set_yticks(range(len(ROWS)), [LABELS[row] for row in ROWS])
-        axis.set_ylim(len(ROWS) - 0.5, -0.5)
+        axis.set_title(measure.title, fontsize=9)
+        axis.set_xlabel("% of the teacher's" if measure.relative else measure.unit.strip(), fontsize=9)
+        axis.set_yticks(range(len(rows)), [LABELS[row] for row in rows])
+        axis.set_ylim(len(rows) - 0.5, -0.5)
         axis.tick_params(labelsize=9, left=False)
         axis.spines[["top", "right", "left"]].set_visible(False)
     write_whole(path, lambda part: figure.savefig(part))
