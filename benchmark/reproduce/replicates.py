@@ -112,7 +112,7 @@ def training_compute(config: Config) -> float:
     Updates on single images have their own number of critic updates, and their own pool.
     """
 
-    def compute(share_of_updates: float, fits: int) -> float:
+    def compute(share_of_updates: float, fits: int | None) -> float:
         counts = passes(replace(config, fits=fits))
         per_sample = counts.forward + BACKWARD * (counts.student_backward + counts.critic_backward)
         return share_of_updates * config.generator_steps * config.batch * per_sample + first_pools(config)

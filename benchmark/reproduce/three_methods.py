@@ -139,9 +139,9 @@ def make(name: str, options: ReproduceOptions) -> Path:
 {verdicts(replicates, protocol.comparisons)}
 
 [The protocol]({protocol.file}) fixed these tests in advance. Holm's correction covers all of them, but not the
-intervals. The last column is the difference in fidelity (prompt accuracy) of the same clips or images. † marks models
-that are [not at equal fidelity](README.md#how-to-read-the-pages): a lead in diversity or motion may then come from
-samples that miss their prompt.
+intervals. Fidelity is the prompt accuracy of the same clips or images. † marks models that are [not at equal
+fidelity](README.md#how-to-read-the-pages). Their test is no verdict on diversity or motion, because samples that miss
+their prompt can raise both.
 
 ## All models
 
@@ -197,7 +197,7 @@ def verdicts(replicates: Replicates, comparisons: Sequence[tuple[str, str]]) -> 
         fidelity = _fidelity_gap(FIDELITY_OF[measure], first, second, replicates) if measure in FIDELITY_OF else ""
         models = [LABELS[first], LABELS[second]]
         lines.append([*models, measure.title, verdict, measure.difference_text(lead), f"{step.adjusted:.2g}", fidelity])
-    return grid(["model", "against", "measure", "verdict", "difference", "p after Holm", "fidelity"], lines)
+    return grid(["model", "against", "measure", "test", "difference", "p after Holm", "difference in fidelity"], lines)
 
 
 def _fidelity_gap(fidelity: Measure, first: str, second: str, replicates: Replicates) -> str:
