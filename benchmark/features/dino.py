@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from pdmd.errors import warn
 from pdmd.io.checksums import sha256
 
-from .estimators import NETWORK_LOCK, Network, check_images
+from .estimators import LACK_OF_MEMORY, NETWORK_LOCK, Network, check_images
 from .weights import check, file_of, read, weights_errors
 
 if TYPE_CHECKING:
@@ -83,7 +84,9 @@ class Dinov2(Network):
 
     @cached_property
     def net(self) -> torch.nn.Module:
-        """The network. Raises UserError if the file does not hold it."""
+        """The network. It comes last, so it stays on the CPU if the others have filled the GPU. Raises UserError if the
+        file does not hold it."""
+        import torch
         from transformers import Dinov2Config, Dinov2Model
         from transformers.utils import logging
 
@@ -97,6 +100,11 @@ class Dinov2(Network):
             net, info = Dinov2Model.from_pretrained(None, config=config, state_dict=tensors, output_loading_info=True)
             if info["missing_keys"]:
                 raise ValueError(f"it has no {min(info['missing_keys'])}")
+        try:
+            net.to(self.device)
+        except torch.OutOfMemoryError:
+            warn(f"{self.device} {LACK_OF_MEMORY} for DINOv2 beside the other networks, so it runs on the CPU")
+            self.device = "cpu"
         return net.to(self.device).eval().requires_grad_(False)
 
     def embed(self, images: np.ndarray) -> np.ndarray:

@@ -13,6 +13,8 @@ from transformers import AutoImageProcessor, AutoModel, DINOv3ViTConfig, DINOv3V
 from pdmd.benchmark.features import dino, weights
 from pdmd.benchmark.features.dino import POSITIONS, SIDE3, Dinov2, Dinov3, preprocess, to_timm
 from pdmd.errors import UserError
+from tests.acceptance import stand_ins
+from tests.support.simulation.card import card
 
 DINOV2 = weights.find("dinov2", {})  # when this module is read, the caches are still the user's
 
@@ -123,6 +125,15 @@ def test_another_size_or_network_is_refused(network, change, says: str, state, t
     with pytest.raises(UserError) as caught:
         network(tmp_path / "other.pth").embed(images)
     assert says in str(caught.value)
+
+
+def test_dinov2_runs_on_the_cpu_if_the_card_is_full(tmp_path, capsys) -> None:
+    """The judge of the prompts comes before it. Hours of measuring ended there."""
+    folder, images = stand_ins.dinov2(tmp_path / "dinov2"), np.zeros((1, 32, 32, 3), np.uint8)
+    with card(1e6):
+        embeddings = Dinov2(folder, "cuda").embed(images)
+    assert np.array_equal(embeddings, Dinov2(folder).embed(images))
+    assert "runs on the CPU" in capsys.readouterr().err
 
 
 def test_published_dinov2_sees_what_transformers_own_model_sees(parity) -> None:
