@@ -36,8 +36,9 @@ def run_and_compare(request: Request) -> tuple[list[Path], Overview | None]:
     if len(paths) < 2 or not request.reports:
         return paths, None
     delete_reports(request.out)  # they may describe other results
+    of_models, of_media = paths[: len(request.models)], paths[len(request.models) :]
     try:
-        _, overview = compare_and_report(paths, request.out)
+        _, overview = compare_and_report(of_media + of_models if request.media_first else paths, request.out)
     except UserError as error:
         log(f"no joint report: {error}")
         return paths, None

@@ -225,12 +225,19 @@ def _requests(options: Options, suites: Sequence[Suite], command: str) -> list[R
         "weights": named_files("--weights", options.weights or []),
         "shard": own_shard(bool(options.model)),
         "command": command,
+        "media_first": _names_media_first() and not (options.with_teacher or options.wants_untrained),
     }
     out = options.out or Path("bench")
     folders = [out if options.out and options.suite != ALL else out / suite.name for suite in suites]
     return [
         Request(**settings | {"suite": suite, "out": folder}) for suite, folder in zip(suites, folders, strict=True)
     ]
+
+
+def _names_media_first() -> bool:
+    """Whether the command line has --media before --model. typer does not keep the order of two options."""
+    options = [word.partition("=")[0] for word in sys.argv]
+    return next((option for option in options if option in ("--media", "--model")), None) == "--media"
 
 
 def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:

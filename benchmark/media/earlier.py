@@ -1,4 +1,4 @@
-"""Keeps a folder's samples when another model, or another sampler, comes under the same name.
+"""Keeps a folder's samples when another model, sampler or file of prompts comes under the same name.
 
 Samples can take hours, so they move into earlier/SAMPLER-HASH/ with their result. They move back when their model does.
 """
@@ -49,11 +49,13 @@ def _record_in(folder: Path) -> Mapping[str, Any] | None:
 
 
 def _name_of(record: Mapping[str, Any]) -> str:
-    """A folder's name for all samples that one model makes in one way, whatever their prompts."""
+    """A folder's name for the samples that one model makes in one way from one file of prompts, with any limit."""
     model = {key: value for key, value in without_path(record["model"]).items() if key not in ("name", "domain", PIN)}
     media = {key: record["media"].get(key) for key in ("fps", "video", "batch_size")}
+    first_frames = list(record.get("first_frames", {}).get("of", {}).values())
+    prompts = record["prompts"].get("sha256"), first_frames[:1]
     sampler = re.sub(r"\W+", "-", str(model.get("sampler") or model.get("kind")))
-    return f"{sampler}-{json_sha256([model, media], sort_keys=True)[:8]}"
+    return f"{sampler}-{json_sha256([model, media, prompts], sort_keys=True)[:8]}"
 
 
 def _set_aside(out: Path, record: Mapping[str, Any]) -> None:
@@ -61,7 +63,7 @@ def _set_aside(out: Path, record: Mapping[str, Any]) -> None:
     places = (out / EARLIER / (f"{name}-{number}" if number > 1 else name) for number in count(1))
     place = next(place for place in places if not (place / "media").exists())
     _move(out, place)
-    warn(f"{out} had the samples of another model, sampler or batch size; they are now in {place}")
+    warn(f"{out} had the samples of another model, sampler, batch size or prompts; they are now in {place}")
 
 
 def _bring_back(out: Path, place: Path) -> None:

@@ -52,8 +52,11 @@ def as_pipeline(source: ModelSource, compute: Compute) -> Export:
     if student.lora:
         student = replace(student, teacher=student.teacher | {MERGED: True})
 
+    def save_expert(k: int, to: Path) -> None:
+        experts[k].save(compute, to)
+
     def write(to: Path) -> None:
-        save_pipeline(teacher, parts, student, to, lambda k, expert_folder: experts[k].save(compute, expert_folder))
+        save_pipeline(teacher, parts, student, to, save_expert, getattr(torch, compute.dtype))
 
     return Export(write, max(memory), sum(written) + other_bytes)
 

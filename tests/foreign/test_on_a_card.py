@@ -1,5 +1,6 @@
 """Models on a simulated card: where their parts are, and in what precision."""
 
+import copy
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -12,6 +13,7 @@ from pdmd.benchmark.media.batch_size import default_batch_size
 from pdmd.foreign.pipeline_model import PipelineModel
 from pdmd.sample import load_model
 from pdmd.teachers import compute_in
+from pdmd.teachers.runtime.lora import merge_factors
 from tests.acceptance import stand_ins
 from tests.support.simulation.card import card
 from tests.support.tiny_pipelines import enlarge_vocabulary
@@ -70,6 +72,17 @@ def test_a_pipeline_whose_work_does_not_fit_beside_its_weights_is_offloaded(wan,
         gpu.size = gpu.peak - 1
         assert np.array_equal(model.generate(["a red circle"], [0]), expected)
     assert "offloaded" in capsys.readouterr().err
+
+
+def test_a_lora_is_merged_on_a_card_that_its_network_fills() -> None:
+    """The merge needs several copies of a weight in float32."""
+    net, factors = nn.Sequential(nn.Linear(64, 64)).bfloat16(), {"0": (torch.randn(2, 64), torch.randn(64, 2))}
+    expected = copy.deepcopy(net)
+    merge_factors(expected, factors)
+    with card(1.5 * net[0].weight.nbytes):
+        merge_factors(net.to("cuda"), factors)
+        assert net[0].weight.is_cuda
+    assert torch.equal(net[0].weight, expected[0].weight)
 
 
 def test_an_offloaded_pipeline_runs_on_the_card_of_its_process(wan) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from pathlib import Path
 
 import numpy as np
@@ -88,6 +89,24 @@ def test_an_export_in_float32_keeps_its_lora_when_it_is_loaded_in_bfloat16(wan, 
     assert (arrived * change).sum() / change.square().sum() == pytest.approx(1, abs=0.15)
 
 
+@pytest.mark.long
+def test_an_export_in_bfloat16_has_a_text_encoders_small_lora_whole(cli, tmp_path) -> None:
+    """Written in float32, half of it was rounded away by the program that loads it."""
+    base = tiny_pipelines.in_bfloat16(stock_pipelines.save(stock_pipelines.sd2, tmp_path / "sd"))
+    before, rng = load_file(base / "text_encoder/model.safetensors"), torch.Generator().manual_seed(0)
+    changes, factors = {}, {}
+    for name in (name for name in before if name.endswith("_proj.weight")):
+        layer = "text_encoder.text_model." + name.removeprefix("text_model.").removesuffix(".weight")
+        changes[name] = 1e-3 * before[name].float().std() * torch.randn(before[name].shape, generator=rng)
+        factors |= {f"{layer}.lora_A.weight": changes[name], f"{layer}.lora_B.weight": torch.eye(len(changes[name]))}
+    save_file(factors, tmp_path / "mine.safetensors")
+    assert cli("train", "--teacher=sd", "--set=teacher_lora=mine.safetensors", *SHORT, "--out=run") == 0
+    assert cli("export", "run", "export", "--dtype=bfloat16") == 0
+    after = load_file(tmp_path / "export/text_encoder/model.safetensors")
+    arrived = sum(((after[name].bfloat16().float() - before[name]) * x).sum() for name, x in changes.items())
+    assert arrived / sum(x.square().sum() for x in changes.values()) == pytest.approx(1, abs=0.15)
+
+
 def test_teacher_lora_may_be_on_the_hub_as_lora_may(wan, cli, tmp_path) -> None:
     file = write_lora(tmp_path / "style/look.safetensors", load_teacher(str(wan)).experts[0], "transformer")
     with serving(tmp_path / "hub") as hub:
@@ -160,6 +179,12 @@ def test_a_pipeline_starts_from_the_noise_of_its_students(name, tiny, tmp_path) 
     assert torch.allclose(first_latents(called), first_latents(euler), atol=1e-5)
 
 
+@pytest.mark.long
+def test_a_pipeline_that_first_draws_for_its_image_is_known_to_have_other_noise(tmp_path) -> None:
+    folder = str(stock_pipelines.save(stock_pipelines.cogvideox_i2v, tmp_path / "cog"))
+    assert load_model(folder).noise_order != load_model(folder, scheduler="euler").noise_order
+
+
 def test_the_answer_says_that_the_samplers_and_the_noises_differ(tiny, bench, cli, tmp_path, capfd) -> None:
     klein = str(tiny("flux2-klein"))
     own_noise = write_settings(tmp_path / "own", base=klein, noise="pipeline", steps=2)
@@ -178,6 +203,14 @@ def test_the_answer_says_that_the_samplers_and_the_noises_differ(tiny, bench, cl
 def test_a_teacher_that_is_also_named_is_measured_once(wan, run, bench) -> None:
     out = bench("motion", "--model", wan, "--model", run, "--with-teacher")
     assert sorted(path.parent.name for path in out.glob("*/result.json")) == ["student", "wan"]
+
+
+def test_a_folder_of_clips_that_is_named_first_is_the_base(wan, bench, tmp_path) -> None:
+    shutil.copytree(bench("motion", "--model", wan) / "wan/media", tmp_path / "original")
+    media, model = "--media=original", f"--model={wan}"
+    for words, base in ([media, model], "original"), ([model, media], "wan"):
+        lines = (bench("motion", *words) / "report.md").read_text().splitlines()
+        assert [line.split("|")[1].strip() for line in lines if line.endswith("| base |")] == [base]
 
 
 def test_two_commands_time_a_pipeline_and_a_student_alike(wan, run, bench, cli, tmp_path, capfd) -> None:

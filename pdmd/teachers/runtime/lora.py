@@ -9,8 +9,8 @@ from __future__ import annotations
 import copy
 import hashlib
 import math
-from collections.abc import Collection, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -68,8 +68,21 @@ def product(a: Tensor, b: Tensor) -> Tensor:
 
 
 def changed(weight: Tensor, difference: Tensor) -> Tensor:
-    """weight + difference, in the weight's dtype. Every merge of a LoRA goes through here."""
-    return rounded(weight.float() + difference.to(weight.device), weight.dtype)
+    """weight + difference, in the weight's dtype. Every merge of a LoRA goes through here. On a full GPU, the result
+    overwrites the weight."""
+
+    def add(weight: Tensor, difference: Tensor) -> Tensor:
+        return rounded(weight.float() + difference, weight.dtype)
+
+    result = _where_it_fits(add, weight.device, weight, difference)
+    return result if result.device == weight.device else weight.copy_(result)
+
+
+def _where_it_fits(compute: Callable[..., Tensor], device: torch.device, *inputs: Tensor) -> Tensor:
+    """compute(*inputs) on the device, or on the CPU if the network has left too little memory there."""
+    with suppress(torch.OutOfMemoryError):
+        return compute(*(x.to(device) for x in inputs))
+    return compute(*(x.cpu() for x in inputs))
 
 
 def rounded(x: Tensor, dtype: torch.dtype) -> Tensor:
@@ -102,7 +115,7 @@ def merge_factors(net: nn.Module, factors: Factors) -> None:
     """Merge low-rank changes into the weights of a network that has no adapters."""
     for path, (a, b) in factors.items():
         weight = net.get_parameter(f"{path}.weight")
-        weight.data = changed(weight.data, product(a.to(weight.device), b.to(weight.device)))
+        weight.data = changed(weight.data, _where_it_fits(product, weight.device, a, b))
 
 
 def change_encoder(encoder: nn.Module, change: FineTune) -> None:

@@ -81,12 +81,13 @@ def save_pipeline(
     student: StudentFile,
     to: Path,
     save_expert: Callable[[int, Path], object],
+    dtype: torch.dtype = torch.float32,
 ) -> None:
     """Write a pipeline folder with a scheduler for the student's noise levels.
 
     The experts go into `transformer`, `transformer_2`, `expert_3` and so on; `save_expert(k, folder)` writes expert k.
-    The stock pipeline ignores experts that it has no slot for. All other parts are copied from the teacher's folder, in
-    their original precision.
+    The stock pipeline ignores experts that it has no slot for. A text encoder that a LoRA has changed is written in
+    `dtype`. All other parts are copied from the teacher's folder, in their original precision.
     """
     student = _public(student)
     names = teacher.expert_names(len(experts))
@@ -100,7 +101,7 @@ def save_pipeline(
     for name in source.parts:
         is_scaled = name in teacher.encoders and has_scales(source.path / file for file in source.weights_of(name))
         if name in changed_encoders or is_scaled:  # transformers would drop the scales
-            _save_changed_encoder(teacher, name, to / name)
+            _save_changed_encoder(teacher, name, dtype, to / name)
         elif name not in replaced:
             _copy_part(source, name, to / name)
     for k, name in enumerate(names):
@@ -147,9 +148,9 @@ def _copy_part(source: PipelineFolder, part: str, to: Path) -> None:
             shutil.copyfile(source.path / file, copy)
 
 
-def _save_changed_encoder(teacher: PipelineTeacher, name: str, to: Path) -> None:
-    """Write a text encoder with its scales and the changes of the teacher's own LoRA, in float32."""
-    encoder: Any = load_encoder(teacher.pipeline_files, name, torch.float32)
+def _save_changed_encoder(teacher: PipelineTeacher, name: str, dtype: torch.dtype, to: Path) -> None:
+    """Write a text encoder with its scales and the changes of the teacher's own LoRA."""
+    encoder: Any = load_encoder(teacher.pipeline_files, name, dtype)
     for changed, change in teacher.tuned_encoders:
         if changed == name:
             change_encoder(encoder, change)

@@ -87,6 +87,14 @@ def test_another_model_of_the_same_name_destroys_no_sample(prompts, make_rendere
     assert len(first.asked) == len(second.asked) == 8
 
 
+def test_other_prompts_with_the_same_ids_destroy_no_sample(prompts, renderer, tmp_path) -> None:
+    """Every file of the user's own prompts has a p001."""
+    texts = [replace(prompt, text=prompts.prompts[i - 1].text) for i, prompt in enumerate(prompts.prompts)]
+    for asked in prompts, replace(prompts, prompts=texts, sha256="1" * 64), prompts:
+        generate(Generation(SUITE, asked, renderer), tmp_path)
+    assert len(renderer.asked) == 2 * 8
+
+
 def test_samples_of_another_batch_size_are_made_again_and_never_mixed(prompts, make_renderer, tmp_path) -> None:
     model = make_renderer()
     model.fail_after = 2

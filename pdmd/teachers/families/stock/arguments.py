@@ -31,6 +31,8 @@ RESERVED = re.compile(
 )
 #: The frame rate if a pipeline neither takes one nor has one in its example.
 DEFAULT_FPS = 16
+#: Pipelines that sample their image's latents from the seed's generator, before they draw their noise.
+DRAWS_FOR_IMAGE_FIRST = re.compile(r"CogVideoXImageToVideo|ConsisID|HunyuanSkyreelsImageToVideo|Cosmos2?VideoToWorld")
 
 
 def default_settings(pipeline: Any) -> Settings:
@@ -85,8 +87,8 @@ def _default_guidance(pipeline: Any) -> float:
 
 def noise_order_of(kind: Any) -> str:
     """The order of a stock teacher's noise. It is drawn in the shape that the scheduler gets, so it differs from the
-    pipeline's own noise if that is packed into tokens."""
-    return AS_TOKENS if hasattr(kind, "_pack_latents") else AS_PIPELINE
+    pipeline's own noise if that is packed into tokens, or is not the first that the pipeline draws."""
+    return AS_TOKENS if hasattr(kind, "_pack_latents") or DRAWS_FOR_IMAGE_FIRST.match(kind.__name__) else AS_PIPELINE
 
 
 def guidance_argument(kind: Any) -> str | None:
