@@ -99,8 +99,8 @@ def _path_end(file: str, depth: int) -> tuple[str, ...]:
 
 
 def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[str, Prompt]:
-    """The prompt that each of the `texts` is the id or the text of, or the beginning of a long text, by the text's key.
-    A prompt that several keys would get is left out, because their categories tell them apart."""
+    """The prompt that each of the `texts` is the id, the number or the text of, or the beginning of a long text, by the
+    text's key. A prompt that several keys would get is left out, because their categories tell them apart."""
     by_id = {prompt: words(prompt.id) for prompt in prompts}
     by_text = {prompt: words(prompt.text) for prompt in prompts}
     index = _index([by_id, by_text], set())
@@ -108,6 +108,8 @@ def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[s
     for key, text in texts.items():
         whole, short = compact(words(key)), compact(words(text))
         fitting = index.equal_to(whole) or index.equal_to(short) or index.starting_with(short)
+        if not fitting and is_number(text):  # the prompts of a list without ids are called p001, p002, ...
+            fitting = index.equal_to(f"p{short}")
         if len({prompt.text for prompt in fitting}) == 1:
             named[key] = fitting[0]
     times = Counter(named.values())

@@ -93,6 +93,13 @@ def test_a_pattern_finds_the_prompts_of_a_suite(tmp_path):
     assert media.left_out == {"notes.mp4": "does not fit --names"}
 
 
+def test_a_number_in_a_pattern_is_a_line_of_a_list_without_ids(tmp_path):
+    (tmp_path / "list.txt").write_text("A fox runs.\nA hare jumps.\n")
+    folder = clips(tmp_path / "clips", 1, ["0-0_ema", "1-0_ema"])
+    media = match(folder, MOTION, tmp_path / "list.txt", pattern=parse_pattern("{prompt+1}-{seed}_*"))
+    assert [sample.prompt for sample in media.samples] == ["A fox runs.", "A hare jumps."]
+
+
 def test_each_folder_may_have_its_own_pattern(cli, tmp_path, refused):
     clips(tmp_path / "base", 6, [f"{kind}_{number:04}" for kind in ("walk", "jump") for number in (1, 2, 3)])
     clips(tmp_path / "student", 6, [f"{number} of {kind}" for kind in ("walk", "jump") for number in (0, 1, 2)])
