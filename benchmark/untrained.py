@@ -41,22 +41,24 @@ class Unguided(Guided):
 
 def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence[str] = ()) -> list[Guided]:
     """The teacher with each of the `solvers` at each number of network `calls`; by default with all solvers at
-    DEFAULT_CALLS. The rows share the teacher's networks.
+    DEFAULT_CALLS. Given only `calls`, it takes the two solvers with CFG, as version 0.4.0 did. The rows share the
+    teacher's networks.
 
     Raises UserError for calls that are too few for one step, or no fewer than the teacher's own.
     """
+    has_cfg = teacher.network_calls > teacher.steps
+    solvers = solvers or (UNTRAINED_SOLVERS if has_cfg and not calls else SOLVERS)
     calls = sorted(set(calls)) or [default for default in DEFAULT_CALLS if default < teacher.network_calls]
     if not calls:
         raise UserError(
             f"--with-untrained: {teacher.name} takes only {teacher.network_calls} network calls; "
             "choose fewer with --untrained-calls N"
         )
-    has_cfg = teacher.network_calls > teacher.steps
     if UNGUIDED in solvers and not has_cfg:
         raise UserError(f"--untrained-solver {UNGUIDED}: {teacher.name} has no guidance to leave out; choose euler")
     guided_steps = sorted({_steps_within(teacher, wanted) for wanted in calls})
     rows = []
-    for solver in dict.fromkeys(solvers or (UNTRAINED_SOLVERS if has_cfg else SOLVERS)):
+    for solver in dict.fromkeys(solvers):
         if solver == UNGUIDED:
             of_solver: list[Guided] = [Unguided(teacher.teacher, steps, teacher.compute) for steps in calls]
         else:

@@ -63,7 +63,7 @@ class Options:
         typer.Option(
             metavar="NAME",
             help="The solver of the untrained rows: euler, pc (predictor-corrector), or unguided (Euler without CFG); "
-            "repeatable.  [all]",
+            "repeatable.  [all; with --untrained-calls, euler and pc]",
         ),
     ] = None
     media: Annotated[

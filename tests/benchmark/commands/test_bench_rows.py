@@ -38,7 +38,7 @@ def test_an_unguided_row_is_the_teacher_with_its_guidance_off(tmp_path, name) ->
     (row,) = untrained_rows(teacher, [4], ["unguided"])
     assert np.array_equal(row.generate(["a cross"], [0]), unguided.generate(["a cross"], [0]))
     assert np.array_equal(teacher.generate(["a cross"], [0]), guided)
-    assert [row.name.split("-")[-3] for row in untrained_rows(unguided, [2])] == ["euler", "pc"]
+    assert [row.name.split("-")[-3] for row in untrained_rows(teacher, [4])] == ["euler", "pc"]
     with pytest.raises(UserError, match="no guidance to leave out"):
         untrained_rows(unguided, [2], ["unguided"])
 
