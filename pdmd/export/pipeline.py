@@ -89,14 +89,17 @@ class Expert:
     def sizes(self, dtype: str) -> tuple[float, float]:
         """The bytes of memory that `save` needs, and the bytes that it writes.
 
-        The memory holds one shard, the LoRA files, and five float32 copies of the largest weight.
+        The memory holds one shard, the LoRA files, and three float32 copies of the largest weight, or five if it is
+        rounded stochastically.
         """
         weights = in_dtype(empty_network(self.folder), getattr(torch, dtype)).state_dict()
         shard_bytes = []
         for names in _split(weights).filename_to_tensors.values():
             shard_bytes.append(sum(weights[name].nbytes for name in names))
         lora_bytes = sum(file.stat().st_size for file in self.loras)
-        return max(shard_bytes) + 20 * max(x.numel() for x in weights.values()) + lora_bytes, sum(shard_bytes)
+        copy_bytes = 4 * max(x.numel() for x in weights.values())
+        copies = 5 if self.loras and dtype == "bfloat16" else 3
+        return max(shard_bytes) + copies * copy_bytes + lora_bytes, sum(shard_bytes)
 
     def save(self, compute: Compute, to: Path) -> None:
         """Write the transformer in diffusers' format, one shard at a time. It gets the weights that

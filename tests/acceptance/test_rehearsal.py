@@ -117,7 +117,7 @@ class Machine:
     def bench_and_gate(self, bench: str, student: str, metrics: Sequence[str] = ("prompt_match",)) -> dict[str, Any]:
         """Benchmark a student and its base, and compare them as README does. Returns the base's identity."""
         assert self.run(bench) == 0
-        suite = Path("bench", re.findall(r"--suite (\S+)", bench)[0] + "-clips" * ("--clips" in bench))
+        suite = Path("bench", re.findall(r"--suite (\S+)", bench)[0])
         (base,) = {path.parent.name for path in (self.folder / suite).glob("*/result.json")} - {student}
         for name in base, student:
             self.check_result(suite / name, metrics)

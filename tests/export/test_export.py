@@ -282,8 +282,9 @@ class Watched(TorchDispatchMode):
 
 @pytest.mark.parametrize(("form", "kind"), [("diffusers", "lora"), ("diffusers", "full"), ("lora", "lora")])
 @pytest.mark.long
-def test_a_large_student_is_exported_in_little_memory(wan_folder, tmp_path, monkeypatch, capfd, form, kind):
+def test_a_large_student_is_exported_in_little_memory(tmp_path, monkeypatch, capfd, form, kind):
     """Tensors that are alive at the same time take what is stated before, and less than one expert."""
+    wan_folder = tiny_pipelines.wan(tmp_path / "wan")  # UniPC's tables would be as large as these tiny adapters
     monkeypatch.setattr("pdmd.export.pipeline.MAX_SHARD_BYTES", 12_000)
     run = write_student(wan_folder, 2, tmp_path / "student", kind)
     source = find_model(str(run))

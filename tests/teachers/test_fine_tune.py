@@ -196,8 +196,9 @@ def test_a_student_of_a_fine_tune_fits_the_published_base(tiny, tmp_path):
     for file in files:
         file.unlink()
     student = load_model(str(run.folder))
-    for net, expected in zip(student.experts, trained, strict=True):  # two steps have changed little
-        found, base = velocity(student.teacher, net), velocity(student.teacher, net.base)
+    published = load_teacher(student.teacher.spec).experts
+    for net, plain, expected in zip(student.experts, published, trained, strict=True):  # two steps have changed little
+        found, base = velocity(student.teacher, net), velocity(student.teacher, plain)
         assert (found - expected).norm() < 0.5 * (base - expected).norm()
     latents = student.latents(PROMPTS, [0, 1], None)
     for form in ("lora", "diffusers"):
