@@ -111,29 +111,26 @@ class Generation:
     def record(self) -> dict[str, Any]:
         """The content of generation.json."""
         suite, model = self.suite, self.model
-        return (
-            {
-                "suite": {
-                    "name": suite.name,
-                    "version": suite.version,
-                    "seeds": list(suite.seeds),
-                    "own_noise": True,  # no two prompts share a seed
-                },
-                "model": {"name": model.name, "domain": model.domain, **model.identity}
-                | pin_record(getattr(model, "pin", "")),
-                "computed": {key: model.identity.get(key, default) for key, default in DEFAULT_COMPUTE.items()},
-                "prompts": prompts_record(self.prompts),
-                "media": {
-                    "fps": str(as_fraction(model.fps)),
-                    "frames": suite.frames,
-                    "video": codec_record(self.codec),
-                    "image": "PNG",
-                    "batch_size": self.batch_size,
-                },
-            }
-            | first_frames_record(self.prompts)
-            | _origins(model)
-        )
+        record = {
+            "suite": {
+                "name": suite.name,
+                "version": suite.version,
+                "seeds": list(suite.seeds),
+                "own_noise": True,  # no two prompts share a seed
+            },
+            "model": {"name": model.name, "domain": model.domain, **model.identity}
+            | pin_record(getattr(model, "pin", "")),
+            "computed": {key: model.identity.get(key, default) for key, default in DEFAULT_COMPUTE.items()},
+            "prompts": prompts_record(self.prompts),
+            "media": {
+                "fps": str(as_fraction(model.fps)),
+                "frames": suite.frames,
+                "video": codec_record(self.codec),
+                "image": "PNG",
+                "batch_size": self.batch_size,
+            },
+        }
+        return record | first_frames_record(self.prompts) | _origins(model)
 
 
 def _origins(model: Any) -> dict[str, Any]:

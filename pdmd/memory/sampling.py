@@ -35,8 +35,7 @@ def _size_of(model: Any) -> Size | None:
     if source := getattr(getattr(model, "teacher", None), "source", None):
         resized = getattr(model.teacher, "resized", {})
         return read_size(source, warn, {**model.identity.get("settings", {}), **resized})
-    if source := getattr(
-        model, "source", None
-    ):  # some pipelines that can be called cannot be counted, which is no fault
+    if source := getattr(model, "source", None):
+        # Some pipelines that can be called cannot be counted, which is no fault.
         return read_size(source, lambda reason: None, source.options)
     return None
