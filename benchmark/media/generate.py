@@ -31,7 +31,7 @@ import numpy as np
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import digest, json_sha256, sha256
-from pdmd.io.files import PART, without_path, write_text
+from pdmd.io.files import PART, parse_json, without_path, write_text
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import CODEC, Codec, as_fraction, codec_record, read_video, write_png, write_video
 from pdmd.teachers import Pictured, References
@@ -165,6 +165,8 @@ def generate(
             half_written.unlink()
         _gather(out, wanted, lambda sample: is_file(out, sample.file) and digest(out / sample.file) == sample.sha256)
     shard.wait()
+    if shard.rank > 0:
+        _check_same_model(generation, out, shard.rank)
     samples = {str(sample.identity): sample for sample in read_manifest(out / "manifest.jsonl")}
     keys = [*wanted]
     batches = [keys[start : start + size] for start in range(0, len(keys), size)]
@@ -197,6 +199,21 @@ def generate(
         if lost := [f"{prompt.id}-{seed}" for key, (prompt, seed) in wanted.items() if key not in samples]:
             raise UserError(f"{out} lacks sample {lost[0]}: the processes do not share one folder")
     return [samples[key] for key in wanted if key in samples]
+
+
+def _check_same_model(generation: Generation, out: Path, rank: int) -> None:
+    """Raises UserError unless this rank has the model that rank 0 has recorded. Rank 0 would reject its samples."""
+    record = out / "generation.json"
+    if not record.is_file():
+        raise UserError(f"rank {rank} does not see {record}: the processes do not share one folder")
+    recorded = parse_json(record.read_bytes())["model"]
+    identity = parse_json(json.dumps(without_path(generation.model.identity)))  # tuples become lists, as in the file
+    for key, value in identity.items():
+        if recorded.get(key) != value:
+            raise UserError(
+                f"rank {rank} has another {generation.model.name} than rank 0: its {key} differs; give all processes "
+                "the same files, and the same versions of libraries"
+            )
 
 
 def generate_batches(generation: Generation, batches: Sequence[Sequence[tuple[Prompt, int]]]) -> Iterator[np.ndarray]:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from threading import Thread
+from threading import Lock, Thread
 from urllib.parse import unquote
 
 import pytest
@@ -35,6 +35,7 @@ class Hub(ThreadingHTTPServer):
         self.requests: list[str] = []
         self.faults: dict[str, int | str] = {}
         self.mirror = False
+        self.publishing = Lock()
 
     def publish(self, name: str, folder: Path) -> str:
         """Make a folder's files the newest commit of a model, and return that commit."""
@@ -57,8 +58,9 @@ class Handler(BaseHTTPRequestHandler):
             return self.refuse(403, "GatedRepo")
         if isinstance(self.fault, int):
             return self.refuse(self.fault)
-        if asked and asked[1] not in hub.main and (folder := hub.folder_of(asked[1])):
-            hub.publish(asked[1], folder)
+        with hub.publishing:  # two processes that ask at once must get the same model
+            if asked and asked[1] not in hub.main and (folder := hub.folder_of(asked[1])):
+                hub.publish(asked[1], folder)
         if not asked or asked[1] not in hub.main:
             return self.refuse(404, "RepoNotFound")
         name, action, revision, file = asked.groups()

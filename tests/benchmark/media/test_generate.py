@@ -189,6 +189,17 @@ def run_together(
         return [job.result() for job in jobs]
 
 
+def test_a_rank_with_another_model_is_refused_before_it_generates(prompts, renderer, tmp_path) -> None:
+    """Rank 0 would reject its samples at the end, hours later."""
+    generate(Generation(SUITE, replace(prompts, prompts=prompts.prompts[:1]), renderer), tmp_path)
+    renderer.identity, asked = renderer.identity | {"sha256": "of other weights"}, len(renderer.asked)
+    with pytest.raises(UserError, match=r"rank 1 has another .* than rank 0: its sha256 differs"):
+        generate(Generation(SUITE, prompts, renderer, batch_size=1), tmp_path, shard=Shard(1, 2))
+    with pytest.raises(UserError, match=r"rank 1 does not see .*do not share one folder"):
+        generate(Generation(SUITE, prompts, renderer, batch_size=1), tmp_path / "elsewhere", shard=Shard(1, 2))
+    assert len(renderer.asked) == asked
+
+
 def test_lossless_is_another_sample_and_exact(prompts, renderer, tmp_path) -> None:
     lossy = generate(Generation(SUITE, prompts, renderer), tmp_path)
     exact = generate(Generation(SUITE, prompts, renderer, codec=LOSSLESS), tmp_path)
