@@ -53,10 +53,10 @@ def subinterval_target(x_s: Tensor, eps: Tensor, s: Time, t: Time) -> Tensor:
         (alpha_s^2 sigma_t + alpha_t sigma_s^2) / (alpha_s^2 sigma_ts) eps - x_s / alpha_s
 
     where x_t = renoise(x_s, eps, s, t). Its mean given x_t is the velocity of the flow at t. At s = 0 it is eps - x0.
-    Near t = s it grows as 1 / sigma_ts, which `subinterval_weight` offsets in the loss.
+    Near t = s it grows as 1 / sigma_ts, which `subinterval_weight` offsets in the loss. At t = s the loss is 0.
     """
     s, t = _time(s, x_s), _time(t, x_s)
-    eps_factor = ((1 - s) ** 2 * t + (1 - t) * s**2) / ((1 - s) ** 2 * sigma_ts(s, t))
+    eps_factor = ((1 - s) ** 2 * t + (1 - t) * s**2) / ((1 - s) ** 2 * sigma_ts(s, t).clamp(min=SMALLEST_T))
     return eps_factor * eps.float() - x_s.float() / (1 - s)
 
 
@@ -78,7 +78,7 @@ def student_weight(s: Time, t: Time) -> Tensor:
     That is the gradient of the reverse KL divergence at x_s (Phased DMD).
     """
     s, t = _time(s), _time(t)
-    return (1 - t) * alpha_ts(s, t) / ((1 - t) * t + t**2)
+    return (1 - t) * alpha_ts(s, t) / ((1 - t) * t + t**2).clamp(min=SMALLEST_T)
 
 
 def snr(t: Time) -> Tensor:

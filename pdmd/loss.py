@@ -40,7 +40,7 @@ def importance(x0: Tensor, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
     the sums of squares, because in many dimensions the plain ratio of densities is 0 or infinite.
     """
     t = _per_sample(t, x_t)
-    eps_from_x0 = (x_t - (1 - t) * x0) / t
+    eps_from_x0 = (x_t - (1 - t) * x0) / t.clamp(min=flow.SMALLEST_T)
     return ((_sample_means(eps**2) - _sample_means(eps_from_x0**2)) / 2).exp().clamp(max=IMPORTANCE_CLAMP)
 
 

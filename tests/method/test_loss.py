@@ -98,6 +98,19 @@ def at_zero(plan: Plan, v: Tensor, t: Tensor) -> Tensor:
     return fake_loss(plan, dmd().phases[0], v, Rollout(x0, x0), eps, flow.renoise(x0, eps, 0.0, t), t)
 
 
+@pytest.mark.parametrize("target", get_args(Target))
+@pytest.mark.parametrize("s", [0.0, 0.75])
+def test_losses_are_finite_where_t_equals_s(target, s):
+    """Loops that draw whole timesteps meet the end of the interval."""
+    plan, phase, t = with_options(phased(), target=target), Phase((1.0, s), s, 1.0, 0), torch.full((6,), s)
+    v = F.clone().requires_grad_()
+    losses = fake_loss(plan, phase, v, SAMPLE, T, flow.renoise(X_S, T, s, t), t)
+    losses.sum().backward()
+    assert losses.isfinite().all()
+    assert v.grad.isfinite().all()
+    assert student_gradient(plan, phase, SAMPLE, X_S, t, T, F).isfinite().all()
+
+
 def test_at_s_zero_all_targets_are_eps_minus_x0():
     """There x_s is x0: the exact target is DMD's, the x0 target the same with another weight and importance 1, the
     naive target no longer naive."""
