@@ -36,6 +36,8 @@ from pdmd.teachers.sources.sampling import is_on_disk
 
 Training = Literal["full", "lora"]
 Precision = Literal["float32", "bfloat16", "auto"]
+#: Settings that override a recipe: as KEY=VALUE, or as Python's values.
+Overrides = Sequence[str] | Mapping[str, Any]
 # Larger values are typos, and would fill the memory before anybody notices.
 Steps = Annotated[int, Range(1, 1000)]
 Samples = Annotated[int, Range(0, 10**6)]
@@ -270,7 +272,7 @@ def choose(
     method: str | None,
     teacher: str | None,
     recipe: Path | None,
-    overrides: Sequence[str],
+    overrides: Overrides,
     find: Callable[[str], ModelSource] = find_planned,
 ) -> Choice:
     """The work of `make_config`. `find` resolves the teacher's name."""
@@ -300,9 +302,11 @@ def choose(
     return Choice(config, layers, reason, warning)
 
 
-def _options(method: str | None, teacher: str | None, overrides: Sequence[str]) -> dict[str, Any]:
-    """The settings on the command line."""
+def _options(method: str | None, teacher: str | None, overrides: Overrides) -> dict[str, Any]:
+    """The settings on the command line, or in a call of `pdmd.distill`."""
     named = {key: value for key, value in (("method", method), ("teacher", teacher)) if value is not None}
+    if isinstance(overrides, Mapping):
+        return named | check(Config, overrides, "pdmd.distill")
     return named | check(Config, dict(map(_parse_override, overrides)), "--set")
 
 
@@ -352,14 +356,18 @@ def resolved(config: Config) -> Config:
 
 
 def stated_settings(
-    method: str | None, teacher: str | None, recipe: Path | None, overrides: Sequence[str]
+    method: str | None,
+    teacher: str | None,
+    recipe: Path | None,
+    overrides: Overrides,
+    find: Callable[[str], ModelSource] = find_planned,
 ) -> dict[str, Any]:
     """The settings that a command states: by its options, and in the file or the recipe that it names. Raises UserError
     for an unknown key, and for a value of the wrong type or range."""
     options = _options(method, teacher, overrides)
     if recipe is None:
         return options
-    choice = choose(method, teacher, recipe, overrides)
+    choice = choose(method, teacher, recipe, overrides, find)
     keys = for_method(choice.recipe.stated or choice.recipe.base, choice.config.method, str(recipe))
     return {key: getattr(choice.config, key) for key in keys} | options
 

@@ -97,6 +97,10 @@ class Stopped(BaseException):
     """Ctrl-C or SIGTERM. It replaces KeyboardInterrupt, for which typer exits without a message."""
 
 
+class Interrupted(Exception):  # noqa: N818 - a stop that was asked for
+    """Ctrl-C, SIGTERM or a closed terminal has stopped a run. Holds the step whose state is saved."""
+
+
 MAX_LISTED_NAMES = 12  # a hint with a similar name also lists the known names, if there are at most this many
 
 

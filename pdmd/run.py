@@ -35,10 +35,10 @@ from pdmd.distributed import processes
 from pdmd.errors import UserError
 from pdmd.io.files import check_new, claim, parse_json, without_path, write_bytes
 from pdmd.media import contact_sheet, write_png
-from pdmd.run_config import VERSION, read_config, recorded_changes
+from pdmd.run_config import VERSION, read_config, recorded_changes, trains_module
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_files import STUDENT_FILE, Change, has_student, pin_record
-from pdmd.teachers.sources.names import CHECKPOINTS, RUNS, STUDENT
+from pdmd.teachers.sources.names import CHECKPOINTS, FUNCTION_NAME, RUNS, STUDENT
 from pdmd.version import __version__
 
 #: Libraries whose versions a run records, because another version may round differently.
@@ -91,6 +91,11 @@ class Run:
         """The command that continues this run with other settings, in as many processes. On several machines, the
         options of torchrun are left to the user."""
         words, count = ["train", "--resume", "--out", str(self.folder)], processes.world_size()
+        if FUNCTION_NAME.fullmatch(self.config.teacher):  # a run's folder alone never runs code
+            words += ["--teacher", self.config.teacher]
+        elif trains_module(self.content):
+            keywords = "".join(f", {key}={_rounded(value)!r}" for key, value in settings.items())
+            return f"pdmd.distill(teacher, out={str(self.folder)!r}{keywords})"
         for key, value in settings.items():
             words += ["--set", f"{key}={value:.3g}" if isinstance(value, float) else f"{key}={str(value).lower()}"]
         if count > int(os.environ.get("LOCAL_WORLD_SIZE", count)):
@@ -121,16 +126,16 @@ class Run:
         }
         now = json.loads(json.dumps(now))  # tuples become lists, as in the file
         if self.begun_with:
-            self._check_same(now, earlier)
+            self.check_same(teacher, prompts, earlier)
             return self._differences(now)
         self.content["made_of"] = now | {"with_configuration": True} | pin_record(pin)
         self._write_content()
         return []
 
-    def _check_same(self, now: dict[str, Any], earlier: Iterable[dict[str, Any]]) -> None:
+    def check_same(self, teacher: dict[str, Any], prompts: str, earlier: Iterable[dict[str, Any]]) -> None:
         """Raises UserError if the run was started with other prompts or another teacher."""
-        same_teacher = is_same_teacher(self.begun_with, now["teacher"], earlier)
-        for what, is_same in ("teacher", same_teacher), ("prompts", self.begun_with.get("prompts") == now["prompts"]):
+        same_teacher = is_same_teacher(self.begun_with, teacher, earlier)
+        for what, is_same in ("teacher", same_teacher), ("prompts", self.begun_with.get("prompts") == prompts):
             if not is_same:
                 raise UserError(
                     f"{self.folder} was not started with the same {what} (the checksum in its config.json differs); "
@@ -240,6 +245,10 @@ class Run:
             self._lock.close()
 
 
+def _rounded(value: object) -> object:
+    return float(f"{value:.3g}") if isinstance(value, float) else value
+
+
 def is_same_teacher(
     begun_with: Mapping[str, Any], teacher: Mapping[str, Any], earlier: Iterable[dict[str, Any]]
 ) -> bool:
@@ -256,7 +265,7 @@ def is_same_teacher(
 
 def new_folder(config: Config) -> Path:
     """runs/TEACHER-METHOD, with a number if that exists."""
-    base = f"{Path(config.teacher).name}-{config.method}"
+    base = f"{Path(config.teacher).name.replace('.py:', '-')}-{config.method}"
     names = [base, *(f"{base}-{i}" for i in range(2, 10000))]
     return next(RUNS / name for name in names if not (RUNS / name).exists())
 

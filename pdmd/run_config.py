@@ -15,7 +15,7 @@ from pdmd.io.files import parse_json
 from pdmd.io.hub import HUB_ID
 from pdmd.io.strict import check
 from pdmd.recipes.compat import with_missing_settings
-from pdmd.teachers import EMBEDDED
+from pdmd.teachers import EMBEDDED, MODULE
 from pdmd.teachers.compat import earlier_settings
 from pdmd.teachers.sources.model_files import PIN, Change, StudentFile, has_student
 from pdmd.teachers.sources.names import STUDENT, names_checkpoint, relocated
@@ -75,6 +75,13 @@ def teacher_pin(content: Mapping[str, Any]) -> str:
     """The teacher's commit in the content of a run's config.json, as owner/name@commit; empty if it has none."""
     begun_with = content.get("made_of")
     return str(begun_with.get(PIN, "")) if isinstance(begun_with, dict) else ""
+
+
+def trains_module(content: Mapping[str, Any]) -> bool:
+    """Whether the content of a run's config.json says that its teacher is the user's own module."""
+    begun_with = content.get("made_of")
+    teacher = begun_with.get("teacher") if isinstance(begun_with, dict) else None
+    return isinstance(teacher, dict) and teacher.get("family") == MODULE
 
 
 def recorded_changes(folder: Path, content: Mapping[str, Any]) -> list[Change]:

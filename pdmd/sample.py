@@ -14,6 +14,7 @@ from torch import Tensor, nn
 
 from pdmd.errors import UserError, during, warn
 from pdmd.flow import euler
+from pdmd.flow_model import FlowModel
 from pdmd.foreign import function_model
 from pdmd.foreign.words import OFFLOADED, sampling_in_words
 from pdmd.io.progress import Update
@@ -25,7 +26,7 @@ from pdmd.teachers.family import student_identity
 from pdmd.teachers.interface import AS_PIPELINE, CONFIGURATION, GUIDANCE_OFF, TokenLimit
 from pdmd.teachers.load import load_student, load_teacher
 from pdmd.teachers.prompt_text import prompt_warnings
-from pdmd.teachers.sources.names import FUNCTION, ModelSource
+from pdmd.teachers.sources.names import FUNCTION, ModelSource, of_module
 from pdmd.teachers.sources.sampling import EULER, Sampling, Strength
 from pdmd.trained import find_trained
 
@@ -217,6 +218,7 @@ class Guided(Sampler):
         teacher = self.teacher
         sampler = {"sampler": "euler", "steps": self.steps, "shift": teacher.shift, "guidance": teacher.guidance}
         stated: dict[str, Any] = {"untrained": self.untrained, "prompt_suffix": self.prompt_suffix}
+        stated["first_sample"] = teacher.first_sample
         if self._follows_student(self.steps):
             stated["grid"] = list(self.student_grid)
         stated = {key: value for key, value in stated.items() if value}
@@ -322,7 +324,7 @@ def unread_text(model: Model, prompts: Sequence[tuple[str, str]]) -> list[str]:
 
 
 def load_model(
-    spec: str | Callable[..., Any],
+    spec: str | FlowModel | Callable[..., Any],
     steps: int | None = None,
     guidance: float | None = None,
     compute: Compute | None = None,
@@ -332,7 +334,8 @@ def load_model(
     scheduler: dict[str, Any] | str | None = None,
 ) -> Model:
     """A model by name: a run, a checkpoint, a student's folder, a built-in teacher, or a pipeline in a folder or on
-    the hub. `spec` may also be a function `make(prompt, seed)` that returns pixels, or its name as FILE.py:FUNCTION.
+    the hub. `spec` may also be a FlowModel, a function `make(prompt, seed)` that returns pixels, or such a function's
+    name as FILE.py:FUNCTION.
 
     The other arguments replace a pipeline's own settings, as the keys of a pdmd.json do. Raises UserError if there is
     no such model, or if the device is not available.
@@ -341,7 +344,11 @@ def load_model(
     if callable(spec):
         _refuse_options("the function", steps, guidance, negative_prompt, *sampling.stated)
         return function_model.of_function(spec, compute or Compute())
-    source = find_trained(spec, (compute or Compute()).device).sampled_with(sampling)
+    if isinstance(spec, FlowModel):
+        source, compute = of_module(spec), compute or Compute(device=spec.device)
+    else:
+        source = find_trained(spec, (compute or Compute()).device)
+    source = source.sampled_with(sampling)
     return load_source(source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt), compute)
 
 
@@ -362,7 +369,7 @@ def load_source(source: ModelSource, compute: Compute | None = None) -> Model:
         return _load_student(source, compute)
     if source.kind != PIPELINE:
         if source.sampling.stated:
-            raise UserError(f"{source.name} takes no prompts, and no {' or '.join(source.sampling.stated)} either")
+            raise UserError(f"{source.name} is no pipeline, and takes no {' or '.join(source.sampling.stated)}")
         return _load_guided(source, compute)
 
     from pdmd.foreign.choice import explain_guidance, takes_euler_steps, with_makers_settings  # they load diffusers

@@ -16,7 +16,8 @@ from pdmd._earlier_names import also_accepts, earlier_keywords
 from pdmd.config import Config
 from pdmd.distributed import processes, sharding
 from pdmd.draw import Stream, random_stream
-from pdmd.errors import UserError, during
+from pdmd.errors import Interrupted, UserError, during
+from pdmd.flow_model import FlowModel
 from pdmd.io.progress import Bars
 from pdmd.plan import warm_start_plan
 from pdmd.prompt_files.prompt_file import Log
@@ -49,10 +50,6 @@ CHECKPOINT_SECONDS = 30 * 60
 GRACE = 15.0
 
 
-class Interrupted(Exception):  # noqa: N818 - a stop that was asked for
-    """Ctrl-C, SIGTERM or a closed terminal. Holds the step whose state is saved."""
-
-
 class Diverged(UserError):  # noqa: N818 - says what happened
     """A run produced a NaN or an infinity."""
 
@@ -82,8 +79,10 @@ def prepare(
         source = find_model(config.teacher, pin)
     start_source = None
     if config.start_from and not checkpointed and names_checkpoint(config.start_from):
-        start_source = _start_checkpoint(config, warn or ignore)
+        start_source = _start_checkpoint(config, warn or ignore, source.module)
         config = replace(config, start_from=start_source.name)
+    elif config.start_from and not checkpointed and source.module:
+        start_source = find_model(config.start_from, module=source.module)
     with processes.main_process_first():
         with during("loading the teacher"):
             teacher = teacher_of(config, config.compute, source=source)
@@ -95,7 +94,7 @@ def prepare(
             for warning in filter(None, (*teacher.differences(), experts_warning(config, teacher.bounds))):
                 warn(warning)
         start = states.start_weights(teacher, config, start_source) if config.start_from and not checkpointed else []
-        if start_source:
+        if start_source and start_source.checkpoint:
             shutil.rmtree(start_source.folder.parent)  # it is temporary, and the run may take days
         batches = Batches(teacher, config, warn, resumed_sha256)
     if config.context > 1:
@@ -108,11 +107,11 @@ def prepare(
     return Task(config, teacher, batches, start, source)
 
 
-def _start_checkpoint(config: Config, warn: Log) -> ModelSource:
+def _start_checkpoint(config: Config, warn: Log, module: FlowModel | None) -> ModelSource:
     """The student in the checkpoint of `start_from`. Rank 0 chooses the checkpoint, since its run may be going on."""
     checkpoint = processes.broadcast(checkpoints.named(Path(config.start_from), warn))
     with processes.main_process_first(), during("loading the teacher"):
-        return student_of(checkpoint, config.device, warn)
+        return student_of(checkpoint, config.device, warn, module)
 
 
 def on_teachers_grid(config: Config, teacher: Teacher) -> Config:

@@ -104,8 +104,8 @@ def blocks_of(net: nn.Module) -> list[nn.Module]:
 
 
 def shard(net: nn.Module, device: torch.device, context: int = 1) -> nn.Module:
-    """Shard a network's parameters with FSDP2, block by block if it has blocks, and return it. The parameters are
-    gathered while a block runs, and the backward pass averages the gradients over all ranks."""
+    """Shard a network's parameters with FSDP2, and return it. That is done block by block, unless the network
+    `shards_as_one`. The parameters are gathered while a block runs, and the backward pass averages the gradients."""
     from torch.distributed.fsdp import fully_shard
 
     # FSDP warns that an output which is a view must not be modified in place. pdmd never does that.
@@ -116,7 +116,7 @@ def shard(net: nn.Module, device: torch.device, context: int = 1) -> nn.Module:
     warnings.filterwarnings("ignore", message=".*all_gather_tensor. is deprecated")
     if context > 1 and hasattr(net, "enable_parallelism"):  # an adapter uses its base's context parallelism
         _enable_context_parallelism(net, device, context)
-    for block in blocks_of(net):
+    for block in [] if getattr(net, "shards_as_one", False) else blocks_of(net):
         fully_shard(block, mesh=_mesh(device.type))
     fully_shard(net, mesh=_mesh(device.type), reshard_after_forward=True)
     return net

@@ -4,19 +4,18 @@ from __future__ import annotations
 
 import hashlib
 import inspect
-import sys
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 import numpy as np
 import torch
 
-from pdmd.errors import UserError, explained, suggest, warn
+from pdmd.errors import UserError, explained, warn
 from pdmd.foreign.pixels import as_pixels
 from pdmd.io.checksums import sha256
+from pdmd.io.python_file import function_in
 from pdmd.stopwatch import WHOLE_SAMPLE, Stopwatch
 from pdmd.teachers import Compute, References
 from pdmd.teachers.sources.names import FUNCTION
@@ -117,22 +116,7 @@ def of_function(make: Callable[..., Any], compute: Compute) -> FunctionModel:
 def of_file(file: Path, function: str, compute: Compute) -> FunctionModel:
     """Run a Python file, and return the model of one of its functions. Raises UserError if the file fails, or has no
     such function."""
-    module = ModuleType(f"pdmd_model_{file.stem}")
-    module.__file__ = str(file.resolve())
-    if str(file.resolve().parent) not in sys.path:  # as for a script, so that it can import its neighbours
-        sys.path.insert(0, str(file.resolve().parent))
-    sys.modules[module.__name__] = module  # dataclasses look for it there
-    try:
-        with explained(f"cannot run {file}"):
-            exec(compile(file.read_bytes(), str(file), "exec"), vars(module))
-    except SystemExit as stop:
-        raise UserError(f"{file} exits when it is run; put its main program under if __name__ == '__main__'") from stop
-    finally:
-        del sys.modules[module.__name__]  # so that its networks are freed with the model
-    functions = [name for name, value in vars(module).items() if callable(value) and not name.startswith("_")]
-    if not callable(getattr(module, function, None)):
-        raise UserError(f"{file} has no function {function!r}; {suggest(function, functions)}")
-    return FunctionModel(getattr(module, function), f"{file.stem}-{function}", compute, file)
+    return FunctionModel(function_in(file, function), f"{file.stem}-{function}", compute, file)
 
 
 def _parameters(make: Callable[..., Any], name: str) -> set[str]:

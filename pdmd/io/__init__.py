@@ -1,10 +1,11 @@
 """Files and the terminal. Nothing here knows about diffusion.
 
-files.py      atomic writes, locked folders, the cache folder, decoding of text
-strict.py     JSON and TOML into dataclasses, with one-line errors
-checksums.py  hashes of files and folders
-hub.py        the Hugging Face hub: commits, downloads, and what its errors mean
-csv_file.py   tables that spreadsheets open safely
-progress.py   progress bars
-command.py    errors and signals become exit codes
+files.py        atomic writes, locked folders, the cache folder, decoding of text
+strict.py       JSON and TOML into dataclasses, with one-line errors
+checksums.py    hashes of files and folders
+hub.py          the Hugging Face hub: commits, downloads, and what its errors mean
+python_file.py  runs a file that the user names as FILE.py:FUNCTION
+csv_file.py     tables that spreadsheets open safely
+progress.py     progress bars
+command.py      errors and signals become exit codes
 """

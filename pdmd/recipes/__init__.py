@@ -1,6 +1,7 @@
 """Recipes: a run's settings as TOML. This folder has a recipe for each kind of teacher, and a user's file overrides it.
 
-micro_batch.py knows how many samples fit a GPU at once, and compat.py has the defaults of earlier versions.
+micro_batch.py knows how many samples fit a GPU at once, module.py which settings suit a user's own module, and
+compat.py has the defaults of earlier versions.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from pdmd.errors import UserError, first_line
 from pdmd.io.files import parse_toml, read_content, with_home
 from pdmd.recipes import compat
 from pdmd.recipes.micro_batch import images_at_once
+from pdmd.recipes.module import module_defaults
 from pdmd.teachers import EMBEDDED
 from pdmd.teachers.sources.names import ModelSource, find_planned
 
@@ -71,7 +73,7 @@ class Recipe:
 
 def recipe_of(teacher: ModelSource) -> str:
     """The name of a teacher's own recipe."""
-    if teacher.name in EMBEDDED:
+    if teacher.name in EMBEDDED and not teacher.module:
         return teacher.name
     if not teacher.takes_prompts:
         return teacher.kind
@@ -90,11 +92,13 @@ def find_recipe(recipe: Path | None, teacher: str | None, find: Callable[[str], 
     model = find(str(teacher or (named | stated).get("teacher") or "sprites"))
     name = str(recipe) if is_shipped else recipe_of(model)
     base = named or _shipped(name)
+    if model.module:
+        base = module_defaults(model.module) | base
     for_images = name in ("default", "stable-diffusion") and compat.has_default_for_images(model)
     micro_batch = images_at_once(model) if name == "stable-diffusion" else None
     if not stated:
         return Recipe(f"the recipe {name}", model, base, {}, for_images, micro_batch)
-    if compat.is_complete(stated, base):
+    if compat.is_complete(stated, base) and not model.module:
         return Recipe(f"{recipe}, a complete recipe", model, compat.complete_recipe_defaults(stated), stated)
     return Recipe(f"{recipe} over the recipe {name}", model, base, stated, for_images, micro_batch)
 

@@ -20,6 +20,7 @@ from pdmd.teachers.compat import Pictured
 from pdmd.teachers.interface import (
     EMBEDDED,
     MIXTURE,
+    MODULE,
     PIPELINE,
     UNCONDITIONAL,
     Compute,

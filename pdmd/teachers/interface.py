@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, TypeVar, get_args
@@ -22,7 +22,7 @@ References: TypeAlias = "np.ndarray | tuple[np.ndarray, ...]"
 #: The built-in teachers, which need no download.
 EMBEDDED = ("sprites", "sprites-i2v", "mixture")
 #: The kinds of models. The first two take no prompts, and their `domain` is their kind.
-MIXTURE, UNCONDITIONAL, PIPELINE = "mixture", "unconditional", "pipeline"
+MIXTURE, UNCONDITIONAL, PIPELINE, MODULE = "mixture", "unconditional", "pipeline", "module"
 #: The key in a teacher's identity for the hash of its configuration files. Runs and caches of earlier versions lack it.
 CONFIGURATION = "configuration"
 #: The guidance scale w: one number, or one for each of the teacher's experts.
@@ -240,6 +240,10 @@ class Teacher(Protocol):
     noise_order: str = AS_PIPELINE
     #: What `prove` has shown, as a line for the log.
     proof: str = ""
+    #: The names of the parameters that stay frozen in its students and critics.
+    frozen: Collection[str] = ()
+    #: If the user's code makes its samples, the checksum of one: the weights do not show that this code has changed.
+    first_sample: str = ""
 
     @property
     def edits(self) -> bool:

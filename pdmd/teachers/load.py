@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, explained, warn
 from pdmd.teachers.family import Family, TeacherOptions
-from pdmd.teachers.interface import MIXTURE, PIPELINE, UNCONDITIONAL, Compute, Guidance, Teacher
+from pdmd.teachers.interface import MIXTURE, MODULE, PIPELINE, UNCONDITIONAL, Compute, Guidance, Teacher
 from pdmd.teachers.sources.model_files import Change, read_student
 from pdmd.teachers.sources.names import ModelSource, find_model, lora_paths
 from pdmd.teachers.sources.sampling import EULER, Strength, lora_file
@@ -23,6 +23,7 @@ MODULES = {
     MIXTURE: "pdmd.teachers.families.mixture",
     UNCONDITIONAL: "pdmd.teachers.students.ddpm_students",
     PIPELINE: "pdmd.teachers.load_pipeline",
+    MODULE: "pdmd.teachers.families.module",
 }
 
 
@@ -119,7 +120,7 @@ def start_student(
     Raises UserError if it does not fit the teacher, or does not fit into adapters of this rank.
     """
     with explained(f"start_from {spec} does not fit the teacher {teacher.name}"):
-        if spec.endswith(".safetensors"):
+        if spec.endswith(".safetensors") and source is None:
             from pdmd.teachers.students.pipeline_start import from_files  # loads diffusers
 
             from_files(lora_paths(spec), teacher, experts)

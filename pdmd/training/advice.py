@@ -10,7 +10,7 @@ from pdmd.config import Config, choose
 from pdmd.distributed import processes
 from pdmd.errors import OutOfMemory, UserError, out_of_memory
 from pdmd.run import Run
-from pdmd.teachers import MIXTURE, PIPELINE
+from pdmd.teachers import MIXTURE, MODULE, PIPELINE
 from pdmd.teachers.sources.names import find_model
 from pdmd.training import checkpoints
 from pdmd.training.schedule import WARM_START
@@ -73,7 +73,7 @@ def _next_saving(config: Config, kind: str, activity: str) -> dict[str, Any]:
     if activity == "a training step":
         if config.keep_attention:
             return {"keep_attention": False, "tune": False}
-        if not config.checkpointing:
+        if kind != MODULE and not config.checkpointing:
             return {"checkpointing": True}
         if kind == PIPELINE and config.device != "cpu" and not config.offload:
             return {"offload": True}

@@ -19,38 +19,41 @@ import torch
 
 from pdmd.config import Config
 from pdmd.errors import UserError
+from pdmd.flow_model import FlowModel
 from pdmd.plan import warm_start_plan
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.recipes.compat import teacher_as_begun
 from pdmd.run import is_same_teacher
-from pdmd.run_config import read_config, recorded_changes, teacher_pin
+from pdmd.run_config import read_config, recorded_changes, teacher_pin, trains_module
 from pdmd.teachers import Compute, Teacher
 from pdmd.teachers.load import save_student
-from pdmd.teachers.sources.names import STUDENT, ModelSource, find_model, run_of_checkpoint
+from pdmd.teachers.sources.names import STUDENT, ModelSource, find_model, find_module, needs_module, run_of_checkpoint
 from pdmd.training import checkpoints
 from pdmd.training.schedule import WARM_START, stage_of, stage_steps
 from pdmd.training.state import first_experts
 from pdmd.training.task import teacher_of
 
 
-def student_of(path: Path, device: str, warn: Log) -> ModelSource:
+def student_of(path: Path, device: str, warn: Log, module: FlowModel | None = None) -> ModelSource:
     """The student in the checkpoint at `path`, or in the newest checkpoint of the run there. Warns of experts that have
-    not begun to train.
+    not begun to train. `module` is the run's teacher, if that is the user's own.
 
     Raises UserError if the checkpoint is damaged or is removed meanwhile, or if the run's teacher has changed.
     """
     checkpoint = checkpoints.named(path, warn)
     folder = Path(tempfile.mkdtemp(prefix="pdmd-"), STUDENT)
     atexit.register(shutil.rmtree, folder.parent, ignore_errors=True)
-    _write(checkpoint, folder, device, warn)
+    _write(checkpoint, folder, device, warn, module)
     gc.collect()  # pipelines have reference cycles, and the teacher is about to be loaded again
-    return replace(find_model(str(folder)), name=str(checkpoint), checkpoint=checkpoint)
+    return replace(find_model(str(folder), module=module), name=str(checkpoint), checkpoint=checkpoint)
 
 
-def _write(checkpoint: Path, folder: Path, device: str, warn: Log) -> None:
+def _write(checkpoint: Path, folder: Path, device: str, warn: Log, module: FlowModel | None) -> None:
     run, step = run_of_checkpoint(checkpoint), checkpoints.step_of(checkpoint)
     config, content = read_config(run)
-    plan, teacher = config.plan(), _load_teacher(run, config, content, device)
+    if trains_module(content) and module is None:
+        raise needs_module(checkpoint)
+    plan, teacher = config.plan(), _load_teacher(run, config, content, device, module)
     ended_here = (
         step in (config.generator_steps, content.get("finished_at")) or (run / f"{STUDENT}-{step:06d}").is_dir()
     )
@@ -74,11 +77,14 @@ def _write(checkpoint: Path, folder: Path, device: str, warn: Log) -> None:
         ) from error
 
 
-def _load_teacher(run: Path, config: Config, content: Mapping[str, Any], device: str) -> Teacher:
+def _load_teacher(
+    run: Path, config: Config, content: Mapping[str, Any], device: str, module: FlowModel | None
+) -> Teacher:
     """The run's teacher as it was in training. Raises UserError if it is gone or has changed."""
     begun_with = content.get("made_of") or {}
     try:
-        source = teacher_as_begun(find_model(config.teacher, teacher_pin(content)), begun_with.get("teacher"))
+        source = find_module(module) or find_model(config.teacher, teacher_pin(content))
+        source = teacher_as_begun(source, begun_with.get("teacher"))
         teacher = teacher_of(config, Compute(config.compute.dtype, device=device), source=source)
     except UserError as error:
         raise UserError(f"the checkpoints of {run} need its teacher: {error}") from error

@@ -144,8 +144,7 @@ def save(state: State, folder: Path, keep: int) -> Path:
 
     path = folder / f"step-{state.step:06d}"
     temporary = folder / f".{path.name}.part0"
-    tensors = _tensors(state, optimizers=bool(state.expert.optimizer.state))
-    tensors = {name: x.contiguous() for name, x in tensors.items()}  # a U-Net may have its channels last
+    tensors = _savable(_tensors(state, optimizers=bool(state.expert.optimizer.state)))
     ends = accumulate(x.nbytes for x in tensors.values())
     files = {name: 1 + end // FILE_BYTES for name, end in zip(tensors, ends, strict=True)}
     try:
@@ -170,6 +169,17 @@ def save(state: State, folder: Path, keep: int) -> Path:
             shutil.rmtree(temporary, ignore_errors=True)
     prune(folder, keep)
     return path
+
+
+def _savable(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
+    """The tensors as safetensors takes them: contiguous, and each with its own memory. A U-Net may have its channels
+    last, and a user's module may have tied weights."""
+    savable, storages = {}, set[int]()
+    for name, x in tensors.items():
+        storage = getattr(x, "_local_tensor", x).untyped_storage()._cdata  # of this rank's shard, if x is sharded
+        savable[name] = (x.clone() if storage in storages else x).contiguous()
+        storages.add(storage)
+    return savable
 
 
 def load(state: State, checkpoint: Path) -> None:

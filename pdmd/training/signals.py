@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import signal
+import threading
 import time
 from types import FrameType
 
@@ -21,6 +22,8 @@ class Signals:
         numbers = [signal.SIGINT, signal.SIGTERM]
         if HANGUP and signal.getsignal(HANGUP) != signal.SIG_IGN:  # under nohup the run is meant to continue
             numbers.append(HANGUP)
+        if threading.current_thread() is not threading.main_thread():  # only that thread gets signals
+            numbers = []
         self.previous_handlers = {number: signal.signal(number, self._catch) for number in numbers}
         return self
 

@@ -112,7 +112,8 @@ def begin_stage(teacher: Teacher, config: Config, experts: list[nn.Module], stag
     trained = {str(k): experts[k] for k in plan.trained_experts(stage)}
     frozen = [net for k, net in enumerate(experts) if str(k) not in trained]
     for k, net in enumerate(experts):
-        net.requires_grad_(str(k) in trained).zero_grad(set_to_none=True)
+        _set_trainable(teacher, net, str(k) in trained)
+        net.zero_grad(set_to_none=True)
     student = nn.ModuleDict(trained) if len(trained) > 1 else next(iter(trained.values()))
     critic = first_critic(teacher, config, stage) if plan.has_fake else None
     teacher.keep_on_device([net for net in (*trained.values(), critic) if net], frozen, plan.fake_level(stage))
@@ -132,11 +133,17 @@ def _begin_warm_start(teacher: Teacher, config: Config, experts: list[nn.Module]
     regression = warm_start_plan(config.plan(), teacher.bounds)
     trained = nn.ModuleDict({str(phase.expert): experts[phase.expert] for phase in regression.phases})
     for k, net in enumerate(experts):
-        net.requires_grad_(str(k) in trained)
+        _set_trainable(teacher, net, str(k) in trained)
     teacher.keep_on_device([trained], [net for k, net in enumerate(experts) if str(k) not in trained], 1.0)
     with_momentum = replace(config, beta1=WARM_START_BETA1)
     optimizer = _adamw(trained, config.warm_start_lr or config.lr, config.lr_width, with_momentum)
     return State(step, experts, Trainee(trained, optimizer, config.context), None, None)
+
+
+def _set_trainable(teacher: Teacher, net: nn.Module, trainable: bool) -> None:
+    """Freeze or unfreeze a network. Parameters that are frozen in the teacher stay frozen."""
+    for name, parameter in net.named_parameters():
+        parameter.requires_grad_(trainable and name not in teacher.frozen)
 
 
 def end_stage(teacher: Teacher, config: Config, state: State, stage: int) -> None:

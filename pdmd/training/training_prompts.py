@@ -19,7 +19,7 @@ from pdmd.errors import UserError, during
 from pdmd.io.progress import Update, add_bar, progress_bars
 from pdmd.prompt_files.compat import READINGS, with_only_image
 from pdmd.prompt_files.prompt_file import Log, Row, read_rows
-from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher
+from pdmd.teachers import MODULE, UNCONDITIONAL, Cond, Prompts, Teacher
 from pdmd.teachers.interface import each_image
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.training.prompt_images import column_warning, images_for
@@ -127,7 +127,7 @@ def _default_prompts(
             earlier = dict.fromkeys(lengths, Prompts(captions))
             if checksum(earlier.values()) == resumed_sha256:
                 return earlier
-    if not warn:
+    if not warn or teacher.kind == MODULE:  # its prompts are the user's own
         return built_in
     texts = built_in[teacher.frames].texts
     if teacher.domain == "open" and len(texts) < count:

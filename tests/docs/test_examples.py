@@ -4,6 +4,8 @@ import contextlib
 import io
 import json
 import re
+import runpy
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -11,8 +13,11 @@ from pathlib import Path
 import matplotlib
 import pytest
 import torch
+from PIL import Image
+from torchvision.models import alexnet
 
 import pdmd
+from tests.support import installation
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
 
@@ -67,3 +72,59 @@ def test_the_one_file_shows_that_phases_keep_the_modes():
     sgts, phased = map(int, re.findall(r"(\d+)% of the points are in the wrong mode", done.stdout))
     assert phased <= 13
     assert sgts >= 2 * phased
+
+
+#: Prints each model's mean Fréchet distance to the teacher's samples of the same digit.
+JUDGE_DIGITS = """
+import json, digits, pdmd, torch
+from pdmd.sample import load_model
+
+def samples(model, seed):
+    z = torch.randn(4000, *digits.SHAPE, generator=torch.Generator().manual_seed(seed))
+    return model.flow(z, torch.arange(10).repeat_interleave(400)).clamp(-1, 1).double().view(10, 400, 64)
+
+def frechet(x, y):
+    a, b = x.T.cov(), y.T.cov()
+    roots = torch.linalg.eigvals(a @ b).real.clamp(min=0).sqrt()
+    return float((x.mean(0) - y.mean(0)).pow(2).sum() + (a + b).trace() - 2 * roots.sum())
+
+teacher = digits.make()
+reference = samples(load_model(teacher), 0)
+models = {method: pdmd.load_student(f"runs/digits-{method}", teacher) for method in digits.METHODS.values()}
+models["baseline"] = load_model(teacher, steps=4, guidance=1)
+print(json.dumps({name: sum(map(frechet, samples(model, 1), reference)) / 10 for name, model in models.items()}))
+"""
+
+
+@pytest.mark.long
+def test_the_examples_of_digits_from_an_installed_wheel(installed, tmp_path):
+    """They run as they are, so this also holds what the default recipe for modules reaches."""
+    for name in "digits.py", "own_loop.py":
+        shutil.copy(EXAMPLES / name, tmp_path)
+    python = installed / "python"
+    assert "warning" not in installation.run(python, "digits.py", cwd=tmp_path)
+    assert Image.open(tmp_path / "digits.png").size == Image.open(EXAMPLES.parent / "docs/digits.png").size
+    distances = json.loads(installation.run(python, "-c", JUDGE_DIGITS, cwd=tmp_path).splitlines()[-1])
+    baseline = distances.pop("baseline")
+    assert max(distances.values()) < 0.8 * baseline, (distances, baseline)
+
+    free, priced = map(float, re.findall(r"([\d.]+)%", installation.run(python, "own_loop.py", cwd=tmp_path)))
+    assert 28 < free < 34  # the real digits have 30.5 %
+    assert priced < free - 1.5
+
+
+@pytest.mark.long
+def test_the_ten_lines_of_the_manual(tmp_path, monkeypatch):
+    """README has the same lines. They run on an untrained network, shortened, and with random weights for LPIPS."""
+    lines, loading = re.findall(r"```python\n(.*?)```", (EXAMPLES.parent / "docs/python.md").read_text(), re.DOTALL)
+    assert lines in (EXAMPLES.parent / "README.md").read_text()
+    monkeypatch.chdir(tmp_path)
+    torch.save(alexnet().state_dict(), "alexnet.pth")
+    lines = lines.replace("=200", "=4").replace("fetch=True", "limit=2, weights={'lpips_trunk': 'alexnet.pth'}")
+    names = {"net": runpy.run_path(str(EXAMPLES / "digits.py"))["Net"]()}
+    exec(lines + loading, names)
+    assert names["pixels"].shape == (2, 1, 64, 64, 3)
+    assert (pdmd.results("bench/diversity").groupby("result").lpips.mean() > 0).to_dict() == {
+        "digits": True,
+        "teacher": True,
+    }

@@ -12,12 +12,14 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError, explained, warn
+from pdmd.flow_model import FlowModel
 from pdmd.io import hub
 from pdmd.io.checksums import SUMS, check_student, listed_in
 from pdmd.io.files import refuse_pointers, with_home
 from pdmd.io.hub import HUB_ID, INDEX, MODULAR_INDEX
-from pdmd.teachers.interface import EMBEDDED, MIXTURE, PIPELINE, UNCONDITIONAL
+from pdmd.io.python_file import function_in
+from pdmd.teachers.interface import EMBEDDED, MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources import single_file
 from pdmd.teachers.sources.download import small_files
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, is_variance_preserving, length_argument, pipeline_class
@@ -75,7 +77,7 @@ class ModelSource:
 
     name        as the user gave it
     spec        the name that finds the model itself from any working directory
-    kind        MIXTURE, UNCONDITIONAL, PIPELINE or FUNCTION
+    kind        MIXTURE, UNCONDITIONAL, PIPELINE, MODULE or FUNCTION
     files       its folder, and the files that are loaded
     student     its student.json; None for a teacher
     settings    the keys of its pdmd.json, except for those of `sampling`, which training does not follow
@@ -89,6 +91,7 @@ class ModelSource:
     public      the public student that it is, once `with_makers_settings` has looked
     teacher_of  the student whose teacher it is, and with whose records it must agree
     checkpoint  the checkpoint whose student it is; its `files` are then temporary
+    module      the user's own module that it is, or whose student it is
     """
 
     name: str
@@ -107,6 +110,7 @@ class ModelSource:
     public: PublicStudent | None = None
     teacher_of: ModelSource | None = None
     checkpoint: Path | None = None
+    module: FlowModel | None = None
 
     @property
     def short_name(self) -> str:
@@ -274,9 +278,10 @@ class ModelSource:
         return [] if self.files.is_modular else self.files.lacking(weights=True)
 
 
-def find_model(name: str, pin: str = "") -> ModelSource:
+def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> ModelSource:
     """Resolve a built-in name, a folder, a run, a single file or a hub id. `pin` is the commit that a run or a student
-    has recorded for it. Of a model on the hub, the small files are downloaded.
+    has recorded for it. Of a model on the hub, the small files are downloaded. The student of a user's own module
+    needs that `module`.
 
     Raises UserError if there is no such model, if a small file is damaged, and if the hub fails while the cache lacks
     the model. It also refuses checkpoints and unfinished runs, which `find_trained` resolves.
@@ -284,8 +289,45 @@ def find_model(name: str, pin: str = "") -> ModelSource:
     check_name(name)
     if based := _read_base(name):
         base, overrides, sampling = based
-        return _standing_for(_find(base, pin), name, overrides, sampling)
-    return _find(name, pin)
+        source = _standing_for(_find(base, pin), name, overrides, sampling)
+    else:
+        source = _find(name, pin)
+    if source.kind == MODULE and module is None:
+        raise needs_module(name)
+    if source.kind != MODULE and module is not None:
+        raise UserError(f"{name} is not the student of a FlowModel, so {module.name} cannot be its teacher")
+    return replace(source, module=module) if module else source
+
+
+def needs_module(name: object) -> UserError:
+    """The error for a student or a checkpoint of a user's own module, if that module is not given."""
+    return UserError(
+        f"{name} is a student of your own module, whose code is not in its folder; load it in Python with "
+        f"pdmd.load_student({str(name)!r}, teacher)"
+    )
+
+
+def find_module(teacher: FlowModel | str | None) -> ModelSource | None:
+    """Resolve a teacher that is the user's own module: a FlowModel, or FILE.py:FUNCTION for a function that returns
+    one. Returns None for any other teacher. Such a name runs code, so it must come from the user."""
+    if isinstance(teacher, FlowModel):
+        return of_module(teacher)
+    if teacher and teacher.endswith(".py"):
+        raise UserError(f"{teacher} is a Python file; also name the function that returns a FlowModel: {teacher}:make")
+    match = FUNCTION_NAME.fullmatch(teacher or "")
+    if match is None:
+        return None
+    make = function_in(Path(match[1]), match[2])
+    with explained(f"{teacher} fails"):
+        module = make()
+    if not isinstance(module, FlowModel):
+        raise UserError(f"{teacher} returned a {type(module).__name__}; return a pdmd.FlowModel (docs/python.md)")
+    return replace(of_module(module), name=match[0])
+
+
+def of_module(module: FlowModel) -> ModelSource:
+    """The source of a user's own module, which has no files."""
+    return ModelSource(module.name, module.name, MODULE, PipelineFolder(Path(), (), {}), module=module)
 
 
 def find_sampled(name: str) -> ModelSource:
@@ -415,6 +457,8 @@ def _resized(student: StudentFile, settings: Mapping[str, Any], folder: Path) ->
 def _kind_of(files: PipelineFolder, student: StudentFile | None) -> str:
     if student and student.teacher.get("kind") == MIXTURE:
         return MIXTURE
+    if student and student.teacher.get("family") == MODULE:
+        return MODULE
     if student:
         is_unet = student.teacher.get("family") == "ddpm"
     elif files.index:
@@ -432,6 +476,8 @@ def check_name(name: str) -> None:
     path = Path(name)
     if name in EMBEDDED or path.exists():
         return
+    if FUNCTION_NAME.fullmatch(name):
+        raise UserError(f"{name} is Python code, which runs only if you name it yourself, with --teacher or --model")
     parent = Path(hub.split(name)[0] if HUB_ID.fullmatch(name) else name).parent  # a revision may have slashes
     if HUB_ID.fullmatch(name) and parent != RUNS and not parent.is_dir():
         return

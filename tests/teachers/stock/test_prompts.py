@@ -10,10 +10,10 @@ import pytest
 import torch
 from PIL import Image
 
-from pdmd.commands.train import _advise_longer_prompts
 from pdmd.config import Config, make_config
 from pdmd.domains.captions import compose
 from pdmd.errors import UserError
+from pdmd.job import _advise_longer_prompts
 from pdmd.media import write_png
 from pdmd.run import Run
 from pdmd.sample import load_model

@@ -1,0 +1,108 @@
+"""Training in Python, as `import pdmd` offers it. It is the same run as that of `pdmd train`."""
+
+from __future__ import annotations
+
+import gc
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pdmd.errors import UserError
+from pdmd.flow_model import FlowModel
+
+if TYPE_CHECKING:  # `import pdmd` needs no torch
+    from pdmd.sample import Student
+
+
+def distill(
+    teacher: FlowModel | str | Path,
+    method: str | None = None,
+    *,
+    out: str | Path | None = None,
+    recipe: str | Path | None = None,
+    on_step: Callable[[dict[str, float], int], object] | None = None,
+    quiet: bool = False,
+    **settings: Any,
+) -> Student:
+    """Distil a teacher, and return the student. If `out` holds a run, it is resumed, or extended to a larger
+    `generator_steps`. If that run is finished, its student is returned at once.
+
+    Args:
+        teacher: Your own module, or any name that `pdmd train --teacher` takes.
+        method: Such as "phased", "sgts" or "few-step"; by default the recipe's.
+        out: The run's folder; by default a new one in runs/.
+        recipe: A TOML file of settings, or the name of a built-in recipe.
+        on_step: Is called after each update with its metrics and its number, as `wandb.log` takes them.
+        quiet: Print only warnings.
+        **settings: The keys of `pdmd train --set`, such as `generator_steps=300` or `device="cuda"`.
+
+    Raises UserError for bad input, and `pdmd.errors.Interrupted` after Ctrl-C, once the state is saved.
+    """
+    import torch
+
+    from pdmd.distributed import processes
+    from pdmd.job import Job, run_job
+
+    if os.environ.get("WORLD_SIZE", "1") != "1" or processes.world_size() > 1:
+        raise UserError(
+            "pdmd.distill runs in one process; for several: pdmd train --teacher FILE.py:make --processes N"
+        )
+    teacher = _checked(teacher)
+    overrides = {key: _as_in_toml(value) for key, value in settings.items()}
+    job = Job(method, teacher, _path(recipe), overrides, _path(out), True, on_step, quiet)
+    threads = torch.get_num_threads()
+    try:
+        with torch.enable_grad():  # notebooks often turn gradients off
+            run = run_job(job)[0]
+    finally:
+        torch.set_num_threads(threads)
+    gc.collect()  # pipelines have reference cycles, and the student needs the GPU now
+    module = job.module.module if job.module else None
+    return load_student(run.folder, module, device=settings.get("device") or (None if module else run.config.device))
+
+
+def load_student(run: str | Path, teacher: FlowModel | str | None = None, device: str | None = None) -> Student:
+    """The student of a run, of a checkpoint, or in a student's folder. `student.generate(prompts, seeds)` returns its
+    pixels, and `student.experts` are its networks.
+
+    The student of your own module needs that `teacher`, since no code is stored with it. `device` is by default the
+    module's, or else the CPU. Raises UserError if there is no such student, or if it has another teacher.
+    """
+    from pdmd.sample import Student, load_source
+    from pdmd.teachers import compute_in
+    from pdmd.teachers.sources.names import find_model, find_module
+    from pdmd.trained import find_trained
+
+    own = None if teacher is None else find_module(_checked(teacher))
+    if teacher is not None and own is None:
+        raise UserError(f"only the student of a FlowModel needs its teacher; leave out {teacher!r}")
+    module = own.module if own else None
+    compute = compute_in(device or module.device, "float32") if module else compute_in(device or "cpu")
+    source = find_trained(str(run), compute.device, find_model, module)
+    if not source.student:
+        raise UserError(f"{run} is no student; load any model with pdmd.sample.load_model")
+    student = load_source(source, compute)
+    assert isinstance(student, Student)
+    return student
+
+
+def _checked(teacher: object) -> FlowModel | str:
+    if isinstance(teacher, FlowModel):
+        return teacher
+    if isinstance(teacher, str | Path):
+        return str(teacher)
+    raise UserError(f"the teacher is a {type(teacher).__name__}; give a name, or wrap a module in pdmd.FlowModel")
+
+
+def _path(path: str | Path | None) -> Path | None:
+    return None if path is None else Path(path)
+
+
+def _as_in_toml(value: Any) -> Any:
+    """A setting as a recipe would hold it: without paths, tuples, or numbers of numpy and torch."""
+    if isinstance(value, os.PathLike):
+        return os.fspath(value)
+    if isinstance(value, list | tuple):
+        return [_as_in_toml(item) for item in value]
+    return value.tolist() if hasattr(value, "tolist") else value
