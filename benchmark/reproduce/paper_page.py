@@ -37,11 +37,12 @@ COUNTS_COLUMNS = ("table", "hold", "reversed", "undecided", "undecided with †"
 LEGEND = f"""## How to read the pages
 
 `pdmd reproduce TABLE` writes a page. A row `a > b` asks whether model a has more of a metric than model b; for
-similarity it asks whether a has less. `base` is the teacher. Each cell has the lead and p.
+similarity it asks whether a has less. `base` is the teacher, and `fidelity` is prompt accuracy. Each cell has the
+lead and p.
 
 - **Bold** means that the ordering holds (p <= {ALPHA}). ~~Struck through~~ means that the reverse holds. Everything
   else is undecided.
-- **†** means that the models are not at equal fidelity, so there is no verdict on diversity or motion. Equal means
+- **†** means that the models differ in prompt accuracy, so there is no verdict on diversity or motion. They must be
   within {100 * NEAR_EACH_OTHER:.0f} points of each other and within {100 * NEAR_BASE:.0f} points of the teacher.
 - **The lead** is a difference. For flow it is the ratio (`x`) of geometric means, with values under {FLOW_FLOOR:g}
   raised to {FLOW_FLOOR:g}. It is taken over the prompts that have a value in every training seed of both models.
@@ -164,7 +165,7 @@ def verdict_text(orderings: Sequence[Ordering]) -> str:
     held, reversed_, undecided, unequal = count_verdicts(orderings)
     counts = {"in favour (bold)": held, "against (struck through)": reversed_, "undecided": undecided}
     text = ", ".join(f"{count} {verdict}" for verdict, count in counts.items() if count)
-    return f"**Verdicts: {text}.**" + (f" The fidelities differ in {unequal} of these tests (†)." if unequal else "")
+    return f"**Verdicts: {text}.**" + (f" Prompt accuracy differs in {unequal} of these tests (†)." if unequal else "")
 
 
 def update_readme(page: Path, title: str, orderings: Sequence[Ordering]) -> None:

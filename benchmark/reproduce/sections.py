@@ -119,9 +119,9 @@ def curves(results: Sequence[PartResult], options: ReproduceOptions) -> list[Sec
         sections.append(Section(title, orderings=judged))
     picture = options.out / "curves.png"
     write_whole(picture, lambda part: plot_curves(plotted, part))
-    text = f"""![diversity and motion against fidelity]({picture.name})
+    text = f"""![diversity and motion against prompt accuracy]({picture.name})
 
-The numbers are the guidance scales. The bars are standard errors over training seeds."""
+The numbers are the CFG scales. The bars are standard errors over training seeds."""
     return [Section("The curves", text), *sections]
 
 
@@ -152,7 +152,7 @@ def plot_curves(curves: Mapping[str, Mapping[str, Sequence[Row]]], to: Path) -> 
             axis.errorbar(points.x, points.y, *errors, fmt="none", color=colour, alpha=0.4)
             for weight, point in points.iterrows():
                 axis.annotate(f"{weight:g}", point, (4, 4), textcoords="offset points", color=colour, size=8)
-        axis.set(xlabel=f"fidelity of {media}", ylabel=y_label)
+        axis.set(xlabel=f"prompt accuracy of {media}", ylabel=y_label)
         axis.spines[["top", "right"]].set_visible(False)
     figure.legend(*axis.get_legend_handles_labels(), loc="outside lower center", ncols=len(rows), frameon=False)
     figure.savefig(to)

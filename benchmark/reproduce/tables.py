@@ -189,7 +189,7 @@ TABLES = {
         "The exact against the naive target",
         images_and_clips(TARGETS, "exact > naive"),
         "The critic can be trained on the exact target of a subinterval or on the naive target, eps - x_s. The naive "
-        "target is [biased](figure2.md) if a phase ends above t = 0, so exact should have the higher fidelity.",
+        "target is [biased](figure2.md) if a phase ends above t = 0, so exact should have the higher prompt accuracy.",
     ),
     "intervals": Table(
         "Nested against disjoint intervals",
@@ -198,8 +198,8 @@ TABLES = {
             *images_and_clips(INTERVALS_4, "nested > disjoint", title="Four phases"),
         ),
         "Phase k samples t from (t_k, 1) with nested intervals, and from (t_k, t_{k-1}) with disjoint ones. The paper "
-        "finds artefacts with disjoint intervals, so nested should have the higher fidelity. The first phase is the "
-        "same in both.",
+        "finds artefacts with disjoint intervals, so nested should have the higher prompt accuracy. The first phase "
+        "is the same in both.",
     ),
     "phases": Table(
         "The number of phases and the boundary between two",
@@ -241,8 +241,8 @@ TABLES = {
         ),
         "Table2 and table3 have three training seeds. After those were seen, and before any other student was trained, "
         "it was fixed that eight would be judged, and how. This is a second look at the data, so every p is doubled "
-        "after Holm. A third look repeats each part on the prompts where phased and sgts are at equal fidelity, with "
-        "every p tripled. It was added after the second, and the results themselves choose its prompts.",
+        "after Holm. A third look repeats each part on the prompts where phased and sgts have equal prompt accuracy, "
+        "with every p tripled. It was added after the second, and the results themselves choose its prompts.",
         in_all=False,
     ),
     "methods": Table(
@@ -261,20 +261,19 @@ TABLES = {
             "; ".join(f"{guided('trajectory', w)} > {guided(label, w)}" for w in WEIGHTS[1:] for label in CURVES),
             seeds=5,
         ),
-        f"{SAME_PRICE} w is the teacher's guidance scale. The learning rate and momentum of `trajectory` were chosen "
+        f"{SAME_PRICE} w is the teacher's CFG scale. The learning rate and momentum of `trajectory` were chosen "
         "on other prompts. Its students with w = 3 are from commit 3bb2a0c, which queried the teacher at random points "
         "of a step.",
         in_all=False,
     ),
     "curves": Table(
-        "The methods at three guidance scales",
+        "The methods at three CFG scales",
         images_and_clips(
             {guided(label, w): same_price(label, w) for label in CURVES for w in WEIGHTS}, MORE_GUIDANCE, seeds=5
         ),
-        f"Each method is trained with several guidance scales w of the teacher. {SAME_PRICE}\n\n"
+        f"Each method is trained with several CFG scales w of the teacher. {SAME_PRICE}\n\n"
         "These comparisons were chosen when the curves were known. The question asked in advance was which method "
-        "keeps more at equal fidelity. It is undecided, because the curves of `sgts` share no fidelity with the "
-        "others.",
+        "keeps more at equal prompt accuracy. It is undecided, because the curves of `sgts` do not overlap the others.",
         in_all=False,
     ),
 }

@@ -1,7 +1,7 @@
 """The pages `three-methods` and `paper-baselines`: DMD, SGTS and Phased DMD at equal training compute.
 
-Each page is judged as its protocol in reports/paper says. README's table is that of `paper-baselines`. replicates.py
-makes the measurements.
+Each page is judged as its protocol in reports/paper says. README's table has the means of `paper-baselines`.
+replicates.py makes the measurements.
 """
 
 from __future__ import annotations
@@ -112,8 +112,8 @@ class Measure:
 DISTANCE = Measure("distance", "distance to the teacher", scale=1, digits=3, unit="")
 MOTION = Measure("optical_flow", "motion of clips (RAFT)", relative=True)
 DIVERSITY = Measure("lpips", "diversity of images (LPIPS)", relative=True)
-CLIP_FIDELITY = Measure("fidelity", "fidelity of clips", digits=1)
-IMAGE_FIDELITY = Measure("image_fidelity", "fidelity of images", digits=1)
+CLIP_FIDELITY = Measure("fidelity", "prompt accuracy of clips", digits=1)
+IMAGE_FIDELITY = Measure("image_fidelity", "prompt accuracy of images", digits=1)
 #: The three questions.
 TESTED = (DISTANCE, MOTION, DIVERSITY)
 #: Samples that miss their prompt can pass for motion and diversity, so each stands beside the same samples' fidelity.
@@ -139,9 +139,8 @@ def make(name: str, options: ReproduceOptions) -> Path:
 {verdicts(replicates, protocol.comparisons)}
 
 [The protocol]({protocol.file}) fixed these tests in advance. Holm's correction covers all of them, but not the
-intervals. Fidelity is the prompt accuracy of the same clips or images. † marks models that are [not at equal
-fidelity](README.md#how-to-read-the-pages). Their test is no verdict on diversity or motion, because samples that miss
-their prompt can raise both.
+intervals. † marks models that [differ in prompt accuracy](README.md#how-to-read-the-pages) on the same clips or images.
+Their test is no verdict on diversity or motion, because samples that miss their prompt can raise both.
 
 ## All models
 
@@ -197,7 +196,8 @@ def verdicts(replicates: Replicates, comparisons: Sequence[tuple[str, str]]) -> 
         fidelity = _fidelity_gap(FIDELITY_OF[measure], first, second, replicates) if measure in FIDELITY_OF else ""
         models = [LABELS[first], LABELS[second]]
         lines.append([*models, measure.title, verdict, measure.difference_text(lead), f"{step.adjusted:.2g}", fidelity])
-    return grid(["model", "against", "measure", "test", "difference", "p after Holm", "difference in fidelity"], lines)
+    columns = ["model", "against", "measure", "test", "difference", "p after Holm", "difference in prompt accuracy"]
+    return grid(columns, lines)
 
 
 def _fidelity_gap(fidelity: Measure, first: str, second: str, replicates: Replicates) -> str:
@@ -229,7 +229,7 @@ def _sources(replicates: Replicates, rows: Sequence[str]) -> str:
 
 def plot(replicates: Replicates, rows: Sequence[str], path: Path) -> None:
     """A panel for each of COLUMNS, with the teacher's mean as a dashed line."""
-    figure = Figure(figsize=(11, 0.9 + 0.3 * len(rows)), dpi=150, layout="constrained")
+    figure = Figure(figsize=(12, 0.9 + 0.3 * len(rows)), dpi=150, layout="constrained")
     for axis, measure in zip(figure.subplots(1, len(COLUMNS), sharey=True), COLUMNS, strict=True):
         for y, row in enumerate(rows):
             values = measure.of(row, replicates)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import csv
 import json
 import re
 import shutil
@@ -29,7 +30,9 @@ from tests.support import tiny_pipelines
 
 PAPER = Path(__file__).parents[2] / "reports" / "paper"
 #: The tables whose committed page is only a summary.
-SUMMARISED = ("power", "methods")
+SUMMARISED = ("methods", "curves")
+#: The tables that have only a line in README.md, and their CSV file.
+IN_THE_INDEX = ("table2", "table3", "power", "target", "intervals", "phases", "trajectory")
 PAIR = ("a", "b")
 
 
@@ -198,14 +201,35 @@ def table_rows(page: Path) -> list[str]:
     return re.findall(r"^\|.*", page.read_text(encoding="utf-8"), re.MULTILINE)
 
 
+def committed_tests(table: str) -> list[dict[str, str]]:
+    return list(csv.DictReader((PAPER / f"{table}.csv").read_text(encoding="utf-8").splitlines()))
+
+
+@pytest.mark.parametrize("table", IN_THE_INDEX)
+def test_a_line_of_the_index_has_the_bounds_of_undecided_tests(table) -> None:
+    """These lines are written by hand, and must follow the CSV files."""
+    (line,) = (row for row in table_rows(PAPER / "README.md") if f"({table}.csv)" in row)
+    *_, ordering, diversity, flow = (text.strip() for text in line[1:-1].split("|"))
+    tests = [test for test in committed_tests(table) if test["ordering"] == ordering]
+    for metric, stated in ("factor_diversity", diversity), ("optical_flow_dis", flow):
+        first = next((test for test in tests if test["metric"] == metric), None)
+        if first is None:
+            assert stated == ""
+            continue
+        mark = " †" if verdict.UNEQUAL in first["reason"] else ""
+        assert stated == first["lead (95 % interval)"].replace("x ", "") + mark
+        assert first["verdict"] == UNDECIDED
+
+
 @pytest.mark.parametrize(
     "table",
     [
         "target",
         "table3",
-        *SUMMARISED,
+        "power",
+        "methods",
         "freeze",
-        *(pytest.param(name, marks=pytest.mark.slow) for name in ("table2", "modes")),
+        *(pytest.param(name, marks=pytest.mark.slow) for name in ("table2", "modes", "curves")),
     ],
 )
 @pytest.mark.long
@@ -213,14 +237,15 @@ def test_the_committed_results_give_the_committed_page(table, tmp_path, cli) -> 
     shutil.copytree(PAPER / "results", tmp_path / "out" / "results")
     assert cli("reproduce", table, "--out", "out", "--runs", "runs") == 0
     rows = table_rows(tmp_path / "out" / f"{table}.md")
-    if table in SUMMARISED:
-        assert any(row.startswith("| phased > sgts |") for row in rows)
+    if table in SUMMARISED + IN_THE_INDEX:
+        for test in committed_tests(table):
+            assert any(row.startswith(f"| {test['ordering']} |") for row in rows)
     else:
         assert rows == table_rows(PAPER / f"{table}.md")
     assert (tmp_path / "out" / f"{table}.csv").read_text() == (PAPER / f"{table}.csv").read_text()
     (counts,) = table_rows(tmp_path / "out" / "README.md")[2:]
-    assert counts in table_rows(PAPER / "README.md")
-    if table not in ("modes", "methods"):  # their learning rates are fixed
+    assert (counts in table_rows(PAPER / "README.md")) == (table not in IN_THE_INDEX)
+    if table not in ("modes", *SUMMARISED):  # their learning rates are fixed
         assert table_rows(tmp_path / "out" / "sweep.md") == table_rows(PAPER / "sweep.md")
     assert not (tmp_path / "runs" / "students").exists()  # nothing was trained
 
@@ -329,10 +354,10 @@ def test_figure2_is_judged_over_training_seeds_and_bad_input_is_one_line(tmp_pat
 def test_the_readme_keeps_its_handwritten_opening_and_the_other_tables(tmp_path) -> None:
     readme = Path(shutil.copy(PAPER / "README.md", tmp_path))
     before = readme.read_text(encoding="utf-8")
-    (old_row,) = (row for row in table_rows(readme) if "(target.md)" in row)
+    (old_row,) = (row for row in table_rows(readme) if "(freeze.md)" in row)
     orderings = [Ordering(FLOW_READ, *PAIR, 3, verdict=FAILS)]
-    publish(tmp_path / "target.md", "New", "A note.", [Section("Clips", orderings=orderings)], "")
-    assert readme.read_text(encoding="utf-8") == before.replace(old_row, "| [New](target.md) | 0 | 1 | 0 | 0 |")
+    publish(tmp_path / "freeze.md", "New", "A note.", [Section("Clips", orderings=orderings)], "")
+    assert readme.read_text(encoding="utf-8") == before.replace(old_row, "| [New](freeze.md) | 0 | 1 | 0 | 0 |")
 
 
 def test_a_cell_marks_what_holds_what_does_not_and_what_may_not_be_judged() -> None:

@@ -103,20 +103,42 @@ def without_origin(page: Path) -> list[str]:
     return page.read_text(encoding="utf-8").splitlines()[:-1]
 
 
-@pytest.mark.parametrize("name", PROTOCOLS)
-def test_the_committed_results_give_the_committed_page(name, tmp_path, cli) -> None:
+def reproduced(name: str, tmp_path: Path, cli) -> Path:
+    """The page that the committed results give."""
     (tmp_path / "out" / "results").mkdir(parents=True)
     shutil.copy(PAPER / "results" / "three-methods.jsonl", tmp_path / "out" / "results")
     assert cli("reproduce", name, "--out", "out", "--runs", "runs") == 0
-    assert without_origin(tmp_path / "out" / f"{name}.md") == without_origin(PAPER / f"{name}.md")
     assert (tmp_path / "out" / f"{name}.png").is_file()
     assert not (tmp_path / "runs").exists()  # nothing was trained
+    return tmp_path / "out" / f"{name}.md"
 
 
-def test_readme_shows_the_table_of_the_baselines() -> None:
+def test_the_committed_results_give_the_committed_page(tmp_path, cli) -> None:
+    page = reproduced("paper-baselines", tmp_path, cli)
+    assert without_origin(page) == without_origin(PAPER / page.name)
+
+
+def test_the_first_protocols_tests_are_in_the_index_and_its_values_on_the_baselines_page(tmp_path, cli) -> None:
+    rows = [line for line in without_origin(reproduced("three-methods", tmp_path, cli)) if line.startswith("|")]
+    tests, values = rows[2:5], rows[5:]
+    index = (PAPER / "README.md").read_text(encoding="utf-8")
+    for test in tests:
+        _, _, measure, _, *figures = test[2:-2].split(" | ")
+        assert f"| {measure} | {' | '.join(figures)} |" in index
+    assert values
+    assert set(values) <= set(without_origin(PAPER / "paper-baselines.md"))
+
+
+def test_readme_shows_the_means_of_the_baselines() -> None:
+    """README has the page's table without the distance and the intervals. A failure prints the table to paste."""
     page = (PAPER / "paper-baselines.md").read_text(encoding="utf-8")
-    (table,) = re.findall(r"^\|  \| NFE \|.*?\n\n", page, re.MULTILINE | re.DOTALL)
-    assert f"\n\n{table}" in (ROOT / "README.md").read_text(encoding="utf-8")
+    (full,) = re.findall(r"^\|  \| NFE \|.*?\n\n", page, re.MULTILINE | re.DOTALL)
+    table = ""
+    for line in full.strip().splitlines():
+        model, nfe, _, *values = line[2:-2].split(" | ")
+        means = [value.partition(" %")[0] for value in values]
+        table += f"| {' | '.join([model, nfe, *means])} |\n"
+    assert f"\n\n{table}\n" in (ROOT / "README.md").read_text(encoding="utf-8"), table
 
 
 def test_motion_is_a_share_of_the_teachers_in_the_same_replicate() -> None:
