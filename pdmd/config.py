@@ -63,7 +63,7 @@ class Config:
     method: str = DEFAULT_METHOD  # [The methods, and each teacher's default](train.md).
     teacher: str = "sprites"  # `sprites`, `sprites-i2v`, `mixture`, a folder, a checkpoint or a hub id.
     teacher_lora: str = ""  # LoRAs to merge, as files or `owner/name/FILE`, with commas; two for Wan2.2-A14B.
-    teacher_lora_strength: float = 1.0  # Strength of that LoRA.
+    teacher_lora_strength: float = 1.0  # The LoRA scale of these files.
     start_from: str = ""  # A student, run or checkpoint to [start the student from](train.md#continue-training).
     seed: Annotated[int, Range(0, 2**62)] = 0  # Seed of the run.
     # The method
@@ -120,10 +120,10 @@ class Config:
     lr_decay: bool = False  # The student's learning rate warms up, then decays linearly to zero in each phase.
     beta1: Share = 0.0  # Decay of Adam's first moment.
     beta2: Share = 0.999  # Decay of Adam's second moment.
-    # The teacher's guidance
-    guidance: NotNegative | None = None  # Weight of classifier-free guidance; 1 turns it off.
+    # The teacher's CFG
+    guidance: NotNegative | None = None  # The scale of classifier-free guidance (CFG); 1 turns it off.
     guidance_2: NotNegative | None = None  # The same for the low-noise expert of Wan2.2; needs `guidance`.
-    negative_prompt: str | None = None  # What guidance steers away from.
+    negative_prompt: str | None = None  # What CFG steers away from.
     # Data
     sizes: tuple[str, ...] = ()  # [Sizes to train on](train.md#several-sizes), each HEIGHTxWIDTH; else the teacher's.
     size_shares: tuple[Positive, ...] = ()  # Each size's share of the steps; equal by default.

@@ -21,9 +21,9 @@ def prompts(
     suite: Annotated[str, typer.Argument(help=f"{', '.join(SUITES)}.")],
     out: Annotated[Path | None, typer.Option(help="Write them to this file: .txt, .csv or .jsonl.")] = None,
     format: Annotated[
-        str | None, typer.Option(help="text (one a line), csv or jsonl.  [by the ending of --out, else text]")
+        str | None, typer.Option(help="text (one per line), csv or jsonl.  [by the extension of --out, else text]")
     ] = None,
-    domain: Annotated[str, typer.Option(help="open, or sprites: the built-in world's prompts.")] = "open",
+    domain: Annotated[str, typer.Option(help="open for real models, or sprites for the built-in ones.")] = "open",
 ) -> None:
     """Print a suite's prompts, or write them to a file.
 

@@ -23,7 +23,9 @@ KNOWN = (*BY_PROTOCOL, *IN_ALL, ALL, *(name for name, table in TABLES.items() if
 
 def reproduce(
     table: Annotated[str, typer.Argument(metavar="TABLE", help=f"{', '.join(KNOWN)}.")],
-    teacher: Annotated[str, typer.Option(help="sprites, or the folder of another teacher of its world.")] = "sprites",
+    teacher: Annotated[
+        str, typer.Option(help="sprites, or the folder of another model trained on its synthetic data set.")
+    ] = "sprites",
     i2v_teacher: Annotated[str, typer.Option(help="The teacher for image to video.")] = "sprites-i2v",
     seeds: Annotated[
         int | None, typer.Option(help="Training seeds per student.  [the table's own number, mostly 3]")

@@ -20,7 +20,7 @@ def export(
         list[Path] | None,
         typer.Option(metavar="<path>", help="A result.json of its benchmark, for the model card; repeatable."),
     ] = None,
-    device: Annotated[str, typer.Option(help="Where adapters are merged, in torch's names: cpu, cuda.")] = "cpu",
+    device: Annotated[str, typer.Option(help="The torch device that merges the adapters: cpu, cuda.")] = "cpu",
     dtype: Annotated[str, typer.Option(help="Precision of merged weights: float32 or bfloat16.")] = "float32",
 ) -> None:
     """Write a student for other programs.

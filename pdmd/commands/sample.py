@@ -39,19 +39,19 @@ def sample(
     ] = None,
     seed: Annotated[
         list[int] | None,
-        typer.Option(metavar="N", help="The noise's seed; repeat it for a contact sheet.  [0]"),
+        typer.Option(metavar="N", help="The seed of the noise; repeat it for a contact sheet.  [0]"),
     ] = None,
     out: Annotated[Path | None, typer.Option(help=".mp4, or .png for an image or a contact sheet.")] = None,
     frames: Annotated[int | None, typer.Option(help="1 makes an image.  [the model's default]")] = None,
     height: Annotated[int | None, typer.Option(help=HEIGHT_HELP)] = None,
     width: Annotated[int | None, typer.Option(help=WIDTH_HELP)] = None,
     steps: Annotated[int | None, typer.Option(help="A pipeline's sampling steps.")] = None,
-    guidance: Annotated[float | None, typer.Option(help="A pipeline's guidance weight; 0 and 1 turn it off.")] = None,
+    guidance: Annotated[float | None, typer.Option(help="A pipeline's CFG scale; 0 and 1 turn CFG off.")] = None,
     negative_prompt: Annotated[
-        str | None, typer.Option(help="What guidance steers away from.  [the family's default]")
+        str | None, typer.Option(help="What CFG steers away from.  [the family's default]")
     ] = None,
     lora: Annotated[list[str] | None, typer.Option(metavar="FILE", help=LORA_HELP)] = None,
-    lora_strength: Annotated[float | None, typer.Option(help="The factor of the LoRA's changes.  [1]")] = None,
+    lora_strength: Annotated[float | None, typer.Option(help="The LoRA scale.  [1]")] = None,
     scheduler: Annotated[str | None, typer.Option(metavar="NAME", help=SCHEDULER_HELP)] = None,
     device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu",
     dtype: Annotated[
