@@ -1,4 +1,4 @@
-"""examples/: the notebooks run and say what their committed output says; the clips fail as README says."""
+"""examples/: the notebooks run and say what their committed output says; the clips fail as the manual says."""
 
 import contextlib
 import io
@@ -55,14 +55,14 @@ def test_a_notebooks_links_lead_to_files(path):
 
 
 @pytest.mark.long
-def test_the_clips_that_readme_compares(tmp_path):
+def test_the_clips_that_the_manual_compares(tmp_path):
     comparison = pdmd.compare(EXAMPLES / "base", EXAMPLES / "student", out=tmp_path, quiet=True)
-    assert f"`{comparison.summary[0]}`" in (EXAMPLES.parent / "README.md").read_text()
+    assert f"`{comparison.summary[0]}`" in (EXAMPLES.parent / "docs" / "compare.md").read_text(encoding="utf-8")
 
 
 @pytest.mark.long
 def test_the_one_file_shows_that_phases_keep_the_modes():
-    """README quotes its answer, whose digits depend on the processor."""
+    """docs/method.md quotes its answer, whose digits depend on the processor."""
     done = subprocess.run([sys.executable, EXAMPLES / "phased_dmd.py"], capture_output=True, text=True, check=True)
     sgts, phased = map(int, re.findall(r"(\d+)% of the points are in the wrong mode", done.stdout))
     assert phased <= 13
