@@ -35,7 +35,10 @@ if TYPE_CHECKING:
 
 
 def train(
-    method: Annotated[str | None, typer.Option(help=f"{', '.join(METHODS)}.  [the recipe's]")] = None,
+    method: Annotated[
+        str | None,
+        typer.Option(help=f"{', '.join(METHODS)}. dmd has one step; few-step is the paper's DMD.  [the recipe's]"),
+    ] = None,
     teacher: Annotated[
         str | None,
         typer.Option(
@@ -46,8 +49,8 @@ def train(
     recipe: Annotated[
         Path | None,
         typer.Option(
-            help="A TOML file of settings, or paper: the paper's batch, networks and learning rates, but DMD's "
-            "normalised weight. docs/paper.md has a recipe for each of its experiments.  [the teacher's]"
+            help="A TOML file of settings, or paper: the paper's batch size, networks and learning rates, with DMD's "
+            "normalised gradient. docs/paper.md has a recipe for each of its experiments.  [the teacher's]"
         ),
     ] = None,
     student: Annotated[

@@ -13,11 +13,12 @@ from pathlib import Path
 import pytest
 
 from . import screens, stand_ins
-from .manual import NOT_RUN, PAGES, commands_of, kind_of, shortened
+from .manual import NOT_RUN, PAGES, ROOT, commands_of, kind_of, shortened
 from .stand_ins import SD15, WAN, WAN_I2V, Z_IMAGE
 from .terminal import Shown, Terminal
 
 THREE_USES = "Three uses"
+OWN_MODULES = ROOT / "tests/support/own_modules.py"
 #: What the placeholders on a page stand for.
 NAMES = {"RUN": "runs/wan", "DIR": "exported", "BASE": "sprites", "STUDENT": "my-student"}
 
@@ -49,6 +50,7 @@ class Reader:
             "my-style.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(SD15), "unet"),
             "my-fine-tune.safetensors": lambda file: stand_ins.write_checkpoint(file, self.stand_in(SD15)),
             "mine.py": stand_ins.write_function,
+            "my_teacher.py": lambda file: file.write_text(f"{OWN_MODULES.read_text()}\nmake = images\n"),
             "edits.jsonl": stand_ins.write_prompts_with_images,
             "other-edits.jsonl": stand_ins.write_prompts_with_images,
             "clips": lambda clips: stand_ins.write_clips(clips, ["m001", "m002", "m003", "m004"]),

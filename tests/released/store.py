@@ -9,8 +9,10 @@ from dataclasses import asdict
 from pathlib import Path
 from unittest.mock import patch
 
+from pdmd import FlowModel, distill
 from pdmd.__main__ import main
 from pdmd.config import make_config
+from pdmd.media import write_png
 from pdmd.teachers import EMBEDDED
 from pdmd.version import __version__
 
@@ -93,6 +95,28 @@ def store_unet() -> None:
     assert pdmd("sample", "unet-run", "--seed", "3", "--out", "unet-run.png") == 0
 
 
+def module_teacher() -> FlowModel:
+    """A module whose weights are the same in every version of torch."""
+    import torch
+
+    class Net(torch.nn.Module):
+        def __init__(self) -> None:
+            super().__init__()
+            self.scale = torch.nn.Parameter(torch.arange(16.0).view(1, 4, 4) / 16)
+
+        def forward(self, x: torch.Tensor, t: torch.Tensor) -> torch.Tensor:
+            return self.scale * x
+
+    return FlowModel(Net(), (1, 4, 4))
+
+
+def store_module() -> None:
+    """The finished run of a user's module, and a sample of its student."""
+    short = {"generator_steps": 2, "batch": 2, "lr": 0.1, "ema": 0, "probe_every": 0}
+    student = distill(module_teacher(), "phased", out="module-run", quiet=True, **short)
+    write_png(Path("module-run.png"), student.generate([""], [3])[0, 0])
+
+
 def store() -> None:
     """Write the samples into the current folder."""
     write_teacher(Path("teacher"))
@@ -143,4 +167,5 @@ def store_all(folder: Path) -> None:
     with chdir(folder):
         store()
         store_unet()
+        store_module()
         trim()

@@ -18,6 +18,7 @@ import numpy as np
 import pytest
 from safetensors.numpy import load_file
 
+import pdmd
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.media.first_frames import attach
 from pdmd.benchmark.result import load
@@ -25,11 +26,13 @@ from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.suites import SUITES, load_prompts
 from pdmd.config import Config, make_config
 from pdmd.media import read_video
+from tests.released.store import module_teacher
 
 HERE = Path(__file__).parent
 SAFELY = {"filter": "data"} if hasattr(tarfile, "data_filter") else {}  # Python has it from 3.11.4 on
 ARCHIVES = sorted(HERE.glob("*.tar.gz"))
 WITH_A_UNET = ARCHIVES[2:]  # from version 0.3.0 on
+WITH_A_MODULE = ARCHIVES[4:]  # from version 0.5.0 on
 #: Settings that say how a run is computed, not what the student learns.
 COMPUTED = "dtype", "checkpointing", "accumulate"
 
@@ -176,3 +179,11 @@ def test_the_run_of_a_unet_draws_the_same_picture_and_continues(stored, cli):
     assert np.abs(now - then).mean() < 1  # of 255 levels
     assert cli("train", "--resume", "--out", "unet-run", "--set", "generator_steps=3") == 0
     assert (stored / "unet-run/student-000002").is_dir()
+
+
+@pytest.mark.parametrize("stored", WITH_A_MODULE, indirect=True, ids=lambda path: path.name.removesuffix(".tar.gz"))
+def test_the_run_of_a_module_draws_the_same_picture_and_continues(stored):
+    now = pdmd.load_student(stored / "module-run", module_teacher()).generate([""], [3])[0].astype(float)
+    assert np.abs(now - read_video(stored / "module-run.png").frames).mean() < 1  # of 255 levels
+    pdmd.distill(module_teacher(), out=stored / "module-run", generator_steps=3, quiet=True)
+    assert (stored / "module-run/student-000002").is_dir()
