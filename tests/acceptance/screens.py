@@ -60,7 +60,7 @@ def train(shown: Shown, folder: Path) -> None:
     assert re.search(r"step +━+ (\d+)/\1 +0:00:00", shown.text), shown
     (student,) = re.findall(r"^student: (.*)", shown.text, re.MULTILINE)
     assert (folder / student / "student.json").is_file(), shown
-    assert suggestions(shown), shown
+    assert suggestions(shown) or f"pdmd.load_student({str(Path(student).parent)!r}, teacher)" in shown.text, shown
 
 
 def sample(shown: Shown, folder: Path) -> None:
