@@ -78,7 +78,7 @@ def load_student(run: str | Path, teacher: FlowModel | str | None = None, device
     if teacher is not None and own is None:
         raise UserError(f"only the student of a FlowModel needs its teacher; leave out {teacher!r}")
     module = own.module if own else None
-    compute = compute_in(device or module.device, "float32") if module else compute_in(device or "cpu")
+    compute = compute_in(device or module.device, module.dtype) if module else compute_in(device or "cpu")
     source = find_trained(str(run), compute.device, find_model, module)
     if not source.student:
         raise UserError(f"{run} is no student; load any model with pdmd.sample.load_model")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from pdmd.errors import UserError, check_number
 
@@ -73,6 +73,11 @@ class FlowModel:
         device = next((parameter.device for parameter in self.net.parameters()), torch.device("cpu"))
         is_own_gpu = device.type == "cuda" and device.index == torch.cuda.current_device()
         return device.type if is_own_gpu else str(device)
+
+    @property
+    def dtype(self) -> Literal["float32", "bfloat16"]:
+        """The precision that the module runs in by default. One with 16-bit weights may rely on that precision."""
+        return "bfloat16" if any(parameter.itemsize == 2 for parameter in self.net.parameters()) else "float32"
 
 
 def _is_list_of(kind: type, values: object) -> bool:

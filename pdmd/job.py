@@ -212,6 +212,11 @@ def _load(
         raise UserError(f"{source.name} gives each process other weights; load them from a file, or set a seed")
     if folder:
         _advise_longer_prompts(task)
+    if folder and config.steps > max(task.teacher.steps, type(config).steps):
+        warn_once(
+            f"steps={config.steps} gives the student more sampling steps than its teacher's {task.teacher.steps}; the "
+            "number of updates is generator_steps"
+        )
     if task.teacher.proof:
         job.log(task.teacher.proof)
     if task.config.grid:

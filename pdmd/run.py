@@ -134,13 +134,18 @@ class Run:
 
     def check_same(self, teacher: dict[str, Any], prompts: str, earlier: Iterable[dict[str, Any]]) -> None:
         """Raises UserError if the run was started with other prompts or another teacher."""
-        same_teacher = is_same_teacher(self.begun_with, teacher, earlier)
-        for what, is_same in ("teacher", same_teacher), ("prompts", self.begun_with.get("prompts") == prompts):
-            if not is_same:
-                raise UserError(
-                    f"{self.folder} was not started with the same {what} (the checksum in its config.json differs); "
-                    "restore what has changed, or start the run again with another --out"
-                )
+        if not is_same_teacher(self.begun_with, teacher, earlier):
+            then, now = self.begun_with.get("teacher") or {}, json.loads(json.dumps(without_path(teacher)))
+            changed = [key for key in now if key in then and now[key] != then[key]] if isinstance(then, dict) else []
+            difference = f"teacher (the {' and '.join(changed) or 'checksum'} in its config.json differs)"
+        elif self.begun_with.get("prompts") != prompts:
+            difference = "prompts (the checksum in its config.json differs)"
+        else:
+            return
+        raise UserError(
+            f"{self.folder} was not started with the same {difference}; restore what has changed, or start the run "
+            "again with another --out"
+        )
 
     def _differences(self, now: dict[str, Any]) -> list[str]:
         """Warnings about library versions and the number of threads, if they changed since the run began."""

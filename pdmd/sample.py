@@ -21,7 +21,7 @@ from pdmd.io.progress import Update
 from pdmd.rollout import SHRINK, along_path, predict_and_correct
 from pdmd.solvers import expert_flow, guided_flow, noise
 from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
-from pdmd.teachers import PIPELINE, Compute, Cond, References, Teacher
+from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, References, Teacher
 from pdmd.teachers.family import student_identity
 from pdmd.teachers.interface import AS_PIPELINE, CONFIGURATION, GUIDANCE_OFF, TokenLimit
 from pdmd.teachers.load import load_student, load_teacher
@@ -64,6 +64,11 @@ def check_finite(x: Tensor, name: str, seeds: Sequence[int]) -> None:
             f"{name} made a sample that is not finite (NaN or infinite), with seed {seeds[is_finite.index(False)]}: "
             "its weights are damaged, or its precision is too low"
         )
+
+
+def _check_prompts(prompts: Sequence[str], seeds: Sequence[int]) -> None:
+    if isinstance(prompts, str) or isinstance(seeds, int) or len(prompts) not in (1, len(seeds)):
+        raise UserError('give a list of prompts and a list with a seed for each, as in generate(["a", "b"], [0, 1])')
 
 
 class Sampler(ABC):
@@ -158,6 +163,8 @@ class Sampler(ABC):
         images: Sequence[References] | None,
     ) -> tuple[Tensor, Cond]:
         """The finished latents, and their conditions."""
+        if self.teacher.kind in (PIPELINE, MODULE):  # the others ignore prompts
+            _check_prompts(prompts, seeds)
         x = noise(self.teacher, seeds, frames or self.teacher.frames)
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, len(x)):
             cond = self.teacher.encode(self._with_suffix(prompts), images)
@@ -345,7 +352,7 @@ def load_model(
         _refuse_options("the function", steps, guidance, negative_prompt, *sampling.stated)
         return function_model.of_function(spec, compute or Compute())
     if isinstance(spec, FlowModel):
-        source, compute = of_module(spec), compute or Compute(device=spec.device)
+        source, compute = of_module(spec), compute or Compute(spec.dtype, device=spec.device)
     else:
         source = find_trained(spec, (compute or Compute()).device)
     source = source.sampled_with(sampling)

@@ -16,7 +16,7 @@ import torch.distributed as dist
 from torch import Tensor, nn
 
 from pdmd.distributed.processes import rank, world_size
-from pdmd.errors import UserError
+from pdmd.errors import UserError, explained
 
 #: The names of diffusers' attention layers for the norms of queries and keys.
 QUERY_KEY_NORMS = ("norm_q", "norm_k", "norm_added_q", "norm_added_k")
@@ -118,7 +118,8 @@ def shard(net: nn.Module, device: torch.device, context: int = 1) -> nn.Module:
         _enable_context_parallelism(net, device, context)
     for block in [] if getattr(net, "shards_as_one", False) else blocks_of(net):
         fully_shard(block, mesh=_mesh(device.type))
-    fully_shard(net, mesh=_mesh(device.type), reshard_after_forward=True)
+    with explained("the network cannot be sharded over several processes"):  # a user's may have scalar parameters
+        fully_shard(net, mesh=_mesh(device.type), reshard_after_forward=True)
     return net
 
 

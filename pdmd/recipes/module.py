@@ -19,7 +19,7 @@ NOT_FOR_MODULES = (
 
 def module_defaults(module: FlowModel) -> dict[str, Any]:
     """The settings that a recipe leaves to the module."""
-    return {"shift": float(module.shift), "device": module.device, "image_every": 0}
+    return {"shift": float(module.shift), "device": module.device, "dtype": module.dtype, "image_every": 0}
 
 
 def check_module_settings(module: FlowModel, settings: Mapping[str, Any], defaults: Mapping[str, Any]) -> None:

@@ -55,3 +55,9 @@ def clips() -> pdmd.FlowModel:
 def unseeded() -> pdmd.FlowModel:
     torch.seed()
     return images(Net())
+
+
+def with_scalar() -> pdmd.FlowModel:
+    net = seeded()
+    net.scale = nn.Parameter(torch.tensor(1.0))
+    return images(net)

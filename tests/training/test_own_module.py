@@ -94,11 +94,17 @@ def test_a_finished_run_is_returned_or_extended(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "changed", [images(seeded(seed=1)), images(guidance=3.0), images(shift=3.0), images(prompts=CLASSES[:2])]
+    ("changed", "what"),
+    [
+        (images(seeded(seed=1)), "teacher .the sha256"),
+        (images(guidance=3.0), "teacher .the guidance"),
+        (images(shift=3.0), "teacher .the shift"),
+        (images(prompts=CLASSES[:2]), "prompts"),
+    ],
 )
-def test_a_finished_run_is_not_returned_for_another_teacher(run, changed):
+def test_a_finished_run_is_not_returned_for_another_teacher(run, changed, what):
     """In a notebook, people change the teacher and run the cell again."""
-    with pytest.raises(UserError, match=r"not started with the same (teacher|prompts)"):
+    with pytest.raises(UserError, match=f"not started with the same {what}"):
         distill(changed, run)
 
 
@@ -271,6 +277,32 @@ def test_another_form_of_the_same_module_gives_the_same_student(teacher, tmp_pat
     assert torch.equal(weights(distill(teacher(), tmp_path)), whole)
 
 
+class CastsItsInput(Net):
+    def forward(self, x, t, embedding):
+        return self.stages[0][0](x.flatten(1).bfloat16() + embedding).view_as(x)
+
+
+def test_a_bfloat16_module_trains_loads_and_samples_in_that_precision(tmp_path):
+    net = seeded(CastsItsInput).bfloat16()
+    teacher = images(net, condition=lambda prompts: net.label(labels_of(prompts)))
+    student = distill(teacher, tmp_path)
+    assert weights(student).dtype == torch.float32
+    for model in student, load_model(teacher):
+        assert model.identity["dtype"] == "bfloat16"
+        assert model.generate(["a"], [0]).std() > 0
+
+
+@pytest.mark.parametrize(("prompts", "seeds"), [(CLASSES, [0]), (["a"], 0), ("abc", [0, 1, 2])])
+def test_generate_wants_a_seed_for_each_prompt(prompts, seeds):
+    with pytest.raises(UserError, match="a seed for each"):
+        load_model(images()).generate(prompts, seeds)
+
+
+def test_steps_that_were_meant_as_updates_are_named(tmp_path, capsys):
+    distill(images(), tmp_path, steps=6, generator_steps=2)
+    assert "the number of updates is generator_steps" in capsys.readouterr().err
+
+
 def test_a_module_without_conditions_trains_in_a_thread(tmp_path):
     teacher, students = pdmd.FlowModel(seeded(), SHAPE, steps=4), []
     thread = threading.Thread(target=lambda: students.append(distill(teacher, tmp_path)))
@@ -331,7 +363,7 @@ def test_samples_are_not_reused_after_the_users_code_has_changed(run):
         ({"models": [seeded()]}, "wrap a module in pdmd.FlowModel"),
         ({"limt": 2}, "did you mean 'limit'"),
         ({"prompts": [1, 2]}, "a list of strings"),
-        ({"prompts": None}, "its condition fails for prompts such as"),
+        ({"prompts": None}, "its condition fails for prompts such as .*prompts=teacher.prompts"),
     ],
 )
 def test_bench_names_bad_input(arguments, message, tmp_path):
@@ -349,6 +381,11 @@ def test_two_processes_train_a_module_as_one_does(tmp_path, whole):
     done = train("images")
     assert done.returncode == 0, done.stderr
     torch.testing.assert_close(weights(pdmd.load_student(tmp_path / "images", images())), whole, rtol=0, atol=2e-5)
-    refused = train("unseeded")
-    assert refused.returncode == 2
-    assert "gives each process other weights" in refused.stderr
+    for function, reason in {
+        "unseeded": "gives each process other weights",
+        "with_scalar": "scalar parameters",
+    }.items():
+        refused = train(function)
+        assert refused.returncode == 2
+        assert reason in refused.stderr
+        assert "Traceback" not in refused.stderr

@@ -109,7 +109,7 @@ class ModuleTeacher(Teacher):
             )
 
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:
-        with explained(f"{self.name} cannot be copied"):
+        with explained(f"{self.name} cannot be copied by copy.deepcopy"):
             net = copy.deepcopy(self.net).to(self.device).float().eval()
         net.shards_as_one = True  # a list of modules need not hold blocks that are called
         return net
@@ -152,15 +152,19 @@ class ModuleTeacher(Teacher):
     def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> Tensor | Conditions:
         if not self.model.condition:
             return torch.zeros(len(prompts))
-        is_negative = list(prompts) == [self.negative_prompt]
-        which = f"CFG's negative prompt {prompts[0]!r}" if is_negative else f"prompts such as {prompts[0]!r}"
+        which = f"prompts such as {prompts[0]!r}"
+        if list(prompts) == [self.negative_prompt]:
+            which = f"CFG's negative prompt {prompts[0]!r} (handle it there, or set negative_prompt)"
+        elif prompts[0] not in self.model.prompts:
+            which += " (to measure it on its own prompts, give pdmd.bench prompts=teacher.prompts)"
         with explained(f"{self.name}: its condition fails for {which}"):
             cond = self.model.condition(list(prompts))
         for x in tree_leaves(cond) or [cond]:
             if not isinstance(x, Tensor) or x.shape[:1] != (len(prompts),):
                 wanted = f"tensors with a row for each of {len(prompts)} prompt(s)"
                 raise UserError(f"{self.name}: its condition returned {_described(x)}, not {wanted}")
-        return cond.cpu() if isinstance(cond, Tensor) else Conditions(cond).to(torch.device("cpu"))
+        cond = tree_map(lambda x: x.cpu().float() if x.is_floating_point() else x.cpu(), cond)  # as the weights
+        return cond if isinstance(cond, Tensor) else Conditions(cond)
 
     @torch.no_grad()
     def decode(self, x: Tensor, check_range: bool = False) -> np.ndarray:
