@@ -153,15 +153,17 @@ class Raft(Network):
     def provenance(self) -> dict[str, Any]:
         return self.record("raft_large", training=self.training, iterations=ITERATIONS)
 
-    def pairs(self, frames: Iterable[np.ndarray], interval: int = 1) -> Iterator[PairFlow]:
+    def pairs(self, frames: Iterable[np.ndarray], interval: int = 1, max_batch: int = 0) -> Iterator[PairFlow]:
         """The flow between consecutive frames, and between every `interval`-th frame. Pairs run in batches of about
-        BATCH_BYTES, ordered by their later frame and then by their earlier frame."""
+        BATCH_BYTES, ordered by their later frame and then by their earlier frame. A caller that may stop early can
+        limit the pairs in a batch with `max_batch`."""
         frame_buffer, features, contexts = dict[int, np.ndarray](), Encoded(), Encoded()
         pending, batch = list[tuple[int, int]](), 0
         for j, frame in enumerate(frames):
             if not batch:
                 height, width = frame.shape[:2]
                 batch = batch_size(height, width, GPU_BATCH_FACTOR if self.device.startswith("cuda") else 1)
+                batch = min(batch, max_batch or batch)
             frame_buffer[j] = frame
             if j:
                 pending += sorted({(j - 1, j)} | ({(j - interval, j)} if j % interval == 0 else set()))

@@ -29,8 +29,8 @@ WITHOUT_BLANK = "dynamic_degree_without_blank"
 
 @dataclass(frozen=True)
 class Dynamic:
-    """VBench's verdict on one clip. `scores` has a number for each pair of the `kept_frames`; the clip is dynamic if
-    `needed` of them exceed the `threshold`. Both are in pixels."""
+    """VBench's verdict on one clip. `scores` has a number for each measured pair of the `kept_frames`; the clip is
+    dynamic if `needed` of them exceed the `threshold`. Both are in pixels."""
 
     dynamic: bool
     scores: tuple[float, ...]
@@ -72,6 +72,16 @@ def pair_score(padded: np.ndarray) -> float:
     return finite(float(longest.mean(dtype=np.float64)), "dynamic degree")
 
 
+def still_threshold(height: int, width: int) -> float:
+    """The score, in pixels, that a pair has to exceed to count as moving."""
+    return STILL_PIXELS * min(height, width)
+
+
+def needed_pairs(kept_frames: int) -> int:
+    """How many pairs have to move in a dynamic clip."""
+    return round(4 * kept_frames / 16)
+
+
 def dynamic(scores: Sequence[float], height: int, width: int) -> Dynamic:
     """VBench's verdict from the scores of the kept pairs. `height` and `width` are the clip's, not padded or upscaled.
 
@@ -81,7 +91,7 @@ def dynamic(scores: Sequence[float], height: int, width: int) -> Dynamic:
     """
     scores = tuple(finite(float(score), "dynamic degree") for score in scores)
     kept_frames = len(scores) + 1
-    threshold, needed = STILL_PIXELS * min(height, width), round(4 * kept_frames / 16)
+    threshold, needed = still_threshold(height, width), needed_pairs(kept_frames)
     over = sum(score > threshold for score in scores)
     return Dynamic(bool(scores) and over >= needed, scores, threshold, kept_frames, needed)
 
@@ -90,7 +100,7 @@ def quirk(kept_frames: int) -> str | None:
     """What a report has to say about VBench's verdict on a very short clip; None for longer ones."""
     if kept_frames == 1:
         return "one frame: never dynamic (VBench's rule)"
-    if round(4 * kept_frames / 16) == 0:
+    if needed_pairs(kept_frames) == 0:
         return "two frames: always dynamic (VBench's rule)"
     return None
 

@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 from fractions import Fraction
+from itertools import islice
+from typing import TYPE_CHECKING
 
 import numpy as np
 
 from pdmd.media import Frames
 
 from ..features.estimators import FlowEstimator, with_size
-from ..metrics.common.inputs import ClipView, FlowMeter
-from ..metrics.dynamic_degree import Dynamic, DynamicDegree
+from ..metrics.common.inputs import FlowMeter
+from ..metrics.dynamic_degree import Dynamic, kept_interval, needed_pairs, pair_score, still_threshold
 from ..metrics.optical_flow import clip_magnitude, mean_magnitude
 from .blank_frames import BlankPairs
+
+if TYPE_CHECKING:
+    from ..features.raft import Raft
 
 
 def guesses_on_blank_frames(estimator: FlowEstimator) -> bool:
@@ -41,9 +47,24 @@ def mean_flow(frames: Iterable[np.ndarray], estimator: FlowEstimator) -> float:
     return clip_magnitude([mean_magnitude(pair.flow) for pair in estimator.pairs(frames)])
 
 
-def dynamic_verdict(frames: Frames, fps: Fraction | None, estimator: FlowEstimator) -> Dynamic:
-    """VBench's verdict on a clip alone. Raises ValueError if the estimator fails on it."""
+def dynamic_verdict(frames: Frames, fps: Fraction | None, raft: Raft, stop_early: bool = False) -> Dynamic:
+    """VBench's verdict on a clip alone, for which only the kept frames need their flow.
+
+    With `stop_early`, the scores end as soon as the remaining pairs cannot change the verdict. Raises ValueError if
+    RAFT fails on the clip.
+    """
     height, width, stream = with_size(frames)
-    meter = DynamicDegree(ClipView(len(frames), height, width, fps))
-    feed_meters(stream, estimator, [meter], meter.interval)
-    return meter.verdict()
+    interval = kept_interval(fps)
+    kept_frames = math.ceil(len(frames) / interval)
+    threshold, needed = still_threshold(height, width), needed_pairs(kept_frames)
+
+    scores, moving = [], 0
+    for pair in raft.pairs(islice(stream, 0, None, interval), max_batch=max(1, needed) if stop_early else 0):
+        scores.append(pair_score(pair.padded))
+        moving += scores[-1] > threshold
+        remaining = kept_frames - 1 - len(scores)
+        if stop_early and (moving >= needed or moving + remaining < needed):
+            break
+    for _ in stream:  # a file is still read to its end, which may be damaged
+        pass
+    return Dynamic(bool(scores) and moving >= needed, tuple(scores), threshold, kept_frames, needed)

@@ -21,9 +21,10 @@ from pdmd.benchmark.features.raft import Raft
 from pdmd.benchmark.features.vbench import INSTALL, VBench
 from pdmd.benchmark.media.manifest import Sample
 from pdmd.benchmark.media.sample_folder import Media
-from pdmd.benchmark.metrics.dynamic_degree import Dynamic, dynamic, frame_interval, pair_score
+from pdmd.benchmark.metrics.dynamic_degree import Dynamic, frame_interval
 from pdmd.benchmark.results import result
 from pdmd.benchmark.run import Request, run_suite
+from pdmd.benchmark.scores.flow_pass import dynamic_verdict
 from pdmd.benchmark.scores.motion import Motion
 from pdmd.benchmark.suites import MOTION
 from pdmd.cli import app
@@ -96,10 +97,9 @@ def write_exact(path: Path, frames: np.ndarray, fps: float) -> Path:
 
 
 def ours(raft: Raft, path: Path) -> Dynamic:
-    """Dynamic degree as the suite computes it, without the flow that it computes beside."""
+    """Dynamic degree as `pdmd.dynamic_degree` computes it, with the scores of all pairs."""
     video = media.read_video(path)
-    kept = video.frames[:: frame_interval(video.fps)]
-    return dynamic([pair_score(p.padded) for p in raft.pairs(kept)], *video.frames.shape[1:3])
+    return dynamic_verdict(video.frames, video.fps, raft)
 
 
 CASES = {
