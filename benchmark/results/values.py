@@ -154,7 +154,8 @@ def sample_frame(files: Sequence[Path], folder: Path) -> pd.DataFrame:
 
     frames, seeds = [], list[int]()
     for file in files:
-        items = read_saved(file).items
+        saved = read_saved(file)
+        items = _with_prompt_metrics(saved)
         rows = pd.DataFrame(items)
         seeds += map(seed_of, items)
         for name in rows.columns.difference(TEXT_COLUMNS):
@@ -166,3 +167,17 @@ def sample_frame(files: Sequence[Path], folder: Path) -> pd.DataFrame:
             rows.insert(0, "result", file.parent.relative_to(folder).as_posix())
         frames.append(rows)
     return pd.concat(frames, ignore_index=True).assign(seed=seeds)
+
+
+def _with_prompt_metrics(saved: SavedResult) -> Sequence[Mapping[str, str]]:
+    """The rows of items.csv, followed by the metrics that only prompts.csv has. A result without prompts gets none: its
+    prompts.csv has the jackknife's pseudo-values."""
+    if not (saved.items and saved.prompts and saved.result.has_prompts):
+        return saved.items
+    metrics = [name for name in saved.prompts[0] if name not in saved.items[0]]
+    by_id = {row["id"]: row for row in saved.prompts}
+    rows = []
+    for item in saved.items:
+        prompt_row = by_id.get(item["id"], {})
+        rows.append({**item, **{name: prompt_row.get(name, "") for name in metrics}})
+    return rows

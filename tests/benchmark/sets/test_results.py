@@ -79,6 +79,7 @@ def test_students_of_the_mixture_are_gated_by_their_modes(cli, tmp_path):
     stated = json.loads((tmp_path / "modes.json").read_text())["untrained"]["weights_tv"]
     assert comparison.changes[0].student == pytest.approx(stated)
     points = pdmd.results(tmp_path / "bench/mixture/mixture")
+    assert "mode_weights" not in points  # prompts.csv has only its pseudo-values
     assert np.std(points["x0"]) == pytest.approx(1, abs=0.1)
 
 
