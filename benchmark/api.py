@@ -4,24 +4,26 @@
     pdmd.results("student/")                    # every sample's numbers, as a pandas DataFrame
     pdmd.optical_flow("clip.mp4")
     pdmd.lpips(["cat_0.png", "cat_1.png"])
+    pdmd.lpips(pipeline("a cat", num_images_per_prompt=8).images)
 
-Clips and images are paths, or arrays of uint8 RGB: a clip (frames, height, width, 3), an image (height, width, 3).
+A clip or image is a file, a tensor, an array, a PIL image, a list of frames, or a pipeline's output. Floats run from 0
+to 1. docs/metrics.md#in-python lists the layouts.
 """
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, nullcontext
 from functools import cache, lru_cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError
 
 if TYPE_CHECKING:
     from fractions import Fraction
 
-    import numpy as np
     from pandas import DataFrame
 
     from pdmd.media import Frames
@@ -30,9 +32,7 @@ if TYPE_CHECKING:
     from .sets.result import SetComparison
 
     Folder = str | Path  # or file
-    Clip = str | Path | np.ndarray
-
-T = TypeVar("T")
+    Clip = Any  # or image, in one of the forms above
 
 
 def compare(
@@ -56,6 +56,8 @@ def compare(
 
 def results(folder: Folder, **settings: Any) -> DataFrame:
     """Every sample's numbers as a pandas DataFrame: a row per sample, with its prompt, seed, file and each metric.
+
+    A metric of a whole prompt, such as `lpips`, is repeated in the rows of that prompt's samples.
 
     `folder` is a result, or a folder with results at any depth; the column `result` then says which result a row is
     from. A folder of videos or images is measured first, with `settings` such as device="cuda" or fetch=True. Raises
@@ -81,9 +83,13 @@ def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None,
     UserError if there are no weights, or if the clip has a single frame.
     """
     from .scores.flow_pass import mean_flow
+    from .scores.python_inputs import measure_clip
 
-    estimator = _cached_loader("raft")(device, weights, fetch)
-    return _measure_clip(clip, lambda frames, _: mean_flow(frames, estimator))
+    def measure(frames: Frames, _: Fraction | None) -> float:
+        return mean_flow(frames, _cached_loader("raft")(device, weights, fetch))
+
+    with _measuring("optical_flow", device):
+        return measure_clip(clip, measure, moving=True)
 
 
 def optical_flow_dis(clip: Clip) -> float:
@@ -91,14 +97,16 @@ def optical_flow_dis(clip: Clip) -> float:
     not comparable with RAFT's."""
     from .features.dis import Dis
     from .scores.flow_pass import mean_flow
+    from .scores.python_inputs import measure_clip
 
-    return _measure_clip(clip, lambda frames, _: mean_flow(frames, Dis()))
+    with _measuring("optical_flow_dis"):
+        return measure_clip(clip, lambda frames, _: mean_flow(frames, Dis()), moving=True)
 
 
 def dynamic_degree(
     clip: Clip, fps: float | None = None, device: str = "cpu", weights: Folder | None = None, fetch: bool = False
 ) -> bool:
-    """Whether a clip is dynamic by VBench's rule. An array of frames needs `fps`.
+    """Whether a clip is dynamic by VBench's rule. Frames in memory need `fps`.
 
     `weights` is RAFT's file; by default the cached weights are used, and `fetch` downloads them if they are missing.
     Raises UserError if there are no weights, or if the frame rate is unknown.
@@ -106,43 +114,51 @@ def dynamic_degree(
     from pdmd.media import as_fraction
 
     from .scores.flow_pass import dynamic_verdict
+    from .scores.python_inputs import measure_clip
 
     def measure(frames: Frames, file_fps: Fraction | None) -> bool:
         frame_rate = as_fraction(fps) if fps else file_fps
         if frame_rate is None:
             raise UserError("dynamic_degree: the clip has no frame rate; pass fps=")
-        estimator = _cached_loader("raft")(device, weights, fetch)
-        return dynamic_verdict(frames, frame_rate, estimator).dynamic
+        raft = _cached_loader("raft")(device, weights, fetch)
+        return dynamic_verdict(frames, frame_rate, raft, stop_early=True).dynamic
 
-    return _measure_clip(clip, measure)
+    with _measuring("dynamic_degree", device):
+        return measure_clip(clip, measure, moving=True)
 
 
 def dinov3_similarity(
-    images: Sequence[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False
+    images: Iterable[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False
 ) -> float:
     """The mean cosine similarity of DINOv3's embeddings over all pairs of images. Lower means more diverse.
+    Clips are compared by their middle frames.
 
     `weights` is a file or folder; by default the cached weights are used, and `fetch` downloads them if they are
     missing. Raises UserError if there are no weights, or if the images differ in size.
     """
     from .metrics.common.inputs import SeedsView
     from .metrics.dinov3_similarity import dinov3_similarity
+    from .scores.python_inputs import middle_frames
 
-    pixels = _stacked("dinov3_similarity", images)
-    return _checked(dinov3_similarity, SeedsView("", pixels, _cached_loader("dinov3")(device, weights, fetch)))
+    with _measuring("dinov3_similarity", device):
+        pixels = middle_frames(images)
+        return dinov3_similarity(SeedsView("", pixels, _cached_loader("dinov3")(device, weights, fetch)))
 
 
-def lpips(images: Sequence[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
-    """The mean LPIPS distance over all pairs of images. Higher means more diverse.
+def lpips(images: Iterable[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
+    """The mean LPIPS distance over all pairs of images. Higher means more diverse. Clips are compared by
+    their middle frames.
 
     `weights` is the file of AlexNet or VGG-16; by default the cached AlexNet is used, and `fetch` downloads it if it is
     missing. Raises UserError if there are no weights, or if the images differ in size.
     """
     from .metrics.common.inputs import SeedsView
     from .metrics.lpips import lpips
+    from .scores.python_inputs import middle_frames
 
-    pixels = _stacked("lpips", images)
-    return _checked(lpips, SeedsView("", pixels, _cached_loader("lpips_trunk")(device, weights, fetch)))
+    with _measuring("lpips", device):
+        pixels = middle_frames(images)
+        return lpips(SeedsView("", pixels, _cached_loader("lpips_trunk")(device, weights, fetch)))
 
 
 def prompt_match(
@@ -155,43 +171,31 @@ def prompt_match(
 ) -> float:
     """The probability, from 0 to 1, with which a vision-language model says that a clip or image shows the prompt.
 
-    `fps` is the frame rate of an array of frames. `weights` is the model's folder; by default the cached model is used,
+    `fps` is the frame rate of frames in memory. `weights` is the model's folder; by default the cached model is used,
     and `fetch` downloads it if it is missing. Raises UserError if there are no weights.
     """
-    network = _cached_loader("qwen_vl")(device, weights, fetch)
-    return _measure_clip(clip, lambda frames, file_fps: network.shows(prompt, frames, fps or file_fps))
+    from .scores.python_inputs import measure_clip
+
+    def measure(frames: Frames, file_fps: Fraction | None) -> float:
+        return _cached_loader("qwen_vl")(device, weights, fetch).shows(prompt, frames, fps or file_fps)
+
+    with _measuring("prompt_match", device):
+        return measure_clip(clip, measure)
 
 
-def _stacked(metric: str, images: Sequence[Clip]) -> np.ndarray:
-    """The images' pixels, uint8 (n, H, W, 3)."""
-    import numpy as np
-
-    pixels = [_measure_clip(image, lambda frames, _: next(iter(frames))) for image in images]
-    if len(pixels) < 2 or len({image.shape for image in pixels}) > 1:
-        raise UserError(f"{metric} needs two or more images of one size")
-    return np.stack(pixels)
-
-
-def _measure_clip(clip: Clip, measure: Callable[[Frames, Fraction | None], T]) -> T:
-    """Call `measure` with a clip's frames and frame rate. An image is a single frame, and a file is decoded while it is
-    measured."""
-    import numpy as np
-
-    from pdmd.media import read_through
-
-    if not isinstance(clip, np.ndarray):
-        return read_through(Path(clip), lambda video: _checked(measure, video, video.fps))
-    if clip.dtype != np.uint8 or clip.ndim not in (3, 4) or clip.shape[-1] != 3 or 0 in clip.shape:
-        raise UserError(f"an array of pixels is uint8 (..., height, width, 3), not {clip.dtype} {clip.shape}")
-    return _checked(measure, clip if clip.ndim == 4 else clip[None], None)
-
-
-def _checked(measure: Callable[..., T], *arguments: object) -> T:
-    """The measured value. A ValueError becomes a UserError."""
+@contextmanager
+def _measuring(metric: str, device: str = "cpu") -> Iterator[None]:
+    """Turn a ValueError in this block into a UserError that names the metric. The caller's autocast is switched off,
+    because it would change the value."""
+    torch, device_type = sys.modules.get("torch"), str(device).partition(":")[0]
+    full_precision = nullcontext()
+    if torch and device_type in ("cpu", "cuda") and torch.is_autocast_enabled(device_type):
+        full_precision = torch.autocast(device_type, enabled=False)
     try:
-        return measure(*arguments)
+        with full_precision:
+            yield
     except ValueError as error:
-        raise UserError(str(error)) from error
+        raise UserError(f"{metric}: {error}") from error
 
 
 def free_networks() -> None:
@@ -210,6 +214,6 @@ def _cached_loader(name: str) -> Callable[[str, Folder | None, bool], Any]:
 def _load(name: str, device: str, path: Folder | None, fetch: bool) -> Any:
     from .features import load, weights
 
-    if network := load(name, {name: Path(path)} if path else {}, device, fetch):
+    if network := load(name, {name: Path(path)} if path else {}, str(device), fetch):
         return network
     raise UserError(f"{weights.absence(name)}; give weights=FILE, or download them with fetch=True")

@@ -1,55 +1,117 @@
-"""Turns what a pipeline or a function returns into pixels."""
+"""Turns tensors, arrays, PIL images and the outputs of pipelines into pixels. It does not import torch."""
 
 from __future__ import annotations
 
+import sys
+from pathlib import Path
 from typing import Any
 
 import numpy as np
-import torch
 from PIL import Image
+
+from pdmd.media.image_file import _is_animated, _rgb_pixels
 
 #: Floats may leave the range from 0 to 1 by this much, as those of a decoder that is not clamped do.
 OVERSHOOT = 0.25
+#: With `strict`, floats below this are refused, since they may as well be a pale picture from -1 to 1.
+STRICT_MINIMUM = -0.05
+#: Where the outputs of diffusers' pipelines have their samples.
+OUTPUT_FIELDS = "frames", "videos", "video", "images"
 
 
-def as_pixels(output: Any) -> np.ndarray:
+def as_pixels(output: Any, strict: bool = False) -> np.ndarray:
     """One image or clip as uint8 (frames, H, W, 3).
 
-    `output` may be a PIL image, an array or a tensor, a list of these, or the output of a diffusers pipeline. Values
-    are uint8, or floats from 0 to 1. Raises ValueError for anything else.
+    `output` may be a PIL image, an array or a tensor, a list of these, or the output of a diffusers pipeline. An image
+    is (H, W, 3) or (3, H, W), and a clip has its frames in front of that. Values are uint8, or floats from 0 to 1.
+    Raises ValueError for anything else.
+
+    `strict` is for pixels of unknown origin: what can be read in two ways is refused too, and a PIL image is read as
+    its file would be, upright and on white.
     """
-    x = _as_array(output)
-    if x.ndim == 5 and len(x) == 1:  # a batch of one clip
+    x = _as_array(output, strict)
+    while x.ndim > 4 and len(x) == 1:  # a batch of one clip
         x = x[0]
+    if x.ndim == 5:
+        raise ValueError(f"its shape {x.shape} is a batch of {len(x)} clips; give one at a time")
+    if x.ndim not in (3, 4) or 3 not in (x.shape[-3], x.shape[-1]) or not x.size:
+        raise ValueError(f"its sample has the shape {x.shape}; {_shape_advice(x.shape)}")
+    if strict:
+        _check_one_layout(x, listed=isinstance(output, list | tuple) and len(output) > 1)
+    if x.shape[-1] != 3:
+        x = np.moveaxis(x, -3, -1)
     if x.ndim == 3:
         x = x[None]
-    if x.ndim == 4 and x.shape[-1] != 3 and x.shape[1] == 3:
-        x = x.transpose(0, 2, 3, 1)
-    if x.ndim != 4 or x.shape[-1] != 3 or not x.size:
-        raise ValueError(f"its sample has the shape {x.shape}, not (height, width, 3) or (frames, height, width, 3)")
+    return np.ascontiguousarray(_as_uint8(x, STRICT_MINIMUM if strict else -OVERSHOOT))
+
+
+def samples_of(output: Any) -> Any:
+    """The batch of samples in the output of a diffusers pipeline. Anything else is returned as it is."""
+    for name in OUTPUT_FIELDS:
+        if getattr(output, name, None) is not None:
+            return getattr(output, name)
+    return output
+
+
+def _as_array(output: Any, strict: bool) -> np.ndarray:
+    torch = sys.modules.get("torch")  # whoever has a tensor has imported it
+    if torch and isinstance(output, torch.Tensor):
+        tensor = output.detach().cpu()
+        return (tensor.float() if tensor.is_floating_point() else tensor).numpy()
+    if isinstance(output, np.ndarray):
+        return output
+    if isinstance(output, Image.Image):
+        return _as_its_file(output) if strict else np.asarray(output.convert("RGB"))
+    if isinstance(output, list | tuple) and output:
+        frames = [_as_array(frame, strict) for frame in output]
+        if len({(frame.shape, frame.dtype.kind) for frame in frames}) > 1:
+            raise ValueError("its frames differ in shape or type; give all of them in one form and size")
+        return np.stack(frames)
+    samples = samples_of(output)
+    if samples is output:
+        what = "an empty list" if isinstance(output, list | tuple) else type(output).__name__
+        raise ValueError(f"it returned {what}, not an image or a clip" if not strict else f"it is {what}, not pixels")
+    if strict and samples is getattr(output, "images", None) and len(samples) > 1:
+        raise ValueError(f"it is a pipeline's output of {len(samples)} images; give one of its .images at a time")
+    return _as_array(samples, strict)
+
+
+def _as_its_file(image: Image.Image) -> np.ndarray:
+    if _is_animated(image):
+        raise ValueError("it is an animation, of which a PIL image shows one frame; give its file")
+    if image.mode in ("I", "F"):
+        raise ValueError(f"its pixels have PIL's mode {image.mode}, whose white is unknown; convert it to RGB")
+    return _rgb_pixels(Path(), image)
+
+
+def _shape_advice(shape: tuple[int, ...]) -> str:
+    if len(shape) == 4 and shape[0] == 3 and shape[1] != 1:
+        return "if that is (3, frames, height, width), put the frames first with .swapaxes(0, 1)"
+    return "give RGB as (height, width, 3) or (3, height, width), and for a clip the frames in front of that"
+
+
+def _check_one_layout(x: np.ndarray, listed: bool) -> None:
+    """Raises ValueError if two axes may be the channels. Frames that were `listed` one by one are known to be first."""
+    if x.shape[-1] == 3:
+        if x.shape[-3] == 3 and x.dtype != np.uint8:  # pdmd's own pixels are uint8 with the channels last
+            raise ValueError(f"its shape {x.shape} may have the channels first or last; give PIL images instead")
+    elif x.ndim == 4 and len(x) == 3 and not listed:
+        raise ValueError(f"its shape {x.shape} may have the frames or the channels first; give a list of its frames")
+
+
+def _as_uint8(x: np.ndarray, minimum: float) -> np.ndarray:
     if x.dtype == np.uint8:
-        return np.ascontiguousarray(x)
+        return x
     if x.dtype.kind != "f":
-        raise ValueError(f"its pixels are {x.dtype}, not uint8 or floats from 0 to 1")
+        raise ValueError(f"its pixels are {x.dtype}; convert them to uint8, or to floats from 0 to 1")
     if not np.isfinite(x).all():
         raise ValueError(
             "its sample is not finite (NaN or infinite): its weights are damaged, or its precision too low"
         )
-    if x.min() < -OVERSHOOT or x.max() > 1 + OVERSHOOT:
-        raise ValueError(f"its pixels run from {x.min():.3g} to {x.max():.3g}; floats must run from 0 to 1")
-    return np.ascontiguousarray((255 * x.clip(0, 1)).round().astype(np.uint8))
-
-
-def _as_array(output: Any) -> np.ndarray:
-    if isinstance(output, Image.Image):
-        return np.asarray(output.convert("RGB"))
-    if isinstance(output, torch.Tensor):
-        return (output.float() if output.is_floating_point() else output).detach().cpu().numpy()
-    if isinstance(output, np.ndarray):
-        return output
-    if isinstance(output, list | tuple) and output:
-        return np.stack([_as_array(frame) for frame in output])
-    for name in "frames", "videos", "images":
-        if getattr(output, name, None) is not None:
-            return _as_array(getattr(output, name))
-    raise ValueError(f"it returned {type(output).__name__}, not an image or a clip")
+    low, high = x.min(), x.max()
+    if low < minimum or high > 1 + OVERSHOOT:
+        advice = "if they run to 255, divide them by 255"
+        if low < minimum and high < 2:
+            advice = "convert -1 to 1 with (x + 1) / 2, or else clip them"
+        raise ValueError(f"its pixels run from {low:.3g} to {high:.3g}; floats must run from 0 to 1: {advice}")
+    return (255 * x.clip(0, 1)).round().astype(np.uint8)

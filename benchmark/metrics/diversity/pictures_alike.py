@@ -25,8 +25,8 @@ SPEC = MetricSpec(
     unit="correlation with the nearest thumbnail",
     direction="lower",
     better="more different",
-    worse="more alike",
+    worse="more similar",
     interval=bounded(-1, 1),
     world=False,
-    title="likeness of pictures",
+    title="similarity of pictures",
 )

@@ -29,8 +29,8 @@ SPEC = MetricSpec(
     unit="mean cosine of different prompts",
     direction="lower",
     better="more different",
-    worse="more alike",
+    worse="more similar",
     interval=bounded(-1, 1),
     network="dinov2",
-    title="likeness of prompts",
+    title="similarity of prompts",
 )

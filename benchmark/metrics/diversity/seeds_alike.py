@@ -27,8 +27,8 @@ SPEC = MetricSpec(
     unit="mean cosine of pairs",
     direction="lower",
     better="more different",
-    worse="more alike",
+    worse="more similar",
     interval=bounded(-1, 1),
     network="dinov2",
-    title="likeness of seeds",
+    title="similarity of seeds",
 )

@@ -33,6 +33,6 @@ SPEC = MetricSpec(
     worse="less like the base",
     interval=bounded(-1, 1),
     network="dinov3",
-    title="DINOv3 likeness",
+    title="DINOv3 similarity to the base",
     when_low="the images show what the base does not show for this prompt",
 )

@@ -1,4 +1,4 @@
-"""Fidelity: the share of the factors that a prompt states, such as colour and direction, which the sample shows."""
+"""Prompt accuracy: the share of the factors in a prompt, such as colour and direction, that the sample shows."""
 
 from __future__ import annotations
 

@@ -222,10 +222,10 @@ def test_images_are_compared_without_a_network(cli, tmp_path, capsys) -> None:
     for file in (tmp_path / "base").iterdir():
         shutil.copy(file, tmp_path / "more" / f"old {file.name}")
     assert cli("compare", "base", "more") == 0  # images for further prompts do not make the others more alike
-    assert "likeness of pictures: no change: passed" in capsys.readouterr().out
+    assert "similarity of pictures: no change: passed" in capsys.readouterr().out
     assert cli("compare", "base", "repeats") == 1
     said = capsys.readouterr().out.replace("\n", " ")
-    assert "FAILED: 12 of 12 images look like another seed's, likeness of pictures" in said
+    assert "FAILED: 12 of 12 images look like another seed's, similarity of pictures" in said
 
 
 def test_python_compares_and_measures(tmp_path, monkeypatch) -> None:
@@ -255,8 +255,8 @@ def test_a_metric_says_what_it_needs(tmp_path) -> None:
         pdmd.optical_flow(moving(3, 0))
     with pytest.raises(UserError, match="two or more images of one size"):
         pdmd.lpips([moving(0, 0)[0]])
-    with pytest.raises(UserError, match="an array of pixels is uint8"):
-        pdmd.optical_flow_dis(moving(3, 0) / 255)
+    with pytest.raises(UserError, match="floats must run from 0 to 1"):
+        pdmd.optical_flow_dis(moving(3, 0).astype(float))
     with pytest.raises(UserError, match=r"single frame|one frame"):
         pdmd.optical_flow_dis(moving(3, 0)[:1])
 

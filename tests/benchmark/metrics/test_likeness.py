@@ -202,7 +202,7 @@ def test_the_base_s_own_value_is_its_similarity(results) -> None:
 
 def test_reports_of_several_models_have_it(results) -> None:
     lines = differences(compare(results["base"], results["astray"]))
-    (line,) = [line for line in lines if line.startswith("DINOv3 likeness: ")]
+    (line,) = [line for line in lines if line.startswith("DINOv3 similarity to the base: ")]
     assert "less like the base" in line
     prompts = next(c for c in compare(results["base"], results["astray"]).changes if "likeness" in c.metric).prompts
     assert line.endswith(f"; least in {', '.join(prompt.id for prompt in prompts[:3])}")

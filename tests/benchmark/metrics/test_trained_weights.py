@@ -84,6 +84,7 @@ def test_the_dynamic_degree_of_a_real_clip_is_vbenchs(raft, raft_file, tmp_path,
     theirs = VBench(raft_file).dynamic(tmp_path / "clip.mp4")
     assert ours.scores == pytest.approx(theirs.scores, abs=1e-3)
     assert ours.dynamic == theirs.dynamic == dynamic
+    assert pdmd.dynamic_degree(tmp_path / "clip.mp4", weights=raft_file) is dynamic
 
 
 def test_lpips_has_the_published_values() -> None:
