@@ -1,11 +1,15 @@
-"""A new metric takes one file, one line in the table, and for a metric of seeds or of flow its name in a suite."""
+"""A new metric takes a function, a row in the table, and for a metric of seeds or of flow its name in a suite."""
 
 from __future__ import annotations
 
 import re
+import sys
+from collections.abc import Iterator
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
-from textwrap import dedent
+from types import SimpleNamespace
+from unittest import mock
 
 import numpy as np
 import pandas as pd
@@ -20,22 +24,61 @@ from pdmd.benchmark.results import result
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import Suite, get_suite
 from pdmd.errors import UserError
+from pdmd.media import write_video
 
 PAGE = Path(__file__).parents[3] / "docs" / "extend.md"
 
 
-def documented_file() -> str:
-    """The page's example of a metric's file, whether it is fenced or indented."""
-    page = PAGE.read_text(encoding="utf-8")
-    blocks = re.findall(r"```\w*\n(.*?)```", page, re.DOTALL) + re.findall(r"\n\n((?: {4}.*\n|\n)+)", page)
-    return dedent(next(block for block in blocks if "SPEC = MetricSpec(" in block and "def brightness" in block))
+def documented(words: str) -> str:
+    """The page's block of code that has these words."""
+    blocks = re.findall(r"```\w*\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL)
+    return next(block for block in blocks if words in block)
 
 
-def test_the_documented_metric_is_in_results_reports_and_comparisons(make_renderer, tmp_path, monkeypatch) -> None:
-    module = {}
-    exec(documented_file(), module)
-    monkeypatch.setitem(table.METRICS, "brightness", module["SPEC"])
+@pytest.fixture
+def program(tmp_path, monkeypatch) -> Iterator[str]:
+    """The page's program, in a folder with its gates and with a student that is darker than its base."""
+    monkeypatch.chdir(tmp_path)
+    Path("gates.toml").write_text(documented("[gate.brightness]"))
+    for seed in range(6):
+        picture = np.random.default_rng(seed).integers(100, 256, (4, 4, 3), np.uint8).repeat(8, 0).repeat(8, 1)
+        clip = np.stack([np.roll(picture, shift, axis=1) for shift in range(3)])
+        write_video(Path("base", f"{seed}.mp4"), clip, 8)
+        write_video(Path("student", f"{seed}.mp4"), clip // 2, 8)
+    with mock.patch.dict(table.METRICS):
+        yield documented("def brightness")
 
+
+def student_brightness(program: str) -> float:
+    names = {}
+    exec(program, names)
+    return next(change.student for change in names["comparison"].changes if change.metric == "brightness")
+
+
+def test_the_documented_gate_fails_and_the_results_go_to_wandb(program, monkeypatch) -> None:
+    logged, names = {}, {}
+    run = SimpleNamespace(log=logged.update)
+    wandb = SimpleNamespace(init=lambda project: nullcontext(run), Table=lambda dataframe: dataframe)
+    monkeypatch.setitem(sys.modules, "wandb", wandb)
+    exec(program + documented("import wandb"), names)
+
+    assert names["comparison"].failed == ["brightness"]
+    assert "darker" in str(names["comparison"])
+    assert logged["verdict"] == "failed"
+    means = logged["samples"].groupby("result")["brightness"].mean()
+    assert logged["brightness"] == pytest.approx(means["student"]) == pytest.approx(means["base"] / 2, abs=0.01)
+
+
+def test_an_edited_metric_is_measured_again_only_with_a_higher_version(program) -> None:
+    """The page warns of this."""
+    before = student_brightness(program)
+    edited = program.replace("/ 255", "/ 510")
+    assert student_brightness(edited) == before
+    assert student_brightness(edited.replace("version=1", "version=2")) == pytest.approx(before / 2)
+
+
+def test_the_documented_metric_is_in_results_reports_and_comparisons(program, make_renderer, tmp_path) -> None:
+    exec(program, {})
     models = [make_renderer("one"), make_renderer("two")]
     paths = run_suite(Request(get_suite("motion"), models, tmp_path, limit=2, quiet=True))
     metric = result.load(paths[0]).metric("brightness")
