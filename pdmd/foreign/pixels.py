@@ -71,7 +71,8 @@ def _as_array(output: Any, strict: bool) -> np.ndarray:
     if samples is output:
         what = "an empty list" if isinstance(output, list | tuple) else type(output).__name__
         raise ValueError(f"it returned {what}, not an image or a clip" if not strict else f"it is {what}, not pixels")
-    if strict and samples is getattr(output, "images", None) and len(samples) > 1:
+    are_images = samples is getattr(output, "images", None)
+    if strict and are_images and len(samples) > 1:
         raise ValueError(f"it is a pipeline's output of {len(samples)} images; give one of its .images at a time")
     return _as_array(samples, strict)
 
