@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 from PIL import Image
 
-from pdmd.media.image_file import _is_animated, _rgb_pixels
+from pdmd.media.image_file import has_animation, rgb_pixels
 
 #: Floats may leave the range from 0 to 1 by this much, as those of a decoder that is not clamped do.
 OVERSHOOT = 0.25
@@ -78,11 +78,11 @@ def _as_array(output: Any, strict: bool) -> np.ndarray:
 
 
 def _as_its_file(image: Image.Image) -> np.ndarray:
-    if _is_animated(image):
+    if has_animation(image):
         raise ValueError("it is an animation, of which a PIL image shows one frame; give its file")
     if image.mode in ("I", "F"):
         raise ValueError(f"its pixels have PIL's mode {image.mode}, whose white is unknown; convert it to RGB")
-    return _rgb_pixels(Path(), image)
+    return rgb_pixels(Path(), image)
 
 
 def _shape_advice(shape: tuple[int, ...]) -> str:

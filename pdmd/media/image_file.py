@@ -43,7 +43,7 @@ def image_times(path: Path) -> Times:
         check_picture(path, *image.size)
         if image.format in ("PNG", "AVIF") and _is_hdr(path):
             raise UserError(f"{path} is an HDR picture; save it with standard colours (sRGB)")
-        if not _is_animated(image) and not image.info.get("duration"):
+        if not has_animation(image) and not image.info.get("duration"):
             return Times(1)
         unit, starts, end = TIME_UNIT[str(image.format)], list[int](), 0
         for duration in _map_frames(image, _duration):
@@ -60,7 +60,7 @@ def image_frames(path: Path) -> Iterator[np.ndarray]:
     Pillow takes no more memory than the picture needs, whatever a hostile file claims.
     """
     with _opened(path) as image:
-        yield from _map_frames(image, lambda frame: _rgb_pixels(path, frame))
+        yield from _map_frames(image, lambda frame: rgb_pixels(path, frame))
 
 
 def is_picture(path: Path) -> bool:
@@ -68,7 +68,7 @@ def is_picture(path: Path) -> bool:
 
 
 def is_animated(path: Path) -> bool:
-    return _image_passes(path, _is_animated)
+    return _image_passes(path, has_animation)
 
 
 def _image_passes(path: Path, predicate: Callable[[Image.Image], bool]) -> bool:
@@ -128,7 +128,7 @@ def _duration(frame: Image.Image) -> float:
     return frame.info.get("duration") or 0
 
 
-def _is_animated(image: Image.Image) -> bool:
+def has_animation(image: Image.Image) -> bool:
     return image.format in ANIMATED and getattr(image, "is_animated", False)
 
 
@@ -144,7 +144,7 @@ def _has_end(image: Image.Image) -> bool:
     return file.read(1) == b";"
 
 
-def _rgb_pixels(path: Path, image: Image.Image) -> np.ndarray:
+def rgb_pixels(path: Path, image: Image.Image) -> np.ndarray:
     """Pixels, uint8 (H, W, 3), RGB, upright and on white. 16-bit grey keeps its upper 8 bits.
 
     Raises UserError for 32-bit and floating-point pixels: nothing says which of them is white.
