@@ -241,7 +241,7 @@ class Teacher(Protocol):
     #: What `prove` has shown, as a line for the log.
     proof: str = ""
     #: The names of the parameters that stay frozen in its students and critics.
-    frozen: Collection[str] = ()
+    frozen_parameters: Collection[str] = ()
     #: If the user's code makes its samples, the checksum of one: the weights do not show that this code has changed.
     first_sample: str = ""
 

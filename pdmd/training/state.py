@@ -143,7 +143,7 @@ def _begin_warm_start(teacher: Teacher, config: Config, experts: list[nn.Module]
 def _set_trainable(teacher: Teacher, net: nn.Module, trainable: bool) -> None:
     """Freeze or unfreeze a network. Parameters that are frozen in the teacher stay frozen."""
     for name, parameter in net.named_parameters():
-        parameter.requires_grad_(trainable and name not in teacher.frozen)
+        parameter.requires_grad_(trainable and name not in teacher.frozen_parameters)
 
 
 def end_stage(teacher: Teacher, config: Config, state: State, stage: int) -> None:

@@ -60,7 +60,9 @@ class ModuleTeacher(Teacher):
         self.model, self.name, self.dtype, self.device = model, model.name, compute.dtype, torch.device(compute.device)
         self.guidance, self.steps, self.fps = float(model.guidance), model.steps, model.fps
         self.net = getattr(model.net, "_orig_mod", model.net)  # torch.compile adds a prefix to the weights' names
-        self.frozen = {name for name, parameter in self.net.named_parameters() if not parameter.requires_grad}
+        self.frozen_parameters = {
+            name for name, parameter in self.net.named_parameters() if not parameter.requires_grad
+        }
         self.experts = [self.network().requires_grad_(False)]
         self.sha256 = _weights_sha256(self.experts[0])
         self.set_negative_prompt(model.negative_prompt)
