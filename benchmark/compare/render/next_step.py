@@ -1,4 +1,4 @@
-"""What to do after a comparison that did not pass. docs/symptoms.md explains the causes."""
+"""What to do after a comparison that did not pass."""
 
 from __future__ import annotations
 
@@ -7,41 +7,17 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 from ...metrics.sets.pairs import MAX_IMAGES
-from ...metrics.table import DIS
 from ...paired_tests import MIN_PROMPTS
 from ...speed import SPEED
 from ...suites import SUITES, UNCONDITIONAL, load_prompts
 from ..judge.comparison import Comparison
 from ..judge.gates import FAILED, UNDECIDED, Outcome
+from .remedies import remedy
 from .words import advice, needed
 
 #: The advice never asks for more seeds per prompt or a wider margin than this.
 MAX_SEEDS, MAX_MARGIN = 16, 0.5
-#: What to try, and the metrics and artefacts that call for it.
-REMEDIES = {
-    "the student moves too little: train with a higher guidance, or with --method phased if you used another": (
-        "optical_flow dynamic_degree still halted dead"
-    ),
-    "the samples are too much alike: train with a lower guidance, or with --method phased or trajectory": (
-        "dinov3_similarity lpips factor_diversity seeds_alike prompts_alike pictures_alike twin repeat"
-    ),
-    "the samples do not show their prompts: train on prompts like these, with --method sgts or a higher guidance": (
-        "fidelity prompt_match content dinov3_likeness stranger words_right camera_followed"
-    ),
-    "the student looks unfinished: check its steps and shift when sampling; train longer, or with a higher lr": (
-        "soft hazy pale dim noisy static imaging_quality"
-    ),
-    "the samples are burnt: sample the student without guidance; train with a lower guidance": (
-        "garish harsh plastic sharpened tinted drifting"
-    ),
-    "training may have been unstable: take an earlier checkpoint, or train with half the lr and more fits": (
-        "blank blocky seamed flicker unsteady steadiness jerky again cut"
-    ),
-    "the student is further from its teacher than the base is: train longer, or take another checkpoint": (
-        "kernel_distance frechet_distance precision coverage mode_weights mode_spread"
-    ),
-    'make the missing samples, or accept them with allow = ["missing"] above the gates in --gates FILE': "missing",
-}
+MISSING = 'make the missing samples, or accept them with allow = ["missing"] above the gates in --gates FILE'
 
 
 def next_step(comparison: Comparison) -> str:
@@ -57,9 +33,10 @@ def next_step(comparison: Comparison) -> str:
     if {"content", "stranger"} & set(comparison.failed) and comparison.results.pairing_advice:
         return comparison.results.pairing_advice
     for name in *artefacts, *(metric for metric in comparison.failed if metric not in unjudged):
-        for remedy, symptoms in REMEDIES.items():
-            if name.removesuffix(DIS) in symptoms.split():
-                return remedy if name == "missing" else f"{remedy} (docs/symptoms.md)"
+        if name == "missing":
+            return MISSING
+        if what_to_try := remedy(name, comparison.results.student.result):
+            return what_to_try
     return "see the line that says FAILED; docs/compare.md explains each gate"
 
 

@@ -1,0 +1,103 @@
+"""What to try if a gate fails, as far as it applies to this student. docs/symptoms.md has the evidence."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import get_args
+
+from pdmd.errors import UserError
+from pdmd.plan import Regression
+
+from ...metrics.table import DIS
+from ...results.result import Result
+from ...suites import MIXTURE, UNCONDITIONAL
+
+STILL = "the student moves too little"
+ALIKE = "the samples are too much alike"
+OFF_PROMPT = "the samples do not show their prompts"
+UNFINISHED = "the student looks unfinished"
+BURNT = "the samples are burnt"
+UNSTABLE = "training may have been unstable"
+FAR = "the student is further from its teacher than the base is"
+#: The metrics and artefacts that lead to each diagnosis.
+SYMPTOMS = {
+    STILL: "optical_flow dynamic_degree still halted dead",
+    ALIKE: "dinov3_similarity lpips factor_diversity seeds_alike prompts_alike pictures_alike twin repeat",
+    OFF_PROMPT: "fidelity prompt_match content dinov3_likeness stranger words_right camera_followed",
+    UNFINISHED: "soft hazy pale dim noisy static imaging_quality",
+    BURNT: "garish harsh plastic sharpened tinted drifting",
+    UNSTABLE: "blank blocky seamed flicker unsteady steadiness jerky again cut",
+    FAR: "kernel_distance frechet_distance precision coverage mode_weights mode_spread",
+}
+
+
+@dataclass(frozen=True)
+class Training:
+    """How a student was trained. `guidance` is its teacher's highest CFG weight, and `checkpoints` counts those that
+    its run has kept. None stands for unknown, as for another program's samples, or if the run is not at hand."""
+
+    method: str | None = None
+    guidance: float | None = None
+    checkpoints: int | None = None
+
+
+def remedy(name: str, student: Result) -> str:
+    """The diagnosis for a failed metric or artefact, and what to try; empty if the name has none."""
+    for diagnosis, symptoms in SYMPTOMS.items():
+        if name.removesuffix(DIS) in symptoms.split():
+            ways = [way for way, applies in _ways(student, training_of(student))[diagnosis].items() if applies]
+            return f"{diagnosis}{': ' if ways else ''}{'; or '.join(ways)} (docs/symptoms.md)"
+    return ""
+
+
+def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
+    """For each diagnosis, what to try in this order, and whether it applies to the student."""
+    model, method = student.generation.get("model", {}), training.method
+    is_by_pdmd = model.get("kind") == "student"  # its folder fixes its steps, and it is sampled without CFG
+    has_prompts = student.suite not in (UNCONDITIONAL, MIXTURE)
+    was_guided = has_prompts and (training.guidance is None or training.guidance > 1)
+    may_have_earlier = training.checkpoints is None or training.checkpoints > 1
+    than_now = "" if training.guidance is None else f" than {training.guidance:g}"
+    higher_guidance = {f"train with a higher guidance{than_now}": has_prompts}
+    lower_guidance = {f"train with a lower guidance{than_now}": was_guided}
+    more_steps = {"give it several steps, with --method phased": model.get("steps") == 1}
+    return {
+        STILL: higher_guidance | more_steps,
+        ALIKE: lower_guidance | more_steps | {"use --method phased in place of sgts": method in (None, "sgts")},
+        OFF_PROMPT: {
+            "train on prompts like these": has_prompts,
+            f"use --method sgts{'' if method else ' if you used another'}": has_prompts and method != "sgts",
+        },
+        UNFINISHED: {
+            "check its steps and shift when sampling": not is_by_pdmd,
+            "train longer, or with a higher lr": True,
+        },
+        BURNT: {"sample the student without guidance": not is_by_pdmd and model.get("guidance") != 1} | lower_guidance,
+        UNSTABLE: {
+            "take an earlier checkpoint": may_have_earlier,
+            "train with half the lr": True,
+            f"with more fits{'' if method else ', if it has a critic'}": method not in get_args(Regression),
+        },
+        FAR: {"train longer": True, "take another checkpoint": may_have_earlier},
+    }
+
+
+def training_of(student: Result) -> Training:
+    """What the run says in which a result's student lies, if that run can be found from the working folder."""
+    model = student.generation.get("model", {})
+    if model.get("kind") != "student":
+        return Training()
+    from pdmd.run_config import read_config  # slow to import, and most comparisons have no run
+    from pdmd.teachers.sources.model_files import read_student
+    from pdmd.teachers.sources.names import CHECKPOINTS
+
+    folder = Path(str(model.get("path")))
+    try:
+        config, _ = read_config(folder.parent, check_plan=False)
+        recorded = read_student(folder).teacher.get("guidance")
+    except UserError:
+        return Training()
+    weights = recorded if isinstance(recorded, list) else [recorded]
+    guidance = max((weight for weight in weights if isinstance(weight, int | float)), default=None)
+    return Training(config.method, guidance, len(list((folder.parent / CHECKPOINTS).glob("step-*"))))
