@@ -32,7 +32,7 @@ def image_columns(rows: Sequence[Row], edits: bool) -> list[list[str]]:
     source = _source_name(rows) if edits else None
     columns = []
     for where, row in rows:
-        candidates = _numbered(source, row) if source else DESCRIBED
+        candidates = _numbered(source, row) if source else _described(row)
         filled = [column for column in candidates if file_names(row.get(column))]
         if not filled:
             raise UserError(f"{where}: {source or 'image'!r} is missing; the model needs an image with each prompt")
@@ -88,6 +88,20 @@ def _source_name(rows: Sequence[Row]) -> str | None:
 
 def _numbered(name: str, columns: Collection[str]) -> list[str]:
     """The columns that are called `name`, with or without a number, in the order of their numbers."""
-    matches = [re.fullmatch(rf"{name}_?(\d{{0,4}})", column) for column in columns]
-    numbers = {match[0]: int(match[1] or -1) for match in matches if match}
+    numbers = {}
+    for column in columns:
+        if match := re.fullmatch(rf"{_plain(name)}(\d{{0,4}})", _plain(column)):
+            numbers[column] = int(match[1] or -1)
     return sorted(numbers, key=numbers.__getitem__)
+
+
+def _described(columns: Collection[str]) -> list[str]:
+    """The columns that have a name in DESCRIBED, in that order. Other spellings come last."""
+    names = [_plain(name) for name in DESCRIBED]
+    others = [column for column in columns if _plain(column) in names and column not in DESCRIBED]
+    return [*DESCRIBED, *sorted(others, key=lambda column: names.index(_plain(column)))]
+
+
+def _plain(column: str) -> str:
+    """A column's name without case and separators, so that Edit Image, edit-image and editImage mean edit_image."""
+    return re.sub(r"[\s_-]", "", column.casefold())

@@ -25,12 +25,16 @@ def summary(prompts: Sequence[str], draws: int) -> str:
 
 def short_warning(prompts: Sequence[str]) -> str:
     """A warning if a student would know only short sentences; else empty."""
-    median = median_high(map(count_words, prompts))
+    words = [count_words(prompt) for prompt in prompts]
+    median = median_high(words)
     if median >= MIN_MEDIAN_WORDS:
         return ""
+    short = sum(count < MIN_MEDIAN_WORDS for count in words)
+    needed = short - (len(words) - short)
     return (
         f"half of the prompts have at most {median} words, and the student will know only such short ones. Its teacher "
-        "learned from long captions: add some of 60 to 150 words, or leave out --set prompts, since pdmd has its own"
+        f"learned from long captions: add at least {needed:,} of 60 to 150 words, or leave out --set prompts, since "
+        "pdmd has its own"
     )
 
 

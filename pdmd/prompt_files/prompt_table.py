@@ -46,7 +46,7 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
 def _names_files(field: Any) -> bool:
     """Whether a column of Parquet may hold the names of images. Other columns are not read, since they can be large."""
     is_text = re.fullmatch(r"(\w*list<\w+: )?\w*string>?", str(field.type))
-    return bool(is_text and re.search("image|video|file_name|control_path", field.name.casefold()))
+    return bool(is_text and re.search("image|video|file.?name|control.?path", field.name.casefold()))
 
 
 def title_lines(text: str, separators: str) -> int:

@@ -19,7 +19,7 @@ from pdmd.errors import UserError, during
 from pdmd.io.progress import Update, add_bar, progress_bars
 from pdmd.prompt_files.compat import READINGS, with_only_image
 from pdmd.prompt_files.prompt_file import Log, Row, read_rows
-from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher
+from pdmd.teachers import MIXTURE, UNCONDITIONAL, Cond, Prompts, Teacher
 from pdmd.teachers.interface import each_image
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.training.prompt_images import column_warning, images_for
@@ -66,8 +66,11 @@ def prompts_of(
     """
     if not config.prompts:
         return _default_prompts(config, teacher, lengths, warn, resumed_sha256)
+    no_prompts = f"teacher {teacher.name} takes no prompts: leave out --set prompts"
     if teacher.domain == UNCONDITIONAL:
-        raise UserError(f"teacher {teacher.name} takes no prompts: leave out --set prompts")
+        raise UserError(no_prompts)
+    if teacher.domain == MIXTURE and warn:  # no error, because earlier releases ran such a command
+        warn(no_prompts)
     path = Path(config.prompts)
     if resumed_sha256 and (begun := _as_begun(path, teacher, lengths, warn, resumed_sha256)):
         return begun

@@ -14,6 +14,7 @@ import torch
 from pdmd import train as trainer
 from pdmd.config import make_config
 from pdmd.distributed import processes
+from pdmd.prompt_files.prompt_summary import short_warning
 from pdmd.run import Run
 from pdmd.teachers import PIPELINE, UNCONDITIONAL
 from pdmd.training.advice import _next_saving
@@ -119,3 +120,19 @@ def test_a_damaged_log_is_moved_out_of_the_run(type_in, tmp_path):
     assert "move it out of the run" in type_in("train --resume --out run --set generator_steps=5")[1]
     shutil.move(tmp_path / "run/metrics.jsonl", tmp_path)
     assert type_in("train --resume --out run --set generator_steps=5")[0] == 0
+
+
+def test_the_mixture_says_that_it_takes_no_prompts(type_in, tmp_path):
+    (tmp_path / "p.txt").write_text("a cat\n")
+    code, message = type_in(f"{MIXTURE} --set prompts=p.txt")
+    assert (code, "takes no prompts: leave out --set prompts" in message) == (0, True)
+    code, message = type_in(f"{MIXTURE} --out again")
+    assert (code, "prompts" in message) == (0, False)
+
+
+def test_the_advised_number_of_long_prompts_ends_the_warning():
+    long = "word " * 60
+    prompts = ["a fox"] * 7 + [long] * 2
+    (needed,) = map(int, re.findall(r"add at least (\d+) of", short_warning(prompts)))
+    assert short_warning(prompts + [long] * (needed - 1))
+    assert not short_warning(prompts + [long] * needed)

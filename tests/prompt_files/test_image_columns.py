@@ -57,3 +57,10 @@ def test_parquet_names_images_too(tmp_path: Path) -> None:
         "edit_image": ["a.png", "b.png"],
         "image": "c.png",
     }
+
+
+@pytest.mark.parametrize("header", ["Edit Image", "edit-image", "editImage", "Control Path 1"])
+def test_a_column_is_known_however_a_spreadsheet_spells_it(header: str) -> None:
+    rows = parse_rows(f"Prompt,File Name,{header}\nmake it rain,after.png,a.png\n".encode(), "p.csv")
+    for edits, images in (True, ["a.png"]), (False, ["after.png"]):
+        assert row_images(rows[0][1], image_columns(rows, edits)[0]) == images
