@@ -18,14 +18,16 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.io.files import write_whole
 
+from ..media.folder_files import has_images, has_videos
 from ..report.history import summary
 from ..results import result
 from ..results.provenance import without_folders
-from ..results.saved import COMPANION_FILES, FIRST_BASELINE, SETS_FILE, check_has_samples, locate, read_saved
+from ..results.saved import COMPANION_FILES, FIRST_BASELINE, SETS_FILE, check_has_samples, is_result, locate, read_saved
 from .align.values import align, first_of
 from .gate_files import read_gates
 from .judge.comparison import Comparison
 from .judge.verdict import judge
+from .pair.sides import check_not_above_results
 from .render.words import with_summary
 
 
@@ -50,6 +52,8 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
     if not reason.strip():
         raise UserError("a new baseline needs a reason: --reason TEXT")
     parsed_gates = read_gates(gates) if gates else None  # outside the try: an invalid file is an error
+    for side in new, baseline:
+        _check_not_samples(side)
     target, saved = locate(baseline), read_saved(new)
     check_has_samples(saved)
     if (target.parent / SETS_FILE).exists() or (baseline / SETS_FILE).exists():
@@ -83,6 +87,20 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
         generation["model"] = {**generation["model"], "path": without_folders(str(folder.resolve()))}
     result.save(replace(saved.result, generation=generation, provenance=provenance), target)
     return Accepted(target, entry, comparison, anew)
+
+
+def _check_not_samples(side: Path) -> None:
+    """Raises UserError if a side is a folder of samples or of several results. A baseline that was written there would
+    stand for that folder in every later comparison."""
+    if not side.is_dir() or is_result(side):
+        return
+    check_not_above_results(side)
+    if has_videos(side) or has_images(side):
+        raise UserError(
+            f"{side} has samples, but --accept replaces one result by another; compare without --accept or use "
+            "pdmd bench --media, which write a result into bench/SUITE/NAME, and name that; a first baseline needs a "
+            "folder without samples"
+        )
 
 
 def keep_first(baseline: Path, comparison: Comparison | None) -> str:

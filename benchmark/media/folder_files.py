@@ -24,6 +24,7 @@ from pdmd.media import (
 from .frame_format import FrameFormat, frame_format
 
 WITH_SOUND = "-audio"  # ComfyUI's VideoHelperSuite adds it to a clip's name for a second copy that has sound
+OF_A_MODEL = ("model_index.json", "student.json", "metrics.jsonl")  # files that show a pipeline, a student or a run
 
 
 @dataclass(frozen=True)
@@ -74,6 +75,10 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
             files.append(PurePosixPath(file))
     if files:
         return FolderFiles(files, left_out)
+    if any((folder / file).is_file() for file in OF_A_MODEL):
+        raise UserError(f"{folder} is a model, and has no {wanted}; measure it with pdmd bench --model")
+    if results := sorted(file.parent.name for file in folder.glob("*/result.json")):
+        raise UserError(f"{folder} has no {wanted}, only results such as {results[0]}; name the folder of the samples")
     why = ""
     if {*kinds.values()} & ({"image", "video"} - {wanted}):
         why = ", only " + ("videos: use --suite motion, or --clips" if images else "images: use --suite diversity")
@@ -90,6 +95,11 @@ def has_videos(folder: Path) -> bool:
     """Whether there is a video in a folder or its subfolders."""
     clips = (path for path in _walk(folder, {}, clips=True) if kind_of(path) == "video")
     return _is_one_clip(folder) or any(path.is_file() or is_named_as_frame(frame_files(path)[0]) for path in clips)
+
+
+def has_images(folder: Path) -> bool:
+    """Whether there is an image in a folder or its subfolders."""
+    return any(kind_of(path) == "image" for path in _walk(folder, {}, clips=False))
 
 
 def _is_one_clip(folder: Path) -> bool:

@@ -13,10 +13,11 @@ from pdmd.errors import UserError
 from ...features.dis import VERSIONS
 from ...features.weights import find
 from ...media.folder_files import has_numbered_folders, has_videos
+from ...media.matching.file_names import listed
 from ...media.sample_folder import Media, read_record
 from ...report.terminal import log
 from ...results import result
-from ...results.saved import SavedResult, is_result, locate, read_saved
+from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
 from ...suites import MIXTURE, UNCONDITIONAL, get_suite
 from ..gate_files import Gates, check_suite, needed
 from .folders import pair_and_check
@@ -57,6 +58,8 @@ def pair(
     size and frame rate, if the `gates` do not fit, or, with `same_noise`, if the seeds differ.
     """
     folders = {path.resolve(): path for path in paths if not is_result(path)}  # a folder may be named twice
+    for folder in folders.values():
+        check_not_above_results(folder)
     to_remeasure = {} if folders else _measured_by_other_flow(paths)
     unmeasured = folders | to_remeasure
     if name_patterns and not folders:
@@ -99,6 +102,19 @@ def pair(
     if flow and (to_remeasure or flow != domain_of(media[0].domain).flow or find("raft", request.weights)):
         log(f"flow is measured by {flow}, as in {locate(next(iter(saved)))}")
     return Sides(paths, dict(zip(unmeasured, media, strict=True)), request)
+
+
+def check_not_above_results(folder: Path) -> None:
+    """Raises UserError if a folder that is no result holds results in place of samples, as bench/motion and bench do.
+    The folder above a single result with its own samples passes, since it is a folder of these samples."""
+    places = [file.parent for file in saved_in(folder)] if folder.is_dir() else []
+    if not places or (len(places) == 1 and read_record(places[0])):
+        return
+    subfolders = {place.relative_to(folder).parts[:1] for place in places}
+    has_nothing_else = all((entry.name,) in subfolders for entry in folder.glob("[!.]*"))
+    if has_nothing_else or any(place.parent == folder for place in places):
+        names = listed([str(place) for place in places])
+        raise UserError(f"{folder} holds results, but is none itself; name one of them: {names}")
 
 
 def _gated_but_unknown(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
