@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.domains import domain_of
-from pdmd.errors import UserError, suggest, warn
+from pdmd.errors import OutOfMemory, UserError, during, out_of_memory, suggest, warn
 from pdmd.io.files import claim, write_text
 from pdmd.io.progress import Update, add_bar, add_joint_bar, no_progress, progress_bars
 
@@ -89,7 +89,7 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
         sizes = [len(media.samples) for media in all_media]
         for media, bar in zip(all_media, add_joint_bar(bars, description, sizes), strict=True):
             scorer = make_scorer(request, networks, media.domain)
-            with claim(out / media.name, log) if media in shared_folders else nullcontext():
+            with claim(out / media.name, log) if media in shared_folders else nullcontext(), during("measuring"):
                 measure(media, scorer, out / media.name, out / base if base else None, bar, request.reports)
     return [out / name / "result.json" for name in request.names]
 
@@ -106,7 +106,20 @@ def _generate(generation: Generation, request: Request, progress: Update, warned
             warn(warning)
         warned.add(warning)
     generation = replace(generation, model=model, batch_size=1 if takes_no_batches(model) else generation.batch_size)
-    return generate_and_time(generation, folder, progress, request.shard, _earlier_speed(folder))
+    try:
+        return generate_and_time(generation, folder, progress, request.shard, _earlier_speed(folder))
+    except Exception as error:
+        activity = error.activity if isinstance(error, OutOfMemory) else "sampling" if out_of_memory(error) else None
+        if activity not in ("sampling", "decoding"):
+            raise
+        raise UserError(f"out of memory during: {activity}; {_less_memory(generation)}") from error
+
+
+def _less_memory(generation: Generation) -> str:
+    """What to change so that a model's samples take less memory, as far as it is not done already."""
+    if generation.batch_size > 1:
+        return f"repeat the command with --batch-size {generation.batch_size // 2}"
+    return f"{generation.model.name} makes one sample at a time; free some memory, or lower --height and --width"
 
 
 def _earlier_speed(folder: Path) -> Speed | None:
@@ -225,7 +238,7 @@ def measure(
     if not scored.metrics:
         if not (out / "result.json").exists():  # else items.csv belongs to it
             write_text(out / "items.csv", items_csv(scored.items))
-        raise UserError(f"{media.folder}: {nothing_measured(scored, scorer.names(media))}")
+        raise UserError(f"{media.folder}: {nothing_measured(scored, scorer.names(media), media.folder == out)}")
     estimators = scorer.provenance(media)
     if dinov2:
         embed_middles(media, scored.items, dinov2, half(1))
@@ -251,10 +264,13 @@ def measure(
     return measured
 
 
-def nothing_measured(scored: Scored, tried: Sequence[str]) -> str:
-    """Why a folder has no value of any metric, and what to do. `tried` are the metrics whose networks are there."""
+def nothing_measured(scored: Scored, tried: Sequence[str], generated: bool = False) -> str:
+    """Why a folder has no value of any metric, and what to do. `tried` are the metrics whose networks are there, and
+    `generated` says that this benchmark made the samples."""
     for metric in scored.missing:
         if metric.metric in tried:
+            if generated:
+                return f"{metric.reason}; check the model and the size of its samples"
             return f"{metric.reason}; correct the files, or leave them out"
     reasons = dict.fromkeys(metric.reason for metric in scored.missing if not spec(metric.metric).is_guard)
     advice = "add --fetch to download them" if can_run() else "install torch, which these networks need"

@@ -30,6 +30,7 @@ OUT_OF_MEMORY_ADVICE = {
     "saving": "free some host memory",
     "sampling": "make fewer samples at once, or smaller ones with --height and --width",
     "decoding": "make fewer or shorter samples at once",
+    "measuring": "free some memory and repeat the command, which keeps the samples",
 }
 
 

@@ -165,7 +165,7 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
             fetched[name] = download(name)
         except UserError as error:
             if SOURCES[name].required:
-                raise
+                raise UserError(f"--fetch: {error}, or leave out --fetch to measure without them") from error
             reason = visible(first_line(error.__cause__ or error)[:200])
             consequence = f"continuing without {_metrics_of(name)}"
             print(f"warning: cannot fetch {SOURCES[name].what} ({reason}); {consequence}", file=sys.stderr)
@@ -211,8 +211,8 @@ def download(name: str) -> Path:
         return snapshot.folder if source.whole else snapshot.folder / HUB_FILE
     except Exception as error:  # no connection, a full disk, another hash: each library raises its own
         raise UserError(
-            f"--fetch: cannot fetch the {source.what} weights ({first_line(error)[:200]}); use a file of yours with "
-            f"--weights {name}=FILE, or leave out --fetch to measure without them"
+            f"cannot fetch the {source.what} weights ({first_line(error)[:200]}); use a copy of yours with "
+            f"--weights {name}=PATH"
         ) from error
 
 
@@ -264,7 +264,7 @@ def read(path: Path, network: str) -> WeightsFile:
     if not digest.startswith(promised):
         raise UserError(
             f"{SOURCES[network].name} weights: {file} is damaged (its sha256 starts {digest[:8]}, not {promised[:8]}); "
-            "delete it and fetch it again"
+            + (_fetch_again(network, file) or "download or copy it again")
         )
     import torch
 
@@ -293,10 +293,19 @@ def weights_errors(network: str, path: Path) -> Iterator[None]:
             raise MemoryError(f"cannot load {path}") from error
         if isinstance(error, ImportError):
             raise UserError(f"cannot load {SOURCES[network].name}: {first_line(error)}") from error
-        source, in_cache = SOURCES[network], path.parent == _hub_path(path.name).parent
-        advice = "delete it and fetch it again" if in_cache else f"use {source.accepted}"
+        source = SOURCES[network]
+        advice = _fetch_again(network, path) or f"use {source.accepted}"
         what = f"{source.name} weights: {path} does not hold {source.name}"
         raise UserError(f"{what} ({first_line(error)[:120]}); {advice}") from error
+
+
+def _fetch_again(network: str, file: Path) -> str:
+    """How to replace a network's damaged file in a library's cache; empty if the file is the user's own. A file in the
+    hub's cache is a link, and a download would only link to the damaged blob again."""
+    if hub_sha256(file):
+        return f"delete {file.resolve()} and fetch it again: {fetch_command(network)}"
+    in_cache = file.parent == _hub_path(file.name).parent
+    return f"delete it and fetch it again: {fetch_command(network)}" if in_cache else ""
 
 
 def check(tensors: Mapping[str, torch.Tensor], expected: Mapping[str, torch.Tensor]) -> None:

@@ -152,8 +152,8 @@ def _line_for(error: Exception) -> str | None:
     """What to tell the user about an error; None if it is a defect."""
     if out_of_memory(error):
         if isinstance(error, MemoryError) and error.__cause__:  # `explained` says what was being read
-            return f"out of memory: {error}; free some memory, or use bfloat16"
-        return "out of memory; free some memory, or in pdmd bench lower --batch-size"
+            return f"out of memory: {error}; free some memory, or use bfloat16 in place of float32"
+        return "out of memory; free some memory"
     if isinstance(error, (UserError, OSError)):
         return str(error)
     if isinstance(error, ModuleNotFoundError) and error.name and not error.name.startswith("pdmd"):

@@ -9,6 +9,7 @@ Files are downloaded one by one, because `snapshot_download` returns a partial f
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
@@ -114,6 +115,11 @@ def cache_of(repository: str) -> Path:
     from huggingface_hub import constants
 
     return Path(constants.HF_HUB_CACHE, f"models--{repository.replace('/', '--')}")
+
+
+def cache_variable() -> str:
+    """The environment variable that moves the hub's cache. HF_HOME has no effect if one of the others is set."""
+    return next((name for name in ("HF_HUB_CACHE", "HUGGINGFACE_HUB_CACHE") if name in os.environ), "HF_HOME")
 
 
 def look_up(name: str) -> Snapshot:
@@ -247,5 +253,5 @@ def _reason(repository: str, error: Exception) -> tuple[str, int | None]:
     if is_offline():
         return "it is not in the cache, and the hub cannot be reached while HF_HUB_OFFLINE is set", None
     if isinstance(error, OSError) and error.errno and not isinstance(error, ConnectionError):
-        return f"{error.strerror} in {constants.HF_HUB_CACHE}; HF_HOME moves that cache", None
+        return f"{error.strerror} in {constants.HF_HUB_CACHE}; {cache_variable()} moves that cache", None
     return f"the hub cannot be reached, or the connection broke ({first_line(chain[-1])}); try again", None

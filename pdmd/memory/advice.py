@@ -178,7 +178,7 @@ def check_download(source: ModelSource, size: Size) -> str | None:
         return None
     return (
         f"downloading {source.name} takes {missing / GB:.3g} GB, or twice that for float32 files, in {cache.parent}, "
-        f"where {free / GB:.3g} GB are free; make room, or set HF_HOME to a larger disk"
+        f"where {free / GB:.3g} GB are free; make room, or set {hub.cache_variable()} to a larger disk"
     )
 
 
@@ -278,7 +278,8 @@ def what_would_fit(size: Size, config: Config, processes: int, local: int, resum
     if count is None:
         return "no settings and no number of processes would make it fit"
     if count > processes:
-        return f"it would fit over {count} processes, by torchrun, with {as_options(changed) or 'the same settings'}"
+        where = f"on {count} GPUs" if config.device.startswith("cuda") else f"over {count} processes"
+        return f"it would fit {where}, with {as_options(changed)}{' ' * bool(changed)}--processes {count}"
     needed = estimate.needs(size, config, processes)[config.device]
     return f"it would fit, at {needed / GB:.3g} GB, with {as_options(changed)}"
 
@@ -314,8 +315,9 @@ def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
     }
 
 
-def dry_run(size: Size, config: Config, processes: int) -> str:
-    """What `pdmd train --dry-run` prints: memory, time and cost on each kind of GPU, and what to change."""
+def dry_run(size: Size, config: Config, processes: int, resumed: bool = False) -> str:
+    """What `pdmd train --dry-run` prints: memory, time and cost on each kind of GPU, and what to change. A `resumed`
+    run is offered only settings that it may change."""
     config = replace(config, device="cuda")
     gpus, utilisation = read_gpus()
     needed = requirements(size, config, processes)
@@ -355,13 +357,13 @@ def dry_run(size: Size, config: Config, processes: int) -> str:
     )
     typical = sorted(gpus, key=lambda gpu: gpu.memory)[len(gpus) // 2]
     if peak > typical.room:
-        options = _to_fit(size, config, processes, typical)
+        options = _to_fit(size, config, processes, typical, resumed)
         lines += _section(f"To fit GPUs of {typical.memory:.0f} GB, add one of these lines:", options)
     if options := _larger_micro_batches(size, config, processes, needed["on"]):
         title = f"Samples run {config.rows_at_once(processes)} at a time. To keep a GPU busier, add its line:"
         lines += _section(title, options)
-    options = _cheaper(size, config, processes, typical, hours[typical]) if hours[typical] > CHEAP_GPU_HOURS else {}
-    if options:
+    options = _cheaper(size, config, processes, typical, hours[typical], resumed)
+    if options and hours[typical] > CHEAP_GPU_HOURS:
         which = "All but bfloat16" if config.dtype == "float32" else "Each"
         title = f"To make it cheaper on {typical.name}s, add any of these. {which} may cost quality:"
         lines += _section(title, options)
@@ -386,14 +388,14 @@ def _section(title: str, options: dict[str, str]) -> list[str]:
     return ["", title, *(f"  {option:{width}}  {effect}" for option, effect in options.items())]
 
 
-def _to_fit(size: Size, config: Config, processes: int, gpu: GPU) -> dict[str, str]:
+def _to_fit(size: Size, config: Config, processes: int, gpu: GPU, resumed: bool) -> dict[str, str]:
     """Options that make a run fit a GPU that is too small for it, each with the memory that the run then takes. One
     option adds GPUs, and the other changes settings."""
 
     def room_on_gpu(device: str, count: int) -> float:
         return gpu.room if device == "cuda" else math.inf
 
-    settings = settings_that_save(size, config, processes, room_on_gpu)
+    settings = settings_that_save(size, config, processes, room_on_gpu, resumed)
     options = {}
     attempts: list[tuple[dict[str, Any], int]] = [({}, 2 * processes)]
     if settings:
@@ -421,7 +423,7 @@ def _larger_micro_batches(size: Size, config: Config, processes: int, by_gpu: Ma
     return options
 
 
-def _cheaper(size: Size, config: Config, processes: int, gpu: GPU, hours: float) -> dict[str, str]:
+def _cheaper(size: Size, config: Config, processes: int, gpu: GPU, hours: float, resumed: bool) -> dict[str, str]:
     """Options that make a run of `hours` GPU hours cheaper, each with the GPU hours that the run then takes."""
 
     def cost(config: Config) -> float:
@@ -436,6 +438,6 @@ def _cheaper(size: Size, config: Config, processes: int, gpu: GPU, hours: float)
     options = {}
     for key, value in settings.items():
         share = cost(replace(config, **{key: value})) / cost(config)
-        if share < 1:
+        if share < 1 and (key in ON_RESUME or not resumed):
             options[as_options({key: value})] = f"{share * hours:,.0f} GPU hours"
     return options

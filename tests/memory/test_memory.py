@@ -9,7 +9,7 @@ import huggingface_hub
 import pytest
 
 from pdmd.commands import train
-from pdmd.config import make_config
+from pdmd.config import ON_RESUME, make_config
 from pdmd.errors import UserError
 from pdmd.io import hub
 from pdmd.memory import __main__ as memory_command
@@ -134,6 +134,14 @@ def test_a_run_that_may_not_fit_gets_a_warning_and_one_that_cannot_is_refused(ti
             advice.check(size, cuda)
 
 
+def test_a_resumed_run_is_offered_only_settings_that_it_may_change():
+    size, config = sizes.find_size("wan2.1-14b"), make_config("phased", "wan2.1-14b", Path("paper"))
+    new, resumed = (set(re.findall(r"--set (\w+)=", advice.dry_run(size, config, 1, again))) for again in (False, True))
+    assert {"batch", "fake", "fits"} <= new
+    assert "fits" in resumed
+    assert resumed <= set(ON_RESUME)
+
+
 def test_what_would_fit_is_named(monkeypatch):
     """Settings first, then processes: docs/teachers.md's figures of Wan2.1-14B."""
     size, config = (
@@ -145,9 +153,8 @@ def test_what_would_fit_is_named(monkeypatch):
     have(monkeypatch, cuda=80e9, cpu=1e12)
     assert advice.what_would_fit(size, config, 1, 1) == f"it would fit, at 68.6 GB, with {settings}"
     have(monkeypatch, cuda=53e9, cpu=1e12)
-    assert advice.what_would_fit(size, config, 1, 1).startswith(
-        f"it would fit over 2 processes, by torchrun, with {settings}"
-    )
+    assert advice.what_would_fit(size, config, 1, 1).startswith(f"it would fit on 2 GPUs, with {settings}")
+    assert advice.what_would_fit(size, config, 1, 1).endswith(" --processes 2")
     have(monkeypatch, cuda=80e9, cpu=20e9)  # no room to load it
     assert advice.what_would_fit(size, config, 1, 1) == none
     have(monkeypatch, cpu=60e9)  # without a GPU more processes take of the same memory, and so does what is offloaded
@@ -310,9 +317,11 @@ def test_a_download_that_the_hubs_cache_cannot_hold_is_warned_of(monkeypatch, tm
     files = PipelineFolder(snapshot.folder, ["model.safetensors"], {})
     source = dataclasses.replace(find_planned("wan2.1-1.3b"), snapshot=snapshot, files=files)
     monkeypatch.setattr(advice, "disk_room", lambda _: 10 * machine.GB)
-    assert re.search(
-        r"takes 14\.\d GB, .* 10 GB are free; make room, or set HF_HOME", advice.check_download(source, size)
-    )
+    warning = advice.check_download(source, size)
+    assert re.search(r"takes 14\.\d GB, .* 10 GB are free; make room, or set HF_HUB_CACHE", warning)
+    monkeypatch.delenv("HF_HUB_CACHE")  # it overrides HF_HOME
+    monkeypatch.delenv("HUGGINGFACE_HUB_CACHE", raising=False)
+    assert "set HF_HOME" in advice.check_download(source, size)
     monkeypatch.setattr(advice, "disk_room", lambda _: 100 * machine.GB)
     assert advice.check_download(source, size) is None
 

@@ -81,7 +81,7 @@ def test_a_cached_file_must_be_what_the_cache_says(tmp_path) -> None:
     content = bytearray(path.read_bytes())
     content[-1] ^= 1
     path.resolve().write_bytes(content)
-    with pytest.raises(UserError, match=r"is damaged .* delete it and fetch it again"):
+    with pytest.raises(UserError, match=r"is damaged .* delete .*blobs.* and fetch it again"):
         weights.read(path, "dinov3")
 
 
@@ -152,7 +152,7 @@ def test_half_a_download_is_not_kept(tmp_path, monkeypatch) -> None:
         return addinfourl(io.BytesIO(content.pop(0)), headers, url)
 
     monkeypatch.setattr("urllib.request.urlopen", answer)
-    with pytest.raises(UserError, match=r"--fetch: cannot fetch the MUSIQ weights .*only 4 out of 8 bytes"):
+    with pytest.raises(UserError, match=r"cannot fetch the MUSIQ weights .*only 4 out of 8 bytes"):
         weights.download("musiq")
     assert weights.find("musiq", {}) is None
     path = weights.download("musiq")
@@ -164,7 +164,7 @@ def test_half_a_download_is_not_kept(tmp_path, monkeypatch) -> None:
 def test_what_cannot_be_fetched_is_one_line_and_leaves_nothing(released, tmp_path) -> None:
     released.write_bytes(released.read_bytes()[:-1])
     for name, reason in (("lpips_trunk", "invalid hash value"), ("raft", "No such file"), ("dinov3", "HF_HUB_OFFLINE")):
-        with pytest.raises(UserError, match=rf"--fetch: cannot fetch .*{reason}.*--weights {name}=FILE"):
+        with pytest.raises(UserError, match=rf"cannot fetch .*{reason}.*--weights {name}=PATH"):
             weights.download(name)
         assert weights.find(name, {}) is None
     assert not [path for path in (tmp_path / "torch").rglob("*") if path.is_file()]

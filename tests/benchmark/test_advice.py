@@ -1,0 +1,138 @@
+"""The advice of `pdmd bench` and `pdmd compare` can be followed: provoke a message, and do what it says."""
+
+import re
+import shlex
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import torch
+from safetensors.torch import save_file
+
+from pdmd.benchmark.compare.render.remedies import remedy
+from pdmd.benchmark.features import weights
+from pdmd.benchmark.results.result import load
+from pdmd.benchmark.run import Request, run_suite
+from pdmd.benchmark.scores.motion import Motion
+from pdmd.benchmark.suites import DIVERSITY, MOTION
+from pdmd.errors import UserError
+from pdmd.sample import Guided
+from tests.support.hub import serving
+from tests.support.two_folders import write_clips
+from tests.training.test_resume import TINY_OPTIONS
+
+ONE_CLIP = "bench", "--suite", "motion", "--limit", "1", "--model"
+
+
+@pytest.fixture
+def measured(cli, tmp_path) -> None:
+    """Clips in base/ and student/, and their results in bench/motion."""
+    write_clips(tmp_path)
+    assert cli("compare", "base", "student") == 0
+
+
+@pytest.mark.parametrize("folder", ["bench/motion", "bench"])
+def test_a_folder_of_results_names_them(measured, cli, refused, folder):
+    for accept in (), ("--accept", "--reason", "better"):
+        assert refused("compare", folder, "bench/motion/student", *accept).endswith(
+            "name one of them: bench/motion/base, bench/motion/student"
+        )
+    assert "only results such as base" in refused("bench", "--media", "bench/motion", "--out", "again")
+    assert cli("compare", "bench/motion/base", "bench/motion/student") == 0
+
+
+def test_results_among_clips_do_not_hide_the_clips(measured, cli, tmp_path):
+    (tmp_path / "bench").rename(tmp_path / "base/bench")
+    assert cli("compare", "base", "student") == 0
+
+
+def test_accept_leads_from_clips_to_their_results(measured, cli, refused):
+    """A result that was accepted into base/ would stand for these clips from then on."""
+    accept = "--accept", "--reason", "better"
+    assert "student has samples" in refused("compare", "bench/motion/base", "student", *accept)
+    assert "base has samples" in refused("compare", "base", "bench/motion/student", *accept)
+    assert cli("compare", "bench/motion/base", "bench/motion/student", *accept) == 0
+
+
+def test_remedies_follow_the_students_run(cli, refused, wan_folder, tmp_path):
+    settings = "--method", "sgts", "--set", "guidance=1"
+    assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, *settings, "--out", "run") == 0
+    assert "run is a model, and has no image; measure it with pdmd bench --model" in refused("compare", "run", "run")
+    assert cli(*ONE_CLIP, "run") == 0
+    student = load(tmp_path / "bench/motion/run/result.json")
+    assert "a higher guidance than 1" in remedy("optical_flow_dis", student)
+    assert remedy("lpips", student).endswith("alike: use --method phased in place of sgts (docs/symptoms.md)")
+    assert "sgts" not in remedy("fidelity", student)
+    assert remedy("garish", student) == "the samples are burnt (docs/symptoms.md)"
+    assert ("checkpoint" in remedy("flicker", student), "more fits" in remedy("flicker", student)) == (False, True)
+    assert "guidance" not in remedy("twin", replace(student, suite="unconditional"))
+
+    (tmp_path / "run").rename(tmp_path / "first")
+    assert "--method sgts if you used another" in remedy("fidelity", student)
+    settings = "--method", "trajectory", "--set", "checkpoint_every=1"
+    assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, *settings, "--out", "run") == 0
+    assert remedy("lpips", student).endswith("alike: train with a lower guidance than 3 (docs/symptoms.md)")
+    assert ("checkpoint" in remedy("flicker", student), "more fits" in remedy("flicker", student)) == (True, False)
+
+
+def test_a_lack_of_memory_halves_the_batch_and_then_asks_for_smaller_samples(cli, capfd, wan_folder, monkeypatch):
+    flow, command = Guided._euler_steps, (*ONE_CLIP, wan_folder, "--scheduler", "euler")
+
+    def with_little_memory(model: Guided, x: torch.Tensor, *others: object) -> torch.Tensor:
+        if len(x) > 1 or model.size != (16, 16):
+            raise torch.OutOfMemoryError("CUDA out of memory.")
+        return flow(model, x, *others)
+
+    monkeypatch.setattr(Guided, "_euler_steps", with_little_memory)
+    options = ["--batch-size", "3"]
+    assert cli(*command, *options) == 2
+    options = capfd.readouterr().err.partition("repeat the command with ")[2].split()
+    assert options == ["--batch-size", "1"]
+    assert cli(*command, *options) == 2
+    assert "one sample at a time; free some memory, or lower --height and --width" in capfd.readouterr().err
+    assert cli(*command, *options, "--height", "16", "--width", "16") == 0
+
+
+def test_a_lack_of_memory_for_the_metrics_keeps_the_samples(renderer, tmp_path, monkeypatch):
+    """A smaller --batch-size would not help, and would generate all samples again."""
+
+    def full(*_: object) -> None:
+        raise torch.OutOfMemoryError("CUDA out of memory.")
+
+    request = Request(MOTION, [renderer], tmp_path, limit=1, quiet=True, reports=False)
+    with monkeypatch.context() as patch:
+        patch.setattr(Motion, "score", full)
+        with pytest.raises(UserError, match="during: measuring; free some memory and repeat the command"):
+            run_suite(request)
+    renderer.asked.clear()
+    assert (len(run_suite(request)), renderer.asked) == (1, [])
+
+
+def test_nobody_is_told_to_correct_the_files_that_pdmd_made(renderer, tmp_path, monkeypatch):
+    generate = renderer.generate
+    monkeypatch.setattr(renderer, "generate", lambda *arguments: generate(*arguments)[:, :, :32, :32])
+    with pytest.raises(UserError, match=r"64, 64.*; check the model and the size of its samples"):
+        run_suite(Request(DIVERSITY, [renderer], tmp_path, limit=1, quiet=True))
+
+
+def test_damaged_weights_in_the_hubs_cache_are_replaced(cli, tmp_path):
+    """Deleting only the link in the snapshot would bring the damaged blob back."""
+    (tmp_path / "published").mkdir()
+    save_file({"a": torch.arange(100.0)}, tmp_path / "published/model.safetensors")
+    with serving(tmp_path / "cache", lambda _: tmp_path / "published"):
+        file = weights.download("dinov2")
+        file.write_bytes(file.read_bytes()[:-1])
+        with pytest.raises(UserError, match="is damaged") as error:
+            weights.read(file, "dinov2")
+        ((damaged, command),) = re.findall("delete (.*) and fetch it again: pdmd (.*)", str(error.value))
+        Path(damaged).unlink()
+        assert cli(*shlex.split(command)) == 0
+    assert torch.equal(weights.read(file, "dinov2").tensors["a"], torch.arange(100.0))
+
+
+def test_only_a_command_with_fetch_is_told_to_leave_it_out():
+    """A benchmark without prompts downloads DINOv2 unasked, and measures nothing without it."""
+    with pytest.raises(UserError, match=r"with --weights dinov2=PATH$"):
+        weights.find("dinov2", {}, fetch=True)
+    with pytest.raises(UserError, match="or leave out --fetch"):
+        weights.fetch_missing(["dinov3"], {})
