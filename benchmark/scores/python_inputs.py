@@ -10,8 +10,8 @@ from typing import Any, TypeVar
 
 import numpy as np
 
-from pdmd.foreign.pixels import as_pixels, samples_of
 from pdmd.media import Frames, read_through, read_video
+from pdmd.media.pixels import as_pixels, samples_of
 
 T = TypeVar("T")
 

@@ -10,5 +10,4 @@ schedulers       another scheduler, and fixed timesteps
 fastwan          FastVideo's way to sample, which diffusers lacks
 meter            counts and times a pipeline's network calls
 words            how a model is sampled, in a few words
-pixels           turns what a pipeline or a function returns into pixels
 """

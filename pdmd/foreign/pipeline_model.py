@@ -20,10 +20,10 @@ from pdmd.foreign.fastwan import FastWanPipeline, FastWanScheduler
 from pdmd.foreign.loading import convert_for_autoencoder, fill_modular_pipeline, move_to, save_memory, whole_pipeline
 from pdmd.foreign.meter import Meter
 from pdmd.foreign.noise import noise_order, starting_from
-from pdmd.foreign.pixels import as_pixels
 from pdmd.foreign.schedulers import LEVELS, chosen_scheduler, fix_levels, scheduler_class
 from pdmd.foreign.words import guides, sampling_in_words
 from pdmd.io.progress import Update
+from pdmd.media.pixels import as_pixels
 from pdmd.stopwatch import Stopwatch
 from pdmd.teachers import Compute, References, check_device
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT

@@ -7,6 +7,7 @@ video_file.py  decoding by FFmpeg
 image_file.py  decoding by Pillow, also of animations
 picture.py     limits of size, and conversion of colours to sRGB
 timing.py      resampling to a constant frame rate
+pixels.py      tensors, arrays, PIL images and the outputs of pipelines as pixels
 """
 
 from pdmd.media.kinds import VIDEOS, Kind, frame_files, is_named_as_frame, kind_of, path_inside

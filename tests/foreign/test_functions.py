@@ -8,8 +8,8 @@ from PIL import Image
 from pdmd.benchmark.request import Request
 from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.suites import DIVERSITY
-from pdmd.foreign.pixels import as_pixels
 from pdmd.media import read_video
+from pdmd.media.pixels import as_pixels
 from pdmd.sample import load_model
 
 from .conftest import largest_gap, result_of, write_settings

@@ -21,7 +21,7 @@ from torch.utils._pytree import tree_leaves, tree_map
 from pdmd.errors import UserError, explained
 from pdmd.flow import guide, time_grid, x0_from_velocity
 from pdmd.flow_model import FlowModel
-from pdmd.foreign.pixels import as_pixels
+from pdmd.media.pixels import as_pixels
 from pdmd.teachers.family import Family, TeacherOptions, copy_weights, student_identity
 from pdmd.teachers.interface import MODULE, Compute, Lora, Prompts, References, Teacher, expert_at
 from pdmd.teachers.sources.model_files import StudentFile
@@ -55,6 +55,8 @@ class ModuleTeacher(Teacher):
 
     kind, domain = MODULE, "open"
     guidance: float
+    #: The condition of the negative prompt; None without CFG.
+    negative: Tensor | Conditions | None
 
     def __init__(self, model: FlowModel, compute: Compute) -> None:
         self.model, self.name, self.dtype, self.device = model, model.name, compute.dtype, torch.device(compute.device)
