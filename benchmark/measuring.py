@@ -59,7 +59,7 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
         _announce(request, networks, folders)
     if suite.first_frames:
         generations = [
-            with_first_frames(generation, request.first_frames, request.prompts, out, shard)
+            with_first_frames(generation, request.first_frames, request.prompts, request.limit, out, shard)
             for generation in generations
         ]
     # Several comparisons may need the same base at once, so they lock its folder only while they measure it.

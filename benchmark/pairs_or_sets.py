@@ -50,10 +50,14 @@ def as_pairs_or_sets(
     """
     gates, sides = read_gates(gates_file) if gates_file else None, [base, student]
     needs_pairs = bool(needs_pairs or gates or ballots or settings.get("name_patterns"))
-    if as_sets or any(map(is_archive, sides)):
+    has_archive = any(map(is_archive, sides))
+    if as_sets or has_archive:
         if needs_pairs:
-            needing = "gates, votes, --names and --as pairs"
-            raise UserError(f"sets have no pairs, which {needing} need; give two folders of pairs")
+            needing = "gates, votes, --blind, --names and --as pairs"
+            changes = ["give two folders of pairs"] if has_archive else []
+            if as_sets:
+                changes.append("leave out --as sets")
+            raise UserError(f"sets have no pairs, which {needing} need; {', and '.join(changes)}")
         return _as_sets(sides, None, settings)
     asks_for_images = settings.get("suite") == DIVERSITY.name and not settings.get("clips")
     count = 0 if needs_pairs else _fewest_images(sides, beside_videos=asks_for_images)

@@ -78,7 +78,7 @@ class Request:
         if self.first_frames and not self.suite.first_frames and (self.models or self.media):
             raise UserError(f"--first-frames is for suite {FIRST_FRAMES}, and for the diversity of a model that edits")
         for model in self.models:
-            check_model(self.suite, model, self.first_frames, self.prompts)
+            check_model(self.suite, model, self.first_frames, self.prompts, self.limit)
         for name, folder in zip(self.media_names, self.media, strict=True):
             if (self.out / name).resolve().is_relative_to(folder.resolve()):
                 raise UserError(

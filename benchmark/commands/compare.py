@@ -43,7 +43,7 @@ def compare(
     ] = None,
     as_: Annotated[
         str | None,
-        typer.Option("--as", help="pairs, or sets for images that belong to no prompts.  [pairs, if the names allow]"),
+        typer.Option("--as", help="pairs, or sets for images without prompts.  [pairs, if the names allow]"),
     ] = None,
     names: Annotated[
         list[str] | None,
@@ -56,7 +56,7 @@ def compare(
     prompts: Annotated[
         Path | None, typer.Option(help="A file of the prompts that both show.  [the suite's, if files are named so]")
     ] = None,
-    out: Annotated[Path | None, typer.Option(help="The folder for the results of measuring.  [bench/SUITE]")] = None,
+    out: Annotated[Path | None, typer.Option(help="The folder for the measurements.  [bench/SUITE]")] = None,
     device: Annotated[str, typer.Option(help="Where the metrics' networks run: cpu, cuda, cuda:1.")] = "cpu",
     weights: Annotated[
         list[str] | None,
@@ -76,13 +76,11 @@ def compare(
         Path | None,
         typer.Option(help="Write a page that can be sent to others.  [compare-BASE-STUDENT.html in --out]"),
     ] = None,
-    blind: Annotated[
-        Path | None, typer.Option(help="Write a page on which people vote without knowing which model is which.")
-    ] = None,
+    blind: Annotated[Path | None, typer.Option(help="Write a page for a blind vote.")] = None,
     question: Annotated[str | None, typer.Option(help="What that page asks.  [Which one do you prefer?]")] = None,
     votes: Annotated[
         list[Path] | None,
-        typer.Option(metavar="<path>", help="People's votes: a file, or a folder of them; repeatable."),
+        typer.Option(metavar="<path>", help="A file or folder of votes from that page; repeatable."),
     ] = None,
     junit: Annotated[Path | None, typer.Option(help="Write JUnit XML to this file.")] = None,
     json: Annotated[

@@ -177,7 +177,7 @@ def attach(prompts: PromptSet, folder: Path, command: str = "") -> PromptSet:
     return replace(prompts, prompts=tuple(with_frames))
 
 
-def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path | None = None) -> None:
+def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path | None, limit: int | None) -> None:
     """Check that a model fits a suite. Raises UserError if the suite needs clips and the model makes images, if only
     one of the two uses first frames, or if first frames are needed but there is no `folder`, no renderer, and no
     file of `prompts` that names them."""
@@ -190,14 +190,14 @@ def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path |
     if not suite.first_frames or folder is not None or domain_of(model.domain).renderer:
         return
     if not named_files(load_prompts(suite, model.domain, prompts, limit=1), prompts, edits=model.frames == 1):
-        command = prepare_command(suite, model, prompts, Path(FOLDER))
+        command = prepare_command(suite, model, prompts, limit, Path(FOLDER))
         raise UserError(
             f"suite {suite.name} needs --first-frames {FOLDER} for {model.name}; make them with any text-to-image or "
             f"text-to-video model, for example: {command}"
         )
 
 
-def prepare_command(suite: Suite, model: Model, prompts: Path | None, out: Path) -> str:
+def prepare_command(suite: Suite, model: Model, prompts: Path | None, limit: int | None, out: Path) -> str:
     """The command that makes the first frames for a model's benchmark, on that model's device."""
     maker = model.domain if domain_of(model.domain).renderer else IMAGE_MODEL  # a test world's teacher has its name
     words = ["pdmd", "bench", "prepare-i2v", "--model", maker, "--out", str(out)]
@@ -205,13 +205,20 @@ def prepare_command(suite: Suite, model: Model, prompts: Path | None, out: Path)
         words += ["--suite", suite.name]
     if prompts:
         words += ["--prompts", str(prompts)]
+    if limit:
+        words += ["--limit", str(limit)]
     if device := model.identity.get("device"):
         words += ["--device", device]
     return shlex.join(words)
 
 
 def with_first_frames(
-    generation: Generation, folder: Path | None, prompt_file: Path | None, out: Path, shard: Shard = ALONE
+    generation: Generation,
+    folder: Path | None,
+    prompt_file: Path | None,
+    limit: int | None,
+    out: Path,
+    shard: Shard = ALONE,
 ) -> Generation:
     """The generation with a first frame for each prompt: from `folder`, from the files that `prompt_file` names, or
     rendered into `out`/first-frames."""
@@ -222,5 +229,5 @@ def with_first_frames(
         prepare(Generation(generation.suite, generation.prompts, renders), out / FOLDER, shard=shard)
         shard.wait()
     folder = folder or out / FOLDER
-    command = prepare_command(generation.suite, generation.model, prompt_file, folder)
+    command = prepare_command(generation.suite, generation.model, prompt_file, limit, folder)
     return replace(generation, prompts=attach(_with_descriptions(generation), folder, command))

@@ -151,8 +151,8 @@ def _dry_run_of_a_new_run(job: Job, gpus: int, json: Path | None) -> None:
         write(as_json(_dry_run(choice.recipe.teacher, choice.config, gpus)))
 
 
-def _dry_run(source: ModelSource, config: Config, gpus: int) -> dict[str, Any]:
-    """Print what a run would need, and return the numbers."""
+def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = False) -> dict[str, Any]:
+    """Print what a run would need, and return the numbers. A `resumed` run cannot change all settings."""
     from pdmd.distributed import processes
     from pdmd.training.sizes import size_settings
 
@@ -161,10 +161,10 @@ def _dry_run(source: ModelSource, config: Config, gpus: int) -> dict[str, Any]:
         raise UserError(NEEDS_NO_GPU)
     if sharing := processes.check_shares(config.batch, config.context, gpus):
         warn_once(sharing)
-    return DRY_RUNS[source.kind](source, config, gpus)
+    return DRY_RUNS[source.kind](source, config, gpus, resumed)
 
 
-def _timed_dry_run(source: ModelSource, config: Config, gpus: int) -> dict[str, Any]:
+def _timed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool) -> dict[str, Any]:
     from pdmd.memory import unet
 
     if gpus > 1:
@@ -174,7 +174,7 @@ def _timed_dry_run(source: ModelSource, config: Config, gpus: int) -> dict[str, 
     return needs
 
 
-def _computed_dry_run(source: ModelSource, config: Config, gpus: int) -> dict[str, Any]:
+def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool) -> dict[str, Any]:
     from pdmd.memory import advice, sizes
     from pdmd.training.experts import experts_warning, on_teachers_experts
 
@@ -182,7 +182,7 @@ def _computed_dry_run(source: ModelSource, config: Config, gpus: int) -> dict[st
     config = on_teachers_experts(config, size.bounds)
     if warning := experts_warning(config, size.bounds):
         warn_once(warning)
-    print(advice.dry_run(size, config, gpus))
+    print(advice.dry_run(size, config, gpus, resumed))
     if line := advice.free_student(config):
         print(line, file=sys.stderr)
     return advice.requirements(size, config, gpus)
@@ -204,7 +204,7 @@ def _dry_run_of_the_rest(folder: Path, changes: Mapping[str, Any], gpus: int, js
     done = begun.generator_steps if has_student(folder / STUDENT) else last_step(folder / CHECKPOINTS)
     total = config.generator_steps
     with json_output(json) as write:
-        write(as_json(_dry_run(source, config, gpus) | {"steps_done": done}))
+        write(as_json(_dry_run(source, config, gpus, resumed=True) | {"steps_done": done}))
         print(f"{visible(folder)} has made {done} of these {total} updates, so {1 - done / total:.0%} of it is left")
 
 
