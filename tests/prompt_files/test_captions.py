@@ -14,7 +14,7 @@ from pdmd.config import Config, make_config
 from pdmd.domains.captions import compose, read_scenes
 from pdmd.domains.compat import earlier_captions
 from pdmd.prompt_files.prompt_summary import count_words, short_warning, summary
-from pdmd.teachers import Prompts, load_teacher
+from pdmd.teachers import PIPELINE, Prompts, load_teacher
 from pdmd.training.batches import Batches
 from pdmd.training.training_prompts import checksum, prompts_of
 from tests.support import tiny_pipelines
@@ -88,7 +88,7 @@ def test_chinese_is_counted_too(text, words):
 
 
 def test_a_run_that_asks_for_more_captions_than_there_are_is_warned():
-    teacher, said = SimpleNamespace(domain="open", frames=1, token_limits=list, no_prompt=""), []
+    teacher, said = SimpleNamespace(kind=PIPELINE, domain="open", frames=1, token_limits=list, no_prompt=""), []
     teacher.training_prompts = lambda n, seed, image: Prompts(compose(n, seed, clips=False))
     prompts = prompts_of(Config(prompt_count=10_000), teacher, [1], said.append)[1]
     assert said == [
