@@ -16,7 +16,7 @@ from pdmd.io.progress import Update, add_bar, add_joint_bar, no_progress, progre
 from .features import load, load_shipped
 from .features.dis import dis_version
 from .features.weights import SOURCES, absence, can_run, fetch_command, fetch_missing
-from .media.first_frames import with_first_frames
+from .media.first_frames import unused_sources, with_first_frames
 from .media.generate import Generation
 from .media.matching.prompts import how_matched
 from .media.sample_folder import Media, read_media
@@ -58,6 +58,9 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
     if shard.rank == 0:
         _announce(request, networks, folders)
     if suite.first_frames:
+        edits = any(model.frames == 1 for model in request.models)
+        if edits and request.prompts and shard.rank == 0 and (warning := unused_sources(request.prompts)):
+            warn(warning)
         generations = [
             with_first_frames(generation, request.first_frames, request.prompts, request.limit, out, shard)
             for generation in generations

@@ -24,7 +24,7 @@ from pdmd.io.checksums import digest
 from pdmd.io.files import claim, typed_path
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import read_video
-from pdmd.prompt_files.image_columns import source_images
+from pdmd.prompt_files.image_columns import DESCRIBED, source_images, unused_columns
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.teachers.sources.published import HUB_IDS
 
@@ -134,6 +134,17 @@ def named_files(prompts: PromptSet, file: Path | None, edits: bool = False) -> P
         read_video(path)  # raises for an unreadable file
         with_images.append(replace(prompt, first_frame=FirstFrame(path, digest(path))))
     return replace(prompts, prompts=tuple(with_images))
+
+
+def unused_sources(file: Path) -> str:
+    """A warning if a model that edits starts from a file's `image`, although another column may be meant as the source.
+    Otherwise empty."""
+    rows = read_rows(file)
+    unused = [] if source_images(rows) else unused_columns(rows, DESCRIBED)
+    if not unused:
+        return ""
+    advice = "if they are the images to edit, call that column 'edit_image'"
+    return f"{file}: the files in {unused[0]!r} are not used; {advice}"
 
 
 def _with_sources(prompt: Prompt, names: Sequence[str], folder: Path) -> Prompt:

@@ -20,6 +20,7 @@ from pdmd.media import (
     path_inside,
     read_through,
 )
+from pdmd.teachers.sources.names import names_checkpoint
 
 from .frame_format import FrameFormat, frame_format
 
@@ -75,7 +76,7 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
             files.append(PurePosixPath(file))
     if files:
         return FolderFiles(files, left_out)
-    if any((folder / file).is_file() for file in OF_A_MODEL):
+    if any((folder / file).is_file() for file in OF_A_MODEL) or names_checkpoint(str(folder)):
         raise UserError(f"{folder} is a model, and has no {wanted}; measure it with pdmd bench --model")
     if results := sorted(file.parent.name for file in folder.glob("*/result.json")):
         raise UserError(f"{folder} has no {wanted}, only results such as {results[0]}; name the folder of the samples")

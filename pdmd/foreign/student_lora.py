@@ -78,5 +78,6 @@ def _read_header(file: Path) -> Header | None:
         if len(header.grid) < 2 or header.grid != sorted(set(header.grid), reverse=True):
             raise ValueError("its noise levels do not fall")
     except (ValueError, KeyError, TypeError, UserError) as error:
-        raise UserError(f"{file}: pdmd's header in it is damaged; export the student again") from error
+        advice = "export the student again, with --format lora"
+        raise UserError(f"{file}: pdmd's header in it is damaged; {advice}") from error
     return header

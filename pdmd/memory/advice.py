@@ -279,6 +279,8 @@ def what_would_fit(size: Size, config: Config, processes: int, local: int, resum
         return "no settings and no number of processes would make it fit"
     if count > processes:
         where = f"on {count} GPUs" if config.device.startswith("cuda") else f"over {count} processes"
+        if "TORCHELASTIC_RUN_ID" in os.environ:  # under torchrun, --processes has no effect
+            return f"it would fit {where}, with {as_options(changed) or 'these settings'}: let torchrun start {count}"
         return f"it would fit {where}, with {as_options(changed)}{' ' * bool(changed)}--processes {count}"
     needed = estimate.needs(size, config, processes)[config.device]
     return f"it would fit, at {needed / GB:.3g} GB, with {as_options(changed)}"

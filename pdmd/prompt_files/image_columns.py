@@ -35,7 +35,9 @@ def image_columns(rows: Sequence[Row], edits: bool) -> list[list[str]]:
         candidates = _numbered(source, row) if source else _described(row)
         filled = [column for column in candidates if file_names(row.get(column))]
         if not filled:
-            raise UserError(f"{where}: {source or 'image'!r} is missing; the model needs an image with each prompt")
+            name, others = source or "image", unused_columns([(where, row)], DESCRIBED)
+            advice = f": if that is {others[0]!r}, call this column {name!r}" if others else ""
+            raise UserError(f"{where}: {name!r} is missing; the model needs an image with each prompt{advice}")
         columns.append(filled if source else filled[:1])
     return columns
 

@@ -16,7 +16,9 @@ from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.scores.motion import Motion
 from pdmd.benchmark.suites import DIVERSITY, MOTION
 from pdmd.errors import UserError
+from pdmd.media import read_video, write_video
 from pdmd.sample import Guided
+from tests.commands.test_advice import MIXTURE
 from tests.support.hub import serving
 from tests.support.two_folders import write_clips
 from tests.training.test_resume import TINY_OPTIONS
@@ -136,3 +138,28 @@ def test_only_a_command_with_fetch_is_told_to_leave_it_out():
         weights.find("dinov2", {}, fetch=True)
     with pytest.raises(UserError, match="or leave out --fetch"):
         weights.fetch_missing(["dinov3"], {})
+
+
+def test_a_blind_vote_on_sets_is_told_to_leave_out_as_sets(cli, refused, tmp_path):
+    write_clips(tmp_path)
+    for file in (tmp_path / "student").iterdir():
+        write_video(file, read_video(file).frames // 2, 8)
+    vote = "compare", "base", "student", "--blind", "vote.html"
+    assert re.search("--blind, .* need; leave out --as sets$", refused(*vote, "--as", "sets"))
+    assert cli(*vote) == 0
+    (tmp_path / "a.npz").touch()
+    assert refused("compare", "a.npz", *vote[2:]).endswith("need; give two folders of pairs")
+
+
+def test_checkpoints_are_called_models(cli, refused, tmp_path):
+    write_clips(tmp_path)
+    assert cli(*MIXTURE.split(), "--set", "checkpoint_every=2") == 0
+    for folder in "run/checkpoints", "run/checkpoints/step-000002":
+        assert refused("compare", "base", folder).endswith("has no video; measure it with pdmd bench --model")
+    assert cli("bench", "--model", folder) == 0
+
+
+def test_the_help_of_compare_ties_the_votes_to_their_page(cli, capfd):
+    assert cli("compare", "--help") == 0
+    text = " ".join(capfd.readouterr().out.split())
+    assert re.search("Write a page for a blind vote.* votes from that page", text)

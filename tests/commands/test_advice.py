@@ -10,15 +10,18 @@ from pathlib import Path
 
 import pytest
 import torch
+from safetensors.torch import load_file, save_file
 
 from pdmd import train as trainer
 from pdmd.config import make_config
 from pdmd.distributed import processes
+from pdmd.media import write_png
 from pdmd.prompt_files.prompt_summary import short_warning
 from pdmd.run import Run
 from pdmd.teachers import PIPELINE, UNCONDITIONAL
 from pdmd.training.advice import _next_saving
 from pdmd.training.validation_metrics import CriticMonitor
+from tests.support import stock_pipelines
 from tests.training.test_resume import TINY_OPTIONS
 
 MIXTURE = "train --teacher mixture --set batch=8 --set pool=16 --set probe_every=0 --set generator_steps=4 --out run"
@@ -136,3 +139,43 @@ def test_the_advised_number_of_long_prompts_ends_the_warning():
     (needed,) = map(int, re.findall(r"add at least (\d+) of", short_warning(prompts)))
     assert short_warning(prompts + [long] * (needed - 1))
     assert not short_warning(prompts + [long] * needed)
+
+
+def test_the_dry_run_of_a_resumed_run_offers_what_it_accepts(cli, capfd, wan_folder, monkeypatch):
+    monkeypatch.setattr("pdmd.memory.advice.CHEAP_GPU_HOURS", 0)
+    assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, "--set=batch=4", "--set=fits=5", "--out=run") == 0
+    resume = "train", "--resume", "--out=run", "--set=generator_steps=8", "--dry-run"
+    capfd.readouterr()
+    assert cli(*resume) == 0
+    offered = re.findall(r"(?m)^  --set (\S+)", capfd.readouterr().out)
+    assert offered
+    for setting in offered:
+        assert cli(*resume, "--set", setting) == 0, setting
+
+
+def test_a_checkpoint_given_as_the_teacher_leads_to_start_from(type_in):
+    """Its export would be refused as a teacher too."""
+    assert type_in(f"{MIXTURE} --set checkpoint_every=2")[0] == 0
+    code, message = type_in("train --teacher run/checkpoints/step-000002")
+    (option,) = re.findall("name its teacher and add ([^;]*)", message)
+    assert (code, type_in(f"{MIXTURE} --out further {option}")[0]) == (2, 0)
+
+
+def test_a_teacher_with_adapters_in_its_weights_is_told_to_merge_them(type_in, wan_folder, tmp_path):
+    (file,) = shutil.copytree(wan_folder, tmp_path / "tuned").glob("transformer/*.safetensors")
+    plain = {name: x.clone() for name, x in load_file(file).items()}
+    save_file(plain | {"blocks.0.attn1.to_v.lora_A.weight": torch.ones(1, 24)}, file)
+    train = f"train --teacher tuned {shlex.join(TINY_OPTIONS)}"
+    assert "save it with plain weights, with adapters merged" in type_in(train)[1]
+    save_file(plain, file)
+    assert type_in(train)[0] == 0
+
+
+def test_a_size_that_a_pipeline_does_not_take_is_named_where_it_stands(type_in, tmp_path):
+    settings = stock_pipelines.save(stock_pipelines.instruct_pix2pix, tmp_path / "edit") / "pdmd.json"
+    write_png(tmp_path / "in.png", stock_pipelines.picture(0))
+    sample = "sample edit --prompt rain --image in.png --steps 1 --out out.png"
+    assert "takes no height; leave it out of pdmd.json" in type_in(sample)[1]
+    settings.write_text("{}")
+    assert type_in(f"{sample} --height 64 --width 64")[1].endswith("takes no height; leave it out\n")
+    assert type_in(sample)[0] == 0

@@ -140,7 +140,7 @@ def test_a_damaged_header_is_refused(wan, run, tmp_path) -> None:
         metadata = opened.metadata()
     metadata["pdmd"] = json.dumps(json.loads(metadata["pdmd"]) | {"grid": [0.0, 1.0]})
     save_file(load_file(run / "expert_1.safetensors"), tmp_path / "damaged.safetensors", metadata)
-    with pytest.raises(UserError, match="header in it is damaged"):
+    with pytest.raises(UserError, match="header in it is damaged; export the student again, with --format lora"):
         load_model(str(wan), lora=[str(tmp_path / "damaged.safetensors")])
 
 

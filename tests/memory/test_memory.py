@@ -155,6 +155,8 @@ def test_what_would_fit_is_named(monkeypatch):
     have(monkeypatch, cuda=53e9, cpu=1e12)
     assert advice.what_would_fit(size, config, 1, 1).startswith(f"it would fit on 2 GPUs, with {settings}")
     assert advice.what_would_fit(size, config, 1, 1).endswith(" --processes 2")
+    monkeypatch.setenv("TORCHELASTIC_RUN_ID", "none")  # there, --processes would change nothing
+    assert advice.what_would_fit(size, config, 1, 1).endswith(": let torchrun start 2")
     have(monkeypatch, cuda=80e9, cpu=20e9)  # no room to load it
     assert advice.what_would_fit(size, config, 1, 1) == none
     have(monkeypatch, cpu=60e9)  # without a GPU more processes take of the same memory, and so does what is offloaded

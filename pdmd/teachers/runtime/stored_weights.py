@@ -66,7 +66,8 @@ def complete_network(net: Any, files: Sequence[Path]) -> None:
     if not is_denoiser and scales_in(stored):
         raise ValueError(f"{kind}: its weights have scales; give the autoencoder in 16 or 32 bits")
     unused -= _apply_scales(stored, net.get_parameter)
-    if is_denoiser and (layers := [name for name in unused if name.endswith(".weight")]):
+    layers = [name for name in unused if name.endswith(".weight") and not CHANGES_WEIGHTS.search(name)]
+    if is_denoiser and layers:
         raise ValueError(f"{kind}: its files have {listed(layers)}, for which its config.json has no place")
     _check_unused(kind, unused, stored)
 

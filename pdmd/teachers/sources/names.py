@@ -376,7 +376,10 @@ def _find(name: str, pin: str) -> ModelSource:
     if name in SHIPPED:
         return _described(name, name, PipelineFolder.read(SHIPPED[name]))
     if names_checkpoint(name):
-        raise UserError(f"{name} is not a finished student; make one of it with: pdmd export {quote(name)} DIR")
+        raise UserError(
+            f"{name} is not a finished student; to train it further, name its teacher and add --set "
+            f"start_from={quote(name)}; for other uses, export it: pdmd export {quote(name)} DIR"
+        )
     if not path.exists():
         snapshot, files = small_files(name, pin)
         return replace(_described(name, snapshot.repository, files), snapshot=snapshot)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import replace
 
 import pytest
@@ -160,3 +161,18 @@ def test_suites_and_models_that_do_not_fit_are_refused(
     assert cli(*command, "all") == 0
     assert {path.parent.parent.name for path in tmp_path.glob("*/*/result.json")} == {"motion-i2v"}
     assert "--first-frames is for suite motion-i2v" in refused(*command, "motion", "--first-frames", tmp_path)
+
+
+def test_the_printed_command_makes_the_frames_that_the_run_needs(renderer, make_heir, tmp_path, monkeypatch, cli):
+    monkeypatch.setattr("pdmd.sample.load_source", lambda source, *_: renderer)
+    folder, heir = tmp_path / "frames", make_heir("heir")
+    assert cli("bench", "prepare-i2v", "--model", "sprites", "--limit", 1, "--out", folder) == 0
+    request = Request(SUITE, [heir], tmp_path / "bench", limit=2, first_frames=folder, quiet=True, reports=False)
+    with pytest.raises(UserError, match="make it with: pdmd ") as refusal:
+        run_suite(request)
+    assert cli(*shlex.split(str(refusal.value).partition("make it with: pdmd ")[2])) == 0
+    assert len(read_manifest(folder / "manifest.jsonl")) == 2
+    assert run_suite(request)
+    heir.domain = "open"
+    with pytest.raises(UserError, match=r"needs --first-frames .* --limit 2"):
+        replace(request, first_frames=None)
