@@ -25,6 +25,7 @@ Without a GPU, set PIP_EXTRA_INDEX_URL as README.md says: the package index's ow
 from __future__ import annotations
 
 import argparse
+import json
 import os
 import platform
 import re
@@ -50,10 +51,11 @@ ALL_CORES = ["--numprocesses", "auto", "--maxprocesses", "4", "--dist", "workste
 #: What a comparison is written as, and its file's ending.
 REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
 
-#: The demo's suites in their order, each with its folder and a batch size that divides its number of samples. Large
-#: batches are faster for the built-in model.
-DEMO_SUITES = {"diversity": (Path("bench/demo/diversity"), 24), "motion": (Path("bench/demo"), 20)}
-ALL_METHODS = "--all-methods"
+#: The demo's suites, each with its folder and a batch size that divides its number of samples. Large batches are
+#: faster for the built-in model.
+DEMO_SUITES = {"motion": (Path("bench/demo"), 20), "diversity": (Path("bench/demo/diversity"), 24)}
+#: The steps times the batch of the recipe `sprites`.
+DEFAULT_TRAINING_SAMPLES = 320 * 16
 #: RAFT takes seconds for a clip on a CPU, so the regression session limits it to this number of prompts.
 RAFT_PROMPTS = 64
 
@@ -339,32 +341,53 @@ def site(session: nox.Session) -> None:
     session.run("python", "docs/live/build.py", str(runs), "site/live", env=ENV)
 
 
+def has_short_recipe(run: Path) -> bool:
+    """Whether a run trains on fewer samples than the default. A run left by an earlier demo keeps the default."""
+    config = json.loads((run / "config.json").read_text(encoding="utf-8"))["config"]
+    return bool(config["generator_steps"] * config["batch"] < DEFAULT_TRAINING_SAMPLES)
+
+
+def measure_demo(session: nox.Session, suite: str, runs: list[Path], arguments: list[str]) -> None:
+    """Benchmark the students, their teacher and the undistilled baseline, and write the reports of a CI job."""
+    folder, batch_size = DEMO_SUITES[suite]
+    # At 4 NFE, four steps without CFG follow the prompts better than two steps with it.
+    rows = [*(f"--model={run}" for run in runs), "--untrained-calls=4", "--untrained-solver=unguided"]
+    options = [f"--suite={suite}", *rows, f"--out={folder}", f"--batch-size={batch_size}"]
+    session.run("pdmd", "bench", *options, *arguments, env={} if "--fetch" in arguments else ENV)
+    files = [f"--{kind}={folder / 'regression'}.{end}" for kind, end in REPORTS.items()]
+    sides = str(folder / "sprites"), str(folder / "demo")
+    session.run("pdmd", "compare", *sides, *files, env=ENV, success_codes=[0, 1], silent=True, log=False)
+
+
 @nox.session
 def demo(session: nox.Session) -> None:
-    """Distil the built-in teacher with Phased DMD, and judge the student and the untrained teacher as CI would.
+    """Distil the built-in teacher with a short recipe of Phased DMD, and judge the student's motion as CI would.
 
-    `nox -s demo -- --all-methods` also trains DMD and DMD with SGTS. `--set KEY=VALUE` goes to `pdmd train`, as in the
-    sessions `site` and `regression`. Other arguments go to `pdmd bench`: `--fetch` gets the paper's metrics.
+    After `--`, `--all-methods` also trains DMD and DMD with SGTS, and `--diversity` also runs the diversity suite.
+    `--set KEY=VALUE` goes to `pdmd train`, as in the sessions `site` and `regression`. Other arguments go to
+    `pdmd bench`: `--fetch` gets the paper's metrics.
     """
-    session.log("on one core: 2 minutes to install, 7 to train a student, 6 to measure")
+    parser = argparse.ArgumentParser(allow_abbrev=False, add_help=False)
+    parser.add_argument("--all-methods", action="store_true")
+    parser.add_argument("--diversity", action="store_true")
+    _, others = split_arguments(session)
+    chosen, for_bench = parser.parse_known_args(others)
+    session.log("on one core: 2 minutes to install, 2 to train with a short recipe, 5 to measure")
     install(session, "")
-    _, arguments = split_arguments(session)
+
     runs = {"phased": Path("runs/demo")}
-    if ALL_METHODS in arguments:
-        arguments.remove(ALL_METHODS)
+    if chosen.all_methods:
         runs |= {method: Path(f"runs/demo-{method}") for method in ("sgts", "dmd")}
     for method, run in runs.items():
-        train(session, run, "bench/demo", "sprites", method, "--set=probe_every=0")  # the benchmark validates it
+        # The benchmark takes the place of validation.
+        train(session, run, "bench/demo", "sprites", method, "--recipe=sprites-short", "--set=probe_every=0")
 
-    rows = [*(f"--model={run}" for run in runs.values()), "--untrained-calls=4", "--untrained-solver=euler"]
-    env = {} if "--fetch" in arguments else ENV
-    for suite, (folder, batch_size) in DEMO_SUITES.items():
-        options = [f"--suite={suite}", *rows, f"--out={folder}", f"--batch-size={batch_size}"]
-        session.run("pdmd", "bench", *options, *arguments, env=env)
-        files = [f"--{kind}={folder / 'regression'}.{end}" for kind, end in REPORTS.items()]
-        sides = str(folder / "sprites"), str(folder / "demo")
-        session.run("pdmd", "compare", *sides, *files, env=ENV, success_codes=[0, 1], silent=True, log=False)
-    print(f"Open {folder / 'report.html'}", flush=True)
+    if chosen.diversity:
+        measure_demo(session, "diversity", list(runs.values()), for_bench)
+    measure_demo(session, "motion", list(runs.values()), for_bench)
+    short = [run.name for run in runs.values() if run.is_dir() and has_short_recipe(run)]  # no run with --install-only
+    if short:
+        print(f"Trained with a short recipe, not pdmd's default: {', '.join(short)}", flush=True)
 
 
 @nox.session

@@ -33,7 +33,7 @@ class Speed:
     A model that sampled in batches is also timed on single samples, since many models take no batches. Those are the
     `unbatched` seconds; results up to version 0.4.0 have none.
 
-    Of a function, only the whole time is known. It counts as denoising, and the calls and the other parts are None.
+    Of a function, only the whole time is known. It counts as denoising, and the NFE and the other parts are None.
     """
 
     network_calls: Count | None
@@ -86,10 +86,10 @@ class Speed:
 
     def _cost(self) -> str:
         seconds = f"{rounded(self.seconds)} s a sample"
-        return seconds if self.network_calls is None else f"{_calls(self.network_calls)} and {seconds}"
+        return seconds if self.network_calls is None else f"{self.network_calls} NFE and {seconds}"
 
     def in_detail(self) -> str:
-        """The calls and seconds of a sample, with the seconds of each part and the hardware."""
+        """The NFE and seconds of a sample, with the seconds of each part and the hardware."""
         if not self.has_parts:
             return _with_doubt(f"{self._cost()} on {self.conditions}", self.doubt)
         parts = {
@@ -115,9 +115,9 @@ def read_speed(record: object) -> Speed | None:
 
 @dataclass(frozen=True)
 class Speedup:
-    """The base's cost over the student's: in network calls, in the time of denoising, and in the time from prompt to
+    """The base's cost over the student's: in NFE, in the time of denoising, and in the time from prompt to
     pixels. The two times are None if the models were timed under different conditions; `problem` then names both.
-    `doubt` says why the two times are unsure, if they are. Against a function, the calls are None, and both times are
+    `doubt` says why the two times are unsure, if they are. Against a function, the NFE is None, and both times are
     from prompt to pixels."""
 
     network_calls: float | None
@@ -165,10 +165,6 @@ def speedup(base: Speed | None, student: Speed | None) -> Speedup | None:
 
 def _with_doubt(text: str, doubt: str) -> str:
     return f"{text}, which is unsure since {doubt}" if doubt else text
-
-
-def _calls(count: int) -> str:
-    return f"{count} network call{'s' * (count != 1)}"
 
 
 def rounded(value: float) -> str:

@@ -1,4 +1,4 @@
-"""What comes for free: the teacher with fewer steps. A student has gained only what it has beyond these rows."""
+"""Undistilled baselines: the teacher with fewer steps. A student has gained only what it has beyond these rows."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .report.terminal import log
 from .sets.ladder import rung
 from .suites import SOLVERS, UNGUIDED, UNTRAINED_SOLVERS
 
-#: The network calls of the rows, as far as the teacher itself takes more.
+#: The NFE of the rows, as far as the teacher's own is higher.
 DEFAULT_CALLS = (4, 8, 16, 32)
 
 
@@ -40,22 +40,22 @@ class Unguided(Guided):
 
 
 def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence[str] = ()) -> list[Guided]:
-    """The teacher with each of the `solvers` at each number of network `calls`; by default with all solvers at
+    """The teacher with each of the `solvers` at each NFE in `calls`; by default with all solvers at
     DEFAULT_CALLS. Given only `calls`, it takes the two solvers with CFG, as version 0.4.0 did. The rows share the
     teacher's networks.
 
-    Raises UserError for calls that are too few for one step, or no fewer than the teacher's own.
+    Raises UserError for an NFE that is too low for one step, or no lower than the teacher's own.
     """
     has_cfg = teacher.network_calls > teacher.steps
     solvers = solvers or (UNTRAINED_SOLVERS if has_cfg and not calls else SOLVERS)
     calls = sorted(set(calls)) or [default for default in DEFAULT_CALLS if default < teacher.network_calls]
     if not calls:
         raise UserError(
-            f"--with-untrained: {teacher.name} takes only {teacher.network_calls} network calls; "
+            f"--with-untrained: {teacher.name} takes only {teacher.network_calls} NFE; "
             "choose fewer with --untrained-calls N"
         )
     if UNGUIDED in solvers and not has_cfg:
-        raise UserError(f"--untrained-solver {UNGUIDED}: {teacher.name} has no guidance to leave out; choose euler")
+        raise UserError(f"--untrained-solver {UNGUIDED}: {teacher.name} has no CFG to leave out; choose euler")
     guided_steps = sorted({_steps_within(teacher, wanted) for wanted in calls})
     rows = []
     for solver in dict.fromkeys(solvers):
@@ -71,16 +71,16 @@ def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence
 
 
 def _steps_within(teacher: Guided, calls: int) -> int:
-    """The most steps that take no more than these network calls."""
+    """The most steps that take an NFE of at most `calls`."""
     calls_of = teacher.teacher.network_calls
     if not calls_of(1) <= calls < teacher.network_calls:
         raise UserError(
-            f"--untrained-calls {calls}: {teacher.name} takes {calls_of(1)} network calls for one step and "
+            f"--untrained-calls {calls}: {teacher.name} takes {calls_of(1)} NFE for one step and "
             f"{teacher.network_calls} for all; choose at least the first and fewer than the second"
         )
     steps = 1
     while calls_of(steps + 1) <= calls:
         steps += 1
     if calls_of(steps) < calls:
-        log(f"--untrained-calls {calls}: a guided step takes two calls, so the guided rows have {calls_of(steps)}")
+        log(f"--untrained-calls {calls}: a step with CFG takes 2 NFE, so the rows with CFG have {calls_of(steps)}")
     return steps

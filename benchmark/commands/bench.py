@@ -152,7 +152,7 @@ def _check(options: Options) -> list[Suite]:
     if options.action and options.with_teacher:
         raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out --with-teacher")
     if options.action and (options.wants_untrained or options.has_sweep):
-        raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out sweeps and untrained rows")
+        raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out sweeps and baselines")
     if options.wants_untrained and media and not models:
         raise UserError("--with-untrained samples a teacher: name a student or a teacher with --model")
     for solver in options.untrained_solver or ():
@@ -246,7 +246,7 @@ def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
     the results."""
     from ..models import how_to_compare
     from ..report.answer import summary
-    from ..report.paper import not_run
+    from ..report.paper import how_to_run, not_run
     from ..report.terminal import show, show_answers, show_note, show_overview
     from ..results.result import load
     from ..run import run_and_compare
@@ -257,16 +257,19 @@ def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
     results = [load(path) for path in paths]
     if overview:
         show_overview(overview)
+        if advice := how_to_run(results[0]):  # the table's head says what stands in
+            show_note(f"The paper's metrics did not all run. {advice}")
     else:
         show_answers([f"{result.model}: {summary(result)}" for result in results])
-    for result, path in zip(results, paths, strict=True):
-        if not overview:
+        for result, path in zip(results, paths, strict=True):
             show(result, path)
-        print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n" if overview else "\n\n")
-    for note in filter(None, [not_run(results[0]), how_to_compare(request, sources, results)]):
-        show_note(note)
+            print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n\n")
+        if lacking := not_run(results[0]):
+            show_note(lacking)
+    if advice := how_to_compare(request, sources, results):
+        show_note(advice)
     if overview:
-        print(f"report: {visible(request.out / 'report.md')} and report.html")
+        print(f"report: {visible(request.out / 'report.html')} and report.md")
     return paths
 
 

@@ -38,32 +38,33 @@ class Options:
     lora: Annotated[list[str] | None, typer.Option(metavar="FILE", help=LORA_HELP)] = None
     lora_strength: Annotated[
         list[float] | None,
-        typer.Option(metavar="X", help="The factor of a LoRA's changes; repeat it for a sweep.  [1]"),
+        typer.Option(metavar="X", help="The LoRA scale; repeat it for a sweep.  [1]"),
     ] = None
     scheduler: Annotated[str | None, typer.Option(metavar="NAME", help=SCHEDULER_HELP)] = None
     with_teacher: Annotated[
         bool,
         typer.Option(
             "--with-teacher",
-            help="Measure a student's teacher too, with the fine-tune and guidance of its training; or a LoRA's base.",
+            help="Measure a student's teacher too, with the fine-tune and CFG of its training; or a LoRA's base.",
         ),
     ] = False
     with_untrained: Annotated[
         bool,
         typer.Option(
-            "--with-untrained", help="Measure the teacher too, and the teacher with fewer steps: what comes for free."
+            "--with-untrained",
+            help="Also measure the teacher, and undistilled baselines: the teacher with fewer steps.",
         ),
     ] = False
     untrained_calls: Annotated[
         list[int] | None,
-        typer.Option(metavar="N", help="The network calls of an untrained row; repeatable.  [4, 8, 16, 32]"),
+        typer.Option(metavar="N", help="The NFE of an undistilled baseline; repeatable.  [4, 8, 16, 32]"),
     ] = None
     untrained_solver: Annotated[
         list[str] | None,
         typer.Option(
             metavar="NAME",
-            help="The solver of the untrained rows: euler, pc (predictor-corrector), or unguided (Euler without CFG); "
-            "repeatable.  [all; with --untrained-calls, euler and pc]",
+            help="The solver of the undistilled baselines: euler, pc (predictor-corrector), or unguided (Euler "
+            "without CFG); repeatable.  [all; with --untrained-calls, euler and pc]",
         ),
     ] = None
     media: Annotated[
@@ -119,10 +120,12 @@ class Options:
     steps: Annotated[
         list[int] | None,
         typer.Option(
-            metavar="N", help="A pipeline's sampling steps; repeat it for a sweep. Without prompts, the reference's."
+            metavar="N",
+            help="A pipeline's sampling steps; repeat it for a sweep. For an unconditional model, the steps of "
+            "the reference.",
         ),
     ] = None
-    guidance: Annotated[float | None, typer.Option(help="A pipeline's guidance weight; 0 and 1 turn it off.")] = None
+    guidance: Annotated[float | None, typer.Option(help="A pipeline's CFG scale; 0 and 1 turn it off.")] = None
     negative_prompt: Annotated[
         str | None, typer.Option(help="A pipeline's negative prompt.  [the family's default]")
     ] = None
@@ -151,7 +154,7 @@ class Options:
 
     @property
     def wants_untrained(self) -> bool:
-        """Whether any option asks for the untrained teacher."""
+        """Whether any option asks for undistilled baselines."""
         return bool(self.with_untrained or self.untrained_calls or self.untrained_solver)
 
     @property

@@ -27,7 +27,7 @@ from .render.sampling import other_sampling
 
 NAMED_PROMPTS = 3  # in one line
 NO_GATES = Gates("none", ())
-#: An untrained row keeps as much as a model if none of its shares is lower by more than this.
+#: An undistilled baseline keeps as much as a model if none of its shares is lower by more than this.
 SHARE_TOLERANCE = 0.03
 
 
@@ -53,7 +53,7 @@ def compare_and_report(paths: Sequence[Path], out: Path) -> tuple[list[Path], Ov
 
 def base_first(paths: Sequence[Path]) -> list[SavedResult]:
     """Load the results at these paths, in their order, but with the base first. That is a student's teacher if it is
-    among them, and otherwise the first result that is not an untrained row."""
+    among them, and otherwise the first result that is not an undistilled baseline."""
     saved = []
     for path in paths:
         saved += read_all_saved(path)
@@ -93,7 +93,7 @@ def _lora_checksums(identity: Mapping[str, Any]) -> list[str]:
 
 
 def _calls_of(result: Result) -> int:
-    """The network calls of a sample; 0 if the result does not have them."""
+    """The NFE of a sample; 0 if the result does not have it."""
     return (result.speed and result.speed.network_calls) or 0
 
 
@@ -102,20 +102,19 @@ def against_base(by_label: Mapping[str, SavedResult]) -> Overview:
     (base_label, base), *others = by_label.items()
     rows, sentences = [], {}
     for label, entry in others:
-        heading = f"{label} against {base_label}"
-        row, comparison = _judged_row(label, heading, base, entry)
+        row, comparison = _judged_row(label, base, entry)
         rows.append(row)
-        sentences[label] = f"{heading}: {gained_and_kept(comparison)}"
+        sentences[label] = f"{label} against {base_label}: {gained_and_kept(comparison)}"
     untrained = [row for row in rows if is_untrained(row.saved.result)]
     models = [row for row in rows if not is_untrained(row.saved.result)]
     subjects = models or untrained
     answers = [sentences[subjects[0].label]] if len(subjects) == 1 else []
     if untrained:
-        answers += [against_untrained(model, untrained) for model in models]
+        answers += against_untrained(models, untrained)
     return Overview([Row(base_label, base, BASE), *rows], answers)
 
 
-def _judged_row(label: str, heading: str, base: SavedResult, entry: SavedResult) -> tuple[Row, Comparison]:
+def _judged_row(label: str, base: SavedResult, entry: SavedResult) -> tuple[Row, Comparison]:
     """A model's row, with the verdict of the default gates. If they do not fit the results, a remark says why."""
     aligned = align_saved(base, entry, same_noise=False, by_prompt=False)  # their means share one table
     try:
@@ -131,20 +130,28 @@ def _judged_row(label: str, heading: str, base: SavedResult, entry: SavedResult)
         remarks += other_sampling(base.result, entry.result)
     if comparison.speedup and comparison.speedup.problem:
         remarks.append(comparison.speedup.problem)
-    line = [f"{heading}: {'; '.join(remarks)}"] if remarks else []
+    line = [f"{label}: {'; '.join(remarks)}"] if remarks else []
     row = Row(label, entry, verdict, comparison.speedup, shares_kept(comparison), line, differences(comparison))
     return row, comparison
 
 
-def against_untrained(model: Row, untrained: Sequence[Row]) -> str:
-    """What training gained, in a sentence: the model against the cheapest untrained row that keeps as much."""
-    equals = [row for row in untrained if keeps_as_much(row, model)]
-    if not equals:
+def against_untrained(models: Sequence[Row], untrained: Sequence[Row]) -> list[str]:
+    """What training gained: a sentence for each model against the cheapest undistilled baseline that keeps as much,
+    and one sentence for all models that no baseline matches."""
+    sentences, unmatched = [], []
+    for model in models:
+        equals = [row for row in untrained if keeps_as_much(row, model)]
+        if equals:
+            cheapest = min(equals, key=_calls)
+            gain = speedup(cheapest.speed, model.speed) or "not timed"
+            rival = f"{cheapest.label}, the cheapest undistilled baseline that keeps as much"
+            sentences.append(f"{model.label} against {rival}: {gain}")
+        else:
+            unmatched.append(model.label)
+    if unmatched:
         most = max(map(_calls, untrained))
-        return f"The untrained teacher does not keep as much as {model.label} with up to {most} calls."
-    cheapest = min(equals, key=_calls)
-    gain = speedup(cheapest.speed, model.speed) or "not timed"
-    return f"{model.label} against {cheapest.label}, the cheapest untrained row that keeps as much: {gain}"
+        sentences.append(f"No undistilled baseline with up to {most} NFE keeps as much as {' or '.join(unmatched)}.")
+    return sentences
 
 
 def keeps_as_much(row: Row, model: Row) -> bool:

@@ -18,7 +18,7 @@ TOPICS = {
 
 
 def summary(result: Result) -> str:
-    """Such as "4 network calls and 0.06 s a sample; optical flow 0.31, dynamic degree 62.0 %, fidelity 0.91"."""
+    """Such as "4 NFE and 0.06 s a sample; optical flow 0.31, dynamic degree 62.0 %, fidelity 0.91"."""
     values = []
     for names in TOPICS.values():
         metric = next(filter(None, map(result.metric, names)), None)

@@ -20,13 +20,13 @@ from .paper import not_run
 
 #: What a reader has to know about a suite's numbers.
 NOTES = {
-    "diversity": "Noise and artefacts also raise diversity, so always read it together with fidelity or prompt_match. "
-    "Each prompt counts once, with all its seeds.",
+    "diversity": "Noise and artefacts also raise diversity, so always read it together with prompt accuracy "
+    "(fidelity or prompt_match). Each prompt counts once, with all its seeds.",
     "camera": "An object that fills much of the frame can be taken for a move of the camera, so look at the clips too.",
     "unconditional": "The values depend on the number of images, and cannot be compared with published FIDs.",
     "text": "Each prompt counts once, with all its seeds. The network that reads the images errs in a few words.",
-    "motion": "Noise and artefacts also count as motion, so always read it together with steadiness, and with fidelity "
-    "or prompt_match.",
+    "motion": "Noise and artefacts also count as motion, so always read it together with steadiness, and with prompt "
+    "accuracy (fidelity or prompt_match).",
 }
 
 #: The start of anything that GitHub turns into a link or a notification: @name, mail and web addresses, issues.

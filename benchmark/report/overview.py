@@ -1,6 +1,7 @@
-"""The table of several models: what each costs, what it keeps of the base, and its verdict.
+"""The table of several models: what each costs, the suite's metrics, what it keeps of the base, and its verdict.
 
-compare/joint_report.py fills it. The terminal, Markdown and the page show the same cells and notes.
+compare/joint_report.py fills it. Markdown and the page show all of it. The terminal leaves out the legend, and the
+columns that it has no room for.
 """
 
 from __future__ import annotations
@@ -9,11 +10,23 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from ..metrics.table import DIS, spec, title
 from ..results.saved import SavedResult
 from ..speed import Speed, Speedup, rounded
+from .answer import TOPICS
+from .charts import figure
+from .paper import STAND_INS
 
 BASE = "base"  # in place of the base's verdict
 ABSENT = "–"
+NFE, SECONDS, SPEEDUP = "NFE", "seconds", "speed-up"
+#: The topics whose metrics follow the paper's in the table.
+FURTHER_TOPICS = "text", "camera", "fidelity"
+
+
+def in_words(name: str) -> str:
+    """The title of a metric or a topic in the table."""
+    return "prompt accuracy" if name == "fidelity" else title(name)
 
 
 @dataclass(frozen=True)
@@ -52,8 +65,13 @@ class Row:
     def speed(self) -> Speed | None:
         return self.saved.result.speed
 
+    def value_cell(self, name: str) -> str:
+        """The mean of a metric, or ABSENT if this model has none."""
+        metric = self.saved.result.metric(name)
+        return figure(metric.value, metric.unit).replace("\xa0", " ") if metric else ABSENT
+
     def cost_cells(self) -> list[str]:
-        """The calls, the seconds and the speed-up. A question mark follows a figure that is unsure."""
+        """The NFE, the seconds and the speed-up. A question mark follows a figure that is unsure."""
         if self.speed is None:
             return [ABSENT] * 3
         seconds = rounded(self.speed.seconds) + "?" * bool(self.speed.doubt)
@@ -82,14 +100,37 @@ class Overview:
     @property
     def cost_head(self) -> list[str]:
         """The heads of `Row.cost_cells`; none if no model was timed, as with folders of media."""
-        return ["calls", "seconds", "speed-up"] if any(row.speed for row in self.rows) else []
+        return [NFE, SECONDS, SPEEDUP] if any(row.speed for row in self.rows) else []
+
+    @property
+    def metrics(self) -> dict[str, str]:
+        """The metrics that have a column, by name, with its head: the paper's as far as the base has them or a
+        stand-in, and then those of FURTHER_TOPICS."""
+        result = self.base.saved.result
+        heads: dict[str, str] = {}
+        for name, stand_ins in STAND_INS.items():
+            measured = next(filter(result.metric, (name, *stand_ins)), None)
+            if measured in (name, name + DIS):
+                heads[measured] = title(measured)
+            elif measured:
+                network = title(name).split()[0]
+                heads.setdefault(measured, f"{title(measured)} (for {network})")
+        for topic in FURTHER_TOPICS:
+            if measured := next(filter(result.metric, TOPICS[topic]), None):
+                heads[measured] = in_words(measured)
+        return heads or {metric.name: title(metric.name) for metric in result.metrics[:1]}
+
+    @property
+    def shares_head(self) -> list[str]:
+        return [f"{in_words(topic)} kept" for topic in self.topics]
 
     @property
     def head(self) -> list[str]:
-        return ["model", *self.cost_head, *(f"{topic} kept" for topic in self.topics), "verdict"]
+        return ["model", *self.cost_head, *self.metrics.values(), *self.shares_head, "verdict"]
 
     def cells(self, row: Row, interval: str = " ({})") -> list[str]:
         """A row's text under `head`. `interval` is the format of an interval after its share."""
+        values = [row.value_cell(name) for name in self.metrics]
         shares = []
         for topic in self.topics:
             kept = row.kept.get(topic)
@@ -97,19 +138,29 @@ class Overview:
                 shares.append(kept.percent + interval.format(kept.interval("all alike")))
             else:
                 shares.append("100 %" if row is self.base else ABSENT)
-        return [row.label, *(row.cost_cells() if self.cost_head else []), *shares, row.verdict]
+        return [row.label, *(row.cost_cells() if self.cost_head else []), *values, *shares, row.verdict]
 
     @property
     def remarks(self) -> list[str]:
         return [remark for row in self.rows for remark in row.remarks]
 
     @property
+    def doubts(self) -> list[str]:
+        """Why some of the times are unsure."""
+        return list(dict.fromkeys(row.speed.doubt for row in self.rows if row.speed and row.speed.doubt))
+
+    @property
     def legend(self) -> list[str]:
         """How to read the table, and which of its times are unsure."""
         result = self.base.saved.result
         sentences = []
+        for name in self.metrics:
+            if spec(name).direction == "lower":
+                sentences.append(f"Lower {title(name)} is {spec(name).better}.")
+        if "fidelity" in self.metrics:
+            sentences.append("Prompt accuracy is called fidelity in results and gates.")
         if self.topics:
-            sentences.append(f"Shares of the base, with 95 % intervals over {result.units}.")
+            sentences.append(f"What a model keeps is a share of the base, with a 95 % interval over {result.units}.")
         sentences.append("Verdicts are those of the default gates.")
         conditions = dict.fromkeys(row.speed.conditions for row in self.rows if row.speed)
         if len(conditions) == 1:
@@ -117,7 +168,7 @@ class Overview:
         elif conditions:
             sentences.append("Seconds are for one sample, from prompt to pixels.")
         lines = [" ".join(sentences)]
-        doubts = dict.fromkeys(row.speed.doubt for row in self.rows if row.speed and row.speed.doubt)
-        if doubts:
-            lines.append(f"? Unsure: {' and '.join(doubts)}. Repeat the benchmark on an idle machine to time it again.")
+        if self.doubts:
+            reasons = " and ".join(self.doubts)
+            lines.append(f"? Unsure: {reasons}. Repeat the benchmark on an idle machine to time it again.")
         return lines

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from ..features.weights import absence, can_run, with_size
@@ -83,24 +83,41 @@ def paper_rows(result: Result) -> tuple[PaperRow, ...]:
 def not_run(result: Result) -> str:
     """Which of the paper's metrics did not run for lack of weights, what stands in for them, and how to get the
     weights. Empty if all of them ran, as far as the suite has them."""
+    lacking = _lacking(result)
+    if not lacking:
+        return ""
+    by_raft = " by RAFT" if "raft" in _networks(lacking) else ""
+    sentence = f"The paper's {' and '.join(map(title, lacking))}{by_raft} did not run"
+    stand_ins = dict.fromkeys(filter(None, (_stand_in(result, name) for name in lacking)))
+    if stand_ins:
+        sentence += f"; {' and '.join(stand_ins)} stand{'s' * (len(stand_ins) == 1)} in"
+    return f"{sentence}. {how_to_run(result)}"
+
+
+def how_to_run(result: Result) -> str:
+    """A sentence on how to get the paper's metrics that did not run; empty if all of them ran."""
+    networks = _networks(_lacking(result))
+    if not networks:
+        return ""
+    chose_dis = " --flow" in str(result.provenance.get("command"))  # a result records this option nowhere else
+    if "raft" in networks and chose_dis:
+        return "Leave out --flow, and add --fetch."
+    add = "Add" if can_run() else "Install torch, and add"
+    return f"{add} --fetch to download {' and '.join(map(with_size, networks))}."
+
+
+def _lacking(result: Result) -> list[str]:
+    """The paper's metrics that did not run for lack of weights."""
     reasons = {missing.metric: missing.reason for missing in result.missing}
     lacking = []
     for name in STAND_INS:
         if result.metric(name + DIS) or reasons.get(name) == absence(str(spec(name).network)):
             lacking.append(name)
-    if not lacking:
-        return ""
-    networks = dict.fromkeys(str(spec(name).network) for name in lacking)
-    by_raft = " by RAFT" if "raft" in networks else ""
-    sentence = f"The paper's {' and '.join(map(title, lacking))}{by_raft} did not run"
-    stand_ins = dict.fromkeys(filter(None, (_stand_in(result, name) for name in lacking)))
-    if stand_ins:
-        sentence += f"; {' and '.join(stand_ins)} stand{'s' * (len(stand_ins) == 1)} in"
-    chose_dis = " --flow" in str(result.provenance.get("command"))  # a result records this option nowhere else
-    if by_raft and chose_dis:
-        return f"{sentence}. Leave out --flow, and add --fetch."
-    add = "Add" if can_run() else "Install torch, and add"
-    return f"{sentence}. {add} --fetch to download {' and '.join(map(with_size, networks))}."
+    return lacking
+
+
+def _networks(metrics: Sequence[str]) -> list[str]:
+    return list(dict.fromkeys(str(spec(name).network) for name in metrics))
 
 
 def _stand_in(result: Result, name: str) -> str:

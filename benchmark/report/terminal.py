@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from rich import box
@@ -19,12 +19,13 @@ from ..results.result import NOT_AVERAGED, Result
 from ..results.saved import with_rows
 from .answer import blank_note
 from .charts import figure
-from .overview import Overview
+from .overview import SECONDS, SPEEDUP, Overview
 from .visible_artefacts import artefact_lines
 
 MAX_NAMED_SAMPLES = 3  # of those without a value
 UNWRAPPED_WIDTH = 1_000_000  # characters
 COLUMN_GAP = 2  # characters
+MAX_WRAPPED_REMARKS = 2  # if there are more, each is cut to one line, so that the table stays on the screen
 VERDICT_STYLES = {"passed": "green", "FAILED": "bold red", "undecided": "yellow"}
 
 
@@ -77,49 +78,54 @@ def show(result: Result, path: Path) -> None:
 
 
 def show_overview(overview: Overview, console: Console | None = None) -> None:
-    """Print the answers, the table of several models, and what is wrong with any model's samples."""
+    """Print the answers, the table of several models, the reasons for its verdicts, and which samples it lacks. The
+    legend and the lists of samples with artefacts are left to the page."""
     console = console or Console()
     parts: list[RenderableType] = [Text(visible(answer), "bold") for answer in overview.answers]
     parts += [Text()] * bool(parts)
     base = overview.base.saved.result
-    parts += [Text(visible(f"{base.suite}: {base.expected} {base.units}"), "bold"), _overview_table(overview, console)]
-    parts += [Text(), *(Text(visible(remark)) for remark in overview.remarks)]
+    caption = f"{base.suite}: {base.expected} {base.units}"
+    parts.append(Text.assemble((visible(caption), "bold"), " (? marks an unsure time)" if overview.doubts else ""))
+    parts += [_overview_table(overview, console), Text()]
+    one_line_each = len(overview.remarks) > MAX_WRAPPED_REMARKS
+    for remark in overview.remarks:
+        parts.append(Text(visible(remark), no_wrap=one_line_each, overflow="ellipsis" if one_line_each else None))
     for row in overview.rows:
         result = row.saved.result
-        artefacts = [*artefact_lines(row.saved), *filter(None, map(blank_note, result.metrics))]
-        parts += [Text(visible(f"{row.label}: {line}"), "red") for line in artefacts]
+        blank = filter(None, map(blank_note, result.metrics))  # they inflate the dynamic degree
+        parts += [Text(visible(f"{row.label}: {line}"), "red") for line in blank]
         omissions = [*_fewer_measured(result), *left_out(result, row.saved.path)]
         parts += [Text(visible(f"{row.label}: {line}")) for line in omissions]
-    parts += [Text(visible(line), "dim") for line in overview.legend]
-    print_for_people(Group(*parts, Text()), console)
+    print_for_people(Group(*parts), console)
 
 
 def _overview_table(overview: Overview, console: Console) -> Table:
-    """A line for each model. If the terminal is too narrow for that, intervals go below their shares, and long names
-    are folded."""
-    head, rows = overview.head, [overview.cells(row) for row in overview.rows]
-    labels = [visible(row.label) for row in overview.rows]
-    if console.is_terminal and _room_for_names(console, head, rows) < max(map(cell_len, labels)):
-        head = [name.replace(" ", "\n") for name in head]
-        rows = [overview.cells(row, "\n{}") for row in overview.rows]
-        room = max(len(head[0]), _room_for_names(console, head, rows))
-        labels = [textwrap.fill(label, room) for label in labels]  # at hyphens, if there are any
+    """A line for each model. A terminal gets the columns that fit."""
+    rows = [list(map(visible, overview.cells(row))) for row in overview.rows]
+    columns = dict(zip(map(visible, overview.head), map(list, zip(*rows, strict=True)), strict=True))
+    if console.is_terminal:
+        columns = _fitted(columns, console.width, optional=[*reversed(overview.shares_head), SECONDS, SPEEDUP])
     table = Table(box=box.SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False, show_edge=False)
-    table.add_column(head[0], overflow="fold")
-    for name in head[1:-1]:
-        table.add_column(name, justify="right", overflow="fold")
-    table.add_column(head[-1], overflow="fold")
-    for label, (_, *numbers, verdict) in zip(labels, rows, strict=True):
-        table.add_row(Text(label), *map(Text, numbers), Text(verdict, VERDICT_STYLES.get(verdict, "")))
+    for head in columns:
+        table.add_column(Text(head), justify="left" if head in ("model", "verdict") else "right", overflow="fold")
+    for *cells, verdict in zip(*columns.values(), strict=True):
+        table.add_row(*map(Text, cells), Text(verdict, VERDICT_STYLES.get(verdict, "")))
     return table
 
 
-def _room_for_names(console: Console, head: Sequence[str], rows: Sequence[Sequence[str]]) -> int:
-    """The characters that the other columns leave for the first. Cells may have several lines."""
-    room = console.width
-    for column in list(zip(head, *rows, strict=True))[1:]:
-        room -= COLUMN_GAP + max(map(cell_len, "\n".join(column).splitlines()))
-    return room
+def _fitted(columns: Mapping[str, list[str]], width: int, optional: Sequence[str]) -> dict[str, list[str]]:
+    """The cells by head, for a terminal of this width. Heads are wrapped. The `optional` columns are dropped in their
+    order until the table fits; if it still does not, the models' names are folded."""
+    widths = {head: max(map(cell_len, [*head.split(), *cells])) for head, cells in columns.items()}
+    excess = sum(widths.values()) + COLUMN_GAP * (len(widths) - 1) - width
+    for head in optional:
+        if excess > 0 and head in widths:
+            excess -= widths.pop(head) + COLUMN_GAP
+    fitted = {textwrap.fill(head, column_width): columns[head] for head, column_width in widths.items()}
+    if excess > 0:
+        room = max(len("model"), widths["model"] - excess)
+        fitted["model"] = [textwrap.fill(label, room) for label in columns["model"]]  # at hyphens, if there are any
+    return fitted
 
 
 def _fewer_measured(result: Result) -> list[str]:

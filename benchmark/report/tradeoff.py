@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from .charts import axis
-from .overview import Kept, Overview
+from .overview import NFE, Kept, Overview, in_words
 
 WHOLE_SHARE = Kept(1.0, 1.0, 1.0)  # what the base keeps
 MARGIN = 1.3  # the factor by which the axis of costs extends beyond the cheapest and the dearest model
@@ -41,7 +41,7 @@ class Plot:
 
 def plots(overview: Overview) -> list[Plot]:
     """A plot for each topic, of the models that were timed; none if there are fewer than two. The cost is seconds, or
-    network calls if the times cannot be compared."""
+    NFE if the times cannot be compared."""
     speeds = {number: row.speed for number, row in enumerate(overview.rows, 1) if row.speed}
     if len(speeds) < 2:
         return []
@@ -49,7 +49,7 @@ def plots(overview: Overview) -> list[Plot]:
         unsure = " (unsure)" if any(speed.doubt for speed in speeds.values()) else ""
         cost, costs = f"seconds a sample{unsure}", {number: speed.seconds for number, speed in speeds.items()}
     else:
-        cost = "network calls"
+        cost = NFE
         costs = {number: speed.network_calls for number, speed in speeds.items() if speed.network_calls}
         if len(costs) < 2:
             return []
@@ -79,7 +79,7 @@ def _plot(overview: Overview, topic: str, cost: str, costs: dict[int, float]) ->
         points.append(Point(number, description, x(costs[number]), y(kept.share), y(kept.high), y(kept.low)))
     x_ticks = [(x(tick), f"{tick:g}") for tick in log_ticks(left, right)]
     y_ticks = [(y(tick), f"{100 * tick:g} %") for tick in vertical.ticks]
-    return Plot(topic, cost, x_ticks, y_ticks, y(1.0), points)
+    return Plot(in_words(topic), cost, x_ticks, y_ticks, y(1.0), points)
 
 
 def log_ticks(low: float, high: float) -> list[float]:

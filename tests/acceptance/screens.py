@@ -79,7 +79,7 @@ def bench(shown: Shown, folder: Path) -> None:
     else:
         assert shown.had_row(r"^\S.*" + BAR), shown
     if "--with-teacher" in shown.command:
-        assert re.search(r"against \S+: .*calls|calls seconds speed-up|as good as|worse than", shown.prose), shown
+        assert re.search(r"against \S+: .*calls|model NFE|as good as|worse than", shown.prose), shown
     reports = re.findall(r"(bench/.*?\.(?:md|html|png))\b", shown.text)
     assert reports, shown
     assert all((folder / report).is_file() for report in reports), shown
@@ -124,10 +124,12 @@ def reproduce(shown: Shown, folder: Path) -> None:
 def demo(shown: Shown, folder: Path) -> None:
     for pattern in r"^phase 1, step" + BAR, r"^phase 2, step" + BAR, LOSSES:
         assert shown.had_row(pattern), shown
-    table = shown.text.rpartition("pdmd bench")[2]
-    for row in r"sprites +80 .* base", r"sprites-euler-4-calls +4 ", r"demo +4 .* (passed|undecided|FAILED)":
+    table = "motion: " + shown.text.rpartition("\nmotion: ")[2]
+    assert len(table.splitlines()) < 24, shown  # the shell's prompt takes the last line
+    assert "short recipe" in table, shown
+    for row in r"sprites +80 .* base", r"sprites-unguided-4-calls +4 ", r"demo +4 .* (passed|undecided|FAILED)":
         assert re.search(rf"^ *{row}", table, re.MULTILINE), shown
-    (page,) = re.findall(r"^Open (.*)", shown.text, re.MULTILINE)
+    (page,) = re.findall(r"^report: (\S+\.html)", table, re.MULTILINE)
     assert (folder / page).is_file(), shown
 
 

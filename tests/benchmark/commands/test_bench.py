@@ -134,7 +134,7 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
     home = run.parent
     assert cli("bench", "--model", "run", "--limit", 4, "--quiet") == 0
     alone = capfd.readouterr().out
-    assert alone.startswith("run: 4 network calls and ")
+    assert alone.startswith("run: 4 NFE and ")
     assert re.search(r"add --with-teacher: its samples take about [\d.]+ s\.", alone)
     assert "by RAFT did not run; optical flow (DIS) and dynamic degree (DIS) stand in. Add --fetch" in alone
 

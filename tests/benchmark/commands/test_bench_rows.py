@@ -1,4 +1,4 @@
-"""The rows that `pdmd bench` adds: the untrained teacher, sweeps, and the teacher as the base of a rival."""
+"""The rows that `pdmd bench` adds: undistilled baselines, sweeps, and the teacher as the base of a rival."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_an_unguided_row_is_the_teacher_with_its_guidance_off(tmp_path, name) ->
     assert np.array_equal(row.generate(["a cross"], [0]), unguided.generate(["a cross"], [0]))
     assert np.array_equal(teacher.generate(["a cross"], [0]), guided)
     assert [row.name.split("-")[-3] for row in untrained_rows(teacher, [4])] == ["euler", "pc"]
-    with pytest.raises(UserError, match="no guidance to leave out"):
+    with pytest.raises(UserError, match="no CFG to leave out"):
         untrained_rows(unguided, [2], ["unguided"])
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import re
 from dataclasses import asdict, replace
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from pdmd.benchmark.compare.joint_report import compare_and_report
 from pdmd.benchmark.report import tradeoff
 from pdmd.benchmark.report.overview import Overview
 from pdmd.benchmark.report.terminal import show_overview
+from pdmd.benchmark.results.result import load
 from pdmd.benchmark.speed import Speed, read_speed, speedup
 from tests.benchmark.compare.test_compare import flow, write
 
@@ -58,6 +60,12 @@ def overview_of(*paths: Path) -> Overview:
     return overview
 
 
+def screen(overview: Overview, width: int = 80) -> list[str]:
+    console = Console(file=io.StringIO(), force_terminal=True, width=width, color_system=None)
+    show_overview(overview, console)
+    return console.file.getvalue().splitlines()
+
+
 def test_the_first_model_is_the_base_unless_a_student_records_another(tmp_path) -> None:
     """Every pipeline counts as a teacher. A fast one became the base, which reversed the verdict."""
     own = {"name": "wan", "sha256": "a", "network_calls": 80}
@@ -80,26 +88,61 @@ def test_the_teacher_is_the_base_and_each_verdict_is_that_of_a_comparison(result
         assert row.verdict.lower() == pdmd.compare(results["teacher"], row.saved.path).verdict
     assert overview.cells(overview.rows[-1])[:4] == ["student", "4", "0.4", "20x"]
     assert overview.rows[-1].kept["motion"].share == pytest.approx(0.96, abs=0.005)
-    assert overview.remarks[0].startswith("sprites-euler-4-calls against sprites: FAILED: optical flow")
+    assert overview.remarks[0].startswith("sprites-euler-4-calls: FAILED: optical flow")
 
 
 def test_the_answer_says_what_training_gains_over_fewer_steps(results) -> None:
     against_teacher, against_untrained = overview_of(*results.values()).answers
     assert against_teacher.startswith("student against sprites: 20 times fewer calls")
-    assert against_untrained.startswith("student against sprites-euler-16-calls, the cheapest untrained row")
+    assert against_untrained.startswith("student against sprites-euler-16-calls, the cheapest undistilled")
     assert against_untrained.endswith("4 times fewer calls, 4 times as fast")
     none_as_good = overview_of(results["teacher"], results["euler-4"], results["student"]).answers[1]
-    assert none_as_good == "The untrained teacher does not keep as much as student with up to 4 calls."
+    assert none_as_good == "No undistilled baseline with up to 4 NFE keeps as much as student."
 
 
-def test_the_table_fits_80_columns_without_cutting_a_name_or_a_number(results) -> None:
-    console = Console(file=io.StringIO(), force_terminal=True, width=80, color_system=None)
-    show_overview(overview_of(*results.values()), console)
-    lines = console.file.getvalue().splitlines()
+def test_the_table_has_the_values_of_the_suites_metrics(results) -> None:
+    overview = overview_of(results["teacher"], results["student"])
+    cells = dict(zip(overview.head, overview.cells(overview.rows[1]), strict=True))
+    student = load(results["student"] / "result.json")
+    assert float(cells["optical flow (DIS)"]) == pytest.approx(student.metric("optical_flow_dis").value, abs=5e-4)
+    assert cells["dynamic degree (DIS)"] == f"{100 * student.metric('dynamic_degree_dis').value:.1f} %"
+    assert float(cells["prompt accuracy"]) == pytest.approx(student.metric("fidelity").value, abs=5e-4)
+
+
+@pytest.mark.parametrize(
+    ("measured", "heads"),
+    [
+        (["lpips", "dinov3_similarity", "sprites_distance"], ["DINOv3 similarity", "LPIPS"]),
+        (["lpips", "sprites_similarity", "sprites_distance"], ["sprites similarity (for DINOv3)", "LPIPS"]),
+        (["lpips"], ["LPIPS"]),
+        (["pictures_alike"], ["likeness of pictures (for DINOv3)"]),
+    ],
+)
+def test_a_stand_in_is_named_and_a_metric_that_did_not_run_has_no_column(tmp_path, measured, heads) -> None:
+    values = dict.fromkeys(measured, flow(1)["fidelity"] / 2)
+    overview = overview_of(*(write(tmp_path / name, values, "diversity") for name in ("base", "student")))
+    assert list(overview.metrics.values()) == heads
+
+
+def test_five_models_and_their_verdicts_leave_room_on_a_screen_of_80_by_24(results, tmp_path) -> None:
+    """The demo with all methods adds five lines: on --fetch, the path, the recipe, nox's last line and the prompt."""
+    baseline = result(tmp_path / "sprites-unguided-4-calls", 4, 0.5, 0.5, kind="teacher", untrained=True)
+    students = [result(tmp_path / name, 4, 0.7, kind="student") for name in ("demo", "demo-sgts", "demo-dmd")]
+    lines = screen(overview_of(results["teacher"], baseline, *students))
     assert max(map(len, lines)) <= 80
-    assert any(line.startswith(("sprites-euler-16-calls", "euler-16-calls")) for line in lines if "FAILED" not in line)
-    (row,) = [line.split() for line in lines if line.startswith("student  ")]
-    assert row == ["student", "4", "0.4", "20x", "96", "%", "100", "%", "passed"]
+    assert len(lines) <= 24 - 5
+    (row,) = [line.split() for line in lines if line.startswith("sprites-unguided-4-calls  ")]
+    assert row[1:3] == ["4", "20x?"]
+    assert row[-1] == "FAILED"
+    assert sum(": FAILED: optical flow" in line for line in lines) == 4
+
+
+def test_a_narrow_terminal_drops_columns_and_folds_names_but_cuts_no_value(results) -> None:
+    overview = overview_of(results["teacher"], results["euler-16"])
+    values = " ".join(overview.rows[1].value_cell(name) for name in overview.metrics)
+    wide, narrow = (" ".join(" ".join(screen(overview, width)).split()) for width in (160, 56))
+    assert f"sprites-euler-16-calls 16 1.6 5x {values} 95 % (" in wide
+    assert f"sprites- 16 {values} passed euler-16-calls" in narrow
 
 
 def test_the_command_prints_the_table_that_its_reports_open_with(results, cli, capfd, tmp_path) -> None:
@@ -108,7 +151,10 @@ def test_the_command_prints_the_table_that_its_reports_open_with(results, cli, c
     assert printed.startswith("student against sprites: 20 times fewer calls")
     assert printed.splitlines()[-1] == str(tmp_path / "both" / "report.html")
     markdown, page = ((tmp_path / "both" / name).read_text() for name in ("report.md", "report.html"))
-    assert "| student | 4 | 0.4 | 20x | 96 % (" in markdown
+    assert re.search(r"\| student \| 4 \| 0.4 \| 20x \| [\d.]+ \| [\d.]+ % \| [\d.]+ \| 96 % \(", markdown)
+    assert "default gates" in page
+    assert "default gates" not in printed
+    assert page.index("<th>optical flow (DIS)</th>") < page.index(">20x<")
     assert page.index(">20x<") < page.index('class="tradeoff"') < page.index(">Typical<") < page.index("differ most")
 
 
