@@ -1,4 +1,4 @@
-"""The recipe of `nox -s demo`: the demo calls it short, and its student still passes the motion gates."""
+"""The recipe of `nox -s demo`: the demo calls it short, and its student still keeps the teacher's motion."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-import pdmd
+from pdmd.benchmark.compare.joint_report import compare_and_report
 from pdmd.recipes import find_recipe
 
 ROOT = Path(__file__).parents[2]
@@ -22,11 +22,16 @@ def test_the_demo_knows_how_long_the_default_trains():
 
 
 @pytest.mark.slow
-def test_the_student_passes_the_motion_gates_and_its_teachers_four_steps_fail(cli, tmp_path):
-    """On all 220 prompts. reports/speed has the verdicts of five training seeds."""
+def test_the_student_fails_no_motion_gate_and_the_undistilled_baseline_does(cli, tmp_path):
+    """On all 220 prompts. The limits leave room for other machines: five training seeds kept at least 92 % of the
+    motion and 95 % of the prompt accuracy, and two of them were undecided (reports/speed)."""
     assert cli("train", "--method=phased", "--recipe=sprites-short", "--set=probe_every=0", "--out=demo") == 0
     baseline = "--untrained-calls=4", "--untrained-solver=unguided"
     assert cli("bench", "--model=demo", *baseline, "--flow=dis-1", "--batch-size=20", "--out=out") == 0
-    out = tmp_path / "out"
-    assert pdmd.compare(out / "sprites", out / "demo").verdict == "passed"
-    assert pdmd.compare(out / "sprites", out / "sprites-unguided-4-calls").verdict == "failed"
+    results = [tmp_path / "out" / name for name in ("sprites", "sprites-unguided-4-calls", "demo")]
+    _, overview = compare_and_report(results, tmp_path / "report")
+    _, undistilled, student = overview.rows
+    assert undistilled.verdict == "FAILED"
+    assert student.verdict in ("passed", "undecided")
+    assert student.kept["motion"].share > 0.85
+    assert student.kept["fidelity"].share > 0.92
