@@ -39,7 +39,7 @@ def bench(
     """
     from .media.batch_size import default_batch_size
     from .media.unloaded import Group, Memory
-    from .report.terminal import show_overview
+    from .report.terminal import show_results
     from .run import Request, run_and_compare
     from .suites import for_editing, get_suite
 
@@ -60,8 +60,8 @@ def bench(
     request = replace(request, suite=chosen, models=described, batch_size=batch_size, prompts=file)
 
     paths, overview = run_and_compare(request)
-    if overview and not request.quiet:
-        show_overview(overview)
+    if not request.quiet:
+        show_results(paths, overview, folder)
     return paths
 
 

@@ -49,6 +49,8 @@ def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence
     has_cfg = teacher.network_calls > teacher.steps
     solvers = solvers or (UNTRAINED_SOLVERS if has_cfg and not calls else SOLVERS)
     calls = sorted(set(calls)) or [default for default in DEFAULT_CALLS if default < teacher.network_calls]
+    if teacher.steps == 1 and not calls:
+        raise UserError(f"--with-untrained: {teacher.name} takes one step already; leave it out")
     if not calls:
         raise UserError(
             f"--with-untrained: {teacher.name} takes only {teacher.network_calls} NFE; "

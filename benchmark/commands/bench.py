@@ -245,31 +245,13 @@ def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
     """Run one suite. Print the answer, the numbers, what is missing, and where the reports are. Returns the paths of
     the results."""
     from ..models import how_to_compare
-    from ..report.answer import summary
-    from ..report.paper import how_to_run, not_run
-    from ..report.terminal import show, show_answers, show_note, show_overview
+    from ..report.terminal import show_results
     from ..results.result import load
     from ..run import run_and_compare
 
     paths, overview = run_and_compare(request)
-    if not paths:  # rank 0 measures
-        return []
-    results = [load(path) for path in paths]
-    if overview:
-        show_overview(overview)
-        if advice := how_to_run(results[0]):  # the table's head says what stands in
-            show_note(f"The paper's metrics did not all run. {advice}")
-    else:
-        show_answers([f"{result.model}: {summary(result)}" for result in results])
-        for result, path in zip(results, paths, strict=True):
-            show(result, path)
-            print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n\n")
-        if lacking := not_run(results[0]):
-            show_note(lacking)
-    if advice := how_to_compare(request, sources, results):
-        show_note(advice)
-    if overview:
-        print(f"report: {visible(request.out / 'report.html')} and report.md")
+    if paths:  # only rank 0 measures
+        show_results(paths, overview, request.out, how_to_compare(request, sources, [load(path) for path in paths]))
     return paths
 
 

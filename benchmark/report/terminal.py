@@ -15,11 +15,12 @@ from rich.text import Text
 from pdmd.errors import visible
 
 from ..metrics.table import title
-from ..results.result import NOT_AVERAGED, Result
+from ..results.result import NOT_AVERAGED, Result, load
 from ..results.saved import with_rows
-from .answer import blank_note
+from .answer import blank_note, summary
 from .charts import figure
 from .overview import SECONDS, SPEEDUP, Overview
+from .paper import how_to_run, not_run
 from .visible_artefacts import artefact_lines
 
 MAX_NAMED_SAMPLES = 3  # of those without a value
@@ -75,6 +76,27 @@ def show(result: Result, path: Path) -> None:
     if result.speed:
         lines.append(Text(visible(result.speed.in_detail())))
     print_for_people(Group(Text(f"{result.suite}: {visible(result.model)}", "bold"), table, *lines))
+
+
+def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, advice: str = "") -> None:
+    """Print what a benchmark has measured: the table of several models, or else each result. What is missing and the
+    `advice` follow, and where the reports are."""
+    results = [load(path) for path in paths]
+    if overview:
+        show_overview(overview)
+        if remedy := how_to_run(results[0]):  # the table's head says what stands in
+            show_note(f"The paper's metrics did not all run. {remedy}")
+    else:
+        show_answers([f"{result.model}: {summary(result)}" for result in results])
+        for result, path in zip(results, paths, strict=True):
+            show(result, path)
+            print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n\n")
+        if lacking := not_run(results[0]):
+            show_note(lacking)
+    if advice:
+        show_note(advice)
+    if overview:
+        print(f"report: {visible(out / 'report.html')} and report.md")
 
 
 def show_overview(overview: Overview, console: Console | None = None) -> None:

@@ -163,3 +163,11 @@ def test_the_help_of_compare_ties_the_votes_to_their_page(cli, capfd):
     assert cli("compare", "--help") == 0
     text = " ".join(capfd.readouterr().out.split())
     assert re.search("Write a page for a blind vote.* votes from that page", text)
+
+
+def test_a_teacher_of_one_step_has_no_undistilled_baseline(cli, capsys):
+    """Fewer NFE cannot be chosen, so the advice is to do without."""
+    words = "bench", "--model", "sprites", "--steps", "1", "--limit", "1", "--quiet"
+    assert cli(*words, "--with-untrained") == 2
+    assert "takes one step already; leave it out" in capsys.readouterr().err
+    assert cli(*words) == 0

@@ -128,7 +128,8 @@ def same_losses(a: Path, b: Path, within: float = 1e-5) -> None:
     for row, other in zip(rows, expected, strict=True):
         assert row.keys() == other.keys()
         for name in row.keys() - {"seconds"}:
-            assert row[name] == pytest.approx(other[name], rel=within, abs=1e-9), (name, row["step"])
+            value = other[name] if isinstance(other[name], str) else pytest.approx(other[name], rel=within, abs=1e-9)
+            assert row[name] == value, (name, row["step"])
 
 
 def save_as_before(state: states.State, folder: Path, keep: int) -> None:
