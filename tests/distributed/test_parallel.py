@@ -184,6 +184,7 @@ def test_the_checkpoints_of_two_processes_and_of_an_earlier_version_are_models(f
     same_student(folder / "from-checkpoint", folder / "stopped" / cut)
 
 
+@pytest.mark.long
 def test_machines_with_their_own_disks_are_refused(tmp_path):
     """Two working folders stand for two disks, and the folder above them for a shared one."""
 

@@ -102,12 +102,12 @@ def module_teacher() -> FlowModel:
     class Net(torch.nn.Module):
         def __init__(self) -> None:
             super().__init__()
-            self.scale = torch.nn.Parameter(torch.arange(16.0).view(1, 4, 4) / 16)
+            self.scale = torch.nn.Parameter(torch.arange(64.0).view(1, 8, 8) / 64)
 
         def forward(self, x: torch.Tensor, t: torch.Tensor) -> torch.Tensor:
             return self.scale * x
 
-    return FlowModel(Net(), (1, 4, 4))
+    return FlowModel(Net(), (1, 8, 8))
 
 
 def store_module() -> None:

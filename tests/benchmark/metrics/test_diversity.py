@@ -153,7 +153,7 @@ def test_odd_samples_are_named(copy) -> None:
     rewrite_manifest(copy, change)
     media.write_png(copy / "media" / "d02-16.png", np.zeros((32, 64, 3), np.uint8))
     media.write_video(copy / "clip.mp4", np.zeros((3, 64, 64, 3), np.uint8), 8)
-    with pytest.raises(UserError, match=r"copy: no prompt could be scored \(1 of 8 samples are missing\); correct"):
+    with pytest.raises(UserError, match=r"copy: no prompt could be scored \(1 of 8 samples are missing\); check"):
         scored(copy)
     made = SCORER.score(read_media(copy, "diversity"))
     reasons = {key: problems["dinov3_similarity"] for key, problems in made.problems.items() if len(key) == 3}

@@ -115,7 +115,7 @@ def test_the_table_has_the_values_of_the_suites_metrics(results) -> None:
         (["lpips", "dinov3_similarity", "sprites_distance"], ["DINOv3 similarity", "LPIPS"]),
         (["lpips", "sprites_similarity", "sprites_distance"], ["sprites similarity (for DINOv3)", "LPIPS"]),
         (["lpips"], ["LPIPS"]),
-        (["pictures_alike"], ["likeness of pictures (for DINOv3)"]),
+        (["pictures_alike"], ["similarity of pictures (for DINOv3)"]),
     ],
 )
 def test_a_stand_in_is_named_and_a_metric_that_did_not_run_has_no_column(tmp_path, measured, heads) -> None:

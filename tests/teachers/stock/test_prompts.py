@@ -103,7 +103,7 @@ def test_default_captions_fit_every_encoder_and_an_earlier_run_keeps_its_long_on
 @pytest.mark.parametrize(("tokens", "images", "advised"), [(512, False, True), (77, False, False), (512, True, False)])
 def test_long_captions_are_advised_only_where_they_help(tokens: int, images: bool, advised: bool, capsys) -> None:
     limits = [TokenLimit("text_encoder", None, tokens), TokenLimit("text_encoder_2", None, 512)]
-    teacher = SimpleNamespace(domain="open", first_frames=images, frames=1, token_limits=lambda: limits)
+    teacher = SimpleNamespace(kind="pipeline", domain="open", first_frames=images, token_limits=lambda: limits)
     batches = SimpleNamespace(main_prompts=SimpleNamespace(prompts=Prompts(["a fox"])))
     _advise_longer_prompts(SimpleNamespace(config=Config(prompts="p.txt"), teacher=teacher, batches=batches))
     assert ("60 to 150 words" in capsys.readouterr().err) == advised
