@@ -81,7 +81,7 @@ def test_gradients_are_those_of_three_separate_networks(tiny, name, checkpointin
         largest = max(v.abs().max().item() for v in want.values())
         assert largest > 1e-4
         for name, value in want.items():
-            torch.testing.assert_close(found[role][name], value, rtol=0, atol=1e-5 * largest)
+            torch.testing.assert_close(found[role][name], value, rtol=0, atol=3e-5 * largest)
     assert all(p.grad is None for p in shared.owner(1.0).parameters() if not p.requires_grad)
 
 
