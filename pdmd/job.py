@@ -133,10 +133,16 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
 
     with contextlib.closing(Run.reopen(folder, changes.get("teacher", ""))) as run:
         config = amended(folder, run.config, changes)
-        if unused := unused_changes(folder, config, changes):
-            warn_once(f"no remaining update of {folder} uses {' or '.join(unused)}")
         step, task = last_step(run.checkpoints), None
         is_finished = has_student(run.student) and config.generator_steps == run.config.generator_steps
+        unused = " or ".join(unused_changes(folder, config, changes))
+        if unused and is_finished:
+            raise UserError(
+                f"{folder} is finished, so no update would use {unused}; to train it further, add --set "
+                f"generator_steps=N with N above {config.generator_steps}"
+            )
+        if unused:
+            warn_once(f"no remaining update of {folder} uses {unused}")
         if not is_finished or job.module or "teacher" in changes:
             task = _load(job, config, _teacher_of_run(job, run, config), run, checkpointed=step > 0)
         if not is_finished:
