@@ -58,8 +58,9 @@ def distill(
     finally:
         torch.set_num_threads(threads)
     gc.collect()  # pipelines have reference cycles, and the student needs the GPU now
-    module = job.module.module if job.module else None
-    return load_student(run.folder, module, device=settings.get("device") or (None if module else run.config.device))
+    if job.module:
+        return load_student(run.folder, job.module.module, settings.get("device"))
+    return load_student(run.folder, device=settings.get("device") or run.config.device)
 
 
 def load_student(run: str | Path, teacher: FlowModel | str | None = None, device: str | None = None) -> Student:

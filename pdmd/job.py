@@ -133,7 +133,7 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
 
     with contextlib.closing(Run.reopen(folder, changes.get("teacher", ""))) as run:
         config = amended(folder, run.config, changes)
-        step, task = last_step(run.checkpoints), None
+        step = last_step(run.checkpoints)
         is_finished = has_student(run.student) and config.generator_steps == run.config.generator_steps
         unused = " or ".join(unused_changes(folder, config, changes))
         if unused and is_finished:
@@ -143,17 +143,17 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
             )
         if unused:
             warn_once(f"no remaining update of {folder} uses {unused}")
-        if not is_finished or job.module or "teacher" in changes:
-            task = _load(job, config, _teacher_of_run(job, run, config), run, checkpointed=step > 0)
-        if not is_finished:
-            assert task
-            origin = f"its own settings, resuming after step {step}" if step else "its own settings"
-            _train(job, run, task, True, origin)
-            return run, task
-        if task and run.begun_with:  # the caller would take the student for that of another teacher
-            run.check_same(task.teacher.identity(), task.batches.sha256, task.teacher.earlier_identities())
-        job.log(f"{folder} is finished: its student is {run.student}")
-        return run, None
+        if is_finished:
+            if job.module or "teacher" in changes:  # the caller would take the student for that of another teacher
+                task = _load(job, config, _teacher_of_run(job, run, config), run, checkpointed=step > 0)
+                if run.begun_with:
+                    run.check_same(task.teacher.identity(), task.batches.sha256, task.teacher.earlier_identities())
+            job.log(f"{folder} is finished: its student is {run.student}")
+            return run, None
+        task = _load(job, config, _teacher_of_run(job, run, config), run, checkpointed=step > 0)
+        origin = f"its own settings, resuming after step {step}" if step else "its own settings"
+        _train(job, run, task, True, origin)
+        return run, task
 
 
 def _teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
@@ -214,8 +214,8 @@ def _load(
         config = replace(config, keep_attention=True)
         job.log("there is room to keep attention's output: training with keep_attention=true")
     task = prepare(config, warn_once, resumed_sha256, checkpointed, tuning_log, source)
-    if source.kind == MODULE and len({item["sha256"] for item in processes.all_gather(task.teacher.identity())}) > 1:
-        raise UserError(f"{source.name} gives each process other weights; load them from a file, or set a seed")
+    if source.kind == MODULE:
+        _check_same_weights(task, source.name)
     if folder:
         _advise_longer_prompts(task)
     if folder and config.steps > max(task.teacher.steps, type(config).steps):
@@ -231,6 +231,15 @@ def _load(
     if size:
         task.teacher.roomy = advice.fits_all_experts(size, config)
     return task
+
+
+def _check_same_weights(task: Task, name: str) -> None:
+    """Raises UserError unless the user's function has given every rank the same module."""
+    from pdmd.distributed import processes
+
+    checksums = processes.all_gather(task.teacher.identity()["sha256"])
+    if len(set(checksums)) > 1:
+        raise UserError(f"{name} gives each process other weights; load them from a file, or set a seed")
 
 
 def _check_settings(config: Config, source: ModelSource, has_begun: bool) -> None:

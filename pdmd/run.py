@@ -135,8 +135,7 @@ class Run:
     def check_same(self, teacher: dict[str, Any], prompts: str, earlier: Iterable[dict[str, Any]]) -> None:
         """Raises UserError if the run was started with other prompts or another teacher."""
         if not is_same_teacher(self.begun_with, teacher, earlier):
-            then, now = self.begun_with.get("teacher") or {}, json.loads(json.dumps(without_path(teacher)))
-            changed = [key for key in now if key in then and now[key] != then[key]] if isinstance(then, dict) else []
+            changed = _changed_keys(self.begun_with.get("teacher"), teacher)
             difference = f"teacher (the {' and '.join(changed) or 'checksum'} in its config.json differs)"
         elif self.begun_with.get("prompts") != prompts:
             difference = "prompts (the checksum in its config.json differs)"
@@ -250,6 +249,19 @@ class Run:
             self._lock.close()
 
 
+def _changed_keys(recorded: object, teacher: Mapping[str, Any]) -> list[str]:
+    """The keys of a teacher's identity that have another value in the `recorded` identity."""
+    if not isinstance(recorded, dict):
+        return []
+    now = _as_recorded(teacher)
+    return [key for key in now if key in recorded and now[key] != recorded[key]]
+
+
+def _as_recorded(teacher: Mapping[str, Any]) -> dict[str, Any]:
+    """A teacher's identity as config.json holds it: without its path, and with lists for tuples."""
+    return dict(json.loads(json.dumps(without_path(teacher))))
+
+
 def _rounded(value: object) -> object:
     return float(f"{value:.3g}") if isinstance(value, float) else value
 
@@ -258,7 +270,7 @@ def is_same_teacher(
     begun_with: Mapping[str, Any], teacher: Mapping[str, Any], earlier: Iterable[dict[str, Any]]
 ) -> bool:
     """Whether a run began with the teacher of this identity. `earlier` are the teacher's `earlier_identities`."""
-    current = json.loads(json.dumps(without_path(teacher)))  # tuples become lists, as in the file
+    current = _as_recorded(teacher)
     for keys in chain([{}], earlier):
         identity = current | keys
         if not begun_with.get("with_configuration"):  # earlier versions did not identify a teacher's configuration

@@ -140,7 +140,7 @@ def make(name: str, options: ReproduceOptions) -> Path:
 
 [The protocol]({protocol.file}) fixed these tests in advance. Holm's correction covers all of them, but not the
 intervals. † marks models that [differ in prompt accuracy](README.md#how-to-read-the-pages) on the same clips or images.
-Their test is no verdict on diversity or motion, because samples that miss their prompt can raise both.
+For these models we give no verdict on diversity or motion, because samples that miss their prompt can raise both.
 
 ## All models
 

@@ -36,6 +36,6 @@ def _size_of(model: Any) -> Size | None:
         resized = getattr(model.teacher, "resized", {})
         return read_size(source, warn, {**model.identity.get("settings", {}), **resized})
     if source := getattr(model, "source", None):
-        # Some pipelines that can be called cannot be counted, which is no fault.
+        # Some pipelines run fine, although their cost cannot be estimated.
         return read_size(source, lambda reason: None, source.options)
     return None

@@ -1,4 +1,4 @@
-"""The settings that follow from a user's own module, and those that cannot apply to one."""
+"""Default settings for a user's own module, and a check for settings that modules do not support."""
 
 from __future__ import annotations
 

@@ -34,8 +34,8 @@ SYMPTOMS = {
 
 @dataclass(frozen=True)
 class Training:
-    """How a student was trained. `guidance` is its teacher's highest CFG weight, and `checkpoints` counts those that
-    its run has kept. None stands for unknown, as for another program's samples, or if the run is not at hand."""
+    """How a student was trained. `guidance` is its teacher's highest CFG weight, and `checkpoints` is the number
+    of saved checkpoints. None stands for unknown, as for another program's samples, or if the run is not at hand."""
 
     method: str | None = None
     guidance: float | None = None
