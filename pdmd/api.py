@@ -82,7 +82,7 @@ def load_student(run: str | Path, teacher: FlowModel | str | None = None, device
     compute = compute_in(device or module.device, module.dtype) if module else compute_in(device or "cpu")
     source = find_trained(str(run), compute.device, find_model, module)
     if not source.student:
-        raise UserError(f"{run} is no student; load any model with pdmd.sample.load_model")
+        raise UserError(f"{run} is not a student; load any model with pdmd.sample.load_model")
     student = load_source(source, compute)
     assert isinstance(student, Student)
     return student

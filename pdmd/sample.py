@@ -376,7 +376,7 @@ def load_source(source: ModelSource, compute: Compute | None = None) -> Model:
         return _load_student(source, compute)
     if source.kind != PIPELINE:
         if source.sampling.stated:
-            raise UserError(f"{source.name} is no pipeline, and takes no {' or '.join(source.sampling.stated)}")
+            raise UserError(f"{source.name} is not a pipeline, and takes no {' or '.join(source.sampling.stated)}")
         return _load_guided(source, compute)
 
     from pdmd.foreign.choice import explain_guidance, takes_euler_steps, with_makers_settings  # they load diffusers

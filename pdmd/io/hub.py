@@ -241,7 +241,7 @@ def _reason(repository: str, error: Exception) -> tuple[str, int | None]:
     if isinstance(answer, errors.GatedRepoError):
         return f"it is gated; accept its terms at {constants.ENDPOINT}/{repository}, then log in: hf auth login", None
     if isinstance(answer, errors.RepositoryNotFoundError):
-        return "it is no folder here and no public model on the hub; for a private one, log in: hf auth login", None
+        return "there is no such folder, and no public model on the hub; for a private one, log in: hf auth login", None
     if isinstance(answer, errors.RevisionNotFoundError):
         return "the hub has no such branch, tag or commit", NOT_FOUND
     if answer is not None:
@@ -249,7 +249,7 @@ def _reason(repository: str, error: Exception) -> tuple[str, int | None]:
         advice = "; try again later" if status in (408, 429) or status >= 500 else ""
         return f"the hub answered {status} ({said[:200]}){advice}", status
     if isinstance(error, errors.HFValidationError):
-        return "it is no folder here and no valid hub id (owner/name)", None
+        return "it is neither a folder here nor a valid hub id (owner/name)", None
     if is_offline():
         return "it is not in the cache, and the hub cannot be reached while HF_HUB_OFFLINE is set", None
     if isinstance(error, OSError) and error.errno and not isinstance(error, ConnectionError):

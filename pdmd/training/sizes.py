@@ -33,7 +33,7 @@ def parse_sizes(config: Config) -> list[tuple[int, int]]:
     for text in config.sizes:
         match = re.fullmatch(r"([1-9]\d{0,3})x([1-9]\d{0,3})", text)
         if not match:
-            raise UserError(f"sizes: {text!r} is no size; write HEIGHTxWIDTH in pixels, such as 480x832")
+            raise UserError(f"sizes: {text!r} is not a size; write HEIGHTxWIDTH in pixels, such as 480x832")
         sizes.append((int(match[1]), int(match[2])))
     return sizes
 

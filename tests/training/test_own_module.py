@@ -179,7 +179,7 @@ def test_a_student_needs_its_own_teacher(run):
         pdmd.load_student(run)
     with pytest.raises(UserError, match="student of other weights"):
         pdmd.load_student(run, images(seeded(seed=1)))
-    with pytest.raises(UserError, match="is no student"):
+    with pytest.raises(UserError, match="is not a student"):
         pdmd.load_student("mixture")
 
 
