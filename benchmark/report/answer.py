@@ -13,12 +13,12 @@ TOPICS = {
     "diversity": ("lpips", "sprites_distance", "dinov3_similarity", "pictures_alike"),
     "text": ("words_right",),
     "camera": ("camera_followed", f"camera_followed{DIS}"),
-    "fidelity": ("fidelity", "prompt_match"),
+    "prompt accuracy": ("fidelity", "prompt_match"),
 }
 
 
 def summary(result: Result) -> str:
-    """Such as "4 NFE and 0.06 s a sample; optical flow 0.31, dynamic degree 62.0 %, fidelity 0.91"."""
+    """Such as "4 NFE and 0.06 s a sample; optical flow 0.31, dynamic degree 62.0 %, prompt accuracy 0.91"."""
     values = []
     for names in TOPICS.values():
         metric = next(filter(None, map(result.metric, names)), None)

@@ -21,12 +21,7 @@ BASE = "base"  # in place of the base's verdict
 ABSENT = "–"
 NFE, SECONDS, SPEEDUP = "NFE", "seconds", "speed-up"
 #: The topics whose metrics follow the paper's in the table.
-FURTHER_TOPICS = "text", "camera", "fidelity"
-
-
-def in_words(name: str) -> str:
-    """The title of a metric or a topic in the table."""
-    return "prompt accuracy" if name == "fidelity" else title(name)
+FURTHER_TOPICS = "text", "camera", "prompt accuracy"
 
 
 @dataclass(frozen=True)
@@ -117,12 +112,12 @@ class Overview:
                 heads.setdefault(measured, f"{title(measured)} (for {network})")
         for topic in FURTHER_TOPICS:
             if measured := next(filter(result.metric, TOPICS[topic]), None):
-                heads[measured] = in_words(measured)
+                heads[measured] = title(measured)
         return heads or {metric.name: title(metric.name) for metric in result.metrics[:1]}
 
     @property
     def shares_head(self) -> list[str]:
-        return [f"{in_words(topic)} kept" for topic in self.topics]
+        return [f"{topic} kept" for topic in self.topics]
 
     @property
     def head(self) -> list[str]:
@@ -158,7 +153,7 @@ class Overview:
             if spec(name).direction == "lower":
                 sentences.append(f"Lower {title(name)} is {spec(name).better}.")
         if "fidelity" in self.metrics:
-            sentences.append("Prompt accuracy is called fidelity in results and gates.")
+            sentences.append("Prompt accuracy is called fidelity in result.json and in gates.")
         if self.topics:
             sentences.append(f"What a model keeps is a share of the base, with a 95 % interval over {result.units}.")
         sentences.append("Verdicts are those of the default gates.")

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from .charts import axis
-from .overview import NFE, Kept, Overview, in_words
+from .overview import NFE, Kept, Overview
 
 WHOLE_SHARE = Kept(1.0, 1.0, 1.0)  # what the base keeps
 MARGIN = 1.3  # the factor by which the axis of costs extends beyond the cheapest and the dearest model
@@ -79,7 +79,7 @@ def _plot(overview: Overview, topic: str, cost: str, costs: dict[int, float]) ->
         points.append(Point(number, description, x(costs[number]), y(kept.share), y(kept.high), y(kept.low)))
     x_ticks = [(x(tick), f"{tick:g}") for tick in log_ticks(left, right)]
     y_ticks = [(y(tick), f"{100 * tick:g} %") for tick in vertical.ticks]
-    return Plot(in_words(topic), cost, x_ticks, y_ticks, y(1.0), points)
+    return Plot(topic, cost, x_ticks, y_ticks, y(1.0), points)
 
 
 def log_ticks(low: float, high: float) -> list[float]:

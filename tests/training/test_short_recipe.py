@@ -34,4 +34,4 @@ def test_the_student_fails_no_motion_gate_and_the_undistilled_baseline_does(cli,
     assert undistilled.verdict == "FAILED"
     assert student.verdict in ("passed", "undecided")
     assert student.kept["motion"].share > 0.85
-    assert student.kept["fidelity"].share > 0.92
+    assert student.kept["prompt accuracy"].share > 0.92

@@ -15,7 +15,12 @@ from ..judge.comparison import Change, Comparison
 from . import words
 
 #: The topics that the answer reports as a percentage of the base, and the word that it uses for each.
-TOPIC_NOUNS = {"motion": "motion", "diversity": "diversity", "text": "readable words", "fidelity": "fidelity"}
+TOPIC_NOUNS = {
+    "motion": "motion",
+    "diversity": "diversity",
+    "text": "readable words",
+    "prompt accuracy": "prompt accuracy",
+}
 #: The table of several models has one topic more.
 TABLE_NOUNS = {"camera": "camera moves"} | TOPIC_NOUNS
 

@@ -20,6 +20,7 @@ def fidelity(reader: Reader, prompt: str, reading: WorldReading, first_frame: st
 
 
 SPEC = MetricSpec(
+    title="prompt accuracy",
     unit="share of stated factors",
     direction="higher",
     better="better",

@@ -152,7 +152,7 @@ def test_motion_gained_by_breaking_up_is_no_gain(old, tmp_path) -> None:
     comparison = compare(old, write(tmp_path / "new", values), gates)
     assert status(comparison) == {"fidelity": FAILED, "prompt_match": NOT_MEASURED, "optical_flow_dis": UNDECIDED}
     assert verdicts(comparison)["optical_flow_dis"] == "undecided"
-    assert any("fidelity failed" in note for note in comparison.notes)
+    assert any("prompt accuracy failed" in note for note in comparison.notes)
 
 
 def test_fidelity_is_gated_unless_neither_result_has_it(tmp_path) -> None:
@@ -437,8 +437,8 @@ def test_exit_codes_and_files(old, tmp_path) -> None:
     options = [*zip(("--markdown", "--junit", "--json"), out, strict=True)]
     code, text = run("compare", old, worse / "result.json", *(part for pair in options for part in pair))
     assert code == 1
-    assert "FAILED: fidelity" in text
-    assert "- fidelity: 0.26 worse (0.22 to 0.31), more than the 0.07 allowed: FAILED" in text.splitlines()  # whole
+    assert "FAILED: prompt accuracy (gate fidelity)" in text
+    assert "- prompt accuracy: 0.26 worse (0.22 to 0.31), more than the 0.07 allowed: FAILED" in text.splitlines()
     assert out[0].read_text().startswith("## motion")
     assert ET.fromstring(out[1].read_bytes()).tag == "testsuites"
     written = json.loads(out[2].read_text())
@@ -492,7 +492,7 @@ def test_accept_replaces_the_baseline_and_writes_whose_and_why(old, tmp_path) ->
     new = write(tmp_path / "new", values | {"fidelity": np.maximum(values["fidelity"] - 0.25, 0)})
     code, text = run("compare", old, new, "--accept", "--reason", "the renderer changed")
     assert code == 0
-    assert "FAILED: fidelity" in text
+    assert "FAILED: prompt accuracy (gate fidelity)" in text
     accepted = result.load(old / "result.json")
     (entry,) = accepted.provenance["accepted"]
     assert entry["reason"] == "the renderer changed"

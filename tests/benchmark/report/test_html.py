@@ -262,7 +262,7 @@ def test_the_clips_worth_a_look_come_once_each() -> None:
     assert groups.pop("Clips that stand still") == ["still"]
     assert groups["Most motion"] == ["219", "218", "217", "216"]
     assert groups["Least motion"] == ["000", "001", "002", "003"]
-    assert groups["Lowest fidelity: what the prompt states is missing or wrong"] == ["100", "101", "102", "103"]
+    assert groups["Lowest prompt accuracy: what the prompt states is missing or wrong"] == ["100", "101", "102", "103"]
     assert all("055" <= key <= "165" for key in groups["Typical"])
     every = [key for ids in groups.values() for key in ids]
     assert len(every) == len(set(every)) == 4 * page.CLIPS_PER_HEADING
@@ -288,9 +288,8 @@ def test_several_results_share_a_table_and_a_page(images, tmp_path, cli) -> None
     assert (tmp_path / "both" / link).resolve() == images / "one" / "report.md"
     found = checked(tmp_path / "both" / "report.html")
     assert sum(tag == "img" for tag, _ in found.tags) == 2 * 3 * 8
-    assert re.search(
-        r"two against one: keeps .* 0 % of the fidelity .* fidelity: 1 worse", " ".join(found.text.split())
-    )
+    prose = " ".join(found.text.split())
+    assert re.search(r"two against one: keeps .* 0 % of the prompt accuracy .* prompt accuracy: 1 worse", prose)
     assert "0.708" not in found.text  # the paper's numbers say nothing about the built-in world
     checked(images / "report.html")
 
@@ -331,7 +330,7 @@ def test_a_comparison_shows_what_changed_side_by_side(images, tmp_path, cli, ref
     assert cli(*command) == 0
     found = checked(target)
     assert "undecided" in found.text  # with 3 prompts
-    assert "Greatest losses: fidelity" in found.text
+    assert "Greatest losses: prompt accuracy" in found.text
     assert sum(tag == "img" for tag, _ in found.tags) == 2 * 3 * 8
     shutil.rmtree(tmp_path / "two" / "media")  # as a baseline in a repository
     assert cli(*command) == 0

@@ -83,7 +83,7 @@ def test_guidance_in_only_some_steps_is_caught(changed):
 
 def test_a_weight_of_guidance_that_follows_the_number_of_steps_is_caught(changed):
     folder = changed("cogvideox", call={"use_dynamic_cfg": True, "max_sequence_length": 12})
-    assert "pdmd's step differs from the stock pipeline's by" in refusal_of(folder)
+    assert "pdmd's step differs from the unmodified pipeline's by" in refusal_of(folder)
 
 
 @pytest.mark.parametrize(
@@ -97,12 +97,12 @@ def test_a_weight_of_guidance_that_follows_the_number_of_steps_is_caught(changed
 def test_a_wrong_condition_is_caught(stock, monkeypatch, name, wrong):
     embed = PromptEncoder.embed
     monkeypatch.setattr(PromptEncoder, "embed", lambda self, *inputs: embed(self, *wrong(*inputs)))
-    assert "hidden_states differs from the stock pipeline's" in refusal_of(stock(name))
+    assert "hidden_states differs from the unmodified pipeline's" in refusal_of(stock(name))
 
 
 def test_a_wrong_kind_of_prediction_is_caught(stock, monkeypatch):
     monkeypatch.setattr(Schedule, "velocity", lambda self, output, x, t: output)
-    assert "pdmd's step differs from the stock pipeline's by" in refusal_of(stock("sd2"))
+    assert "pdmd's step differs from the unmodified pipeline's by" in refusal_of(stock("sd2"))
 
 
 def test_a_pipeline_that_does_not_start_from_pure_noise_is_caught(stock, monkeypatch):

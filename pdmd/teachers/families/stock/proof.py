@@ -30,7 +30,7 @@ Velocity = Callable[[nn.Module, Tensor, Tensor], Tensor]
 
 
 class Echo(nn.Module):
-    """A network that expects the stock pipeline's calls of one step, and answers as the stock pipeline was answered.
+    """A network that expects the unmodified pipeline's calls of one step, and gives the answers that it got.
     Its outputs depend on `weight`, to show whether a gradient gets through the pipeline."""
 
     def __init__(self, calls: list[DenoiserCall], device: torch.device) -> None:
@@ -39,15 +39,15 @@ class Echo(nn.Module):
 
     def forward(self, *args: Any, **kwargs: Any) -> Any:
         if not self.calls:
-            raise ValueError("pdmd calls the network more often than the stock pipeline does")
+            raise ValueError("pdmd calls the network more often than the unmodified pipeline does")
         expected = self.calls.pop(0)
         if places := differing_places(by_place(args, kwargs), expected.arguments):
-            raise ValueError(f"the network's {places[0]} differs from the stock pipeline's")
+            raise ValueError(f"the network's {places[0]} differs from the unmodified pipeline's")
         return tree_map_only(Tensor, lambda y: self.weight * y, expected.output)
 
 
 def check_steps(loop: Loop, velocity: Velocity, prompt: str, image: Image.Image | None, steps: int) -> None:
-    """Check the teacher's `velocity` for a prompt and its image against all steps of the stock pipeline.
+    """Check the teacher's `velocity` for a prompt and its image against all steps of the unmodified pipeline.
 
     Raises ValueError that names the first step which differs, and what differs in it.
     """
@@ -94,9 +94,9 @@ def _check_step(velocity: Velocity, echo: Echo, x_t: Tensor, x_s: Tensor, t: flo
     with torch.enable_grad():
         v = velocity(echo, x_t, x_t.new_full((1,), t))
     if echo.calls:
-        raise ValueError("the stock pipeline calls the network more often than pdmd does")
+        raise ValueError("the unmodified pipeline calls the network more often than pdmd does")
     if not v.requires_grad:
         raise ValueError("the pipeline lets no gradient through")
     error = float((euler(x_t, v, t, s) - x_s).norm() / (x_s - x_t).norm())
     if not error < TOLERANCE:
-        raise ValueError(f"pdmd's step differs from the stock pipeline's by {error:.1%}")
+        raise ValueError(f"pdmd's step differs from the unmodified pipeline's by {error:.1%}")
