@@ -13,6 +13,7 @@ import pytest
 
 from tests.support.hub import Hub
 
+from .preloaded import preloaded_pdmd
 from .stand_ins import MODELS
 from .terminal import Terminal
 
@@ -47,13 +48,11 @@ def programs(installed: Path) -> Path:
     return installed
 
 
-@pytest.fixture
-def terminal(programs: Path, hub: Hub, tmp_path: Path) -> Terminal:
-    """A terminal in an empty folder. Nothing of this machine's home, caches or settings reaches it."""
-    home = tmp_path / "Jo Doe"
-    (home / "work").mkdir(parents=True)
-    environment = {
-        "HOME": str(home),
+@pytest.fixture(scope="session")
+def environment(programs: Path, hub: Hub, tmp_path_factory) -> dict[str, str]:
+    """The variables of a shell. Nothing of this machine's home, caches or settings reaches it."""
+    return {
+        "HOME": str(tmp_path_factory.mktemp("home") / "Jo Doe"),
         "PATH": os.pathsep.join([str(programs), os.defpath]),
         "TERM": "xterm-256color",
         "LANG": "C.UTF-8",
@@ -62,4 +61,29 @@ def terminal(programs: Path, hub: Hub, tmp_path: Path) -> Terminal:
         "OMP_NUM_THREADS": "1",
         "CUDA_VISIBLE_DEVICES": "",
     }
-    return Terminal(home / "work", environment)
+
+
+@pytest.fixture(scope="session")
+def preloaded(programs: Path, environment: dict[str, str]) -> Iterator[Path]:
+    """The folder of a `pdmd` that need not import its libraries."""
+    with preloaded_pdmd(programs / "python", environment) as folder:
+        yield folder
+
+
+@pytest.fixture
+def cold_terminal(environment: dict[str, str], tmp_path: Path) -> Iterator[Terminal]:
+    """A terminal in an empty folder of an empty home, in which `pdmd` is the installed program.
+
+    Every test's home has the same path, which the preloaded libraries remember. Afterwards it moves to `tmp_path`.
+    """
+    home = Path(environment["HOME"])
+    (home / "work").mkdir(parents=True)
+    yield Terminal(home / "work", environment)
+    home.rename(tmp_path / home.name)
+
+
+@pytest.fixture
+def terminal(cold_terminal: Terminal, preloaded: Path) -> Terminal:
+    """The same terminal, with the preloaded `pdmd`."""
+    path = os.pathsep.join([str(preloaded), cold_terminal.environment["PATH"]])
+    return Terminal(cold_terminal.folder, cold_terminal.environment | {"PATH": path})

@@ -114,18 +114,18 @@ def test_every_documented_command_is_run_or_has_a_reason() -> None:
     assert set(NOT_RUN) <= lines, "the manual no longer has a command of manual.NOT_RUN"
 
 
-def test_the_three_uses_of_readme(terminal, stand_in) -> None:
+def test_the_three_uses_of_readme(cold_terminal, stand_in) -> None:
     lines = [command.line for command in commands_of("README.md") if command.heading == THREE_USES]
-    trained, measured, compared = Reader(terminal, stand_in).follow(lines)
+    trained, measured, compared = Reader(cold_terminal, stand_in).follow(lines)
     for phase in 1, 2:
         assert trained.had_row(f"^phase {phase}, step" + screens.BAR), trained
     assert trained.had_row("^samples for the next phase" + screens.BAR), trained
-    assert re.search(r"step +━{10,} .*\n  critic \d.*\n  validation: fidelity \d", trained.text), trained
+    assert re.search(r"step +━{10,} .*\n  critic \d.*\n  validation: prompt accuracy \d", trained.text), trained
     assert "student: runs/sprites-phased/student" in trained.text
     assert re.search(r"sprites-phased against sprites: 20 times fewer calls", measured.prose), measured
     assert re.search(r"keeps \d+ % of the motion", measured.prose), measured
     assert "motion: sprites-phased against sprites: " in compared.prose
-    failures = list(ET.parse(terminal.folder / "gates.xml").iter("failure"))
+    failures = list(ET.parse(cold_terminal.folder / "gates.xml").iter("failure"))
     assert bool(failures) == (compared.code == 1)
 
 

@@ -33,10 +33,10 @@ def test_what_a_training_suggests(kind: str, terminal) -> None:
         screens.run(terminal, shortened(line))
 
 
-def test_ctrl_c_saves_and_says_how_to_resume(terminal) -> None:
+def test_ctrl_c_saves_and_says_how_to_resume(cold_terminal, terminal) -> None:
     steps = 500  # seconds, so the key comes long before the end
     command = f"pdmd train --teacher mixture --set generator_steps={steps} --out {shlex.quote(RUN)}"
-    stopped = terminal.type(command, ctrl_c_at=screens.LOSSES)
+    stopped = cold_terminal.type(command, ctrl_c_at=screens.LOSSES)
     assert stopped.code == 130, stopped
     assert not stopped.had_row(screens.CRASH), stopped
     (resume,) = screens.suggestions(stopped)
@@ -77,7 +77,7 @@ def test_a_dry_run_of_a_resumed_run_changes_nothing(terminal) -> None:
     assert [file.read_bytes() for file in files] == before
 
 
-def test_the_doctor_finds_a_fresh_installation_sound(terminal) -> None:
-    shown = screens.run(terminal, "pdmd doctor")
+def test_the_doctor_finds_a_fresh_installation_sound(cold_terminal) -> None:
+    shown = screens.run(cold_terminal, "pdmd doctor")
     assert "python -c" not in shown.text, shown
     assert "curl" not in shown.text, shown
