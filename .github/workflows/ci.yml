@@ -27,6 +27,10 @@ jobs:
   long:
     runs-on: ubuntu-latest
     timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        session: ["long", "acceptance -- -m extended"]
     env:
       PIP_EXTRA_INDEX_URL: https://download.pytorch.org/whl/cpu
     steps:
@@ -36,4 +40,4 @@ jobs:
           python-version: "3.11"
           cache: pip
           cache-dependency-path: constraints.txt
-      - run: pip install -c constraints.txt nox && nox -s long
+      - run: pip install -c constraints.txt nox && nox -s ${{ matrix.session }}

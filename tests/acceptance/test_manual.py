@@ -18,8 +18,8 @@ from .stand_ins import SD15, WAN, WAN_I2V, Z_IMAGE
 from .terminal import Shown, Terminal
 
 THREE_USES = "Three uses"
-#: The commands of these pages train for minutes, so `nox -s long` types them.
-LONG_PAGES = "docs/findings.md", "docs/train.md"
+#: `.ci/run` has time for these pages. The others are marked `extended`.
+CORE_PAGES = "README.md", "docs/compare.md", "docs/measure.md", "docs/models.md"
 OWN_MODULES = ROOT / "tests/support/own_modules.py"
 #: What the placeholders on a page stand for.
 NAMES = {"RUN": "runs/wan", "DIR": "exported", "BASE": "sprites", "STUDENT": "my-student"}
@@ -129,11 +129,12 @@ def test_the_three_uses_of_readme(cold_terminal, stand_in) -> None:
     assert bool(failures) == (compared.code == 1)
 
 
-def in_its_session(page: str) -> object:
-    return pytest.param(page, marks=pytest.mark.long if page in LONG_PAGES else pytest.mark.acceptance)
+def with_its_marks(page: str) -> object:
+    return pytest.param(page, marks=() if page in CORE_PAGES else pytest.mark.extended)
 
 
-@pytest.mark.parametrize("page", [in_its_session(page) for page in PAGES if lines_of(page)])
+@pytest.mark.acceptance
+@pytest.mark.parametrize("page", [with_its_marks(page) for page in PAGES if lines_of(page)])
 def test_the_commands_of_a_page(page: str, terminal, stand_in) -> None:
     shown = Reader(terminal, stand_in).follow(lines_of(page))
     for screen in shown:

@@ -23,6 +23,7 @@ TEACHERS = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", TEACHERS)
 def test_what_a_training_suggests(kind: str, terminal) -> None:
     stand_ins.write_prompts_with_images(terminal.folder / "my prompts.jsonl")
