@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import zipfile
 from pathlib import Path
 
 import numpy as np
@@ -32,6 +33,8 @@ def load(path: Path) -> Embeddings:
     if not path.is_file():
         return {}
     try:
+        if not zipfile.is_zipfile(path):  # NumPy would take it for a pickle, and advise loading it unsafely
+            raise ValueError("it is not a whole .npz file")
         with np.load(path, allow_pickle=False) as file:
             ids, seeds, vectors = (file[name] for name in ("id", "seed", "embedding"))
             if ids.ndim != 1 or vectors.ndim != 2 or not np.isfinite(vectors).all():

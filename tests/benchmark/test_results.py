@@ -76,6 +76,13 @@ def test_samples_stay_apart_in_files_whose_seeds_were_rounded(tmp_path) -> None:
     assert np.array_equal([*embeddings.load(tmp_path / embeddings.DINOV2)["a"].values()], np.eye(8))
 
 
+@pytest.mark.parametrize("content", [b"", b"version https://git-lfs", b"PK\x03\x04 cut off"])
+def test_damaged_embeddings_are_refused_without_advice_to_unpickle_them(tmp_path, content: bytes) -> None:
+    (tmp_path / embeddings.DINOV2).write_bytes(content)
+    with pytest.raises(UserError, match=r"\(it is not a whole \.npz file\); run the benchmark again$"):
+        embeddings.load(tmp_path / embeddings.DINOV2)
+
+
 def test_a_result_of_files_on_another_drive_of_windows_names_their_whole_path(made, tmp_path, monkeypatch) -> None:
     def relpath(path: Path, start: Path) -> str:
         raise ValueError("path is on mount 'D:', start on mount 'C:'")
