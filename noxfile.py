@@ -109,7 +109,7 @@ def install(session: nox.Session, extra: str = "[dev]") -> None:
     no bytecode: that would take longer than the installation, and most modules are never imported.
     """
     session.env.update(KEEP_BYTECODE)
-    session.log("installing the tested set of versions: minutes the first time, seconds later")
+    session.log("installing the tested versions: minutes the first time, seconds later")
     session.install("--no-compile", "-c", "constraints.txt", "-e", f".{extra}")
 
 
