@@ -372,7 +372,7 @@ def demo(session: nox.Session) -> None:
     parser.add_argument("--diversity", action="store_true")
     _, others = split_arguments(session)
     chosen, for_bench = parser.parse_known_args(others)
-    session.log("on one core: 2 minutes to install, 3 to train (short recipe), 6 to measure")
+    session.log("minutes on a slow core: 2 to install, 4 for a short recipe, 8 to measure")
     install(session, "")
 
     runs = {"phased": Path("runs/demo")}
