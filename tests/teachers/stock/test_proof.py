@@ -78,7 +78,7 @@ def test_dropped_guidance_is_caught(stock, monkeypatch, name):
 def test_guidance_in_only_some_steps_is_caught(changed):
     """SD3's skip-layer guidance adds a pass to steps 2 and 3 of these 12, and to none of 2 or 4 steps."""
     folder = changed("sd3", steps=12, call={"skip_guidance_layers": [0], "max_sequence_length": 12})
-    assert "in step 2 of 12, the stock pipeline calls the network more often" in refusal_of(folder)
+    assert "in step 2 of 12, the unmodified pipeline calls the network more often" in refusal_of(folder)
 
 
 def test_a_weight_of_guidance_that_follows_the_number_of_steps_is_caught(changed):
