@@ -4,7 +4,8 @@ Importing torch, diffusers and transformers takes longer than most shortened com
 command, and the fork writes to the shell's terminal. But Ctrl-C does not reach it, and the libraries have already read
 the environment and printed their warnings. Tests of those use the fixture `cold_terminal`.
 
-This file is also the program of both sides, so it imports only the standard library at first.
+The server and the client both run this file. Its top-level imports are from the standard library, to keep the client
+fast.
 """
 
 from __future__ import annotations
