@@ -1,7 +1,7 @@
 """Few-step distillation of diffusion models by distribution matching, and its measurement.
 
 The method, in reading order:  flow, plan, rollout, loss, step (with draw and trainees, its helpers)
-In Python:                     api, flow_model (your own module as a teacher)
+In Python:                     api, flow_model (your own module as a teacher), arguments
 A run:                         job, config, recipes/, train, training/, run, distributed/, memory/
 Using a student:               trained (its name), sample, solvers, export/, origin (its teacher), stopwatch, modes
 The models:                    teachers/, foreign/ (those of others), domains/, sprites/ (the built-in test world)

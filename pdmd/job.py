@@ -161,11 +161,12 @@ def _teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
     from pdmd.recipes.compat import teacher_as_begun
     from pdmd.run_config import teacher_pin, trains_module
 
-    if job.module and run.begun_with and not trains_module(run.content):
+    needs_module = trains_module(run.content) and "domain" not in run.begun_with["teacher"]  # or it is built in
+    if job.module and run.begun_with and not needs_module:
         raise UserError(f"{run.folder} is a run of {run.config.teacher}, not of your own module; choose another --out")
     if job.module:
         return job.module
-    if trains_module(run.content):
+    if needs_module:
         raise UserError(
             f"{run.folder} trains your own module, and a run's folder alone never runs code; name the teacher "
             f"again: {run.resume_command}"

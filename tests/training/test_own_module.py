@@ -8,6 +8,8 @@ import signal
 import subprocess
 import sys
 import threading
+from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -17,10 +19,14 @@ from safetensors.torch import load_file
 from torch import nn
 
 import pdmd
+from pdmd import job
 from pdmd.errors import Interrupted, UserError
 from pdmd.flow import euler
 from pdmd.media import LOSSLESS
+from pdmd.run import Run
 from pdmd.sample import Student, load_model, noise
+from pdmd.teachers.load import load_teacher
+from pdmd.teachers.sources.names import of_module
 from tests.support import own_modules
 from tests.support.own_modules import CLASSES, SHAPE, Net, images, labels_of, seeded
 from tests.support.simulation.card import card
@@ -172,6 +178,18 @@ def test_a_folder_alone_runs_no_code(cli, tmp_path, capsys, monkeypatch):
     _, *printed = shlex.split(capsys.readouterr().err.rpartition("again: ")[2])
     assert cli(*printed, *longer) == 0
     assert Path("run/student-000006").is_dir()
+
+
+def test_a_built_in_module_records_its_domain_and_resumes_by_name(tmp_path, monkeypatch):
+    """Its code is pdmd's own, so nobody has to name it again."""
+    source = replace(of_module(images(name="mixture")), settings={"domain": "sprites"})
+    monkeypatch.setattr(job, "find_model", lambda *_: source)
+    job.run_job(job.Job("phased", images(), None, SHORT, tmp_path, True, quiet=True))
+    assert load_teacher(source).identity()["domain"] == load_teacher(source).domain == "sprites"
+    assert "domain" not in load_teacher(of_module(images())).identity()
+    with closing(Run.reopen(tmp_path)) as run:
+        run.begun_with["teacher"]["domain"] = "sprites"
+        assert job._teacher_of_run(job.Job(None, None, None, {}, tmp_path, True), run, run.config).module
 
 
 def test_a_student_needs_its_own_teacher(run):

@@ -31,6 +31,8 @@ from pdmd.teachers.sources.names import ModelSource
 TRIED_LEVELS = (1.0, 0.02, 0.5)
 #: The numbers of channels of grey and of RGB pixels.
 CHANNELS = (1, 3)
+#: The domain of a user's module. A built-in module has its own, and needs no code of the user.
+OPEN = "open"
 
 
 @dataclass(frozen=True)
@@ -53,12 +55,13 @@ class ModuleTeacher(Teacher):
     """Runs copies of a module. They are in evaluation mode, because in training mode a conditional network often drops
     its condition at random. Raises UserError if the module or one of its functions does not do what FlowModel says."""
 
-    kind, domain = MODULE, "open"
+    kind = MODULE
     guidance: float
     #: The condition of the negative prompt; None without CFG.
     negative: Tensor | Conditions | None
 
-    def __init__(self, model: FlowModel, compute: Compute) -> None:
+    def __init__(self, model: FlowModel, compute: Compute, domain: str = OPEN) -> None:
+        self.domain = domain
         self.model, self.name, self.dtype, self.device = model, model.name, compute.dtype, torch.device(compute.device)
         self.guidance, self.steps, self.fps = float(model.guidance), model.steps, model.fps
         self.net = getattr(model.net, "_orig_mod", model.net)  # torch.compile adds a prefix to the weights' names
@@ -186,7 +189,8 @@ class ModuleTeacher(Teacher):
 
     def identity(self) -> dict[str, Any]:
         weights = {"kind": "teacher", "family": MODULE, "sha256": self.sha256, "shape": list(self.model.shape)}
-        return weights | {"shift": self.shift, "guidance": self.guidance, "negative_prompt": self.negative_prompt}
+        sampling = {"shift": self.shift, "guidance": self.guidance, "negative_prompt": self.negative_prompt}
+        return weights | sampling | ({} if self.domain == OPEN else {"domain": self.domain})
 
 
 def _described(value: object) -> str:
@@ -222,7 +226,8 @@ def _load_teacher(source: ModelSource, options: TeacherOptions) -> ModuleTeacher
         raise UserError(f"{source.name} is your own module, which takes no LoRA, no size and only one guidance")
     guidance = source.module.guidance if options.guidance is None else options.guidance
     negative_prompt = "" if options.guidance == 1 else source.module.negative_prompt
-    return ModuleTeacher(replace(source.module, guidance=guidance, negative_prompt=negative_prompt), options.compute)
+    model = replace(source.module, guidance=guidance, negative_prompt=negative_prompt)
+    return ModuleTeacher(model, options.compute, source.settings.get("domain", OPEN))
 
 
 def _save_student(

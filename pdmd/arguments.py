@@ -1,0 +1,212 @@
+"""Where pdmd meets the caller's program. Each public function converts its arguments with the functions here, and
+works inside `ordinary_modes`.
+
+A converter takes the argument's name, such as "seeds", and its value. It returns a value of Python's own types, or
+raises UserError with one line that names the argument. Nothing here imports torch, numpy or pandas.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any, TypeVar
+
+from pdmd.errors import UserError
+
+T = TypeVar("T")
+#: A value with a longer repr is named by its type.
+MAX_SHOWN = 40
+
+
+def as_device(name: str, value: object) -> str:
+    """A device as torch names it, from a string, a torch.device, or the index of a GPU."""
+    if isinstance(value, str) or _is_torch(value, "device"):
+        return str(value)
+    index = _scalar(value)
+    if type(index) is int and index >= 0:
+        return f"cuda:{index}"
+    raise refusal(name, value, 'a device, such as "cuda" or torch.device("cpu")')
+
+
+def as_dtype(name: str, value: object) -> str:
+    """The name of a dtype, such as "bfloat16", from a string or from a dtype of torch or numpy."""
+    if isinstance(value, str) or _is_torch(value, "dtype"):
+        return str(value).removeprefix("torch.")
+    numpy = sys.modules.get("numpy")
+    if numpy and (isinstance(value, numpy.dtype) or (isinstance(value, type) and issubclass(value, numpy.generic))):
+        return str(numpy.dtype(value))
+    raise refusal(name, value, 'a dtype, such as "bfloat16" or torch.float32')
+
+
+def as_path(name: str, value: object) -> Path:
+    """A path, from a string or any path-like object."""
+    if isinstance(value, str | os.PathLike):
+        return Path(os.fsdecode(value))
+    raise refusal(name, value, "a path")
+
+
+def as_name(name: str, value: object) -> str:
+    """A name that may also be a path, such as that of a model. A string stays as it was typed."""
+    if isinstance(value, str | os.PathLike):
+        return str(os.fsdecode(value))
+    raise refusal(name, value, "a name or a path")
+
+
+def as_text(name: str, value: object) -> str:
+    if isinstance(value, str):
+        return str(value)  # numpy's strings are a subclass
+    raise refusal(name, value, "a string")
+
+
+def as_flag(name: str, value: object) -> bool:
+    """True or False, also from 0 and 1."""
+    flag = _scalar(value)
+    if isinstance(flag, int) and flag in (0, 1):
+        return bool(flag)
+    raise refusal(name, value, "True or False")
+
+
+def as_int(name: str, value: object) -> int:
+    """An integer, from any number that is whole, such as numpy.int64(3), torch.tensor(3) or 3.0."""
+    number = _scalar(value)
+    if isinstance(number, int) or (isinstance(number, float) and number.is_integer()):
+        return int(number)
+    raise refusal(name, value, "a whole number")
+
+
+def as_float(name: str, value: object) -> float:
+    """A float, from any real number of Python, numpy or torch."""
+    number: Any = _scalar(value)
+    if hasattr(number, "as_integer_ratio"):  # also a Fraction and a Decimal
+        return float(number)
+    raise refusal(name, value, "a number")
+
+
+def as_list(name: str, values: object, convert: Callable[[str, Any], T]) -> list[T]:
+    """A list of converted items, from a list, a tuple, a range, an iterator, an array, a tensor or a Series. A set is
+    refused, because its order changes between runs."""
+    items = values.tolist() if hasattr(values, "tolist") else values
+    if not isinstance(items, Iterable) or isinstance(items, str | bytes | dict | set | frozenset):
+        raise refusal(name, values, "a list")
+    if hasattr(items, "columns"):  # a DataFrame yields the names of its columns
+        raise refusal(name, values, "a list, such as one of its columns")
+    return [convert(f"{name}[{i}]", item) for i, item in enumerate(items)]
+
+
+def optional(convert: Callable[[str, Any], T], name: str, value: object) -> T | None:
+    """None for None, and otherwise the converted value."""
+    return None if value is None else convert(name, value)
+
+
+def as_setting(name: str, value: Any) -> Any:
+    """A value as a TOML or JSON file would hold it: paths, devices and dtypes are strings, sequences are lists, and
+    numbers are Python's. Any other value is returned as it is, for the check of that setting."""
+    if isinstance(value, os.PathLike):
+        return as_name(name, value)
+    if _is_torch(value, "device"):
+        return as_device(name, value)
+    if _is_torch(value, "dtype"):
+        return as_dtype(name, value)
+    if isinstance(value, Mapping):
+        return {key: as_setting(name, item) for key, item in value.items()}
+    if hasattr(value, "tolist") and not isinstance(value, type):
+        value = value.tolist()
+    if isinstance(value, list | tuple | range):
+        return [as_setting(name, item) for item in value]
+    return value
+
+
+def refusal(name: str, value: object, wanted: str) -> UserError:
+    """The error for an argument of a wrong type."""
+    shown = repr(value)
+    if len(shown) > MAX_SHOWN or "\n" in shown:
+        shown = f"a {type(value).__name__}"
+    return UserError(f"{name} is {shown}; give {wanted}")
+
+
+def _scalar(value: Any) -> object:
+    """The Python number in a scalar of numpy or torch; any other value itself."""
+    return value.item() if getattr(value, "ndim", None) == 0 and hasattr(value, "item") else value
+
+
+def _is_torch(value: object, kind: str) -> bool:
+    """Whether `value` is an instance of torch's class with this name. Then the caller has imported torch."""
+    torch = sys.modules.get("torch")
+    return torch is not None and isinstance(value, getattr(torch, kind))
+
+
+@contextmanager
+def ordinary_modes() -> Iterator[None]:
+    """Run this block, or a decorated function, as a new process would: with gradients, without inference mode or
+    autocast, and with float32 on the CPU as torch's default. Afterwards the caller has its own modes again, and its
+    random generators, threads and progress bars are as they were.
+
+    It leaves torch alone if the caller has not imported it.
+    """
+    with ExitStack() as stack:
+        stack.callback(random.setstate, random.getstate())
+        if numpy := sys.modules.get("numpy"):
+            stack.callback(numpy.random.set_state, numpy.random.get_state())
+        stack.callback(_show_bars, _hidden_bars())
+        if torch := sys.modules.get("torch"):
+            _keep_generators(torch, stack)
+            _enter_default_modes(torch, stack)
+        yield
+
+
+def _keep_generators(torch: Any, stack: ExitStack) -> None:
+    stack.callback(torch.set_rng_state, torch.get_rng_state())
+    if torch.cuda.is_initialized():  # asking for the state would initialise CUDA
+        stack.callback(torch.cuda.set_rng_state_all, torch.cuda.get_rng_state_all())
+
+
+def _enter_default_modes(torch: Any, stack: ExitStack) -> None:
+    stack.callback(_set_threads, torch, torch.get_num_threads())
+    stack.callback(torch.set_default_dtype, torch.get_default_dtype())
+    torch.set_default_dtype(torch.float32)
+    if torch.get_default_device().type != "cpu":
+        stack.enter_context(torch.device("cpu"))
+    if torch.is_inference_mode_enabled():
+        stack.enter_context(torch.inference_mode(False))
+    stack.enter_context(torch.enable_grad())
+    for device_type in "cpu", "cuda", "mps", "xpu":
+        if torch.is_autocast_enabled(device_type):
+            stack.enter_context(torch.autocast(device_type, enabled=False))
+
+
+def _set_threads(torch: Any, count: int) -> None:
+    if torch.get_num_threads() != count:
+        torch.set_num_threads(count)
+
+
+def _hidden_bars() -> Set[str]:
+    """The names of the Hugging Face libraries whose progress bars are turned off."""
+    hidden = set()
+    hub = sys.modules.get("huggingface_hub.utils")
+    if hub and hub.are_progress_bars_disabled():
+        hidden.add("huggingface_hub")
+    for library in "diffusers", "transformers":
+        logging = sys.modules.get(f"{library}.utils.logging")
+        if logging and not logging.is_progress_bar_enabled():
+            hidden.add(library)
+    return hidden
+
+
+def _show_bars(hidden_before: Set[str]) -> None:
+    """Turn the progress bars on again that pdmd has turned off to load a model."""
+    turned_off = _hidden_bars() - hidden_before
+    if not turned_off:
+        return
+    if "diffusers" in turned_off:
+        sys.modules["diffusers.utils.logging"].enable_progress_bar()
+    # The bars of transformers follow those of the hub, which an environment variable can turn off for good.
+    if "huggingface_hub" in hidden_before or sys.modules["huggingface_hub.constants"].HF_HUB_DISABLE_PROGRESS_BARS:
+        return
+    if "transformers" in turned_off:
+        sys.modules["transformers.utils.logging"].enable_progress_bar()
+    if "huggingface_hub" in turned_off:
+        sys.modules["huggingface_hub.utils"].enable_progress_bars()
