@@ -212,16 +212,29 @@ class Run:
         except (OSError, ValueError, TypeError):
             return {}
 
-    def log(self, step: int, **row: float | int | str) -> None:
+    def log(self, step: int, **row: float) -> None:
         """Append a row to metrics.jsonl and TensorBoard."""
         if self._lock is None:
             return
         with self.metrics.open("a", encoding="utf-8") as file:
             file.write(json.dumps({"step": step, **row}) + "\n")
+        self._plot(step, row)
+
+    def add_to_log(self, step: int, **values: float) -> None:
+        """Log further values for the step that the log was rewound to. They join its row, since a step has one line."""
+        if self._lock is None:
+            return
+        lines = self.metrics.read_bytes().splitlines(keepends=True) if self.metrics.exists() else []
+        row = {"step": step}
+        if lines and json.loads(lines[-1])["step"] == step:
+            row = json.loads(lines.pop())
+        write_bytes(self.metrics, b"".join(lines) + (json.dumps(row | values) + "\n").encode())
+        self._plot(step, values)
+
+    def _plot(self, step: int, row: Mapping[str, float]) -> None:
         self._tensorboard = self._tensorboard or SummaryWriter(self.folder / "tensorboard")
         for name, value in row.items():
-            if not isinstance(value, str):
-                self._tensorboard.add_scalar(name, value, step)
+            self._tensorboard.add_scalar(name, value, step)
 
     def preview(self, name: str, pixels: np.ndarray) -> None:
         """Write a contact sheet of clips uint8 (n, frames, H, W, 3), with up to five frames of each clip in a row."""

@@ -258,7 +258,7 @@ def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, Valid
             prompts = batches.main_prompts.prompts
             validation_set = ValidationSet(teacher, prompts, batches.split, reference, bars)
         if not reference:  # log the teacher's metrics now: for a large teacher they took hours
-            run.log(max(last_saved_step, 0), **validation_set.reference.flat("teacher"), **MOTION_IN)
+            run.add_to_log(max(last_saved_step, 0), **validation_set.reference.flat("teacher"), **MOTION_IN)
     first_stage, _ = stage_of(config, 0)
     state = _load_state(run, task) if saved else states.begin(teacher, config, first_stage, start=task.start)
     task.start.clear()

@@ -34,7 +34,8 @@ FLICKER = 16
 #: CLEAR_MOTION.
 MIN_MOTION, CLEAR_MOTION = 0.25, 0.1 * GREY_LEVEL
 #: Marks the row of the teacher's metrics. Up to version 0.4.0, `motion` was measured in latents, and it had no mark.
-MOTION_IN = {"teacher/motion_in": "pixels"}
+#: The mark is a number, like every value in the log. Version 0.5.0 wrote MOTION_IN_AS_TEXT.
+MOTION_IN, MOTION_IN_AS_TEXT = {"teacher/motion_in_pixels": 1}, {"teacher/motion_in": "pixels"}
 #: The run warns if the critic's mean loss over LOSS_WINDOW steps grows to MAX_LOSS_GROWTH times its lowest value.
 LOSS_WINDOW, MAX_LOSS_GROWTH = 8, 20.0
 #: The run warns if `following` falls below MIN_FOLLOWING times the teacher's, provided that the teacher's reaches
@@ -74,7 +75,8 @@ class ValidationMetrics:
             distance, motion, colour, contrast = (row[f"{prefix}/{name}"] for name in REQUIRED_METRICS)
         except KeyError:
             return None
-        if motion and not MOTION_IN.items() <= row.items():
+        in_pixels = any(mark.items() <= row.items() for mark in (MOTION_IN, MOTION_IN_AS_TEXT))
+        if motion and not in_pixels:
             return None
         optional = row.get(f"{prefix}/fidelity"), row.get(f"{prefix}/following")
         return ValidationMetrics(distance, motion, colour, contrast, *optional)

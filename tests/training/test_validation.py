@@ -100,6 +100,7 @@ def test_metrics_come_back_from_the_log_and_those_of_an_older_run_are_measured_a
     del row["teacher/colour"]
     assert ValidationMetrics.read(row, "teacher") is None
     assert ValidationMetrics.read(TEACHER.flat("teacher") | MOTION_IN, "teacher") == TEACHER
+    assert ValidationMetrics.read(TEACHER.flat("teacher") | {"teacher/motion_in": "pixels"}, "teacher") == TEACHER
     assert ValidationMetrics.read(TEACHER.flat("teacher"), "teacher") is None  # its motion is that of latents
 
 
@@ -110,8 +111,12 @@ def test_a_run_with_motion_in_latents_logs_its_teacher_again_once(tmp_path, cli)
     log.write_text("".join([json.dumps({"step": 0} | TEACHER.flat("teacher")) + "\n", *rows]))
     for total in 9, 10:
         assert cli("train", "--resume", "--out=run", f"--set=generator_steps={total}") == 0
-    rows = [row for row in map(json.loads, log.read_text().splitlines()) if "teacher/motion" in row]
-    assert [(row["step"], row["teacher/motion"]) for row in rows] == [(0, 0.5), (8, 0.0)]
+    rows = [json.loads(line) for line in log.read_text().splitlines()]
+    assert [(row["step"], row["teacher/motion"]) for row in rows if "teacher/motion" in row] == [(0, 0.5), (8, 0.0)]
+    # Trackers take the log as it is: one line for each step, and only numbers.
+    assert [row["step"] for row in rows] == list(range(11))
+    assert all("stage" in row for row in rows[1:])
+    assert all(isinstance(value, int | float) for row in rows for value in row.values())
 
 
 def test_motion_is_what_changes_by_more_than_flicker() -> None:
