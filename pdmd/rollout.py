@@ -44,9 +44,19 @@ def draw_stop(phase: Phase, rng: torch.Generator) -> int:
     return int(torch.randint(1, phase.steps + 1, (), generator=rng, device=rng.device))
 
 
+class Experts(nn.ModuleDict):
+    """Experts that train together, by index: {"0": ..., "1": ...}."""
+
+
 def network_of(expert: nn.Module, phase: Phase, step: int) -> nn.Module:
-    """The network that takes a step of the phase. Experts that train together come as a ModuleDict, by index."""
-    return expert[str(phase.experts[step])] if isinstance(expert, nn.ModuleDict) else expert
+    """The network that takes a step of the phase. A plain ModuleDict is one network that keeps its layers by name,
+    unless the phase has a boundary and the ModuleDict has the experts on both sides of it."""
+    index = str(phase.experts[step])
+    if isinstance(expert, Experts):
+        return expert[index]
+    if isinstance(expert, nn.ModuleDict) and phase.boundary and all(str(k) in expert for k in phase.experts):
+        return expert[index]
+    return expert
 
 
 def rollout(velocity: Velocity, expert: nn.Module, phase: Phase, x: Tensor, cond: Cond, stop: int) -> Rollout:

@@ -18,6 +18,7 @@ from pdmd.config import Config
 from pdmd.distributed import sharding
 from pdmd.draw import Stream, random_stream
 from pdmd.plan import warm_start_plan
+from pdmd.rollout import Experts
 from pdmd.teachers import Lora, Teacher, expert_at
 from pdmd.teachers.load import start_student
 from pdmd.teachers.sources.names import ModelSource
@@ -45,7 +46,7 @@ class State:
     copies of the teacher. `expert` and the critic `fake` are in training, and `fake` is None in a plan without a
     critic. `ema` is the EMA of the expert's weights, if the plan has an EMA. `pools` has the samples that the stage
     starts from, for each bucket. If several experts train together, and in a warm start, `expert` holds them
-    in a ModuleDict, by their indices. An update changes only those that get a gradient.
+    as `Experts`, by their indices. An update changes only those that get a gradient.
     """
 
     step: int
@@ -114,7 +115,7 @@ def begin_stage(teacher: Teacher, config: Config, experts: list[nn.Module], stag
     for k, net in enumerate(experts):
         _set_trainable(teacher, net, str(k) in trained)
         net.zero_grad(set_to_none=True)
-    student = nn.ModuleDict(trained) if len(trained) > 1 else next(iter(trained.values()))
+    student = Experts(trained) if len(trained) > 1 else next(iter(trained.values()))
     critic = first_critic(teacher, config, stage) if plan.has_fake else None
     teacher.keep_on_device([net for net in (*trained.values(), critic) if net], frozen, plan.fake_level(stage))
     ema = start_ema(student) if plan.ema else None
@@ -131,7 +132,7 @@ def begin_stage(teacher: Teacher, config: Config, experts: list[nn.Module], stag
 def _begin_warm_start(teacher: Teacher, config: Config, experts: list[nn.Module], step: int) -> State:
     """The state at the start of a warm start, which has no critic and no EMA."""
     regression = warm_start_plan(config.plan(), teacher.bounds)
-    trained = nn.ModuleDict({str(phase.expert): experts[phase.expert] for phase in regression.phases})
+    trained = Experts({str(phase.expert): experts[phase.expert] for phase in regression.phases})
     for k, net in enumerate(experts):
         _set_trainable(teacher, net, str(k) in trained)
     teacher.keep_on_device([trained], [net for k, net in enumerate(experts) if str(k) not in trained], 1.0)
