@@ -22,13 +22,27 @@ from ..media.folder_files import has_images, has_videos
 from ..report.history import summary
 from ..results import result
 from ..results.provenance import without_folders
-from ..results.saved import COMPANION_FILES, FIRST_BASELINE, SETS_FILE, check_has_samples, is_result, locate, read_saved
+from ..results.saved import (
+    COMPANION_FILES,
+    FIRST_BASELINE,
+    SETS_FILE,
+    SavedResult,
+    check_has_samples,
+    is_result,
+    locate,
+    read_saved,
+)
 from .align.values import align, first_of
 from .gate_files import read_gates
 from .judge.comparison import Comparison
 from .judge.verdict import judge
 from .pair.sides import check_not_above_results
 from .render.words import with_summary
+
+HAS_SAMPLES = (
+    "{} has samples, but --accept replaces one result by another; compare without --accept or use pdmd bench --media, "
+    "which write a result into bench/SUITE/NAME, and name that"
+)
 
 
 @dataclass(frozen=True)
@@ -52,10 +66,10 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
     if not reason.strip():
         raise UserError("a new baseline needs a reason: --reason TEXT")
     parsed_gates = read_gates(gates) if gates else None  # outside the try: an invalid file is an error
-    for side in new, baseline:
-        _check_not_samples(side)
+    _check_not_samples(new)
     target, saved = locate(baseline), read_saved(new)
     check_has_samples(saved)
+    _check_first_folder(baseline, saved)
     if (target.parent / SETS_FILE).exists() or (baseline / SETS_FILE).exists():
         raise UserError(f"{baseline} is a benchmark's own folder; give the baseline a new folder")
     if target.resolve() == saved.path.resolve():
@@ -89,18 +103,25 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
     return Accepted(target, entry, comparison, anew)
 
 
-def _check_not_samples(side: Path) -> None:
-    """Raises UserError if a side is a folder of samples or of several results. A baseline that was written there would
-    stand for that folder in every later comparison."""
-    if not side.is_dir() or is_result(side):
+def _check_not_samples(new: Path) -> None:
+    """Raises UserError if the new side is a folder of samples or of several results."""
+    if not new.is_dir() or is_result(new):
         return
-    check_not_above_results(side)
-    if has_videos(side) or has_images(side):
-        raise UserError(
-            f"{side} has samples, but --accept replaces one result by another; compare without --accept or use "
-            "pdmd bench --media, which write a result into bench/SUITE/NAME, and name that; a first baseline needs a "
-            "folder without samples"
-        )
+    check_not_above_results(new)
+    if has_videos(new) or has_images(new):
+        raise UserError(HAS_SAMPLES.format(new))
+
+
+def _check_first_folder(baseline: Path, new: SavedResult) -> None:
+    """A first baseline stands for its folder in every later comparison. The folder may hold pictures, clips and other
+    baselines. Raises UserError if it is the benchmark's folder above the `new` result, or if it holds another model's
+    counterpart of every new sample."""
+    if not baseline.is_dir() or is_result(baseline) or baseline.samefile(new.home):
+        return
+    if new.path.resolve().is_relative_to(baseline.resolve()):
+        check_not_above_results(baseline)
+    if new.items and all((baseline / row["file"]).exists() for row in new.items):
+        raise UserError(f"{HAS_SAMPLES.format(baseline)}; a first baseline needs another folder")
 
 
 def keep_first(baseline: Path, comparison: Comparison | None) -> str:

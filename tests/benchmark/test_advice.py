@@ -16,7 +16,7 @@ from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.scores.motion import Motion
 from pdmd.benchmark.suites import DIVERSITY, MOTION
 from pdmd.errors import UserError
-from pdmd.media import read_video, write_video
+from pdmd.media import read_video, write_png, write_video
 from pdmd.sample import Guided
 from tests.commands.test_advice import MIXTURE
 from tests.support.hub import serving
@@ -171,3 +171,16 @@ def test_a_teacher_of_one_step_has_no_undistilled_baseline(cli, capsys):
     assert cli(*words, "--with-untrained") == 2
     assert "takes one step already; leave it out" in capsys.readouterr().err
     assert cli(*words) == 0
+
+
+def test_a_first_baseline_may_lie_beside_pictures_clips_and_other_baselines(measured, cli, tmp_path):
+    """Version 0.4.0 wrote it there, and 0.5.0 refused the folder."""
+    accept = "bench/motion/base", "--accept", "--reason", "first"
+    assert cli("compare", "baseline/nightly", *accept) == 0
+    assert cli("compare", "baseline", *accept) == 0
+    write_video(tmp_path / "shown/cat.mp4", read_video(tmp_path / "base/cat.mp4").frames, 8)
+    write_png(tmp_path / "shown/look.png", read_video(tmp_path / "base/cat.mp4").frames[0])
+    assert cli("compare", "shown", *accept) == 0
+    for baseline in "baseline", "baseline/nightly", "shown":
+        assert (tmp_path / baseline / "result.json").is_file()
+        assert cli("compare", baseline, "bench/motion/student") == 0
