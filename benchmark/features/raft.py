@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -127,7 +127,18 @@ class Gru:
         return (1 - z) * h + z * torch.tanh(new)
 
 
-Encoded = dict[int, torch.Tensor]  # what an encoder makes of frames, by their numbers
+@dataclass(frozen=True)
+class OnDevice:
+    """What the device holds of a clip's frames, by their numbers: the upscaled pixels, uint8 (H, W, 3), and what the
+    two encoders make of them."""
+
+    pixels: dict[int, torch.Tensor] = field(default_factory=dict)
+    features: dict[int, torch.Tensor] = field(default_factory=dict)
+    contexts: dict[int, torch.Tensor] = field(default_factory=dict)
+
+    def drop(self, number: int) -> None:
+        for tensors in self.pixels, self.features, self.contexts:
+            tensors.pop(number, None)
 
 
 class Raft(Network):
@@ -157,7 +168,7 @@ class Raft(Network):
         """The flow between consecutive frames, and between every `interval`-th frame. Pairs run in batches of about
         BATCH_BYTES, ordered by their later frame and then by their earlier frame. A caller that may stop early can
         limit the pairs in a batch with `max_batch`."""
-        frame_buffer, features, contexts = dict[int, np.ndarray](), Encoded(), Encoded()
+        frame_buffer, on_device = dict[int, np.ndarray](), OnDevice()
         pending, batch = list[tuple[int, int]](), 0
         for j, frame in enumerate(frames):
             if not batch:
@@ -168,37 +179,38 @@ class Raft(Network):
             if j:
                 pending += sorted({(j - 1, j)} | ({(j - interval, j)} if j % interval == 0 else set()))
             while len(pending) >= batch:
-                yield from self._flows(pending[:batch], frame_buffer, features, contexts)
+                yield from self._flows(pending[:batch], frame_buffer, on_device)
                 pending = pending[batch:]
                 for i in frame_buffer.keys() - {i for pair in pending for i in pair} - {j, j // interval * interval}:
                     del frame_buffer[i]
-                    features.pop(i, None)
-                    contexts.pop(i, None)
+                    on_device.drop(i)
         if pending:
-            yield from self._flows(pending, frame_buffer, features, contexts)
+            yield from self._flows(pending, frame_buffer, on_device)
 
     def _flows(
-        self,
-        pairs: Sequence[tuple[int, int]],
-        frame_buffer: Mapping[int, np.ndarray],
-        features: Encoded,
-        contexts: Encoded,
+        self, pairs: Sequence[tuple[int, int]], frame_buffer: Mapping[int, np.ndarray], on_device: OnDevice
     ) -> list[PairFlow]:
-        """The flow of these pairs, which run together. Each frame passes each encoder once."""
+        """The flow of these pairs, which run together. Each frame goes to the device once, as uint8, and passes each
+        encoder once. The CPU does its part outside the lock, so that a GPU does not wait for it."""
         firsts, seconds = zip(*pairs, strict=True)
         height, width = frame_buffer[firsts[0]].shape[:2]
         factor = upscale_factor(height, width)
         left, right, top, bottom = padding(height * factor, width * factor)
+        arriving = sorted({*firsts, *seconds} - on_device.pixels.keys())
+        upscaled = [torch.from_numpy(np.array(upscale(frame_buffer[i], factor), order="C")) for i in arriving]
+        features, contexts = on_device.features, on_device.contexts
         encoders = (self.net.feature_encoder, features, firsts + seconds), (self.net.context_encoder, contexts, firsts)
         with NETWORK_LOCK:
+            for i, frame in zip(arriving, upscaled, strict=True):
+                on_device.pixels[i] = frame.to(self.device)
             for encoder, encoded, numbers in encoders:
                 if new := sorted(set(numbers) - set(encoded)):
-                    pixels = prepared([frame_buffer[i] for i in new]).to(self.device)
-                    encoded.update(zip(new, map(torch.clone, encoder(pixels)), strict=True))
+                    x = prepared(torch.stack([on_device.pixels[i] for i in new]))
+                    encoded.update(zip(new, map(torch.clone, encoder(x)), strict=True))
             first_features = torch.stack([features[i] for i in firsts])
             second_features = torch.stack([features[i] for i in seconds])
-            flows = self.flow(first_features, second_features, torch.stack([contexts[i] for i in firsts]))
-            padded = flows.permute(0, 2, 3, 1).cpu().numpy() / factor
+            flows = self.flow(first_features, second_features, torch.stack([contexts[i] for i in firsts])).cpu()
+        padded = flows.permute(0, 2, 3, 1).numpy() / factor
         inner = padded[:, top : padded.shape[1] - bottom, left : padded.shape[2] - right]
         return [
             PairFlow(flow, padded_flow, j - i) for flow, padded_flow, (i, j) in zip(inner, padded, pairs, strict=True)
@@ -234,11 +246,11 @@ def batch_size(height: int, width: int, memory_factor: int = 1) -> int:
     return max(1, memory_factor * BATCH_BYTES // (cells * (CELL_BYTES + 4 * cells * 4 // 3)))
 
 
-def prepared(frames: Sequence[np.ndarray]) -> torch.Tensor:
-    """Frames uint8 (H, W, 3) -> the network's input (n, 3, H', W'): upscaled, in [-1, 1], padded to a multiple of 8 by
-    replication. Scaled by the same arithmetic as in RAFT, for equal rounding."""
-    large = np.stack([upscale(frame, upscale_factor(*frame.shape[:2])) for frame in frames])
-    x = 2 * (torch.from_numpy(large).permute(0, 3, 1, 2).float() / 255) - 1
+def prepared(frames: torch.Tensor) -> torch.Tensor:
+    """Frames uint8 (n, H, W, 3) -> the network's input (n, 3, H', W'), on the same device: in [-1, 1], padded to a
+    multiple of 8 by replication. Scaled by the same arithmetic as in RAFT, for equal rounding."""
+    x = frames.permute(0, 3, 1, 2).float()
+    x = 2 * (x / x.new_full((), 255)) - 1  # given a Python number, CUDA would multiply by its rounded reciprocal
     return F.pad(x, padding(*x.shape[2:]), mode="replicate")
 
 

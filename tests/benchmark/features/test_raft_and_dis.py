@@ -21,6 +21,7 @@ from pdmd.benchmark.metrics.optical_flow import clip_magnitude, mean_magnitude
 from pdmd.media import read_video, write_video
 from pdmd.sprites import world
 from tests.support import moving_photographs, real_motion
+from tests.support.simulation.card import card
 from tests.support.true_flow import true_flow
 
 
@@ -223,3 +224,22 @@ def test_dis_does_not_exaggerate_a_loss_of_slow_motion() -> None:
             for frames in (moving_photographs.clip([photo[:300], photo[300:]], prompt, 0, speed) for speed in (1, 0.6))
         )
         assert slowed / whole == pytest.approx(0.6, abs=0.12)
+
+
+def test_each_frame_goes_to_the_gpu_once_as_bytes(weights, monkeypatch) -> None:
+    """Each frame was converted to float32 twice on the CPU, while the GPU waited."""
+    monkeypatch.setattr(raft_module, "ITERATIONS", 1)
+    monkeypatch.setattr(raft_module, "BATCH_BYTES", 1)  # a frame then belongs to several batches
+    video = np.random.default_rng(0).integers(0, 256, (3, 128, 130, 3), dtype=np.uint8)
+    on_cpu = [pair.padded for pair in Raft(weights).pairs(video, 2)]
+    with card(1e9) as gpu:
+        raft = Raft(weights, "cuda")
+        before = gpu.uploaded
+        on_gpu = [pair.padded for pair in raft.pairs(video, 2)]
+        assert gpu.uploaded - before == pytest.approx(video.nbytes, rel=0.02)  # and torchvision's small grids
+    np.testing.assert_array_equal(on_gpu, on_cpu)
+
+
+def test_rafts_input_is_rounded_as_in_its_own_code() -> None:
+    levels = torch.arange(256, dtype=torch.uint8).reshape(1, 16, 16, 1).expand(-1, -1, -1, 3)
+    assert torch.equal(raft_module.prepared(levels), 2 * (levels.permute(0, 3, 1, 2).float() / 255.0) - 1.0)
