@@ -4,6 +4,7 @@ import atexit
 import gc
 
 from pdmd._allocator import reuse_freed_memory
+from pdmd._openmp import yielding_to_other_work
 from pdmd.io.command import arguments, run_command
 
 #: Python's threshold for full garbage collections, 100 times its default.
@@ -28,7 +29,8 @@ def _collect_garbage_rarely() -> None:
 def _command_line() -> None:
     from pdmd.cli import app
 
-    app(args=arguments())
+    with yielding_to_other_work():
+        app(args=arguments())
 
 
 if __name__ == "__main__":

@@ -1,0 +1,118 @@
+"""Keeps other work on the machine from stalling torch's threads.
+
+Between two operations, the threads of GNU OpenMP spin for milliseconds before they sleep. On an idle machine that is a
+tenth faster. Beside other work, a spinning thread burns the time slice that its partner needs, and sampling can take
+twenty times as long. OMP_WAIT_POLICY and GOMP_SPINCOUNT are read only once, and fewer threads would round differently.
+
+libgomp has one switch that works at any time: while it manages more threads than there are CPUs, it spins 100 times and
+not 300,000 (`do_spin` in its config/linux/wait.h). So while the CPUs are contended, pdmd keeps an idle team of threads.
+Only the program `pdmd` does this, not `import pdmd`.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import sys
+import time
+from collections.abc import Iterator, Set
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from threading import Event, Thread
+
+STAT, MAPS = Path("/proc/stat"), Path("/proc/self/maps")
+#: The seconds between two looks at the load.
+INTERVAL = 0.25
+#: The CPUs are contended if other processes use this many cores more than pdmd's threads leave free.
+CONTENDED_CORES = 0.25
+#: The threads spin again after this many looks without contention. Spinning too early costs more than too late.
+CALM_LOOKS = 8
+#: The environment variables with which a user makes the same choice.
+USER_SETTINGS = ("OMP_WAIT_POLICY", "GOMP_SPINCOUNT")
+
+
+@contextmanager
+def yielding_to_other_work() -> Iterator[None]:
+    """In this block, OpenMP's waiting threads sleep whenever other processes need the CPUs. Does nothing outside Linux,
+    with one thread, or if the user has chosen how threads wait."""
+    cpus = os.sched_getaffinity(0) if sys.platform == "linux" and STAT.exists() else set()
+    limit = os.environ.get("OMP_NUM_THREADS", "")
+    threads = min(len(cpus), int(limit)) if limit.isdecimal() else len(cpus)
+    if threads < 2 or any(name in os.environ for name in USER_SETTINGS):
+        yield
+        return
+    stop = Event()
+    watcher = Thread(target=_watch, args=(cpus, threads, stop), name="pdmd-load", daemon=True)
+    watcher.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        watcher.join()
+
+
+def _watch(cpus: Set[int], threads: int, stop: Event) -> None:
+    """Keep the spinning short for as long as the `cpus` have no room for `threads` of our own."""
+    calm_looks, is_throttled = 0, False
+    with ExitStack() as throttle:
+        for others in _cores_used_by_others(cpus, stop):
+            calm_looks = 0 if others + threads > len(cpus) + CONTENDED_CORES else calm_looks + 1
+            if calm_looks == 0 and not is_throttled and (libraries := loaded_libgomp()):
+                throttle.enter_context(short_spinning(libraries, len(cpus)))
+                is_throttled = True
+            elif calm_looks == CALM_LOOKS:
+                throttle.close()
+                is_throttled = False
+
+
+def _cores_used_by_others(cpus: Set[int], stop: Event) -> Iterator[float]:
+    """After each INTERVAL, how many of the `cpus` other processes have kept busy."""
+    then, used_then = time.monotonic(), _busy_seconds(cpus) - time.process_time()
+    while not stop.wait(INTERVAL):
+        now, used = time.monotonic(), _busy_seconds(cpus) - time.process_time()
+        yield (used - used_then) / (now - then)
+        then, used_then = now, used
+
+
+def _busy_seconds(cpus: Set[int]) -> float:
+    """The time that these CPUs have spent on all processes: user, nice and system, as proc_stat(5) lists them."""
+    names, ticks = {f"cpu{number}" for number in cpus}, 0
+    for line in STAT.read_text(encoding="ascii").splitlines():
+        name, _, columns = line.partition(" ")
+        if name in names:
+            ticks += sum(map(int, columns.split()[:3]))
+    return ticks / os.sysconf("SC_CLK_TCK")
+
+
+def loaded_libgomp() -> list[ctypes.CDLL]:
+    """The copies of GNU OpenMP that this process has loaded. Wheels bring their own, under several names."""
+    paths = {line.split(maxsplit=5)[-1] for line in os.fsdecode(MAPS.read_bytes()).splitlines() if "/libgomp" in line}
+    libraries = []
+    for path in sorted(paths):
+        with suppress(OSError):  # it was replaced on the disk
+            libraries.append(ctypes.CDLL(path, os.RTLD_NOLOAD))
+    return libraries
+
+
+@contextmanager
+def short_spinning(libraries: list[ctypes.CDLL], cpus: int) -> Iterator[None]:
+    """In this block, each of these copies of libgomp has an idle team of as many threads as there are CPUs."""
+    started, done = Event(), Event()
+
+    def keep_team() -> None:
+        no_work = ctypes.CDLL(None).getpid
+        try:
+            for library in libraries:
+                library.GOMP_parallel(no_work, None, cpus, 0)
+        finally:
+            started.set()
+        done.wait()  # a team lives as long as the thread that has started it
+
+    keeper = Thread(target=keep_team, name="pdmd-idle-team", daemon=True)
+    keeper.start()
+    started.wait()
+    try:
+        yield
+    finally:
+        done.set()
+        keeper.join()
