@@ -36,6 +36,7 @@ from .scores.content import embed_middles
 from .scores.images import Images
 from .scores.items import Scored, embeddings_of, items_csv, prompts_csv
 from .scores.motion import Motion
+from .scores.ranks import score_on_all_ranks
 from .scores.scorer import GPU_BYTES, metrics_for, sample_metrics
 from .speed import SPEED, Speed
 from .suites import load_prompts
@@ -44,7 +45,8 @@ from .suites import load_prompts
 def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
     """Generate the samples of the request's models, then measure them and the `matched` folders.
 
-    Returns the path of each result.json. In a distributed run only rank 0 measures, and the other ranks return [].
+    Returns the path of each result.json. In a distributed run all ranks share the work, but only rank 0 writes the
+    results; the others return [].
     """
     suite, out, shard = request.suite, request.out, request.shard
     # The models need the GPU first. Until they have left it, the metrics' networks are only checked, on the CPU.
@@ -78,23 +80,37 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
             name = generation.model.name
             bar = add_bar(bars, f"{name}: samples{rank_note}")
             speeds[name] = _generate(generation, request, bar, warned)
-        if shard.rank > 0:
+        if shard.rank >= shard.count:  # it was started with the others, but is not connected to them
             return []
         if shares_gpu:
             unload(request.models)
+        shard.wait()  # rank 0 has written the manifests
+        if shares_gpu or shard.rank > 0:
             networks = load_networks(request, matched, fetch=False)
+        of_first_rank = shard.gather(list(networks))[0]  # a larger card may have room for more
+        networks = {name: network for name, network in networks.items() if name in of_first_rank}
         base = request.base or _teacher_of_a_world(request)
         generated = [replace(read_media(out / name, suite.name), speed=speed) for name, speed in speeds.items()]
-        all_media = [*sorted(generated, key=lambda media: media.name != base), *folders]
-        description = (
-            f"measuring {'images' if suite.frames == 1 else 'clips'} of {', '.join(m.name for m in all_media)}"
-        )
+        all_media = sorted([*generated, *folders], key=lambda media: media.name != base)
+        kind, names = "images" if suite.frames == 1 else "clips", ", ".join(media.name for media in all_media)
         sizes = [len(media.samples) for media in all_media]
-        for media, bar in zip(all_media, add_joint_bar(bars, description, sizes), strict=True):
-            scorer = make_scorer(request, networks, media.domain)
-            with claim(out / media.name, log) if media in shared_folders else nullcontext(), during("measuring"):
-                measure(media, scorer, out / media.name, out / base if base else None, bar, request.reports)
-    return [out / name / "result.json" for name in request.names]
+        joint_bar = add_joint_bar(bars, f"measuring {kind} of {names}{rank_note}", sizes)
+        for media, bar in zip(all_media, joint_bar, strict=True):
+            is_shared = shard.rank == 0 and media in shared_folders
+            with claim(out / media.name, log) if is_shared else nullcontext(), during("measuring"):
+                _measure_together(media, make_scorer(request, networks, media.domain), request, base, bar)
+    return [out / name / "result.json" for name in request.names] if shard.rank == 0 else []
+
+
+def _measure_together(
+    media: Media, scorer: Motion | Images, request: Request, base: str | None, progress: Update
+) -> None:
+    """Measure a folder with all ranks. Rank 0 writes its result."""
+    if request.shard.count > 1:
+        scorer, progress = score_on_all_ranks(media, scorer, request.shard, progress), no_progress
+    if request.shard.rank == 0:
+        base_folder = request.out / base if base else None
+        measure(media, scorer, request.out / media.name, base_folder, progress, request.reports)
 
 
 def _generate(generation: Generation, request: Request, progress: Update, warned: set[str]) -> Speed | None:
@@ -229,7 +245,7 @@ def measure(
     `base` is the folder of the base model's result, which must exist already unless it is `out`. Raises UserError if
     nothing could be measured; items.csv then has the reason for each file.
     """
-    dinov2 = None if domain_of(media.domain).is_world else scorer.networks.get("dinov2")
+    dinov2 = scorer.content_encoder(media)
 
     def half(number: int) -> Update:
         """The progress of one of two steps that share a bar."""
@@ -244,7 +260,7 @@ def measure(
         raise UserError(f"{media.folder}: {nothing_measured(scored, scorer.names(media), media.folder == out)}")
     estimators = scorer.provenance(media)
     if dinov2:
-        embed_middles(media, scored.items, dinov2, half(1))
+        embed_middles(media, scored.items, dinov2, half(1), scorer.gathered)
         estimators["content"] = dinov2.provenance()
     encoder = scorer.world_encoder(media)
     if encoder and out != base:

@@ -53,7 +53,7 @@ class Request:
     flow: str | None = None  # a version of DIS (features/dis.py), even if there are weights for RAFT
     device: str = "cpu"  # of the metrics' networks
     quiet: bool = False  # no progress bars
-    base: str | None = None  # the base model's folder in `out`, if it was measured before
+    base: str | None = None  # the base's folder in `out`: one of `names`, or a result that was measured before
     media_first: bool = False  # whether the table of all results begins with `media`, and not with the models
     reports: bool = True  # report.md and report.html beside the numbers
     needed: Sequence[str] = ()  # the metrics with gates; the run fails early if one cannot be measured

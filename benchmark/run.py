@@ -20,8 +20,8 @@ def run_suite(request: Request) -> list[Path]:
 
     Each model gets out/NAME/ with media/, manifest.jsonl, generation.json, items.csv, result.json, report.md with its
     pictures, and report.html; for diversity also prompts.csv. Several models on the same prompts also get a joint
-    out/report.md and report.html. Existing samples are reused. In a distributed run each rank generates its shard; rank
-    0 measures, and the other ranks return [].
+    out/report.md and report.html. Existing samples are reused. In a distributed run the ranks share the generating and
+    the measuring; rank 0 writes the results, and the other ranks return [].
 
     Raises UserError for bad input, before any sample is generated, and if another process works in one of the folders.
     """
@@ -33,12 +33,18 @@ def run_and_compare(request: Request) -> tuple[list[Path], Overview | None]:
     """Generate, measure and report. Returns the path of each result.json, and the table of all results if there are
     several that can be compared."""
     paths = run_matched(request, request.match_media())
-    if len(paths) < 2 or not request.reports:
+    if not paths or not request.reports:
+        return paths, None
+    of_models, of_media = paths[: len(request.models)], paths[len(request.models) :]
+    rows = of_media + of_models if request.media_first else [*paths]
+    base = request.out / request.base / "result.json" if request.base else None
+    if base and base not in rows:  # it was measured before
+        rows.append(base)
+    if len(rows) < 2:
         return paths, None
     delete_reports(request.out)  # they may describe other results
-    of_models, of_media = paths[: len(request.models)], paths[len(request.models) :]
     try:
-        _, overview = compare_and_report(of_media + of_models if request.media_first else paths, request.out)
+        _, overview = compare_and_report(rows, request.out, str(base) if base else None)
     except UserError as error:
         log(f"no joint report: {error}")
         return paths, None

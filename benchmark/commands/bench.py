@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError, check_known, check_number, nearest, visible
+from pdmd.errors import UserError, check_known, check_number, nearest, suggest, visible
 from pdmd.io.files import as_json, json_output, named_files, parse_json
 
 from ..suites import (
@@ -47,7 +47,7 @@ def bench(**arguments: Any) -> None:
 
     Students of the teacher mixture have no suite either. A plot shows how many samples each puts into each mode.
 
-    Under torchrun (torchrun --nproc-per-node N -m pdmd bench ...) each process generates a shard of the samples.
+    Under torchrun (torchrun --nproc-per-node N -m pdmd bench ...) the processes share the sampling and the measuring.
     """
     options = Options(**arguments)
     with json_output(options.json) as write:
@@ -101,6 +101,7 @@ def _bench(options: Options) -> dict[str, Any]:
     if any(model.first_frames and model.frames == 1 for model in models):
         requests = [replace(request, suite=for_editing(request.suite)) for request in requests]
     checked = [replace(request, models=models) for request in requests]  # validates all before the first runs
+    checked = [replace(request, base=_base_of(request, sources)) for request in checked]
     measured = {}
     for request in checked:
         for path in _run(request, sources):
@@ -111,7 +112,26 @@ def _bench(options: Options) -> dict[str, Any]:
 def _with_default_batch_size(request: Request, models: Sequence[Unloaded]) -> Request:
     from ..media.batch_size import default_batch_size
 
-    return replace(request, batch_size=default_batch_size(models, request.suite.frames, request.device))
+    sizes = request.shard.gather(default_batch_size(models, request.suite.frames, request.device))
+    return replace(request, batch_size=min(sizes))  # it is part of a sample's identity, and cards may differ
+
+
+def _base_of(request: Request, sources: Sequence[ModelSource]) -> str | None:
+    """The folder in `out` that --base names: by its own name, or as --model or --media names it. Raises UserError if it
+    is neither measured now nor a result from before."""
+    from ..request import suite_in
+
+    if request.base is None or request.base in request.names:
+        return request.base
+    names = {Path(source.name): source.short_name for source in sources}
+    names |= zip(request.media, request.media_names, strict=True)
+    if (name := names.get(Path(request.base))) in request.names:
+        return name
+    if suite_in(request.out / request.base) == request.suite.name:
+        return request.base
+    raise UserError(
+        f"--base {request.base}: name a model or a folder of this run; {suggest(request.base, request.names)}"
+    )
 
 
 def _plan(options: Options, sources: Sequence[ModelSource], compute: Compute) -> list[Unloaded]:
@@ -224,7 +244,7 @@ def _requests(options: Options, suites: Sequence[Suite], command: str) -> list[R
         "name_patterns": options.names or (),
         "codec": LOSSLESS if options.lossless else CODEC,
         "weights": named_files("--weights", options.weights or []),
-        "shard": own_shard(bool(options.model)),
+        "shard": own_shard(bool(options.model), options.device),
         "command": command,
         "media_first": _names_media_first() and not (options.with_teacher or options.wants_untrained),
     }
@@ -250,7 +270,7 @@ def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
     from ..run import run_and_compare
 
     paths, overview = run_and_compare(request)
-    if paths:  # only rank 0 measures
+    if paths:  # only rank 0 has results
         show_results(paths, overview, request.out, how_to_compare(request, sources, [load(path) for path in paths]))
     return paths
 

@@ -41,6 +41,13 @@ class Options:
         typer.Option(metavar="X", help="The LoRA scale; repeat it for a sweep.  [1]"),
     ] = None
     scheduler: Annotated[str | None, typer.Option(metavar="NAME", help=SCHEDULER_HELP)] = None
+    base: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME",
+            help="The model or folder that the others are judged against.  [the first, or a student's teacher]",
+        ),
+    ] = None
     with_teacher: Annotated[
         bool,
         typer.Option(

@@ -14,6 +14,14 @@ from pdmd.errors import UserError, visible
 def report(
     results: Annotated[list[Path], typer.Argument(help="result.json files or their folders, all from one suite.")],
     out: Annotated[Path, typer.Option(help="The folder for report.md and report.html.")] = Path("report"),
+    base: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME",
+            help="The result that the others are judged against: its name or folder.  [the first, or a student's "
+            "teacher]",
+        ),
+    ] = None,
 ) -> None:
     """Put several results into one table and one page."""
     check_results_exist(results)
@@ -21,7 +29,7 @@ def report(
     from ..compare.joint_report import compare_and_report
     from ..report.terminal import show_overview
 
-    paths, overview = compare_and_report(results, out)
+    paths, overview = compare_and_report(results, out, base)
     if overview:
         show_overview(overview)
     for path in paths:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, suggest, warn
 from pdmd.io.files import write_text
 
 from ..metrics.table import LIKENESS, title
@@ -15,7 +16,7 @@ from ..report.overview import ABSENT, BASE, Overview, Row
 from ..report.results_page import labelled, results_page
 from ..results.result import Result
 from ..results.saved import SavedResult, read_all_saved
-from ..speed import speedup
+from ..speed import rounded, speedup
 from .align.values import align_saved
 from .gate_files import Gates
 from .judge.comparison import Comparison
@@ -29,19 +30,25 @@ NAMED_PROMPTS = 3  # in one line
 NO_GATES = Gates("none", ())
 #: An undistilled baseline keeps as much as a model if none of its shares is lower by more than this.
 SHARE_TOLERANCE = 0.03
+#: Without their NFE, one model counts as slower than another if it takes this many times as long.
+CLEARLY_SLOWER = 1.5
 
 
-def compare_and_report(paths: Sequence[Path], out: Path) -> tuple[list[Path], Overview | None]:
+def compare_and_report(paths: Sequence[Path], out: Path, base: str | None = None) -> tuple[list[Path], Overview | None]:
     """Write one report.md and report.html of several results on the same prompts into `out`.
 
+    `base` is the name or the path of the result that the others are judged against; by default `base_first` chooses.
+
     Returns the paths of both, and the table that they open with; a single file has no table. Raises UserError if `out`
-    is a file, if a result is named twice, or if the results cannot be compared.
+    is a file, if a result is named twice, if `base` is none of them, or if the results cannot be compared.
     """
     if out.exists() and not out.is_dir():
         raise UserError(f"--out {out} is a file; reports need a folder")
-    by_label = labelled(base_first(paths))
+    by_label = labelled(base_first(paths, base))
     one_file = len(paths) == 1  # if it has several results, it is an earlier sets.json, which has no samples to pair
     overview = None if one_file else against_base(by_label)
+    if overview and base is None:
+        _warn_of_fast_base(overview)
     reports = {
         out / "report.md": joint(by_label, out, overview),
         out / "report.html": results_page(by_label, out, overview),
@@ -51,15 +58,54 @@ def compare_and_report(paths: Sequence[Path], out: Path) -> tuple[list[Path], Ov
     return list(reports), overview
 
 
-def base_first(paths: Sequence[Path]) -> list[SavedResult]:
-    """Load the results at these paths, in their order, but with the base first. That is a student's teacher if it is
-    among them, and otherwise the first result that is not an undistilled baseline."""
+def base_first(paths: Sequence[Path], name: str | None = None) -> list[SavedResult]:
+    """Load the results at these paths, in their order, but with the base first. Unless it has a `name`, the base is a
+    student's teacher if that is among them, and otherwise the first result that is not an undistilled baseline."""
     saved = []
     for path in paths:
         saved += read_all_saved(path)
     models = [entry for entry in saved if not is_untrained(entry.result)] or saved
-    base = _teacher_among(models) or models[0]
+    base = (_teacher_among(models) or models[0]) if name is None else _named(saved, name)
     return [base, *(entry for entry in saved if entry is not base)]
+
+
+def _named(saved: Sequence[SavedResult], name: str) -> SavedResult:
+    """The result with this name in the table, or at this path. Raises UserError unless there is one."""
+    by_label = labelled(saved)
+    if name in by_label:
+        return by_label[name]
+    path = Path(name).resolve()
+    for entry in saved:
+        if path in (entry.path.resolve(), entry.path.resolve().parent):
+            return entry
+    raise UserError(f"--base {name}: give the name or the folder of one of the results; {suggest(name, by_label)}")
+
+
+def _warn_of_fast_base(overview: Overview) -> None:
+    """Warn if the base looks like the faster model, because all shares and verdicts are then reversed."""
+    base, *others = overview.rows
+    for row in others:
+        if not is_untrained(row.saved.result) and (evidence := _looks_faster(base, row)):
+            warn(
+                f"the base {base.label} looks like the faster model ({evidence}); to judge the others against "
+                f"{row.label}, add --base {shlex.quote(row.label)}"
+            )
+            return
+
+
+def _looks_faster(base: Row, other: Row) -> str:
+    """What suggests that the base is the faster of two models; empty if nothing does."""
+    if _calls(base) and _calls(other):
+        return f"{_calls(base)} NFE against {_calls(other)}" if _calls(base) < _calls(other) else ""
+    if base.speed and other.speed:
+        seconds, other_seconds = base.speed.unbatched().seconds, other.speed.unbatched().seconds
+        if other_seconds > CLEARLY_SLOWER * seconds:
+            return f"{rounded(seconds)} s a sample against {rounded(other_seconds)}"
+        if seconds > CLEARLY_SLOWER * other_seconds:
+            return ""
+    if is_teacher(other.saved.result) and not is_teacher(base.saved.result):
+        return f"only {other.label} is known to be a teacher"
+    return ""
 
 
 def _teacher_among(models: Sequence[SavedResult]) -> SavedResult | None:

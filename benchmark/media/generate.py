@@ -13,7 +13,7 @@ Scoring reads these files and nothing else. Generation is deterministic to the l
 can change a sample's last digits, so each batch is a fixed slice of the suite's samples, and the last batch is padded.
 Another batch size gives other samples.
 
-Under torchrun, only generation is sharded: rank 0 gathers all samples, measures them and writes the result.
+Under torchrun, each rank generates a share of the batches, and rank 0 writes the manifest of all.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 from inspect import signature
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -57,29 +58,49 @@ BARRIER_TIMEOUT = timedelta(days=30)  # other ranks may have hours of clips left
 
 @dataclass(frozen=True)
 class Shard:
-    """Rank `rank` of `count` processes. `wait` is a barrier: it returns once all ranks have called it."""
+    """Rank `rank` of `count` processes. `wait` is a barrier: it returns once all ranks have called it. `gather` takes a
+    value from every rank, and returns the list of them all."""
 
     rank: int = 0
     count: int = 1
     wait: Callable[[], object] = lambda: None
+    gather: Callable[[Any], list[Any]] = lambda value: [value]
 
 
 ALONE = Shard()
 
 
-def own_shard(generates: bool = True) -> Shard:
-    """This process's shard under torchrun, or all the work without torchrun. If nothing is generated, rank 0 works
-    alone, also in a cluster's shell that has a job's environment variables. Raises UserError if the ranks cannot
-    connect."""
+def own_shard(generates: bool = True, device: str = "cpu") -> Shard:
+    """This process's shard under torchrun, or all the work without torchrun. If nothing is generated, it also works
+    alone in a cluster's shell that has only some of torchrun's environment variables. `device` is that of the metrics.
+    Raises UserError if the ranks cannot connect."""
     if os.environ.get("WORLD_SIZE", "1") == "1":
         return ALONE
-    if not generates:
-        return Shard(int(os.environ["RANK"])) if "LOCAL_RANK" in os.environ else ALONE  # torchrun sets it
+    if not generates and "LOCAL_RANK" not in os.environ:
+        return ALONE
+    if not generates and "MASTER_ADDR" not in os.environ:  # the ranks cannot meet, so only rank 0 works
+        return Shard(int(os.environ["RANK"]))
+    if not generates and device == "cpu":  # a machine may then have more processes than GPUs
+        os.environ["CUDA_VISIBLE_DEVICES"] = ""
     from pdmd.distributed import processes  # imports torch
 
     if processes.world_size() == 1:
         processes.meet(BARRIER_TIMEOUT)
-    return Shard(processes.rank(), processes.world_size(), processes.barrier)
+    return Shard(processes.rank(), processes.world_size(), partial(_from_all_ranks, None), _from_all_ranks)
+
+
+def _from_all_ranks(value: Any) -> list[Any]:
+    """The values of all ranks. They travel on the CPU, where a rank may wait for BARRIER_TIMEOUT. Raises UserError if
+    another rank has ended."""
+    from pdmd.distributed import processes
+
+    try:
+        return processes.all_gather(value)
+    except RuntimeError as error:
+        if not processes.lost_peer(error):
+            raise
+        advice = "see its error, and repeat the command, which keeps the finished work"
+        raise UserError(f"another process of this benchmark has ended; {advice}") from error
 
 
 @dataclass(frozen=True)

@@ -10,5 +10,6 @@ world.py          the entries of a result that only a test world has
 items.py          the numbers of samples and prompts, and their CSV files
 cache.py          the cache of scores
 workers.py        measures several samples in parallel
+ranks.py          shares a folder among the processes of torchrun
 python_inputs.py  reads the files, tensors and images that the metric functions are given
 """

@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import json
 from collections.abc import Callable, Mapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -37,6 +38,8 @@ DECODERS = ("av", "opencv-python-headless")  # packages whose versions may chang
 CHECKSUM_KEY = "check"  # in a cached score: the checksum of the rest
 STATISTICS_KEY = "signs"  # in a cached item: its `statistics`
 
+Rows = dict[str, dict[str, Any]]  # scores as JSON, by their cache keys
+
 
 @dataclass(frozen=True)
 class CacheFile:
@@ -45,12 +48,30 @@ class CacheFile:
     path: Path
     states: Mapping[Path, tuple[int, ...]]
 
+    @property
+    def key(self) -> str:
+        return self.path.stem
+
+    def is_current(self) -> bool:
+        """Whether the measured files are still those that were hashed."""
+        try:
+            return all(state(path) == before for path, before in self.states.items())
+        except OSError:
+            return False
+
 
 class ScoreCache:
     """The cached scores of these estimators, one JSON file each. `metrics` are the names of the measured metrics, and
-    `seeds` is the number of samples that a prompt should have if its samples are measured together."""
+    `seeds` is the number of samples that a prompt should have if its samples are measured together.
 
-    def __init__(self, estimators: Mapping[str, Any], metrics: Sequence[str] = (), seeds: int = 1) -> None:
+    `in_memory` is consulted before the files, and receives every cached score that is used or made. That is how ranks
+    exchange their scores, whether or not they share a cache folder.
+    """
+
+    def __init__(
+        self, estimators: Mapping[str, Any], metrics: Sequence[str] = (), seeds: int = 1, in_memory: Rows | None = None
+    ) -> None:
+        self.in_memory = in_memory
         versions = {name: spec(name).version for name in metrics}
         reader_versions = [STATISTICS_VERSION, *(provenance.packages()[name] for name in DECODERS)]
         self.basis = json.dumps([estimators, versions, seeds, reader_versions], sort_keys=True)
@@ -90,13 +111,13 @@ class ScoreCache:
         def score(i: int, task: TaskProgress) -> PromptScore:
             new_score = measure(groups[i], task)
             if all(item.frames for item in new_score.items) and not _lacked_memory(new_score):
-                write(cache_files[i], {**vars(new_score), "items": [row_of(item) for item in new_score.items]})
+                self._write(cache_files[i], {**vars(new_score), "items": [row_of(item) for item in new_score.items]})
             return new_score
 
         cache_files = [self.place(media, samples) for samples in groups]
         scores = {}
         for i, cache_file in enumerate(cache_files):
-            stored = read(cache_file)
+            stored = self._read(cache_file)
             restored = _restored(groups[i], stored) if stored else None
             if restored and not _lacked_memory(restored):  # version 0.4.0 cached those too
                 scores[i] = restored
@@ -106,6 +127,18 @@ class ScoreCache:
         )
         scores |= zip(uncached, measured, strict=True)
         return [scores[i] for i in range(len(groups))]
+
+    def _read(self, cache_file: CacheFile | None) -> dict[str, Any] | None:
+        if cache_file is None or self.in_memory is None:
+            return read(cache_file)
+        if cache_file.key not in self.in_memory and (row := read(cache_file)):
+            self.in_memory[cache_file.key] = row
+        return deepcopy(self.in_memory.get(cache_file.key))  # a scorer adds to the score that is made of it
+
+    def _write(self, cache_file: CacheFile | None, row: dict[str, Any]) -> None:
+        write(cache_file, row)
+        if self.in_memory is not None and cache_file and cache_file.is_current():
+            self.in_memory[cache_file.key] = json.loads(json.dumps(row))
 
 
 def _lacked_memory(score: PromptScore) -> bool:
@@ -127,7 +160,7 @@ def read(cache_file: CacheFile | None) -> dict[str, Any] | None:
 def write(cache_file: CacheFile | None, row: Mapping[str, Any]) -> None:
     """Cache a score, unless its files have changed since they were hashed. Errors while writing are ignored."""
     with contextlib.suppress(OSError, UserError):
-        if cache_file and all(state(path) == before for path, before in cache_file.states.items()):
+        if cache_file and cache_file.is_current():
             write_cached(cache_file.path, json.dumps({**row, CHECKSUM_KEY: json_sha256(row)}))
 
 

@@ -13,12 +13,14 @@ from ..features.dino import Dinov2
 from ..media.manifest import Sample
 from ..media.sample_folder import Media
 from ..results.embeddings import DINOV2
-from .cache import ScoreCache
+from .cache import Rows, ScoreCache
 from .items import Item, PromptScore
 from .workers import TaskProgress
 
 
-def embed_middles(media: Media, items: Sequence[Item], encoder: Dinov2, progress: Update) -> None:
+def embed_middles(
+    media: Media, items: Sequence[Item], encoder: Dinov2, progress: Update, gathered: Rows | None = None
+) -> None:
     """Give every readable item the embedding of its middle frame. The embeddings are cached apart from the other
     scores, so that downloading DINOv2 later does not invalidate those."""
     readable = {(item.id, item.seed): item for item in items if item.frames}
@@ -30,5 +32,6 @@ def embed_middles(media: Media, items: Sequence[Item], encoder: Dinov2, progress
         return PromptScore([item])
 
     groups = [[sample] for sample in media.samples if (sample.id, sample.seed) in readable]
-    for score in ScoreCache(encoder.provenance()).complete(media, groups, measure, progress, workers=2):
+    scores = ScoreCache(encoder.provenance(), in_memory=gathered)
+    for score in scores.complete(media, groups, measure, progress, workers=2):
         readable[score.id, score.items[0].seed].vectors |= score.items[0].vectors

@@ -55,11 +55,18 @@ class Images(Scorer):
                 networks[name] = estimator.provenance()
         return networks | super().provenance(media)
 
+    def groups(self, media: Media) -> list[list[Sample]]:
+        """The samples that are measured together: those of each prompt."""
+        return [*grouped(media.samples, lambda sample: sample.id).values()]
+
+    def score_groups(self, media: Media, groups: Sequence[Sequence[Sample]], progress: Update) -> list[PromptScore]:
+        """The score of each of these groups, from the cache or measured."""
+        scores = cache.ScoreCache(self.provenance(media), self.names(media), media.seeds, self.gathered)
+        return scores.complete(media, groups, partial(self.measure, media), progress, workers=2)
+
     def score(self, media: Media, progress: Update = no_progress) -> Scored:
         """Every prompt's numbers, and the suite's. A file that cannot be read is a problem; the run continues."""
-        groups = grouped(media.samples, lambda sample: sample.id)
-        scores = cache.ScoreCache(self.provenance(media), self.names(media), media.seeds)
-        prompts = scores.complete(media, [*groups.values()], partial(self.measure, media), progress, workers=2)
+        prompts = self.score_groups(media, self.groups(media), progress)
         items = [item for prompt in prompts for item in prompt.items]
         if self.suite.compares_seeds:
             for i, reason in odd_formats([prompt.items[0] for prompt in prompts]).items():

@@ -33,9 +33,11 @@ from . import cache, world
 from .flow_pass import feed_meters, guesses_on_blank_frames
 from .items import Item, PromptScore, Scored, odd_formats, outcome, record
 from .scorer import Scorer, measure_sample
-from .workers import FramesWithProgress, TaskProgress
+from .workers import FramesWithProgress, TaskProgress, cores
 
 Details = Callable[[ClipsByPrompt], dict[str, Any]]
+#: One thread decodes while another waits for the GPU, also if torchrun has limited a process to one core.
+MIN_WORKERS_OF_GPU = 2
 
 
 @dataclass(frozen=True)
@@ -58,13 +60,20 @@ class Motion(Scorer):
         names = [name + self.flow.suffix if spec(name).of_flow else name for name in self.suite_metrics(media)]
         return [*names, *self.sample_estimators(media)]
 
+    def groups(self, media: Media) -> list[list[Sample]]:
+        """The samples that are measured together: each clip by itself."""
+        return [[sample] for sample in media.samples]
+
+    def score_groups(self, media: Media, groups: Sequence[Sequence[Sample]], progress: Update) -> list[PromptScore]:
+        """The score of each of these groups, from the cache or measured."""
+        scores = cache.ScoreCache(self.provenance(media), self.names(media), in_memory=self.gathered)
+        on_gpu = getattr(self.flow, "device", "cpu") != "cpu"
+        workers = max(cores(), MIN_WORKERS_OF_GPU if on_gpu else 1)
+        return scores.complete(media, groups, partial(self.measure, media), progress, workers)
+
     def score(self, media: Media, progress: Update = no_progress) -> Scored:
         """Every clip's numbers, and the suite's. A file that cannot be read is a problem; the run continues."""
-        scores = cache.ScoreCache(self.provenance(media), self.names(media))
-        single_samples = [[sample] for sample in media.samples]
-        clips = [
-            score.items[0] for score in scores.complete(media, single_samples, partial(self.measure, media), progress)
-        ]
+        clips = [score.items[0] for score in self.score_groups(media, self.groups(media), progress)]
         for i, reason in odd_formats(clips).items():
             clips[i].problems[NOT_AVERAGED] = reason
             clips[i].vectors.pop(WORLD, None)

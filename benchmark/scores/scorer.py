@@ -22,6 +22,7 @@ from ..metrics.table import METRICS, compares_seeds
 from ..results import provenance
 from ..results.result import Missing
 from ..suites import NO_PROMPTS, Suite
+from .cache import Rows
 from .items import Item, record
 
 GPU_BYTES = 20e9  # on a GPU with this much memory, the vision-language model runs by default
@@ -75,11 +76,12 @@ def sample_metrics(suite: Suite, domain: str) -> list[str]:
 @dataclass(frozen=True)
 class Scorer:
     """Measures the samples of a suite. `networks` are keyed by the `network` of the metrics' rows. `command` repeats
-    the run, and appears in reports."""
+    the run, and appears in reports. `gathered` has the scores that the ranks of a distributed run have measured."""
 
     suite: Suite
     networks: Mapping[str, Any]
     command: str = field(default_factory=provenance.command)
+    gathered: Rows | None = None
 
     def suite_metrics(self, media: Media) -> list[str]:
         """The metrics that the suite names and the media's domain can have, with or without weights. Metrics of a
@@ -108,6 +110,10 @@ class Scorer:
     def world_encoder(self, media: Media) -> Any:
         """The test world's own network, if the media show such a world and a metric needs it; else None."""
         return self.networks.get(domain_of(media.domain).encoder or "")
+
+    def content_encoder(self, media: Media) -> Any:
+        """DINOv2, if it is there and the media do not show a test world; else None."""
+        return None if domain_of(media.domain).is_world else self.networks.get("dinov2")
 
     def absent(self, media: Media) -> list[Missing]:
         """What these media lack: fidelity outside a test world, and metrics whose weights are absent."""

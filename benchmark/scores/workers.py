@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from threading import Event
 from typing import TypeVar
@@ -79,7 +81,7 @@ def in_parallel(
     workers = min(workers or cores(), len(tasks)) or 1
     stop = Event()
     progress(0, len(tasks))
-    with _opencv_threads(cores() // workers), ThreadPoolExecutor(workers) as pool:
+    with _opencv_threads(cores() // workers), ThreadPoolExecutor(workers, initializer=_same_gpu()) as pool:
         try:
             futures = {}
             for task in tasks:
@@ -99,6 +101,15 @@ def in_parallel(
             pool.shutdown(cancel_futures=True)
             raise
     return [future.result() for future in futures]
+
+
+def _same_gpu() -> Callable[[], None] | None:
+    """A function that gives a new thread the current GPU of this one; None if no GPU is in use. In a new thread, "cuda"
+    would mean GPU 0, while a rank's networks are on its own GPU."""
+    torch = sys.modules.get("torch")
+    if torch is None or not torch.cuda.is_initialized():
+        return None
+    return partial(torch.cuda.set_device, torch.cuda.current_device())
 
 
 @contextmanager

@@ -179,3 +179,28 @@ def test_a_time_from_a_busy_machine_is_called_unsure(results, tmp_path) -> None:
 def test_a_speed_of_an_earlier_version_is_read() -> None:
     earlier = {key: value for key, value in asdict(TEACHER).items() if value is not None}
     assert read_speed(earlier) == TEACHER
+
+
+def test_a_base_that_looks_faster_is_kept_with_a_warning_that_can_be_followed(tmp_path, cli, refused, capfd) -> None:
+    """A fast model that is named first reverses every verdict."""
+    result(tmp_path / "fast", 4, 0.5, kind="teacher")
+    result(tmp_path / "slow", 80, kind="teacher")
+    assert cli("report", "fast", "slow") == 0
+    out, err = capfd.readouterr()
+    assert out.startswith("slow against fast")
+    assert "the base fast looks like the faster model (4 NFE against 80)" in err
+    for base in err.split()[-2:], ["--base", "./slow/"], ["--base", "slow/result.json"]:
+        assert cli("report", "fast", "slow", *base) == 0
+        out, err = capfd.readouterr()
+        assert (out.partition(":")[0], err) == ("fast against slow", "")
+    for words in ["slow", "fast"], ["fast", "slow", "--base", "fast"]:
+        assert cli("report", *words) == 0
+        assert not capfd.readouterr().err
+    assert "did you mean 'slow'" in refused("report", "fast", "slow", "--base", "slo", "--out", "other")
+
+
+def test_untimed_clips_as_the_base_of_a_teacher_are_warned_of(tmp_path, capsys) -> None:
+    """As with --media before --model."""
+    clips, teacher = write(tmp_path / "clips", flow(1)), result(tmp_path / "slow", 80, kind="teacher")
+    assert overview_of(clips, teacher).base.label == "clips"
+    assert "--base slow" in capsys.readouterr().err

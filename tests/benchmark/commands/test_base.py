@@ -1,0 +1,21 @@
+"""`pdmd bench --base` chooses the model that the others are judged against."""
+
+from tests.support.two_folders import write_clips
+
+BOTH = "bench", "--media", "student", "--media", "base", "--quiet"
+
+
+def test_the_base_is_named_as_in_the_table_or_as_on_the_command_line(cli, capfd, tmp_path) -> None:
+    write_clips(tmp_path)
+    for option, answer in [([], "base against student"), (["--base=base"], "student against base")]:
+        assert cli(*BOTH, *option) == 0
+        assert capfd.readouterr().out.startswith(answer)
+    assert cli(*BOTH, "--base=./base/") == 0
+    assert capfd.readouterr().out.startswith("student against base")
+    assert cli("bench", "--media=student", "--base=base") == 0  # it was measured before
+    assert capfd.readouterr().out.startswith("student against base")
+
+
+def test_an_unknown_base_is_refused_before_any_work(refused, tmp_path) -> None:
+    write_clips(tmp_path)
+    assert "did you mean 'base'" in refused(*BOTH, "--base=bas")
