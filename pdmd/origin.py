@@ -18,7 +18,7 @@ from pdmd.io.hub import HUB_ID
 from pdmd.run_config import read_config
 from pdmd.teachers import EMBEDDED, PIPELINE, Guidance, Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, recorded_overrides
-from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource, find_model, relocated, run_of_checkpoint
+from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource, find_model, of_module, relocated, run_of_checkpoint
 from pdmd.teachers.sources.public_students import recognised
 from pdmd.teachers.sources.sampling import EULER, Sampling
 
@@ -31,6 +31,8 @@ def origin_of(source: ModelSource) -> ModelSource:
     a student's teacher or its fine-tune is gone."""
     if not source.student:
         return _base_of(source)
+    if source.module:
+        return _module_of(source)
     try:
         run = run_of(source)
         teacher = _teacher_in_run(source, run) if run else _recorded_teacher(source)
@@ -39,6 +41,15 @@ def origin_of(source: ModelSource) -> ModelSource:
     if teacher.kind != PIPELINE:  # it has no settings
         return replace(teacher, sampling=Sampling(), options={}, teacher_of=None)
     return teacher
+
+
+def _module_of(source: ModelSource) -> ModelSource:
+    """The module that a student was distilled from, with the CFG of its training."""
+    assert source.student
+    assert source.module
+    recorded = source.student.teacher
+    teacher = replace(of_module(source.module), settings=source.settings, teacher_of=source)
+    return teacher.with_options(guidance=recorded.get("guidance"), negative_prompt=recorded.get("negative_prompt"))
 
 
 def run_of(source: ModelSource) -> Path | None:

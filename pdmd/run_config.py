@@ -81,7 +81,7 @@ def trains_module(content: Mapping[str, Any]) -> bool:
     """Whether the content of a run's config.json says that its teacher is the user's own module."""
     begun_with = content.get("made_of")
     teacher = begun_with.get("teacher") if isinstance(begun_with, dict) else None
-    return isinstance(teacher, dict) and teacher.get("family") == MODULE
+    return isinstance(teacher, dict) and teacher.get("family") == MODULE and "domain" not in teacher
 
 
 def recorded_changes(folder: Path, content: Mapping[str, Any]) -> list[Change]:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Protocol
 
 import numpy as np
 
 from pdmd.domains import captions
+from pdmd.errors import UserError
+from pdmd.flow_model import FlowModel
 
 
 class WorldReading(Protocol):
@@ -74,6 +76,10 @@ class Domain:
     def is_world(self) -> bool:
         return self.reader is not None
 
+    def module(self) -> FlowModel | None:
+        """The world's teacher, if that is a module and not a pipeline."""
+        return None
+
     def check_prompts(self, texts: Sequence[str], where: str) -> None:
         """Raises UserError, starting with `where`, if a model of this domain cannot understand one of the texts."""
 
@@ -83,3 +89,16 @@ class Domain:
         """Up to n prompts for training. `clips`: the model makes clips. `image`: the prompts are for single frames.
         `fits` says whether the model reads all of a prompt."""
         return captions.compose(n, seed, clips, fits)
+
+
+def check_words(
+    texts: Sequence[str], where: str, parse: Callable[[str], object], example: str, vocabulary: Sequence[str]
+) -> None:
+    """Raises UserError, with a test world's `vocabulary`, if its `parse` raises ValueError for one of the texts."""
+    for i, text in enumerate(texts, start=1):
+        try:
+            parse(text)
+        except ValueError as error:
+            number = f", prompt {i}" if len(texts) > 1 else ""
+            words = f"its words, as in {example!r}: {' '.join(vocabulary)}"
+            raise UserError(f"{where}{number}: {error}; {words}") from None

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 
 from pdmd.domains.captions import Fits
-from pdmd.domains.open import Domain
+from pdmd.domains.open import Domain, check_words
 from pdmd.sprites import grammar, reader, world
 
 
@@ -53,7 +53,7 @@ class Sprites(Domain):
     flow = "dis-1"  # the later version misses objects that are this small
 
     def check_prompts(self, texts: Sequence[str], where: str) -> None:
-        grammar.check_words(texts, where)
+        check_words(texts, where, grammar.parse, grammar.EXAMPLE, grammar.VOCABULARY)
 
     def training_prompts(self, n: int, seed: int, image: bool, clips: bool, fits: Fits | None = None) -> list[str]:
         return grammar.training_prompts(n, seed, image)

@@ -75,6 +75,8 @@ def recipe_of(teacher: ModelSource) -> str:
     """The name of a teacher's own recipe."""
     if teacher.name in EMBEDDED and not teacher.module:
         return teacher.name
+    if teacher.module and "domain" in teacher.settings:
+        return str(teacher.settings["domain"])
     if not teacher.takes_prompts:
         return teacher.kind
     return "stable-diffusion" if teacher.pipeline.predicts_noise else "default"

@@ -16,7 +16,6 @@ from itertools import pairwise
 
 import numpy as np
 
-from pdmd.errors import UserError
 from pdmd.sprites.world import DIRECTIONS, FACTORS, GROUNDS, IMAGE_FACTORS, Scene, check_factors, sample_scene
 
 COUNTS = {"one": "a", "two": "two"}
@@ -77,17 +76,6 @@ def parse(text: str) -> dict[str, str]:
         if prompt(stated) == text:
             return stated
     raise ValueError(f"not a prompt of the built-in world: {text!r}")
-
-
-def check_words(texts: Sequence[str], where: str) -> None:
-    """Raises UserError, with the words that are known, if a text is not a prompt of this grammar."""
-    for i, text in enumerate(texts, start=1):
-        try:
-            parse(text)
-        except ValueError as error:
-            number = f", prompt {i}" if len(texts) > 1 else ""
-            words = f"its words, as in {EXAMPLE!r}: {' '.join(VOCABULARY)}"
-            raise UserError(f"{where}{number}: {error}; {words}") from None
 
 
 def held_out(text: str) -> bool:

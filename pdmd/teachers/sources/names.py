@@ -47,6 +47,9 @@ SHIPPED = {
     name: Path(__file__).parents[2] / "sprites" / folder
     for name, folder in {"sprites": "teacher", "sprites-i2v": "teacher_i2v"}.items()
 }
+#: The built-in teachers that are modules. Each has the name of its test world.
+BUILT_IN_MODULES = ("pans",)
+BUILT_IN = (*EMBEDDED, *BUILT_IN_MODULES)
 #: The classes of pipelines that make images without a prompt, with a U-Net.
 UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
 #: The kind of a model that is a function in a Python file, and how it is named.
@@ -55,6 +58,8 @@ NEEDS_NO_GPU = "teacher mixture needs no GPU: it trains on a CPU in a minute"
 #: The settings that say how large a sample is.
 SIZE_KEYS = ("height", "width", "frames", "fps")
 SCHEDULER_CONFIG = "scheduler/scheduler_config.json"
+#: A folder with one of these is a model or a run. pdmd's checkpoints have none of them.
+MODEL_FILES = (INDEX, MODULAR_INDEX, STUDENT_FILE, SETTINGS_FILE, "config.json", "unet/config.json")
 #: The configuration files of a Blueprint, in the order of its fields.
 BLUEPRINT_FILES = ("transformer/config.json", "vae/config.json", SCHEDULER_CONFIG, "text_encoder/config.json")
 
@@ -91,7 +96,7 @@ class ModelSource:
     public      the public student that it is, once `with_makers_settings` has looked
     teacher_of  the student whose teacher it is, and with whose records it must agree
     checkpoint  the checkpoint whose student it is; its `files` are then temporary
-    module      the user's own module that it is, or whose student it is
+    module      the module that it is, or whose student it is. That of a test world has its domain in `settings`
     """
 
     name: str
@@ -206,6 +211,8 @@ class ModelSource:
     def outline(self) -> Outline | None:
         """What it generates; None if it must be loaded to know."""
         name = self.short_name
+        if self.kind == MODULE:
+            return None
         if not self.takes_prompts:
             return Outline(name, domain=self.kind, frames=1, first_frames=False)
         settings = self.pipeline.settings
@@ -292,7 +299,10 @@ def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> Mod
         source = _standing_for(_find(base, pin), name, overrides, sampling)
     else:
         source = _find(name, pin)
-    if source.kind == MODULE and module is None:
+    if source.student and source.student.teacher.get("domain") in BUILT_IN_MODULES:
+        teacher = _built_in_module(source.student.teacher["domain"])
+        source = replace(source, module=teacher.module, settings=teacher.settings)
+    if source.kind == MODULE and (module or source.module) is None:
         raise needs_module(name)
     if source.kind != MODULE and module is not None:
         raise UserError(f"{name} is not the student of a FlowModel, so {module.name} cannot be its teacher")
@@ -328,6 +338,26 @@ def find_module(teacher: FlowModel | str | None) -> ModelSource | None:
 def of_module(module: FlowModel) -> ModelSource:
     """The source of a user's own module, which has no files."""
     return ModelSource(module.name, module.name, MODULE, PipelineFolder(Path(), (), {}), module=module)
+
+
+def is_built_in(name: str) -> bool:
+    """Whether a name stands for a built-in teacher. A model's folder that is called like a built-in module comes first,
+    as it did before pdmd had that module."""
+    if name in BUILT_IN_MODULES:
+        return not _has_model_files(Path(name))
+    return name in EMBEDDED
+
+
+def _has_model_files(folder: Path) -> bool:
+    return any((folder / file).exists() for file in MODEL_FILES)
+
+
+def _built_in_module(name: str) -> ModelSource:
+    from pdmd.domains import domain_of  # loads numpy
+
+    module = domain_of(name).module()
+    assert module
+    return replace(of_module(module), settings={"domain": name})
 
 
 def find_sampled(name: str) -> ModelSource:
@@ -375,6 +405,8 @@ def _find(name: str, pin: str) -> ModelSource:
         return ModelSource(name, name, MIXTURE, PipelineFolder(path, (), {}))
     if name in SHIPPED:
         return _described(name, name, PipelineFolder.read(SHIPPED[name]))
+    if is_built_in(name):
+        return _built_in_module(name)
     if names_checkpoint(name):
         raise UserError(
             f"{name} is not a finished student; to train it further, name its teacher and add --set "
@@ -400,10 +432,10 @@ def _find(name: str, pin: str) -> ModelSource:
 def names_checkpoint(name: str) -> bool:
     """Whether a name is that of a checkpoint, of a run's folder of checkpoints, or of an unfinished run with some."""
     path = Path(name).absolute()
-    if name in EMBEDDED or not path.exists():
+    if is_built_in(name) or not path.exists():
         return False
     if CHECKPOINT_NAME.fullmatch(path.name):
-        return path.parent.name == CHECKPOINTS and not any((path / file).exists() for file in (INDEX, STUDENT_FILE))
+        return path.parent.name == CHECKPOINTS and not _has_model_files(path)
     run = path.parent if path.name == CHECKPOINTS and not (path / "config.json").exists() else path
     if not (run / "config.json").is_file() or (path / INDEX).exists() or has_student(path / STUDENT):
         return False
@@ -477,7 +509,7 @@ def check_name(name: str) -> None:
     """Raises UserError, with suggestions, unless `name` is a built-in teacher, an existing path, or a possible hub id.
     A hub id is owner/name, where the owner is not a local folder."""
     path = Path(name)
-    if name in EMBEDDED or path.exists():
+    if name in BUILT_IN or path.exists():
         return
     if FUNCTION_NAME.fullmatch(name):
         raise UserError(f"{name} is Python code, which runs only if you name it yourself, with --teacher or --model")
@@ -488,8 +520,8 @@ def check_name(name: str) -> None:
         published = HUB_IDS | {hub_id.partition("/")[2].lower(): hub_id for hub_id in HUB_IDS.values()}
         if similar := difflib.get_close_matches(name.lower(), published, n=1, cutoff=0.7):
             raise UserError(f"no model {name!r} here; on the hub it is called {published[similar[0]]}")
-        problem = f"no model {name!r}: give {', '.join(EMBEDDED)}, a folder, or a hub id (owner/name)"
-        known = [*EMBEDDED, *_folders(RUNS)]
+        problem = f"no model {name!r}: give {', '.join(BUILT_IN)}, a folder, or a hub id (owner/name)"
+        known = [*BUILT_IN, *_folders(RUNS)]
     else:
         problem, known = f"there is no folder {name}", _folders(parent)
     if nearest := difflib.get_close_matches(name, known, cutoff=0):

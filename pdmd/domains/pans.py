@@ -1,0 +1,44 @@
+"""The Domain of the test world in pdmd/pans/: a camera that pans over a landscape."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import numpy as np
+
+from pdmd.domains.open import Domain, check_words
+from pdmd.flow_model import FlowModel
+from pdmd.pans import grammar, reader, scenery
+
+
+class PansReader:
+    name, size = reader.NAME, (scenery.SIZE, scenery.SIZE)
+
+    def stated(self, prompt: str) -> dict[str, str]:
+        return grammar.parse(prompt)
+
+    def read(self, frames: np.ndarray) -> reader.Reading:
+        return reader.read(frames)
+
+    def fidelity(self, stated: Mapping[str, str], reading: reader.Reading) -> float:
+        shown = [reading.factors[name] == value for name, value in stated.items()]
+        return sum(shown) / len(shown) if shown else float("nan")
+
+    def mean_flow(self, reading: reader.Reading) -> float | None:
+        return reading.speed
+
+    def choices(self, clips: bool) -> Mapping[str, int]:
+        return {name: len(values) for name, values in grammar.FACTORS.items()}
+
+
+class Pans(Domain):
+    name = "pans"
+    reader = PansReader()
+
+    def module(self) -> FlowModel:
+        from pdmd.pans import teacher  # loads torch
+
+        return teacher.load()
+
+    def check_prompts(self, texts: Sequence[str], where: str) -> None:
+        check_words(texts, where, grammar.parse, grammar.EXAMPLE, grammar.VOCABULARY)

@@ -1,0 +1,41 @@
+"""The prompts of `pans`. A prompt names a scene. It may also say where the camera starts, but never how it moves."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from itertools import product
+
+SCENE_FACTORS = {
+    "land": ("mountains", "hills", "dunes", "woods", "rooftops"),
+    "sky": ("clear", "cloudy", "misty"),
+    "season": ("spring", "summer", "autumn", "winter"),
+    "time": ("morning", "afternoon", "evening", "night"),
+}
+#: The heading is the quarter of the panorama that the camera faces in the first frame.
+FACTORS = SCENE_FACTORS | {"heading": ("north", "east", "south", "west")}
+#: Every scene, with the last factor changing fastest.
+SCENES = [dict(zip(SCENE_FACTORS, values, strict=True)) for values in product(*SCENE_FACTORS.values())]
+FILLERS = ("a", "an", "the", "pan", "over", "on", "in", "at", "starting")
+VOCABULARY = sum(FACTORS.values(), FILLERS)
+EXAMPLE = "a pan over dunes on a clear summer evening"
+
+
+def prompt(factors: Mapping[str, str]) -> str:
+    """The prompt of a scene, with its heading if there is one."""
+    text = "a pan over {land} on a {sky} {season} {time}".format_map(factors)
+    return f"{text}, starting {factors['heading']}" if "heading" in factors else text
+
+
+def parse(text: str) -> dict[str, str]:
+    """The factors that a prompt states. Raises ValueError for an unknown word, and for two values of one factor."""
+    stated: dict[str, str] = {}
+    for word in re.findall(r"\w+", text.lower()):
+        if word in FILLERS:
+            continue
+        name = next((name for name, values in FACTORS.items() if word in values), None)
+        if name is None:
+            raise ValueError(f"pans does not know the word {word!r}")
+        if stated.setdefault(name, word) != word:
+            raise ValueError(f"a scene cannot be both {stated[name]} and {word}")
+    return stated

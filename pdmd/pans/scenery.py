@@ -1,0 +1,92 @@
+"""The landscapes of `pans`: a panorama for each scene."""
+
+from __future__ import annotations
+
+from functools import cache
+
+import numpy as np
+
+from pdmd.pans.grammar import SCENES
+
+SIZE = 64  # pixels a side
+#: The colours of the sky at its top and at the horizon, the tint of the light, and the colour of the sun or moon.
+LIGHT = {
+    "morning": ((0.42, 0.60, 0.86), (1.00, 0.84, 0.72), (1.00, 0.93, 0.90), (1.00, 0.97, 0.80)),
+    "afternoon": ((0.18, 0.47, 0.88), (0.70, 0.88, 0.98), (1.00, 1.00, 1.00), (1.00, 1.00, 0.88)),
+    "evening": ((0.27, 0.20, 0.50), (1.00, 0.56, 0.28), (0.85, 0.62, 0.60), (1.00, 0.86, 0.45)),
+    "night": ((0.03, 0.05, 0.18), (0.20, 0.28, 0.52), (0.36, 0.42, 0.62), (0.95, 0.95, 0.86)),
+}
+SEASONS = {
+    "spring": (0.45, 0.75, 0.35),
+    "summer": (0.14, 0.48, 0.26),
+    "autumn": (0.80, 0.40, 0.12),
+    "winter": (0.90, 0.94, 1.00),
+}
+#: A land's own colour, that colour's share beside the season's, and its ridges' peaks and height in pixels.
+LANDS = {
+    "mountains": ((0.38, 0.38, 0.48), 0.55, 3, 20),
+    "hills": ((0.50, 0.70, 0.30), 0.15, 2, 9),
+    "dunes": ((0.95, 0.72, 0.40), 0.70, 2, 7),
+    "woods": ((0.06, 0.26, 0.20), 0.40, 9, 11),
+    "rooftops": ((0.42, 0.30, 0.36), 0.65, 8, 15),
+}
+#: The mean row of each ridge, from the farthest to the nearest.
+RIDGES = (33, 43, 54)
+
+
+def _noise(rng: np.random.Generator, rows: float, columns: float) -> np.ndarray:
+    """Periodic noise (SIZE, SIZE) of variance 1, with up to about this many cycles down and across."""
+    cycles = np.fft.fftfreq(SIZE, 1 / SIZE)
+    weights = np.exp(-((cycles[:, None] / rows) ** 2) - (cycles / columns) ** 2)
+    noise = np.fft.ifft2(np.fft.fft2(rng.standard_normal((SIZE, SIZE))) * weights).real
+    return (noise - noise.mean()) / noise.std()
+
+
+def _outline(land: str, peaks: int, rng: np.random.Generator) -> np.ndarray:
+    """The height of a ridge in each column, from 0 to 1."""
+    position = (np.arange(SIZE) / SIZE + rng.random()) % 1 * peaks
+    heights = rng.uniform(0.3, 1, peaks)[position.astype(int)]
+    if land == "rooftops":
+        return heights
+    if land in ("hills", "dunes"):
+        return heights * np.sin(np.pi * (position % 1) ** (1 if land == "hills" else 1.8)) ** 2
+    return heights * (1 - np.abs(2 * (position % 1) - 1))
+
+
+def _paint(picture: np.ndarray, colour: np.ndarray, opacity: np.ndarray) -> np.ndarray:
+    return picture + opacity.clip(0, 1)[..., None] * (colour - picture)
+
+
+def panorama(number: int) -> np.ndarray:
+    """The scene with this number, (SIZE, SIZE, 3) from 0 to 1. Its left edge continues its right edge."""
+    scene, rng = SCENES[number], np.random.default_rng(number)
+    zenith, horizon, tint, sun = map(np.array, LIGHT[scene["time"]])
+    own_colour, own_share, peaks, height = LANDS[scene["land"]]
+    ground = tint * (own_share * np.array(own_colour) + (1 - own_share) * np.array(SEASONS[scene["season"]]))
+    y, x = np.mgrid[:SIZE, :SIZE]
+    cloud, mist = 0.55 * horizon + 0.45 * tint, 0.5 * horizon + 0.35 * tint
+
+    picture = _paint(np.broadcast_to(zenith, (SIZE, SIZE, 3)), horizon, y / RIDGES[0])
+    if scene["time"] == "night":
+        picture = _paint(picture, sun, 0.7 * (rng.random((SIZE, SIZE)) > 0.985))
+    from_sun = np.hypot(x - SIZE / 2, y - rng.uniform(8, 15))
+    picture = _paint(picture, sun, (5 - from_sun).clip(0, 1) + 0.5 * np.exp(-((from_sun / 11) ** 2)))
+    cover = 0.7 * _noise(rng, 12, 4) + 0.1 if scene["sky"] == "cloudy" else 0.08 * _noise(rng, 12, 4) + 0.1
+    picture = _paint(picture, cloud, cover)
+    for depth, row in enumerate(RIDGES):
+        top = row + height * (0.35 - _outline(scene["land"], peaks + depth % 2, rng)) * (1 - 0.15 * depth)
+        shade = 1.05 - 0.14 * depth - 0.012 * (y - top).clip(0) + 0.045 * _noise(rng, 14, 9)
+        colour = _paint(ground * shade[..., None], horizon, np.array(0.4 - 0.2 * depth))
+        if scene["land"] == "rooftops":
+            windows = (x % 4 == 1) & (y % 4 == 1) & (y > top + 1) & (rng.random((SIZE, SIZE)) > 0.5)
+            colour = _paint(colour, sun, 0.6 * windows)
+        picture = _paint(picture, colour, y - top)
+        if scene["sky"] == "misty":
+            picture = _paint(picture, mist, np.exp(-(((y - row - 4) / 9) ** 2)) * (0.4 + 0.1 * _noise(rng, 9, 3)))
+    return picture.clip(0, 1)
+
+
+@cache
+def panoramas() -> np.ndarray:
+    """All scenes, (len(SCENES), 3, SIZE, SIZE)."""
+    return np.stack([panorama(number).transpose(2, 0, 1) for number in range(len(SCENES))]).astype(np.float32)

@@ -1,0 +1,112 @@
+"""The teacher `pans`, and the program that trains it in a minute: python -m pdmd.pans.teacher"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import torch
+from safetensors.torch import load_file, save_file
+from torch import Tensor, nn
+
+from pdmd.flow_model import FlowModel
+from pdmd.io.checksums import check_sums, sha256
+from pdmd.pans import grammar
+from pdmd.pans.decoder import decode
+from pdmd.pans.world import CELLS, FPS, FRAMES, SHAPE, TOP_SPEED, draw_clips
+
+WEIGHTS = Path(__file__).with_name("teacher.safetensors")
+#: The condition has a column for each of these words.
+WORDS = sum(grammar.FACTORS.values(), ())
+GUIDANCE = 3.0
+#: The networks predict x0, which gives a velocity when it is divided by t. Below this t they are not trained.
+MIN_T = 0.05
+UPDATES, BATCH, LEARNING_RATE = 6000, 128, 4e-3
+#: The shares of training prompts that are empty, for CFG; that leave out a factor of the scene; that have a heading.
+EMPTY_SHARE, OPEN_SHARE, HEADING_SHARE = 0.15, 0.1, 0.3
+
+
+class Mlp(nn.Module):
+    """A residual MLP on the flat latent."""
+
+    def __init__(self, width: int = 128, depth: int = 3) -> None:
+        super().__init__()
+        self.embed = nn.Linear((FRAMES + 1) * CELLS, width)
+        self.embed_condition = nn.Sequential(nn.Linear(1 + len(WORDS), width), nn.SiLU(), nn.Linear(width, width))
+        self.blocks = nn.ModuleList(
+            nn.Sequential(nn.LayerNorm(width), nn.Linear(width, width), nn.SiLU(), nn.Linear(width, width))
+            for _ in range(depth)
+        )
+        self.head = nn.Linear(width, (FRAMES + 1) * CELLS)
+
+    def forward(self, x: Tensor, t: Tensor, cond: Tensor) -> Tensor:
+        hidden, context = self.embed(x.flatten(1)), self.embed_condition(with_time(cond, t))
+        for block in self.blocks:
+            hidden = hidden + block(hidden + context)
+        return velocity(x, self.head(hidden).view_as(x), t)
+
+
+def with_time(cond: Tensor, t: Tensor) -> Tensor:
+    """The condition (n, len(WORDS)) after a column with the noise level."""
+    return torch.cat([4 * t[:, None] - 2, cond], dim=1)
+
+
+def velocity(x: Tensor, x0: Tensor, t: Tensor) -> Tensor:
+    return (x - x0) / t.view(-1, 1, 1).clamp(min=MIN_T)
+
+
+def condition(prompts: Sequence[str]) -> Tensor:
+    """Which of WORDS each prompt has, (n, len(WORDS)). Raises ValueError for a prompt of another world."""
+    cond = torch.zeros(len(prompts), len(WORDS))
+    for row, prompt in enumerate(prompts):
+        cond[row, [WORDS.index(word) for word in grammar.parse(prompt).values()]] = 1
+    return cond
+
+
+def flow_model(net: nn.Module, name: str = "pans") -> FlowModel:
+    """A network of this world as a teacher."""
+    prompts = [grammar.prompt(scene) for scene in grammar.SCENES]
+    return FlowModel(
+        net, SHAPE, prompts=prompts, condition=condition, to_pixels=decode, guidance=GUIDANCE, fps=FPS, name=name
+    )
+
+
+def load() -> FlowModel:
+    """The built-in teacher. Raises UserError if its weights are damaged."""
+    check_sums(WEIGHTS.with_suffix(".sha256"))
+    with torch.device("meta"):  # no random numbers are drawn
+        net = Mlp()
+    net.load_state_dict(load_file(WEIGHTS), assign=True)
+    return flow_model(net)
+
+
+def train(network: Callable[[], nn.Module] = Mlp, top_speed: float = TOP_SPEED, updates: int = UPDATES) -> nn.Module:
+    """A new network, trained by flow matching on a world whose camera pans at up to `top_speed` cells a frame."""
+    with torch.random.fork_rng(devices=[]):
+        torch.manual_seed(0)
+        net = network()
+    rng = torch.Generator().manual_seed(0)
+    optimizer = torch.optim.Adam(net.parameters(), fused=True)
+    schedule = torch.optim.lr_scheduler.OneCycleLR(optimizer, LEARNING_RATE, total_steps=updates)
+
+    def chance(share: float, columns: int = 1) -> Tensor:
+        return torch.rand(BATCH, columns, generator=rng) < share
+
+    for _ in range(updates):
+        clips = draw_clips(BATCH, rng, top_speed)
+        scenes = clips.scenes * ~chance(OPEN_SHARE, clips.scenes.shape[1])
+        cond = torch.cat([scenes, clips.headings * chance(HEADING_SHARE)], dim=1) * ~chance(EMPTY_SHARE)
+        x0, eps = clips.latents, torch.randn(clips.latents.shape, generator=rng)
+        t = MIN_T + (1 - MIN_T) * torch.rand(BATCH, generator=rng)
+        level = t.view(-1, 1, 1)
+        loss = (level * (net(torch.lerp(x0, eps, level), t, cond) - (eps - x0)) ** 2).mean()
+        optimizer.zero_grad()
+        loss.backward()
+        optimizer.step()
+        schedule.step()
+    return net
+
+
+if __name__ == "__main__":
+    save_file(train().state_dict(), WEIGHTS)
+    WEIGHTS.with_suffix(".sha256").write_text(f"{sha256(WEIGHTS)}  {WEIGHTS.name}\n")

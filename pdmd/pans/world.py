@@ -1,0 +1,72 @@
+"""The latents of `pans`, (FRAMES + 1, CELLS).
+
+Each of the first FRAMES rows is a ring of cells, with a bright spot where the camera points in that frame. The last row
+holds the scene, as a one-hot code of each factor. The motion is independent of the scene.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import torch
+from torch import Tensor
+from torch.nn.functional import one_hot
+
+from pdmd.pans.grammar import FACTORS, SCENE_FACTORS
+
+FRAMES, CELLS, FPS = 6, 16, 8
+SHAPE = (FRAMES + 1, CELLS)
+#: The standard deviation of the spot, in cells.
+SPOT_WIDTH = 1.2
+#: The height of the scene's code. It is low so that CFG, which acts on the code, does not dominate the gradient.
+CODE_HEIGHT = 0.5
+#: This share of the clips stands still. The others pan left or right, at a constant speed of up to TOP_SPEED cells a
+#: frame.
+STILL_SHARE, TOP_SPEED = 0.3, 2.0
+#: The number of values of each factor, in the order of their codes.
+SCENE_SIZES = [len(values) for values in SCENE_FACTORS.values()]
+HEADINGS = len(FACTORS["heading"])
+
+
+@dataclass(frozen=True)
+class Clips:
+    """True clips: their `latents` (n, *SHAPE), and the one-hot codes of their `scenes` and `headings`."""
+
+    latents: Tensor
+    scenes: Tensor
+    headings: Tensor
+
+
+def wrapped(distance: Tensor) -> Tensor:
+    """A distance in cells, taken the short way round the ring."""
+    return (distance + CELLS / 2) % CELLS - CELLS / 2
+
+
+def spot(position: Tensor) -> Tensor:
+    """The row (..., CELLS) of a camera at `position` (...), with a mean of about 0 and a variance of about 1."""
+    distance = wrapped(torch.arange(CELLS) - position[..., None])
+    return 4 * torch.exp(-0.5 * (distance / SPOT_WIDTH) ** 2) - 0.75
+
+
+def draw_clips(n: int, rng: torch.Generator, top_speed: float = TOP_SPEED) -> Clips:
+    """n random clips of the world."""
+    moves = torch.rand(n, generator=rng) > STILL_SHARE
+    velocity = moves * top_speed * (2 * torch.rand(n, generator=rng) - 1)
+    start = CELLS * torch.rand(n, generator=rng)
+    path = start[:, None] + velocity[:, None] * torch.arange(FRAMES)
+    codes = [one_hot(torch.randint(size, (n,), generator=rng), size) for size in SCENE_SIZES]
+    scenes = torch.cat(codes, dim=1).float()
+    headings = one_hot((start * HEADINGS / CELLS).long() % HEADINGS, HEADINGS).float()
+    return Clips(torch.cat([spot(path), CODE_HEIGHT * scenes[:, None]], dim=1), scenes, headings)
+
+
+def speed_and_blur(latents: Tensor) -> tuple[Tensor, Tensor]:
+    """The true speed of each clip in cells a frame, and its blur, both (n,).
+
+    Each frame is matched with the nearest perfect frame. The blur is their RMS distance. The speed is the net
+    displacement over the number of steps, because blur makes a spot jitter, and jitter is not motion.
+    """
+    candidates = torch.arange(0, CELLS, 0.02)
+    distances, nearest = torch.cdist(latents[:, :FRAMES].cpu(), spot(candidates)).min(-1)
+    steps = wrapped(candidates[nearest].diff(dim=1))
+    return steps.mean(1).abs(), (distances.square().mean(1) / CELLS).sqrt()
