@@ -148,12 +148,17 @@ def lines_file(options: ReproduceOptions, samples: str) -> Path:
 
 def save_line(options: ReproduceOptions, samples: str, model: Model, content: Mapping[str, Any]) -> None:
     """Write a model's line, replacing its earlier line."""
-    row = {"model": model.name, **_identity(options, model), **content}
+    write_line(options, samples, model.name, {**_identity(options, model), **content})
+
+
+def write_line(options: ReproduceOptions, samples: str, name: str, content: Mapping[str, Any]) -> None:
+    """Write the line with this name, replacing an earlier line."""
+    row = {"model": name, **content}
     line = json.dumps(row | {"sha256": json_sha256(row)}) + "\n"
     options.runs.mkdir(parents=True, exist_ok=True)
     with (options.runs / "results.lock").open("ab") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # another process may be saving a result
-        others = [text for text in _lines(options, samples) if _name(text) != model.name]
+        others = [text for text in _lines(options, samples) if _name(text) != name]
         write_text(lines_file(options, samples), "".join(sorted([*others, line], key=_name)))
 
 
@@ -162,7 +167,19 @@ def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str
 
     Raises UserError if the line was changed.
     """
-    text = next((line for line in _lines(options, samples) if _name(line) == model.name), None)
+    row = read_line(options, samples, model.name)
+    if row is None:
+        return None
+    identity = _identity(options, model)
+    if isinstance(model, StudentRun):  # settings that the line lacks count as their defaults
+        row["settings"] = json.loads(json.dumps(dataclasses.asdict(Config()))) | row["settings"]
+        identity["settings"] |= {key: row["settings"][key] for key in SPEED_ONLY}
+    return row if identity == {key: row[key] for key in identity} else None
+
+
+def read_line(options: ReproduceOptions, samples: str, name: str) -> dict[str, Any] | None:
+    """The line with this name; None if there is none. Raises UserError if the line was changed."""
+    text = next((line for line in _lines(options, samples) if _name(line) == name), None)
     if text is None:
         return None
     try:
@@ -172,14 +189,9 @@ def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str
         intact = False
     if not intact:
         raise UserError(
-            f"{lines_file(options, samples)}: the line of {model.name} was changed; "
-            "restore it, or delete it to measure again"
+            f"{lines_file(options, samples)}: the line of {name} was changed; restore it, or delete it to measure again"
         )
-    identity = _identity(options, model)
-    if isinstance(model, StudentRun):  # settings that the line lacks count as their defaults
-        row["settings"] = json.loads(json.dumps(dataclasses.asdict(Config()))) | row["settings"]
-        identity["settings"] |= {key: row["settings"][key] for key in SPEED_ONLY}
-    return row if identity == {key: row[key] for key in identity} else None
+    return row
 
 
 def save_result(options: ReproduceOptions, samples: str, model: Model, saved: SavedResult, with_readings: bool) -> None:

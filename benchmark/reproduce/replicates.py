@@ -181,10 +181,10 @@ def measure_and_save(replicate: Replicate, rows: Sequence[str], weights: Mapping
         values = {
             "distance": _distance(clips, other_noise),
             "distance_same_noise": _distance(clips, same_noise),
-            **_means(clips, "fidelity", "optical_flow_dis"),
+            **means_of(clips, "fidelity", "optical_flow_dis"),
             **_by_raft(replicate, clips, weights),
-            **_means(images, "lpips"),
-            "image_fidelity": _means(images, "fidelity")["fidelity"],
+            **means_of(images, "lpips"),
+            "image_fidelity": means_of(images, "fidelity")["fidelity"],
             "dinov2_similarity": _dinov2_similarity(images, weights),
         }
         content = {"limit": options.limit, "network_calls": model.network_calls, "values": values, "weights": checksums}
@@ -202,7 +202,7 @@ def _sample(replicate: Replicate, name: str, suite: Suite, model: Sampler, weigh
     return result.parent
 
 
-def _means(folder: Path, *metrics: str) -> Values:
+def means_of(folder: Path, *metrics: str) -> Values:
     """The means of a result's metrics. Motion that RAFT sees in blank frames does not count."""
     saved, means = read_saved(folder), {}
     for metric in metrics:
@@ -230,7 +230,7 @@ def _by_raft(replicate: Replicate, clips: Path, weights: Mapping[str, Path]) -> 
     scorer = make_scorer(request, load_networks(request, [media]), media.domain)
     print(f"{media.name}: RAFT on {len(share)} clips", flush=True)
     measure(media, scorer, out / media.name, out / media.name, reports=False)
-    return _means(out / media.name, "optical_flow", "dynamic_degree")
+    return means_of(out / media.name, "optical_flow", "dynamic_degree")
 
 
 def _dinov2_similarity(images: Path, weights: Mapping[str, Path]) -> float:

@@ -1,0 +1,74 @@
+"""Which students the table `fast-motion` compares. reports/paper/protocol-fast-motion.md says the same in words."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from itertools import product
+
+from .pans_trials import Row, Trial, column, measured
+from .pans_worlds import PANS, World
+from .students import ReproduceOptions
+
+FEW_STEP = Row("few-step", "DMD, four steps", "few-step")
+SGTS = Row("sgts", "SGTS", "sgts")
+SGTS_2 = Row("sgts-2-networks", "SGTS, two networks", "sgts", {"boundary": 2})
+SGTS_FINISHED = Row("sgts-finished", "SGTS, critic on finished rollouts", "sgts", {"fake_samples": "finished"})
+PHASED = Row("phased", "Phased DMD", "phased")
+WARM_START = Row("phased-warm-start", "Phased DMD, warm start", "phased", {"warm_start": 100})
+NO_STOP = Row("phased-no-stop", "Phased DMD, no random stop", "phased", {"sgts": False})
+STEPWISE = Row("stepwise", "`stepwise`", "stepwise")
+TRAJECTORY = Row("trajectory", "`trajectory`", "trajectory")
+
+MAIN = (FEW_STEP, SGTS, SGTS_2, SGTS_FINISHED, PHASED)
+BY_RAFT = (SGTS, PHASED, FEW_STEP, SGTS_2)
+LEADS = (WARM_START, NO_STOP, TRAJECTORY, STEPWISE)
+#: The learning rates that each row is tried with. The other rows take that of Phased DMD.
+RATES = dict.fromkeys((*MAIN, STEPWISE), (6e-5, 2e-4, 6e-4)) | {TRAJECTORY: (2e-4, 6e-4, 2e-3)}
+TUNING_SEEDS, FIRST_SEED = (0, 1), 100
+MAIN_SEEDS, OTHER_SEEDS, RAFT_SEEDS = 8, 3, 2
+
+SPEEDS = (World(top_speed=0.25), World(top_speed=1.0), PANS, World(top_speed=3.0))
+TRANSFORMER = World(network="transformer")
+HEADINGS, HEADINGS_WITHOUT_CFG = World(headings=True), World(headings=True, guidance=1.0)
+#: The rows that are trained on prompts with a heading.
+WITH_HEADINGS = (
+    *((row, HEADINGS) for row in (SGTS, PHASED, NO_STOP, WARM_START, FEW_STEP, TRAJECTORY)),
+    (PHASED, HEADINGS_WITHOUT_CFG),
+)
+
+
+def tuning_trials(options: ReproduceOptions, row: Row, lr: float) -> list[Trial]:
+    return [Trial(row, lr, seed) for seed in TUNING_SEEDS[: options.seeds]]
+
+
+def choose_rates(options: ReproduceOptions) -> dict[Row, float]:
+    """Each row's learning rate: the one with the least blur on the tuning seeds. Motion plays no part in the choice."""
+    trials = []
+    for row, rates in RATES.items():
+        trials += [Trial(row, lr, seed) for lr, seed in product(rates, TUNING_SEEDS[: options.seeds])]
+    measured(options, trials)  # all at once, so that several processes can share them
+    chosen = {}
+    for row, rates in RATES.items():
+        blur = {lr: column(measured(options, tuning_trials(options, row, lr)), "blur").mean() for lr in rates}
+        chosen[row] = min(rates, key=lambda lr: blur[lr])
+    return chosen
+
+
+@dataclass(frozen=True)
+class Judged:
+    """The students that are judged, at the chosen learning `rates`."""
+
+    options: ReproduceOptions
+    rates: dict[Row, float]
+
+    def trials(self, row: Row, seeds: int = OTHER_SEEDS, world: World = PANS) -> list[Trial]:
+        lr, count = self.rates.get(row, self.rates[PHASED]), min(seeds, self.options.seeds or seeds)
+        return [Trial(row, lr, FIRST_SEED + number, world) for number in range(count)]
+
+    def main(self, rows: tuple[Row, ...] = MAIN, seeds: int = MAIN_SEEDS) -> list[Trial]:
+        return [trial for row in rows for trial in self.trials(row, seeds)]
+
+    def others(self) -> list[Trial]:
+        """The students of all further questions."""
+        pairs = [*WITH_HEADINGS, *product(LEADS, [PANS]), *product((SGTS, PHASED), (*SPEEDS, TRANSFORMER))]
+        return [trial for row, world in pairs for trial in self.trials(row, world=world)]

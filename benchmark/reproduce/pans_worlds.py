@@ -1,0 +1,92 @@
+"""The teachers of the table `fast-motion`: `pans` itself, and variants that differ from it in one respect."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from functools import cache
+from itertools import product
+from pathlib import Path
+
+import torch
+from safetensors.torch import load_file, save_file
+from torch import Tensor, nn
+
+from pdmd.flow_model import FlowModel
+from pdmd.io.files import claim, write_whole
+from pdmd.pans import grammar, teacher
+from pdmd.pans.world import CELLS, FRAMES, TOP_SPEED
+
+
+class Transformer(nn.Module):
+    """A transformer with a token for each row of the latent."""
+
+    def __init__(self, width: int = 64, depth: int = 2, heads: int = 4) -> None:
+        super().__init__()
+        self.embed = nn.Linear(CELLS, width)
+        self.positions = nn.Parameter(0.5 * torch.randn(FRAMES + 1, width))
+        inputs = 1 + len(teacher.WORDS)
+        self.embed_condition = nn.Sequential(nn.Linear(inputs, width), nn.SiLU(), nn.Linear(width, width))
+        self.blocks = nn.ModuleList(
+            nn.TransformerEncoderLayer(width, heads, 2 * width, 0.0, nn.SiLU(), batch_first=True, norm_first=True)
+            for _ in range(depth)
+        )
+        self.head = nn.Linear(width, CELLS)
+
+    def forward(self, x: Tensor, t: Tensor, cond: Tensor) -> Tensor:
+        context = self.embed_condition(teacher.with_time(cond, t))[:, None]
+        hidden = self.embed(x) + self.positions
+        for block in self.blocks:
+            hidden = block(hidden + context)
+        return teacher.velocity(x, self.head(hidden), t)
+
+
+NETWORKS = {"mlp": teacher.Mlp, "transformer": Transformer}
+
+
+@dataclass(frozen=True)
+class World:
+    """A teacher and its prompts. `top_speed` is in cells a frame. With `headings`, each prompt says where the camera
+    starts. `guidance` is the teacher's CFG scale."""
+
+    network: str = "mlp"
+    top_speed: float = TOP_SPEED
+    headings: bool = False
+    guidance: float = teacher.GUIDANCE
+
+    @property
+    def weights_name(self) -> str:
+        """Worlds that differ only in their prompts or in CFG have the same weights."""
+        is_built_in = (self.network, self.top_speed) == (PANS.network, PANS.top_speed)
+        return "pans" if is_built_in else f"pans-{self.network}-speed{self.top_speed:g}"
+
+    @property
+    def name(self) -> str:
+        guidance = "" if self.guidance == PANS.guidance else f"-cfg{self.guidance:g}"
+        return self.weights_name + "-headings" * self.headings + guidance
+
+
+PANS = World()
+
+
+@cache
+def teacher_of(world: World, runs: Path) -> FlowModel:
+    """A world's teacher. One that is not built in is trained the first time, and saved in `runs`."""
+    net = teacher.load().net if world.weights_name == PANS.name else _trained(world, runs / "teachers")
+    model = replace(teacher.flow_model(net), name=world.name, guidance=world.guidance)
+    if not world.headings:
+        return model
+    stated = product(grammar.SCENES, grammar.FACTORS["heading"])
+    return replace(model, prompts=[grammar.prompt({**scene, "heading": heading}) for scene, heading in stated])
+
+
+def _trained(world: World, teachers: Path) -> nn.Module:
+    network, folder = NETWORKS[world.network], teachers / world.weights_name
+    file = folder / "teacher.safetensors"
+    with claim(folder, print):  # another process may be training it
+        if not file.is_file():
+            print(f"training the teacher {world.weights_name}", flush=True)
+            weights = teacher.train(network, world.top_speed).state_dict()
+            write_whole(file, lambda part: save_file(weights, part))
+    net = network()
+    net.load_state_dict(load_file(file))
+    return net
