@@ -63,7 +63,7 @@ class Config:
 
     # Start here
     method: str = DEFAULT_METHOD  # [The methods, and each teacher's default](train.md).
-    teacher: str = "sprites"  # `sprites`, `sprites-i2v`, `mixture`, a folder, a checkpoint or a hub id.
+    teacher: str = "sprites"  # `sprites`, `sprites-i2v`, `pans`, `mixture`, a folder, a checkpoint or a hub id.
     teacher_lora: str = ""  # LoRAs to merge, as files or `owner/name/FILE`, with commas; two for Wan2.2-A14B.
     teacher_lora_strength: float = 1.0  # The LoRA scale of these files.
     start_from: str = ""  # A student, run or checkpoint to [start the student from](train.md#continue-training).

@@ -18,6 +18,7 @@ from pdmd.plan import METHODS
 from pdmd.teachers import MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.names import (
+    BUILT_IN_MODULES,
     CHECKPOINTS,
     FUNCTION_NAME,
     NEEDS_NO_GPU,
@@ -42,7 +43,7 @@ def train(
     teacher: Annotated[
         str | None,
         typer.Option(
-            help="sprites, sprites-i2v, mixture, a folder or hub id of a diffusers pipeline, a .safetensors "
+            help="sprites, sprites-i2v, pans, mixture, a folder or hub id of a diffusers pipeline, a .safetensors "
             "checkpoint of SD 1.5 or SDXL, or FILE.py:FUNCTION that returns a pdmd.FlowModel.  [sprites]"
         ),
     ] = None,
@@ -158,7 +159,7 @@ def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = Fal
 
     size_settings(config, source)  # raises UserError for a teacher that takes no sizes
     if source.kind not in DRY_RUNS:
-        raise UserError(NEEDS_NO_GPU)
+        raise UserError(NEEDS_NO_GPU.format(source.name))
     if sharing := processes.check_shares(config.batch, config.context, gpus):
         warn_once(sharing)
     return DRY_RUNS[source.kind](source, config, gpus, resumed)
@@ -241,7 +242,7 @@ def _print_next_steps(run: Run, task: Task, recipe: Path | None) -> None:
 
         print(f"samples: {modes.plot_run(run.folder)}")
         commands = modes.next_commands(run.folder, run.config.method, recipe)
-    elif task.teacher.kind == MODULE:
+    elif task.teacher.kind == MODULE and task.teacher.domain not in BUILT_IN_MODULES:
         commands = [f"student = pdmd.load_student({str(run.folder)!r}, teacher)  # in Python"]
     else:
         from pdmd.commands.next_steps import sample_and_bench

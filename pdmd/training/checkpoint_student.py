@@ -83,7 +83,8 @@ def _load_teacher(
     """The run's teacher as it was in training. Raises UserError if it is gone or has changed."""
     begun_with = content.get("made_of") or {}
     try:
-        source = find_module(module) or find_model(config.teacher, teacher_pin(content))
+        own_module = find_module(module) if trains_module(content) else None
+        source = own_module or find_model(config.teacher, teacher_pin(content))
         source = teacher_as_begun(source, begun_with.get("teacher"))
         teacher = teacher_of(config, Compute(config.compute.dtype, device=device), source=source)
     except UserError as error:

@@ -88,7 +88,7 @@ def shortened(line: str, names: dict[str, str] | None = None, on_card: bool = Fa
     for placeholder, name in (names or {}).items():
         line = re.sub(rf"\b{placeholder}\b", name, line)
     kind = kind_of(line)
-    if kind == "train" and ".py:" in line:  # a module brings its own prompts
+    if kind == "train" and (".py:" in line or "--teacher pans" in line):  # a module brings its own prompts
         return f"{line} --set generator_steps={UPDATES} --set batch=2"
     if kind == "train" and "--resume" not in line and "--dry-run" not in line:
         return f"{line} --set generator_steps={UPDATES} {SHORT_TRAINING}"

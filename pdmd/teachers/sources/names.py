@@ -54,7 +54,7 @@ BUILT_IN = (*EMBEDDED, *BUILT_IN_MODULES)
 UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
 #: The kind of a model that is a function in a Python file, and how it is named.
 FUNCTION, FUNCTION_NAME = "function", re.compile(r"(.+\.py):(\w+)")
-NEEDS_NO_GPU = "teacher mixture needs no GPU: it trains on a CPU in a minute"
+NEEDS_NO_GPU = "teacher {} needs no GPU: it trains on a CPU in a minute"
 #: The settings that say how large a sample is.
 SIZE_KEYS = ("height", "width", "frames", "fps")
 SCHEDULER_CONFIG = "scheduler/scheduler_config.json"
@@ -531,8 +531,8 @@ def check_name(name: str) -> None:
 
 def check_planned(name: str) -> None:
     """Raises UserError, with suggestions, unless a dry run can use `name`: a published size or a teacher's name."""
-    if name == MIXTURE:
-        raise UserError(NEEDS_NO_GPU)
+    if name in (MIXTURE, *BUILT_IN_MODULES) and is_built_in(name):
+        raise UserError(NEEDS_NO_GPU.format(name))
     try:
         if name not in PUBLISHED:
             check_name(name)

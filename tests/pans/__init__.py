@@ -1,0 +1,1 @@
+"""The test world `pans`, and its built-in teacher."""
