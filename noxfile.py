@@ -416,13 +416,26 @@ def measure_paper_metrics(session: nox.Session, run: Path, out: Path) -> None:
         session.run("pdmd", "bench", *options, "--with-teacher", "--quiet", env=ENV)
 
 
+def check_control(session: nox.Session, run: Path, out: Path) -> None:
+    """Train a student that really loses its motion, SGTS on `pans`. Fails the session unless the gate of flow fails."""
+    session.run("pdmd", "train", "--teacher=pans", "--method=sgts", f"--out={run}", "--resume", env=ENV)
+    options = [f"--model={run}", f"--out={out}", "--with-teacher", "--flow=dis-2", "--quiet"]
+    session.run("pdmd", "bench", "--suite=motion", *options, env=ENV)
+    verdict = out / "comparison.json"
+    session.run(
+        "pdmd", "compare", str(out / "pans"), str(out / run.name), f"--json={verdict}", success_codes=[0, 1], env=ENV
+    )
+    if not any("optical_flow_dis" in failure for failure in json.loads(verdict.read_text())["failures"]):
+        session.error(f"the control {run} has passed the gate of optical flow; SGTS or the gate has changed")
+
+
 @nox.session
 def regression(session: nox.Session) -> None:
     """Train the default phased students, run their suites, compare each with its baseline; a failed gate fails it.
 
     Everything lands under bench/regression/: a Markdown, an HTML and a JUnit file a suite, and in paper/ the paper's
     four metrics. It begins anew, since what another state of the code has left there would be judged in place of this
-    one; `-- --resume` continues.
+    one; `-- --resume` continues. A last student, the control, has to fail.
     """
     install(session)
     out = Path("bench/regression")
@@ -445,5 +458,6 @@ def regression(session: nox.Session) -> None:
         except CommandFailed:
             failed.append(baseline.name)
     measure_paper_metrics(session, Path("runs/regression/sprites"), out / "paper")
+    check_control(session, Path("runs/regression/pans-sgts"), out / "control")
     if failed:
         session.error(f"worse than the baseline, or not comparable with it: {', '.join(failed)}")

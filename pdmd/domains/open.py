@@ -63,7 +63,7 @@ class Domain:
     """What a model's prompts are about. This base class is the open domain.
 
     `reader` and `renderer` are None outside a test world. `encoder` names the world's own network in the benchmark, and
-    `flow` the version of DIS that suits its clips.
+    `flow` the version of DIS that suits its clips. `validation_seeds` replaces the usual four seeds of validation.
     """
 
     name = "open"
@@ -71,6 +71,7 @@ class Domain:
     renderer: Renderer | None = None
     encoder: str | None = None
     flow = "dis-2"
+    validation_seeds: int | None = None
 
     @property
     def is_world(self) -> bool:

@@ -34,6 +34,7 @@ class PansReader:
 class Pans(Domain):
     name = "pans"
     reader = PansReader()
+    validation_seeds = 128  # the noise alone decides the motion, and clips are cheap
 
     def module(self) -> FlowModel:
         from pdmd.pans import teacher  # loads torch

@@ -98,7 +98,7 @@ def _validate(
         warn(f"step {state.step}: the diversity is {share:.0%} of the teacher's; the student may be collapsing")
     motion = metrics.motion_share(validation_set.reference)
     if motion < MIN_MOTION:
-        warn(f"step {state.step}: the motion is {motion:.0%} of the teacher's; the student's clips may stand still")
+        warn(f"step {state.step}: the motion is {motion:.0%} of the teacher's; docs/symptoms.md has remedies")
     times = metrics.saturation(validation_set.reference)
     if times > MAX_SATURATION:
         warn(f"step {state.step}: colour or contrast is {times:.1f} times the teacher's; the student may over-saturate")

@@ -31,8 +31,8 @@ GREY_LEVEL = 1 / 255
 #: A change of a pixel by up to this many grey levels is no motion: an autoencoder makes a still clip flicker that much.
 FLICKER = 16
 #: The run warns if `motion` falls below MIN_MOTION times the teacher's, provided that the teacher's reaches
-#: CLEAR_MOTION.
-MIN_MOTION, CLEAR_MOTION = 0.25, 0.1 * GREY_LEVEL
+#: CLEAR_MOTION. SGTS keeps less than half of it, on `pans` and in Phased DMD's paper.
+MIN_MOTION, CLEAR_MOTION = 0.6, 0.1 * GREY_LEVEL
 #: Marks the row of the teacher's metrics. Up to version 0.4.0, `motion` was measured in latents, and it had no mark.
 #: The mark is a number, like every value in the log. Version 0.5.0 wrote MOTION_IN_AS_TEXT.
 MOTION_IN, MOTION_IN_AS_TEXT = {"teacher/motion_in_pixels": 1}, {"teacher/motion_in": "pixels"}

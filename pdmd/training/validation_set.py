@@ -1,8 +1,8 @@
 """The validation set: fixed prompts and noise, on which a run evaluates its student at intervals.
 
-It has 4 prompts x 4 seeds. The student runs the phases that are trained so far, and the guided teacher finishes the
-samples. The teacher's metrics on the same prompts and seeds are the reference. In the last phase the student's samples
-are cheap, so it also samples 32 other prompts, to see whether it follows them.
+It has 4 prompts x 4 seeds, unless a test world asks for more seeds. The student runs the phases that are trained so
+far, and the guided teacher finishes the samples. The teacher's metrics on the same prompts and seeds are the reference.
+In the last phase the student's samples are cheap, so it also samples 32 other prompts, to see whether it follows them.
 """
 
 from __future__ import annotations
@@ -61,6 +61,7 @@ class ValidationSet:
         self.teacher, self.split = teacher, split
         #: The number of samples per prompt. Without prompts, all samples form one group.
         self.seeds = PROMPTS * SEEDS if teacher.domain == UNCONDITIONAL else SEEDS
+        self.seeds = domain_of(teacher.domain).validation_seeds or self.seeds
         # Prompts of medium length state some factors and leave others open.
         texts = prompts.texts
         middle = sorted(len(text.split()) for text in texts)[len(texts) // 2]
@@ -185,6 +186,8 @@ class ValidationSet:
                 fidelities.append(reader.fidelity(reader.stated(text), reader.read(clip)))
             previews.append(clip[np.linspace(0, len(clip) - 1, min(PREVIEW_FRAMES, len(clip))).round().astype(int)])
         if show:
+            if self.teacher.domain != UNCONDITIONAL:
+                previews = [preview for row, preview in enumerate(previews) if row % self.seeds < SEEDS]
             rows = PROMPTS if self.teacher.domain == UNCONDITIONAL else len(previews)
             show(np.stack(previews).reshape(rows, -1, *previews[0].shape[1:]))
         groups = x.flatten(1).view(-1, self.seeds, x[0].numel())
