@@ -8,11 +8,28 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from pdmd.arguments import (
+    as_device,
+    as_dtype,
+    as_flag,
+    as_name,
+    as_path,
+    as_setting,
+    as_text,
+    optional,
+    ordinary_modes,
+    refusal,
+)
 from pdmd.errors import UserError
 from pdmd.flow_model import FlowModel
 
 if TYPE_CHECKING:  # `import pdmd` needs no torch
+    import torch
+
     from pdmd.sample import Student
+
+#: The settings that `as_setting` alone does not convert.
+CONVERTERS: dict[str, Callable[[str, Any], Any]] = {"device": as_device, "dtype": as_dtype}
 
 
 def distill(
@@ -33,39 +50,46 @@ def distill(
         method: Such as "phased", "sgts" or "few-step"; by default the recipe's.
         out: The run's folder; by default a new one in runs/.
         recipe: A TOML file of settings, or the name of a built-in recipe.
-        on_step: Is called after each update with its metrics and its number, as `wandb.log` takes them.
+        on_step: Is called after each update with its metrics and its number, as `wandb.log` takes them. If it
+            raises an exception, the run is saved first.
         quiet: Print only warnings.
         **settings: The keys of `pdmd train --set`, such as `generator_steps=300` or `device="cuda"`.
 
     Raises UserError for bad input, and `pdmd.errors.Interrupted` after Ctrl-C, once the state is saved.
     """
-    import torch
-
-    from pdmd.distributed import processes
+    from pdmd.distributed import processes  # loads torch, whose modes are set below
     from pdmd.job import Job, run_job
 
     if os.environ.get("WORLD_SIZE", "1") != "1" or processes.world_size() > 1:
         raise UserError(
             "pdmd.distill runs in one process; for several: pdmd train --teacher FILE.py:make --processes N"
         )
-    teacher = _checked(teacher)
-    overrides = {key: _as_in_toml(value) for key, value in settings.items()}
-    job = Job(method, teacher, _path(recipe), overrides, _path(out), True, on_step, quiet)
-    threads = torch.get_num_threads()
-    try:
-        with torch.enable_grad():  # notebooks often turn gradients off
-            run = run_job(job)[0]
-    finally:
-        torch.set_num_threads(threads)
+    if on_step is not None and not callable(on_step):
+        raise refusal("on_step", on_step, "a function of the metrics and the step")
+    overrides = {key: CONVERTERS.get(key, as_setting)(key, value) for key, value in settings.items()}
+    job = Job(
+        optional(as_text, "method", method),
+        _checked(teacher),
+        optional(as_path, "recipe", recipe),
+        overrides,
+        optional(as_path, "out", out),
+        resume=True,
+        on_step=on_step,
+        quiet=bool(optional(as_flag, "quiet", quiet)),
+    )
+    with ordinary_modes():
+        run = run_job(job)[0]
     gc.collect()  # pipelines have reference cycles, and the student needs the GPU now
     if job.module:
-        return load_student(run.folder, job.module.module, settings.get("device"))
-    return load_student(run.folder, device=settings.get("device") or run.config.device)
+        return load_student(run.folder, job.module.module, overrides.get("device"))
+    return load_student(run.folder, device=overrides.get("device") or run.config.device)
 
 
-def load_student(run: str | Path, teacher: FlowModel | str | None = None, device: str | None = None) -> Student:
+def load_student(
+    run: str | Path, teacher: FlowModel | str | None = None, device: str | torch.device | None = None
+) -> Student:
     """The student of a run, of a checkpoint, or in a student's folder. `student.generate(prompts, seeds)` returns its
-    pixels, and `student.experts` are its networks.
+    pixels, `student.latents(prompts, seeds)` its samples before decoding, and `student.experts` are its networks.
 
     The student of your own module needs that `teacher`, since no code is stored with it. `device` is by default the
     module's, or else the CPU. Raises UserError if there is no such student, or if it has another teacher.
@@ -75,15 +99,17 @@ def load_student(run: str | Path, teacher: FlowModel | str | None = None, device
     from pdmd.teachers.sources.names import find_model, find_module
     from pdmd.trained import find_trained
 
-    own = None if teacher is None else find_module(_checked(teacher))
-    if teacher is not None and own is None:
-        raise UserError(f"only the student of a FlowModel needs its teacher; leave out {teacher!r}")
-    module = own.module if own else None
-    compute = compute_in(device or module.device, module.dtype) if module else compute_in(device or "cpu")
-    source = find_trained(str(run), compute.device, find_model, module)
-    if not source.student:
-        raise UserError(f"{run} is not a student; load any model with pdmd.sample.load_model")
-    student = load_source(source, compute)
+    name, device = as_name("run", run), optional(as_device, "device", device)
+    with ordinary_modes():
+        own = None if teacher is None else find_module(_checked(teacher))
+        if teacher is not None and own is None:
+            raise UserError(f"only the student of a FlowModel needs its teacher; leave out {teacher!r}")
+        module = own.module if own else None
+        compute = compute_in(device or module.device, module.dtype) if module else compute_in(device or "cpu")
+        source = find_trained(name, compute.device, find_model, module)
+        if not source.student:
+            raise UserError(f"{run} is not a student; load any model with pdmd.sample.load_model")
+        student = load_source(source, compute)
     assert isinstance(student, Student)
     return student
 
@@ -91,19 +117,6 @@ def load_student(run: str | Path, teacher: FlowModel | str | None = None, device
 def _checked(teacher: object) -> FlowModel | str:
     if isinstance(teacher, FlowModel):
         return teacher
-    if isinstance(teacher, str | Path):
-        return str(teacher)
+    if isinstance(teacher, str | os.PathLike):
+        return as_name("teacher", teacher)
     raise UserError(f"the teacher is a {type(teacher).__name__}; give a name, or wrap a module in pdmd.FlowModel")
-
-
-def _path(path: str | Path | None) -> Path | None:
-    return None if path is None else Path(path)
-
-
-def _as_in_toml(value: Any) -> Any:
-    """A setting as a recipe would hold it: without paths, tuples, or numbers of numpy and torch."""
-    if isinstance(value, os.PathLike):
-        return os.fspath(value)
-    if isinstance(value, list | tuple):
-        return [_as_in_toml(item) for item in value]
-    return value.tolist() if hasattr(value, "tolist") else value

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import random
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
@@ -95,6 +95,22 @@ def as_list(name: str, values: object, convert: Callable[[str, Any], T]) -> list
     if hasattr(items, "columns"):  # a DataFrame yields the names of its columns
         raise refusal(name, values, "a list, such as one of its columns")
     return [convert(f"{name}[{i}]", item) for i, item in enumerate(items)]
+
+
+def as_request(
+    prompts: object, seeds: object, frames: object, images: Sequence[T] | None
+) -> tuple[list[str], list[int], int | None, Sequence[T] | None]:
+    """The arguments of a model's `generate`. A single prompt, with its image, is repeated for each seed."""
+    usage = 'give a list of prompts and a list with a seed for each, as in generate(["a", "b"], [0, 1])'
+    if isinstance(prompts, str) or isinstance(_scalar(seeds), int):
+        raise UserError(usage)
+    texts, numbers = as_list("prompts", prompts, as_text), as_list("seeds", seeds, as_int)
+    if not numbers or len(texts) not in (1, len(numbers)):
+        raise UserError(usage)
+    if len(texts) == 1:
+        texts *= len(numbers)
+        images = [images[0]] * len(numbers) if images is not None and len(images) == 1 else images
+    return texts, numbers, optional(as_int, "frames", frames), images
 
 
 def optional(convert: Callable[[str, Any], T], name: str, value: object) -> T | None:

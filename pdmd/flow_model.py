@@ -6,24 +6,37 @@ from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING, Any, Literal
 
-from pdmd.errors import UserError, check_number
+from pdmd.arguments import as_float, as_int, as_list, as_text, optional, refusal
+from pdmd.errors import UserError, check_known, check_number
 
 if TYPE_CHECKING:  # `import pdmd` needs no torch
     from torch import Tensor, nn
 
+#: What a network can predict: pdmd's velocity, or on DDPM's timesteps what diffusers calls its prediction_type.
+VELOCITY = "velocity"
+PREDICTIONS = (VELOCITY, "epsilon", "v_prediction", "sample")
+#: The numbers of channels of grey and of RGB pixels.
+CHANNELS = (1, 3)
+
 
 @dataclass(frozen=True, eq=False)
 class FlowModel:
-    """A teacher made of a module that predicts velocities. pdmd works on copies, and leaves the module unchanged.
+    """A teacher made of your own module. pdmd works on copies, and leaves the module unchanged.
 
     Args:
         net: `net(x, t, cond)` returns the velocity `eps - x0` at `x = (1 - t) x0 + t eps`, so t = 1 is pure noise.
             x is float32 (n, *shape), and t is (n,). Without a `condition`, the call is `net(x, t)`.
         shape: The shape of one sample x.
+        forward: `forward(net, x, t, cond)` replaces that call, for a network with other arguments or another
+            convention. It must call the `net` that it gets, which is a copy. `cond` is None without a `condition`.
+        predicts: "epsilon", "v_prediction" or "sample" for a network that was trained as in DDPM. It then gets DDPM's
+            x, and timesteps from 0 to len(betas) - 1 as floats. A predicted variance is dropped.
+        betas: The noise schedule of such a network.
         prompts: The prompts to train on, such as the names of classes.
         condition: Turns a list of n prompts into `cond`: a tensor with n rows, or a tuple or a dict of such tensors.
         to_pixels: Turns samples x into images (n, C, H, W) or clips (n, C, frames, H, W), with values from 0 to 1 and
-            C = 1 or 3. By default, x itself is such pixels, from -1 to 1.
+            C = 1 or 3. By default, x itself is such pixels, from -1 to 1. If its shape is not that of pixels,
+            models have only `latents`, and runs have no validation.
         guidance: The CFG scale; 1 turns CFG off.
         negative_prompt: The prompt of CFG's unconditional branch.
         steps: The Euler steps with which the teacher samples.
@@ -36,6 +49,9 @@ class FlowModel:
     net: nn.Module = field(repr=False)
     shape: Sequence[int]
     _: KW_ONLY
+    forward: Callable[[Any, Tensor, Tensor, Any], Any] | None = None
+    predicts: str = VELOCITY
+    betas: Sequence[float] | None = field(default=None, repr=False)
     prompts: Sequence[str] = field(default=("",), repr=False)
     condition: Callable[[list[str]], Any] | None = None
     to_pixels: Callable[[Tensor], Tensor] | None = None
@@ -52,10 +68,12 @@ class FlowModel:
 
         if not isinstance(self.net, nn.Module) or isinstance(self.net, nn.ModuleDict):
             raise UserError(f"FlowModel: net is a {type(self.net).__name__}; wrap it in an nn.Module")
-        if not _is_list_of(int, self.shape) or min(self.shape) < 1:
+        try:
+            self._convert_arguments()
+        except UserError as error:
+            raise UserError(f"FlowModel: {error}") from None
+        if not self.shape or min(self.shape) < 1:
             raise UserError(f"FlowModel: shape is {self.shape!r}; give the shape of one sample, such as (3, 32, 32)")
-        if not _is_list_of(str, self.prompts):
-            raise UserError('FlowModel: prompts must be a list of strings, such as ["cat", "dog"] or ["0", "1"]')
         if self.condition is None and any(self.prompts):
             raise UserError("FlowModel: prompts need a condition, the function that turns them into the net's input")
         if self.condition is not None and not any(self.prompts):
@@ -64,6 +82,49 @@ class FlowModel:
         check_number("FlowModel: shift", self.shift, 0.01, 100)
         for name in "steps", "frames", "fps":
             check_number(f"FlowModel: {name}", getattr(self, name))
+        self._check_schedule()
+
+    def _convert_arguments(self) -> None:
+        for name in "forward", "condition", "to_pixels":
+            function = getattr(self, name)
+            if function is not None and not callable(function):
+                raise refusal(name, function, "a function")
+        converted = {
+            "shape": tuple(as_list("shape", self.shape, as_int)),
+            "predicts": as_text("predicts", self.predicts),
+            "betas": None if self.betas is None else as_list("betas", self.betas, as_float),
+            "prompts": _as_prompts(self.prompts),
+            "guidance": as_float("guidance", self.guidance),
+            "negative_prompt": optional(as_text, "negative_prompt", self.negative_prompt) or "",
+            "steps": as_int("steps", self.steps),
+            "shift": as_float("shift", self.shift),
+            "frames": optional(as_int, "frames", self.frames),
+            "fps": _as_rate(self.fps),
+            "name": as_text("name", self.name),
+        }
+        for name, value in converted.items():
+            object.__setattr__(self, name, value)
+
+    def _check_schedule(self) -> None:
+        check_known(f"FlowModel: predicts cannot be {self.predicts!r}", self.predicts, PREDICTIONS)
+        if self.betas is None:
+            if self.predicts != VELOCITY:
+                raise UserError(f"FlowModel: predicts={self.predicts!r} needs the betas that the net was trained with")
+        elif self.predicts == VELOCITY:
+            raise UserError('FlowModel: betas need predicts="epsilon", "v_prediction" or "sample"')
+        elif len(self.betas) < 2 or not all(0 < beta <= 1 for beta in self.betas) or self.betas[0] > self.betas[-1]:
+            raise UserError(
+                "FlowModel: betas must rise from above 0 to at most 1, such as torch.linspace(1e-4, 0.02, 1000); give "
+                "the betas, not the alphas"
+            )
+
+    @property
+    def has_pixels(self) -> bool:
+        """Whether its samples are images or clips, or can be decoded into them."""
+        if self.to_pixels or self.frames:
+            return True
+        possible_channels = self.shape[:-2] if len(self.shape) in (3, 4) else ()
+        return any(size in CHANNELS for size in possible_channels)
 
     @property
     def device(self) -> str:
@@ -80,6 +141,17 @@ class FlowModel:
         return "bfloat16" if any(parameter.itemsize == 2 for parameter in self.net.parameters()) else "float32"
 
 
-def _is_list_of(kind: type, values: object) -> bool:
-    """Whether `values` is a list or a tuple of this type, and not empty."""
-    return isinstance(values, list | tuple) and bool(values) and all(isinstance(value, kind) for value in values)
+def _as_prompts(values: object) -> Sequence[str]:
+    try:
+        prompts = as_list("prompts", values, as_text)
+    except UserError:
+        prompts = []
+    if not prompts:
+        raise UserError('prompts must be a list of strings, such as ["cat", "dog"] or ["0", "1"]')
+    return tuple(prompts) if isinstance(values, tuple) else prompts
+
+
+def _as_rate(value: object) -> float:
+    """A frame rate, which is an int if it is whole."""
+    fps = as_float("fps", value)
+    return int(fps) if fps.is_integer() else fps

@@ -6,9 +6,11 @@ Most bad input is refused before torch is loaded, so the imports stand in the fu
 from __future__ import annotations
 
 import contextlib
+import signal
 import sys
+import threading
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -146,14 +148,47 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
         if is_finished:
             if job.module or "teacher" in changes:  # the caller would take the student for that of another teacher
                 task = _load(job, config, _teacher_of_run(job, run, config), run, checkpointed=step > 0)
-                if run.begun_with:
-                    run.check_same(task.teacher.identity(), task.batches.sha256, task.teacher.earlier_identities())
+                _check_same_teacher(run, task)
             job.log(f"{folder} is finished: its student is {run.student}")
             return run, None
         task = _load(job, config, _teacher_of_run(job, run, config), run, checkpointed=step > 0)
+        if task.teacher.kind == MODULE:
+            _check_same_teacher(run, task)
         origin = f"its own settings, resuming after step {step}" if step else "its own settings"
         _train(job, run, task, True, origin)
         return run, task
+
+
+def _check_same_teacher(run: Run, task: Task) -> None:
+    """Raises UserError if the run began with other prompts or another teacher, or with a module that computed something
+    else. Warns if rounding or chance may explain that difference."""
+    from pdmd.teachers.families.module import ModuleTeacher
+    from pdmd.teachers.families.module_fingerprint import FINGERPRINT, SURELY_CHANGED
+
+    teacher, file = task.teacher, run.folder / "config.json"
+    if not run.begun_with:
+        return
+    run.check_same(teacher.identity(), task.batches.sha256, teacher.earlier_identities())
+    if not isinstance(teacher, ModuleTeacher):
+        return
+    change = teacher.fingerprint.change_since(run.content.get(FINGERPRINT), file)
+    if change is None:
+        return
+    is_random = teacher.take_fingerprint().change_since(asdict(teacher.fingerprint), file) is not None
+    problem = f"the teacher does not compute what it did when {run.folder} was started ({change})"
+    if change.size > SURELY_CHANGED and not is_random:
+        raise UserError(f"{problem}; restore its forward and condition, or start the run again with another --out")
+    cause = "its own random numbers" if is_random else "rounding"
+    warn_once(f"{problem}; that may come from {cause}, but if you changed its code, use another --out")
+
+
+def _record_fingerprint(run: Run, task: Task) -> None:
+    """Note what a module computes, for config.json. A run that has begun keeps its record."""
+    from pdmd.teachers.families.module import ModuleTeacher
+    from pdmd.teachers.families.module_fingerprint import FINGERPRINT
+
+    if isinstance(task.teacher, ModuleTeacher) and not (run.begun_with and FINGERPRINT in run.content):
+        run.content[FINGERPRINT] = asdict(task.teacher.fingerprint)
 
 
 def _teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
@@ -194,6 +229,12 @@ def _load(
     folder = None if resumed else job.out or RUNS
     resumed_sha256 = str(resumed.begun_with.get("prompts", "")) if resumed else ""
     _check_settings(config, source, has_begun=bool(resumed_sha256))
+    if source.module and not source.module.has_pixels and config.probe_every:
+        config = replace(config, probe_every=0)
+        warn_once(
+            f"samples of the shape {source.module.shape} are no pictures, so the run has no validation and no "
+            "previews; for those, give FlowModel a to_pixels, or set probe_every=0 to hide this warning"
+        )
     first_size, *other_sizes = size_settings(config, source)
     size = read_size(source, warn_once, first_size)
     size = size_of_run(source, config) if size and other_sizes else size
@@ -292,19 +333,27 @@ def _train(job: Job, run: Run, task: Task, resume: bool, origin: str) -> None:
     from pdmd.training.schedule import stage_name
 
     config = task.config
+    _record_fingerprint(run, task)
     job.log(f"training {config.method} from {config.teacher} into {run.folder}, by {origin}")
     if config.fake == "full" and config.plan().has_fake:
         job.log(f"the critic is fully fine-tuned, at a learning rate of {config.fake_lr:g}")
     with progress_bars(job.quiet or processes.rank() > 0) as progress:
         bar = progress.add_task("starting", total=config.generator_steps)
         latest: dict[str, float] = {}  # validation metrics stay on the screen until the next validation
+        failures: list[BaseException] = []
 
         def on_step(step: int, total: int, stage: int, row: dict[str, float]) -> None:
             latest.update(row)
             label = f"{stage_name(stage)}, step"
             progress.update(bar, completed=step, total=total, description=label, metrics=_metric_lines(latest))
-            if job.on_step:
-                job.on_step({"stage": stage, **row}, step)
+            try:
+                if job.on_step:
+                    job.on_step({"stage": stage, **row}, step)
+            except BaseException as error:
+                if threading.current_thread() is not threading.main_thread():  # only that thread gets signals
+                    raise
+                failures.append(error)
+                signal.raise_signal(signal.SIGINT)  # the run saves this step and stops, as after Ctrl-C
 
         report = Reporter(on_step, warn_once, log=partial(log_line, progress), bars=partial(add_joint_bar, progress))
         try:
@@ -314,7 +363,10 @@ def _train(job: Job, run: Run, task: Task, resume: bool, origin: str) -> None:
             if processes.rank() == 0:
                 where = f"interrupted at step {stop}" if isinstance(stop, Interrupted) else "interrupted"
                 print(visible(f"{where}; resume with: {run.resume_command}"), file=sys.stderr)
-            raise Interrupted(last_step(run.checkpoints)) from None
+            if not failures:
+                raise Interrupted(last_step(run.checkpoints)) from None
+        if failures:
+            raise failures[0]
 
 
 def _metric_lines(row: Mapping[str, float]) -> list[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -12,16 +13,32 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
+from pdmd.arguments import (
+    as_device,
+    as_float,
+    as_int,
+    as_list,
+    as_name,
+    as_request,
+    as_setting,
+    as_text,
+    optional,
+    ordinary_modes,
+    refusal,
+)
 from pdmd.errors import UserError, during, warn
 from pdmd.flow import euler
 from pdmd.flow_model import FlowModel
 from pdmd.foreign import function_model
 from pdmd.foreign.words import OFFLOADED, sampling_in_words
+from pdmd.io.checksums import json_sha256
 from pdmd.io.progress import Update
 from pdmd.rollout import SHRINK, along_path, predict_and_correct
 from pdmd.solvers import expert_flow, guided_flow, noise
 from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, References, Teacher
+from pdmd.teachers.families.module import ModuleTeacher
+from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha256
 from pdmd.teachers.family import student_identity
 from pdmd.teachers.interface import AS_PIPELINE, CONFIGURATION, GUIDANCE_OFF, TokenLimit
 from pdmd.teachers.load import load_student, load_teacher
@@ -64,11 +81,6 @@ def check_finite(x: Tensor, name: str, seeds: Sequence[int]) -> None:
             f"{name} made a sample that is not finite (NaN or infinite), with seed {seeds[is_finite.index(False)]}: "
             "its weights are damaged, or its precision is too low"
         )
-
-
-def _check_prompts(prompts: Sequence[str], seeds: Sequence[int]) -> None:
-    if isinstance(prompts, str) or isinstance(seeds, int) or len(prompts) not in (1, len(seeds)):
-        raise UserError('give a list of prompts and a list with a seed for each, as in generate(["a", "b"], [0, 1])')
 
 
 class Sampler(ABC):
@@ -145,6 +157,12 @@ class Sampler(ABC):
     def _timing(self, part: str, samples: int) -> AbstractContextManager[None]:
         return self.stopwatch.timing(part, samples) if self.stopwatch else nullcontext()
 
+    def _if_read(self, prompts: Sequence[str]) -> Sequence[str]:
+        """The prompts, or an empty one for a model that ignores whatever it gets."""
+        return prompts if self.teacher.kind in (PIPELINE, MODULE) else [""]
+
+    @ordinary_modes()
+    @torch.no_grad()
     def latents(
         self,
         prompts: Sequence[str],
@@ -152,7 +170,8 @@ class Sampler(ABC):
         frames: int | None = None,
         images: Sequence[References] | None = None,
     ) -> Tensor:
-        return self._denoise(self.flow, prompts, seeds, frames, images)[0]
+        """The samples before they are decoded, float32 (n, ...)."""
+        return self._denoise(self.flow, *as_request(self._if_read(prompts), seeds, frames, images))[0]
 
     def _denoise(
         self,
@@ -163,8 +182,6 @@ class Sampler(ABC):
         images: Sequence[References] | None,
     ) -> tuple[Tensor, Cond]:
         """The finished latents, and their conditions."""
-        if self.teacher.kind in (PIPELINE, MODULE):  # the others ignore prompts
-            _check_prompts(prompts, seeds)
         x = noise(self.teacher, seeds, frames or self.teacher.frames)
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, len(x)):
             cond = self.teacher.encode(self._with_suffix(prompts), images)
@@ -191,6 +208,8 @@ class Sampler(ABC):
     def _with_suffix(self, prompts: Sequence[str]) -> Sequence[str]:
         return [prompt + self.prompt_suffix for prompt in prompts] if self.prompt_suffix else prompts
 
+    @ordinary_modes()
+    @torch.no_grad()
     def generate(
         self,
         prompts: Sequence[str],
@@ -199,6 +218,7 @@ class Sampler(ABC):
         images: Sequence[References] | None = None,
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if a sample is not finite."""
+        prompts, seeds, frames, images = as_request(self._if_read(prompts), seeds, frames, images)
         return self._decode(*self._denoise(self.flow, prompts, seeds, frames, images), seeds)
 
     def _decode(self, x: Tensor, cond: Cond, seeds: Sequence[int]) -> np.ndarray:
@@ -302,12 +322,37 @@ class Student(Sampler):
         identity: dict[str, Any],
     ) -> None:
         super().__init__(teacher, name)
-        self.experts, self.grid, self.expert_of_step, self._identity = experts, grid, expert_of_step, identity
+        self._experts, self.grid, self.expert_of_step, self._identity = experts, grid, expert_of_step, identity
+        #: The checksum of the experts as they were loaded. It is taken only once somebody could change them.
+        self._loaded_sha256: str | None = None
+
+    @property
+    def experts(self) -> Sequence[nn.Module]:
+        """Its networks. If they are changed, such as by quantising them, the student's identity changes too."""
+        self._note_loaded_state()
+        return self._experts
+
+    @experts.setter
+    def experts(self, experts: Sequence[nn.Module]) -> None:
+        self._note_loaded_state()
+        self._experts = experts
+
+    def _note_loaded_state(self) -> None:
+        self._loaded_sha256 = self._loaded_sha256 or self._experts_sha256()
+
+    @ordinary_modes()
+    def _experts_sha256(self) -> str:
+        """A checksum of the experts' layers and weights. For a user's module, it also covers what they compute."""
+        states = [[repr(net), weights_sha256(net)] for net in self._experts]
+        if isinstance(self.teacher, ModuleTeacher):
+            states.append([coarse_sha256(map(self.teacher.projected_velocity, self._experts))])
+        return json_sha256(states)
 
     @property
     def identity(self) -> dict[str, Any]:
         sampler = {"sampler": "euler", "steps": len(self.expert_of_step), "grid": list(self.grid), "guidance": 1.0}
-        return self._identity | sampler
+        sha256 = self._loaded_sha256 and self._experts_sha256()
+        return self._identity | sampler | ({} if sha256 == self._loaded_sha256 else {"changed_in_memory": sha256})
 
     def earlier_identities(self) -> Iterable[dict[str, Any]]:
         """Only the configuration can differ, because all weights in a student's folder are loaded."""
@@ -316,7 +361,7 @@ class Student(Sampler):
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         x = self.teacher.from_noise(x, self.grid[0])
-        return expert_flow(self.teacher, self.experts, self.expert_of_step, x, cond, self.grid, self.progress)
+        return expert_flow(self.teacher, self._experts, self.expert_of_step, x, cond, self.grid, self.progress)
 
     @property
     def network_calls(self) -> int:
@@ -330,8 +375,9 @@ def unread_text(model: Model, prompts: Sequence[tuple[str, str]]) -> list[str]:
     return prompt_warnings(prompts, limits, getattr(model, "negative_prompt", ""))
 
 
+@ordinary_modes()
 def load_model(
-    spec: str | FlowModel | Callable[..., Any],
+    spec: str | os.PathLike[str] | FlowModel | Callable[..., Any],
     steps: int | None = None,
     guidance: float | None = None,
     compute: Compute | None = None,
@@ -347,16 +393,49 @@ def load_model(
     The other arguments replace a pipeline's own settings, as the keys of a pdmd.json do. Raises UserError if there is
     no such model, or if the device is not available.
     """
-    sampling = Sampling(lora, lora_strength, scheduler)
+    steps, guidance = optional(as_int, "steps", steps), optional(_as_scales, "guidance", guidance)
+    negative_prompt, compute = (
+        optional(as_text, "negative_prompt", negative_prompt),
+        optional(_as_compute, "compute", compute),
+    )
+    sampling = Sampling(
+        optional(_as_names, "lora", lora),
+        optional(_as_scales, "lora_strength", lora_strength),
+        optional(_as_scheduler, "scheduler", scheduler),
+    )
     if callable(spec):
         _refuse_options("the function", steps, guidance, negative_prompt, *sampling.stated)
         return function_model.of_function(spec, compute or Compute())
     if isinstance(spec, FlowModel):
         source, compute = of_module(spec), compute or Compute(spec.dtype, device=spec.device)
     else:
-        source = find_trained(spec, (compute or Compute()).device)
+        source = find_trained(as_name("spec", spec), (compute or Compute()).device)
     source = source.sampled_with(sampling)
     return load_source(source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt), compute)
+
+
+def _as_scales(name: str, value: object) -> Any:
+    """One number, or a list with a number for each expert or LoRA. An int stays one, as identities record it."""
+    scales = as_setting(name, value)
+    if isinstance(scales, list):
+        return tuple(as_list(name, scales, as_float))
+    return scales if type(scales) is int else as_float(name, scales)
+
+
+def _as_names(name: str, value: object) -> str | list[str]:
+    return as_name(name, value) if isinstance(value, str | os.PathLike) else as_list(name, value, as_name)
+
+
+def _as_scheduler(name: str, value: object) -> dict[str, Any] | str:
+    if not isinstance(value, str | Mapping):
+        raise refusal(name, value, "a scheduler's name, or its configuration")
+    return as_setting(name, value)
+
+
+def _as_compute(name: str, value: object) -> Compute:
+    if not isinstance(value, Compute):
+        raise refusal(name, value, 'a pdmd.teachers.Compute, such as Compute("bfloat16", device="cuda")')
+    return replace(value, device=as_device("device", value.device))
 
 
 def load_source(source: ModelSource, compute: Compute | None = None) -> Model:

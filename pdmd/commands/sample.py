@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from pdmd.errors import UserError, check_number, visible, warn
-from pdmd.io.files import check_place
+from pdmd.io.files import check_place, write_bytes
 from pdmd.teachers.sources.sampling import (
     HEIGHT_HELP,
     LORA_HELP,
@@ -20,7 +21,8 @@ from pdmd.teachers.sources.sampling import (
 )
 
 if TYPE_CHECKING:
-    from pdmd.sample import Model
+    from pdmd.flow_model import FlowModel
+    from pdmd.sample import Model, Sampler
     from pdmd.teachers import References, Teacher
     from pdmd.teachers.sources.names import ModelSource, Outline
 
@@ -57,6 +59,9 @@ def sample(
     dtype: Annotated[
         str | None, typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
     ] = None,
+    teacher: Annotated[
+        str | None, typer.Option(metavar="FILE.py:FUNCTION", help="For a student of your own module: its FlowModel.")
+    ] = None,
 ) -> None:
     """Make clips or images from a prompt.
 
@@ -74,21 +79,25 @@ def sample(
     for file in image or ():
         if not file.exists():
             raise UserError(f"--image {file} does not exist")
-    source = find_trained(model, device).sampled_with(Sampling(lora, lora_strength, scheduler))
+    module = _own_module(teacher)
+    source = find_trained(model, device, module=module).sampled_with(Sampling(lora, lora_strength, scheduler))
     source = source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt)
     source = source.with_options(height=height, width=width)
     unconditional = source.kind == UNCONDITIONAL
     seeds = seed or list(range(SHEET_SAMPLES if unconditional else 1))
-    if prompt and unconditional:
-        raise UserError(f"{model} makes images without a prompt: leave out --prompt")
-    if prompt is None and source.takes_prompts:
+    takes_prompts = bool(module.condition) if module else source.takes_prompts
+    if prompt and (unconditional or (module and not takes_prompts)):
+        raise UserError(
+            f"{model} makes {'images' if unconditional else 'samples'} without a prompt: leave out --prompt"
+        )
+    if prompt is None and takes_prompts:
         raise UserError("--prompt is missing; say what the sample shows")
     prompt = prompt or ""
     for number in seeds:
         check_number("--seed", number, 0, 2**62)
-    if expected := source.outline:
+    if not module and (expected := source.outline):
         _output_path(expected, prompt, image, frames, len(seeds), out)  # before minutes of loading
-    compute = compute_in(device, dtype)
+    compute = compute_in(device, dtype or (module.dtype if module else None))
 
     from pdmd.io.progress import add_bar, announce, progress_bars
     from pdmd.media import contact_sheet, write_png, write_video
@@ -96,6 +105,10 @@ def sample(
 
     announce(f"loading {model}")
     loaded = load_source(source, compute)
+    if module and not module.has_pixels and not image:
+        assert isinstance(loaded, Sampler)
+        print(visible(_write_array(loaded, prompt, seeds, frames, out or Path("sample.npy"))))
+        return
     path = _output_path(loaded, prompt, image, frames, len(seeds), out)
     images = [_read_references(image)] * len(seeds) if image else None
     if source.takes_prompts:
@@ -127,6 +140,32 @@ def sample(
     else:
         write_video(path, pixels[0], loaded.fps)
     print(visible(path))
+
+
+def _own_module(teacher: str | None) -> FlowModel | None:
+    """The FlowModel that --teacher names. Raises UserError for any other kind of teacher."""
+    from pdmd.teachers.sources.names import find_module
+
+    source = find_module(teacher)
+    if teacher is not None and source is None:
+        raise UserError(f"--teacher {teacher}: only a student of your own module needs it, as FILE.py:FUNCTION")
+    return source.module if source else None
+
+
+def _write_array(model: Sampler, prompt: str, seeds: list[int], frames: int | None, path: Path) -> Path:
+    """Write samples that are no pictures as an array of numpy, with a row for each seed. Returns the path."""
+    import numpy as np
+
+    from pdmd.sample import check_finite
+
+    if path.suffix != ".npy":
+        raise UserError(f"--out {path}: the samples of {model.name} are no pictures, and need .npy")
+    check_place("--out", path)
+    samples, content = model.latents([prompt], seeds, frames), BytesIO()
+    check_finite(samples, model.name, seeds)
+    np.save(content, samples.cpu().numpy())
+    write_bytes(path, content.getvalue())
+    return path
 
 
 def _read_references(files: list[Path]) -> References:

@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 import torch
 
+from pdmd.arguments import as_request
 from pdmd.errors import UserError, explained, warn
 from pdmd.io.checksums import sha256
 from pdmd.io.python_file import function_in
@@ -80,6 +81,7 @@ class FunctionModel:
         images: Sequence[References] | None = None,
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if the function fails, or returns anything else."""
+        prompts, seeds, frames, images = as_request(prompts, seeds, frames, images)
         samples = []
         for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
             with self.stopwatch.timing(WHOLE_SAMPLE, 1) if self.stopwatch else nullcontext():

@@ -14,6 +14,7 @@ import torch
 from PIL import Image
 from torch import Tensor, nn
 
+from pdmd.arguments import as_request, ordinary_modes
 from pdmd.errors import UserError, during, explained, first_line, warn, without_logged_warnings
 from pdmd.foreign import modular
 from pdmd.foreign.fastwan import FastWanPipeline, FastWanScheduler
@@ -132,6 +133,8 @@ class PipelineModel:
         """Make the first sample without timing it. Not every pipeline can take fewer steps."""
         self._sample(prompts[0], seeds[0], frames, images[0] if images else None, stopwatch=None)
 
+    @ordinary_modes()
+    @torch.no_grad()
     def generate(
         self,
         prompts: Sequence[str],
@@ -140,11 +143,14 @@ class PipelineModel:
         images: Sequence[References] | None = None,
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3), without any sound. Raises UserError if the pipeline fails."""
+        prompts, seeds, frames, images = as_request(prompts, seeds, frames, images)
         samples = []
         for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
             samples.append(self._sample(prompt, seed, frames, images[i] if images else None, self.stopwatch))
         return np.stack(samples)
 
+    @ordinary_modes()
+    @torch.no_grad()
     def latents(
         self,
         prompts: Sequence[str],
@@ -153,6 +159,7 @@ class PipelineModel:
         images: Sequence[References] | None = None,
     ) -> Tensor:
         """The latents (n, ...) that the pipeline returns if it does not decode them."""
+        prompts, seeds, frames, images = as_request(prompts, seeds, frames, images)
         samples = []
         for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
             with during("sampling"):

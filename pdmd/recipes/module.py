@@ -15,11 +15,14 @@ NOT_FOR_MODULES = (
     *("context", "checkpointing", "keep_attention", "offload", "compile", "attention"),
     *("sizes", "size_shares", "frames", "image_every", "image_fits", "aspect_ratio", "prompt_count", "embeddings"),
 )
+#: Half of the updates of a network that was trained as in DDPM are a warm start (docs/python.md has the reason).
+FOR_DDPM = {"phased": {"warm_start": 100, "warm_start_lr": 2e-4}}
 
 
 def module_defaults(module: FlowModel) -> dict[str, Any]:
     """The settings that a recipe leaves to the module."""
-    return {"shift": float(module.shift), "device": module.device, "dtype": module.dtype, "image_every": 0}
+    defaults = {"shift": module.shift, "device": module.device, "dtype": module.dtype, "image_every": 0}
+    return defaults if module.betas is None else defaults | FOR_DDPM
 
 
 def check_module_settings(module: FlowModel, settings: Mapping[str, Any], defaults: Mapping[str, Any]) -> None:

@@ -61,3 +61,8 @@ def with_scalar() -> pdmd.FlowModel:
     net = seeded()
     net.scale = nn.Parameter(torch.tensor(1.0))
     return images(net)
+
+
+def points() -> pdmd.FlowModel:
+    """Points in the plane, without a condition."""
+    return pdmd.FlowModel(seeded(size=2), (2,), steps=4)

@@ -64,11 +64,11 @@ def test_the_command_trains_the_same_weights(cli, whole, capsys):
 
 
 def test_a_named_teacher_gets_the_commands_weights_and_keeps_the_threads(cli, tmp_path, monkeypatch):
-    threads = []
-    monkeypatch.setattr(torch, "get_num_threads", lambda: 3)
+    threads = [3]
+    monkeypatch.setattr(torch, "get_num_threads", lambda: threads[-1])
     monkeypatch.setattr(torch, "set_num_threads", threads.append)
     student = distill("mixture", tmp_path / "python", pool=8)
-    assert threads == [1, 3]
+    assert threads == [3, 1, 3]
     assert cli("train", "--method", "phased", "--teacher", "mixture", "--out", "command", *SETS, "--set=pool=8") == 0
     assert torch.equal(weights(pdmd.load_student("command")), weights(student))
     with pytest.raises(UserError, match="is a run of mixture"):
@@ -133,7 +133,7 @@ def test_the_module_is_unchanged_and_frozen_parameters_stay_frozen(tmp_path, set
 
 
 def test_the_students_files_sample_without_pdmd(run):
-    """As docs/python.md says."""
+    """As the manual of version 0.5.0 says."""
     student, record = pdmd.load_student(run, images()), json.loads((run / "student/student.json").read_text())
     x = noise(student.teacher, [0, 1], 1)
     for t, s, k in zip(record["grid"], record["grid"][1:], record["experts"], strict=False):
@@ -182,11 +182,12 @@ def test_a_folder_alone_runs_no_code(cli, tmp_path, capsys, monkeypatch):
 
 def test_a_built_in_module_records_its_domain_and_resumes_by_name(tmp_path, monkeypatch):
     """Its code is pdmd's own, so nobody has to name it again."""
-    source = replace(of_module(images(name="mixture")), settings={"domain": "sprites"})
-    monkeypatch.setattr(job, "find_model", lambda *_: source)
-    job.run_job(job.Job("phased", images(), None, SHORT, tmp_path, True, quiet=True))
+    source = replace(of_module(images()), settings={"domain": "sprites"})
     assert load_teacher(source).identity()["domain"] == load_teacher(source).domain == "sprites"
+    assert load_teacher(source).differences() == []
     assert "domain" not in load_teacher(of_module(images())).identity()
+    monkeypatch.setattr(job, "find_model", lambda *_: source)
+    distill(images(), tmp_path)
     with closing(Run.reopen(tmp_path)) as run:
         run.begun_with["teacher"]["domain"] = "sprites"
         assert job._teacher_of_run(job.Job(None, None, None, {}, tmp_path, True), run, run.config).module
@@ -216,7 +217,9 @@ MISTAKES = {
         returning(lambda v, x, t: v.flatten(1))
     ),
     "returned a tuple": lambda: images(returning(lambda v, x, t: (v,))),
-    "not finite .* at t = 1": lambda: images(returning(lambda v, x, t: v / (1 - t.view(-1, 1, 1, 1)))),
+    "not finite .* at t = 1; if it divides by 1 - t": lambda: images(
+        returning(lambda v, x, t: v / (1 - t.view(-1, 1, 1, 1)))
+    ),
     "changes x in place": lambda: images(returning(lambda v, x, t: x.add_(v))),
     r"net\(x, t, cond\) fails for x \(2, 1, 4, 4\).*size": lambda: images(seeded(size=9)),
     "has nothing to train": lambda: images(seeded().requires_grad_(False)),
@@ -229,6 +232,12 @@ MISTAKES = {
     r"to_pixels: got the shape \(2, 16\)": lambda: images(to_pixels=lambda x: x.flatten(1)),
     "to_pixels: .*from 0 to 1": lambda: images(to_pixels=lambda x: x),
     "either way round; set frames": lambda: images(to_pixels=lambda x: x[:, None].expand(-1, 3, 3, 4, 4) * 0),
+    "not finite .* check its weights": lambda: images(returning(lambda v, x, t: v * torch.nan)),
+    'give predicts="epsilon"': lambda: images(returning(lambda v, x, t: torch.cat([v, v], 1))),
+    "needs the betas": lambda: images(predicts="epsilon"),
+    "betas need predicts": lambda: images(betas=[0.1, 0.2]),
+    "did you mean 'epsilon'": lambda: images(predicts="eps_ilon", betas=[0.1, 0.2]),
+    "not the alphas": lambda: images(predicts="epsilon", betas=1 - torch.linspace(1e-4, 0.02, 1000)),
     "prompts need a condition": lambda: images(condition=None),
     "prompts must be a list of strings": lambda: images(prompts=[0, 1]),
     "has no condition and takes no guidance": lambda: pdmd.FlowModel(seeded(), SHAPE, guidance=2.0),

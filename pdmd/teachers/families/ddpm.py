@@ -101,10 +101,7 @@ class Ddpm(Teacher):
         return radius(t) * z
 
     def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
-        """The wanted noise levels, unless a short schedule ends below the second. They are then scaled down to it."""
-        if self.schedule.is_short and wanted[1] >= self.schedule.top:
-            return (wanted[0], *(self.schedule.top * t for t in wanted[1:]))
-        return tuple(wanted)
+        return self.schedule.student_grid(wanted)
 
     def differences(self) -> list[str]:
         """A warning if the pipeline's scheduler clips, and the teacher's images leave its range without that."""
@@ -131,11 +128,7 @@ class Ddpm(Teacher):
         max_steps = min(MAX_STEPS, self.unet.config.block_out_channels[0] // 4)
         if len(grid) - 1 > max_steps:
             raise UserError(f"a student of {self.name} can have at most {max_steps} steps, not {len(grid) - 1}")
-        if grid[1] >= self.schedule.top:
-            raise UserError(
-                f"the student's second step starts at noise level {grid[1]:.3f}, but {self.name} cannot tell levels "
-                f"above {self.schedule.top:.3f} apart; lower shift or steps"
-            )
+        self.schedule.check_grid(grid, self.name)
 
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:
         return self.on_device(copy.deepcopy(self.unet).requires_grad_(True))

@@ -9,16 +9,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-import diffusers
 import numpy as np
 import torch
-from diffusers import DDIMScheduler
 from torch import Tensor
 
 from pdmd.errors import UserError, check_known
 from pdmd.teachers.sources.kinds import is_variance_preserving
+
+if TYPE_CHECKING:  # a user's own module needs no diffusers, which takes seconds to import
+    from diffusers import DDIMScheduler
 
 #: The options with which a scheduler clips the network's x0. Euler steps on the velocity cannot follow them.
 CLIPPING_OPTIONS = ("clip_sample", "thresholding")
@@ -67,12 +68,23 @@ class Schedule:
         student, which has learned the highest noise level of its scheduler.
 
         Raises UserError for an unknown kind of prediction, and for a scheduler of another kind of model."""
+        import diffusers
+
         name, prediction = str(config.get("_class_name", "DDPMScheduler")), config.get("prediction_type", NOISE)
         check_known(f"the scheduler's prediction_type {prediction!r} is not supported", prediction, PREDICTIONS)
         if not is_variance_preserving(name, config):
             raise UserError(f"this {name} has other noise levels than DDPM; pdmd distils U-Nets that DDPM can sample")
         scheduler = getattr(diffusers, name).from_config(dict(config))
-        signal = scheduler.alphas_cumprod.double().numpy()
+        return Schedule._of_signal(scheduler.alphas_cumprod, prediction, side)
+
+    @staticmethod
+    def of_betas(betas: Sequence[float], prediction: str, side: int) -> Schedule:
+        """The schedule with these betas, multiplied up in float32 as diffusers does."""
+        return Schedule._of_signal(torch.cumprod(1 - torch.tensor(betas, dtype=torch.float32), 0), prediction, side)
+
+    @staticmethod
+    def _of_signal(alphas_cumprod: Tensor, prediction: str, side: int | None) -> Schedule:
+        signal = alphas_cumprod.double().numpy()
         alpha, sigma = np.sqrt(signal), np.sqrt(1 - signal)
         levels = sigma / (alpha + sigma)
         levels = levels[: levels.argmax() + 1]
@@ -82,6 +94,20 @@ class Schedule:
             return Schedule(levels, prediction, float(levels[-1]))
         ratio = HIGHEST_RATIO * max(1.0, side / SIDE)
         return Schedule(levels, prediction, min(float(levels[-1]), ratio / (1 + ratio)))
+
+    def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
+        """The wanted noise levels, unless a short schedule ends below the second. They are then scaled down to it."""
+        if self.is_short and wanted[1] >= self.top:
+            return (wanted[0], *(self.top * t for t in wanted[1:]))
+        return tuple(wanted)
+
+    def check_grid(self, grid: Sequence[float], name: str) -> None:
+        """Raises UserError if the network `name` would get the same timestep in a student's first two steps."""
+        if grid[1] >= self.top:
+            raise UserError(
+                f"the student's second step starts at noise level {grid[1]:.3f}, but {name} cannot tell levels "
+                f"above {self.top:.3f} apart; lower shift or steps"
+            )
 
     def timesteps(self, t: Tensor) -> Tensor:
         """The network's timesteps (n,) for the noise levels t (n,). They need not be integers."""
@@ -118,6 +144,8 @@ class Schedule:
         """A DDIM scheduler whose N steps follow a student's noise levels 1 = t_0 > ... > t_N = 0.
 
         DDIM spaces its timesteps evenly, so the betas are chosen to put the student's noise levels on them."""
+        from diffusers import DDIMScheduler
+
         steps = len(grid) - 1
         spacing = TIMESTEPS // steps
         rising = [*reversed(grid[1:-1]), self.first_level(grid[1])]

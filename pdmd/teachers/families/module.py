@@ -5,10 +5,11 @@ A student's folder has the state dict of each expert, and no code. So only a cal
 
 from __future__ import annotations
 
-import copy
 import hashlib
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, dataclass, replace
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -18,21 +19,37 @@ from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
 from torch.utils._pytree import tree_leaves, tree_map
 
-from pdmd.errors import UserError, explained
+from pdmd.arguments import ordinary_modes
+from pdmd.errors import UserError, explained, warn
 from pdmd.flow import guide, time_grid, x0_from_velocity
-from pdmd.flow_model import FlowModel
+from pdmd.flow_model import CHANNELS, FlowModel
+from pdmd.io.checksums import json_sha256
 from pdmd.media.pixels import as_pixels
+from pdmd.teachers.families.module_calls import Caller, described
+from pdmd.teachers.families.module_convention import convention_warning, sample_count
+from pdmd.teachers.families.module_copies import check_gradient, copy_of
+from pdmd.teachers.families.module_fingerprint import (
+    COMPILED,
+    FINGERPRINT,
+    Fingerprint,
+    coarse_sha256,
+    projections,
+    weights_sha256,
+)
 from pdmd.teachers.family import Family, TeacherOptions, copy_weights, student_identity
 from pdmd.teachers.interface import MODULE, Compute, Lora, Prompts, References, Teacher, expert_at
-from pdmd.teachers.sources.model_files import StudentFile
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
+from pdmd.teachers.sources.names import ModelSource, run_of_checkpoint
+from pdmd.teachers.sources.pipeline_folder import read_table
 
 #: The noise levels at which a module is tried before it is used: both ends of their range in training, and the middle.
-TRIED_LEVELS = (1.0, 0.02, 0.5)
-#: The numbers of channels of grey and of RGB pixels.
-CHANNELS = (1, 3)
+TRIED_LEVELS = (0.02, 1.0, 0.5)
+#: A fingerprint has the velocities at these noise levels, and the conditions of up to this many prompts.
+FINGERPRINT_LEVELS, FINGERPRINT_PROMPTS = (0.7, 0.2), 32
 #: The domain of a user's module. A built-in module has its own, and needs no code of the user.
 OPEN = "open"
+#: The file in a student's folder with the numbers of each step, for programs without pdmd.
+STEPS_FILE = "steps.json"
 
 
 @dataclass(frozen=True)
@@ -61,35 +78,87 @@ class ModuleTeacher(Teacher):
     negative: Tensor | Conditions | None
 
     def __init__(self, model: FlowModel, compute: Compute, domain: str = OPEN) -> None:
-        self.domain = domain
-        self.model, self.name, self.dtype, self.device = model, model.name, compute.dtype, torch.device(compute.device)
-        self.guidance, self.steps, self.fps = float(model.guidance), model.steps, model.fps
-        self.net = getattr(model.net, "_orig_mod", model.net)  # torch.compile adds a prefix to the weights' names
+        self.model, self.name, self.domain, self.device = model, model.name, domain, torch.device(compute.device)
+        self.guidance, self.steps, self.fps = model.guidance, model.steps, model.fps
+        self.caller = Caller(model, compute.dtype)
+        self.net = getattr(model.net, "_orig_mod", model.net)
         self.frozen_parameters = {
             name for name, parameter in self.net.named_parameters() if not parameter.requires_grad
         }
         self.experts = [self.network().requires_grad_(False)]
-        self.sha256 = _weights_sha256(self.experts[0])
+        self.sha256 = weights_sha256(self.experts[0])
+        #: How many parameters outside the module its gradient reaches, once `check_student` has looked.
+        self.outside_parameters = 0
         self.set_negative_prompt(model.negative_prompt)
-        pixels = self._try_out()
-        self.frames, self.size = pixels.shape[1], pixels.shape[2:4]
-        self.first_sample = hashlib.sha256(pixels.tobytes()).hexdigest()
+        x0 = self._try_out()
+        self.frames, self.pixels_sha256 = 1, ""
+        if model.has_pixels:
+            pixels = self.decode(x0.clamp(-1, 1), check_range=True)
+            self.frames, self.size = pixels.shape[1], pixels.shape[2:4]
+            self.pixels_sha256 = hashlib.sha256(pixels.tobytes()).hexdigest()
+
+    def _two_samples(self) -> tuple[Tensor, Tensor | Conditions]:
+        """Fixed noise (2, ...), and the conditions of the first and the last prompt."""
+        x = torch.randn(2, *self.model.shape, generator=torch.Generator().manual_seed(0)).to(self.device)
+        return x, self.encode([self.model.prompts[0], self.model.prompts[-1]]).to(self.device)
 
     @torch.no_grad()
-    def _try_out(self) -> np.ndarray:
-        """Call the module and its functions on two samples, so that a mistake shows at once. Returns the pixels."""
-        x = torch.randn(2, *self.model.shape, generator=torch.Generator().manual_seed(0)).to(self.device)
-        cond = self.encode([self.model.prompts[0], self.model.prompts[-1]]).to(self.device)
-        call = "net(x, t, cond)" if self.model.condition else "net(x, t)"
+    def _try_out(self) -> Tensor:
+        """Call the module on two samples, so that a mistake shows at once. Returns its last estimate of x0."""
+        (x, cond), call = self._two_samples(), self.caller.in_words
+        hint = "" if self.model.forward else " (for another call, give forward=)"
         for t in TRIED_LEVELS:
             x_t = x.clone()
-            with explained(f"{self.name}: {call} fails for x {tuple(x.shape)} and t (2,)"):
+            with explained(f"{self.name}: {call} fails for x {tuple(x.shape)} and t (2,){hint}"):
                 v = self.guided(x_t, x.new_full((2,), t), cond)
             if not v.isfinite().all():
-                raise UserError(f"{self.name}: {call} is not finite (NaN or infinite) at t = {t:g}; check its weights")
+                advice = (
+                    "if it divides by 1 - t, clamp t as for EDM (docs/python.md)" if t == 1 else "check its weights"
+                )
+                raise UserError(f"{self.name}: {call} is not finite (NaN or infinite) at t = {t:g}; {advice}")
             if not torch.equal(x_t, x):
                 raise UserError(f"{self.name}: {call} changes x in place; let it work on x.clone()")
-        return self.decode(x0_from_velocity(x, v, t).clamp(-1, 1), check_range=True)
+        return x0_from_velocity(x, v, t)
+
+    def differences(self) -> list[str]:
+        """Warnings about a module that may give a poor student. A built-in module is known to be right."""
+        if self.domain != OPEN:
+            return []
+        prompts, count = self.model.prompts, sample_count(self.model)
+        cond = self.encode([prompts[i * len(prompts) // count] for i in range(count)]).to(self.device)
+        warnings = [convention_warning(self.model, self.caller.dtype, self.experts[0], _tensors(cond), self.device)]
+        if self.outside_parameters:
+            warnings.append(
+                f"{self.name} uses {self.outside_parameters} trainable parameter(s) that are not part of it, so its "
+                "student does not train them; store their network in the module, or freeze it"
+            )
+        return [warning for warning in warnings if warning]
+
+    @torch.no_grad()
+    def projected_velocity(self, net: nn.Module) -> list[float]:
+        """The projections of a network's velocity for two fixed samples."""
+        x, cond = self._two_samples()
+        return projections([self.velocity(net, x, x.new_tensor(FINGERPRINT_LEVELS), cond)])
+
+    @ordinary_modes()
+    def take_fingerprint(self) -> Fingerprint:
+        """What the module and its condition compute now."""
+        all_prompts, count = self.model.prompts, min(len(self.model.prompts), FINGERPRINT_PROMPTS)
+        prompts = [all_prompts[i * len(all_prompts) // count] for i in range(count)]
+        parts = {"output": self.projected_velocity(self.experts[0])}
+        if self.model.condition:
+            parts["condition"] = projections(tree_leaves(_tensors(self.encode(prompts))))
+        if self.negative is not None:
+            parts[f"condition for {self.negative_prompt!r}"] = projections(tree_leaves(_tensors(self.negative)))
+        return Fingerprint(self.caller.dtype, json_sha256([*prompts, all_prompts[-1]]), parts)
+
+    @cached_property
+    def fingerprint(self) -> Fingerprint:
+        return self.take_fingerprint()
+
+    @cached_property
+    def first_sample(self) -> str:  # type: ignore[override]
+        return json_sha256([self.pixels_sha256, coarse_sha256(self.fingerprint.parts.values())])
 
     @property
     def shift(self) -> float:
@@ -104,30 +173,32 @@ class ModuleTeacher(Teacher):
     def grid(self, steps: int) -> tuple[float, ...]:
         return time_grid(steps, self.shift)
 
+    def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
+        return self.caller.schedule.student_grid(wanted) if self.caller.schedule else tuple(wanted)
+
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
+        """It also shows, by one backward pass, that a copy of the module learns."""
         if lora:
             raise UserError(f"{self.name} is your own module and takes no LoRA: leave student and fake at full")
-        x = torch.zeros(1, *self.model.shape, device=self.device)
-        cond = self.encode(self.model.prompts[:1]).to(self.device)
-        if not self.velocity(self.network(), x, x.new_full((1,), 0.5), cond).requires_grad:
-            raise UserError(
-                f"{self.name} has nothing to train, because frozen parameters stay frozen; call net.requires_grad_(), "
-                "and remove any torch.no_grad from its forward"
-            )
+        if self.caller.schedule:
+            self.caller.schedule.check_grid(grid, self.name)
+        x, cond = self._two_samples()
+
+        def velocity_of(net: nn.Module) -> Tensor:
+            with explained(f"{self.name}: {self.caller.in_words} fails with gradients"):
+                return self.velocity(net, x[:1], x.new_full((1,), 0.5), cond[:1])
+
+        self.outside_parameters = check_gradient(self.name, self.net, self.network(), velocity_of)
+        self.fingerprint = self.take_fingerprint()  # now, because a run is about to shard the teacher
 
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:
         with explained(f"{self.name} cannot be copied by copy.deepcopy"):
-            net = copy.deepcopy(self.net).to(self.device).float().eval()
+            net: Any = copy_of(self.net).to(self.device).float().eval()
         net.shards_as_one = True  # a list of modules need not hold blocks that are called
         return net
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        inputs = cond.tensors if isinstance(cond, Conditions) else cond
-        with torch.autocast(self.device.type, torch.bfloat16, enabled=self.dtype == "bfloat16"):
-            v = net(x, t, inputs) if self.model.condition else net(x, t)
-        if not isinstance(v, Tensor) or v.shape != x.shape:
-            raise UserError(f"{self.name} returned {_described(v)}, not a velocity in the shape of x, {tuple(x.shape)}")
-        return v.float()
+        return self.caller.velocity(net, x, t, _tensors(cond))
 
     @torch.no_grad()
     def guided(self, x: Tensor, t: Tensor, cond: Any) -> Tensor:
@@ -169,13 +240,18 @@ class ModuleTeacher(Teacher):
         for x in tree_leaves(cond) or [cond]:
             if not isinstance(x, Tensor) or x.shape[:1] != (len(prompts),):
                 wanted = f"tensors with a row for each of {len(prompts)} prompt(s)"
-                raise UserError(f"{self.name}: its condition returned {_described(x)}, not {wanted}")
-        cond = tree_map(lambda x: x.cpu().float() if x.is_floating_point() else x.cpu(), cond)  # as the weights
+                raise UserError(f"{self.name}: its condition returned {described(x)}, not {wanted}")
+        cond = tree_map(_for_training, cond)
         return cond if isinstance(cond, Tensor) else Conditions(cond)
 
     @torch.no_grad()
     def decode(self, x: Tensor, check_range: bool = False) -> np.ndarray:
         """Without `check_range`, pixels are clamped, so that a student that overshoots does not end its run."""
+        if not self.model.has_pixels:
+            raise UserError(
+                f"the samples of {self.name} have the shape {self.model.shape}, which is no picture; call "
+                "latents(prompts, seeds) for them, or give FlowModel a to_pixels"
+            )
         to_pixels = self.model.to_pixels
         with explained(f"{self.name}: to_pixels"):
             pixels = to_pixels(x.to(self.model.device)) if to_pixels else x / 2 + 0.5
@@ -189,12 +265,30 @@ class ModuleTeacher(Teacher):
 
     def identity(self) -> dict[str, Any]:
         weights = {"kind": "teacher", "family": MODULE, "sha256": self.sha256, "shape": list(self.model.shape)}
-        sampling = {"shift": self.shift, "guidance": self.guidance, "negative_prompt": self.negative_prompt}
+        sampling: dict[str, Any] = {
+            "shift": self.shift,
+            "guidance": self.guidance,
+            "negative_prompt": self.negative_prompt,
+        }
+        if self.caller.schedule:
+            sampling["predicts"] = self.model.predicts
         return weights | sampling | ({} if self.domain == OPEN else {"domain": self.domain})
 
+    def earlier_identities(self) -> Iterator[dict[str, Any]]:
+        """Version 0.5.0 hashed the names of compiled layers with their prefix."""
+        if any(COMPILED in name for name in self.net.state_dict()):
+            yield {"sha256": weights_sha256(self.experts[0], ignored_prefix="")}
 
-def _described(value: object) -> str:
-    return f"the shape {tuple(value.shape)}" if isinstance(value, Tensor) else f"a {type(value).__name__}"
+
+def _tensors(cond: Any) -> Any:
+    """Conditions in the form in which the user's function returned them."""
+    return cond.tensors if isinstance(cond, Conditions) else cond
+
+
+def _for_training(x: Tensor) -> Tensor:
+    """A condition in host memory and in the dtype of the weights. Autograd refuses tensors from inference mode."""
+    x = x.cpu().float() if x.is_floating_point() else x.cpu()
+    return x.clone() if x.is_inference() else x.detach()
 
 
 def _as_clips(pixels: object, count: int, frames: int | None) -> Tensor:
@@ -206,18 +300,10 @@ def _as_clips(pixels: object, count: int, frames: int | None) -> Tensor:
     fitting = [x for x in layouts if x.shape[2] in CHANNELS and frames in (None, x.shape[1])]
     if not fitting:
         wanted = f"({count}, C, H, W) or ({count}, C, {frames or 'frames'}, H, W) with C = 1 or 3"
-        raise ValueError(f"got {_described(pixels)}; give a function that returns a tensor {wanted}")
+        raise ValueError(f"got {described(pixels)}; give a function that returns a tensor {wanted}")
     if len(fitting) > 1 and frames is None:
-        raise ValueError(f"in {_described(pixels)}, channels and frames could be either way round; set frames")
+        raise ValueError(f"in {described(pixels)}, channels and frames could be either way round; set frames")
     return fitting[0].expand(-1, -1, 3, -1, -1).movedim(2, -1)
-
-
-def _weights_sha256(net: nn.Module) -> str:
-    digest = hashlib.sha256()
-    for name, x in net.state_dict().items():
-        digest.update(name.encode())
-        digest.update(x.cpu().contiguous().view(-1).view(torch.uint8).numpy())
-    return digest.hexdigest()
 
 
 def _load_teacher(source: ModelSource, options: TeacherOptions) -> ModuleTeacher:
@@ -238,13 +324,17 @@ def _save_student(
         weights = {name: x.cpu().clone().contiguous() for name, x in expert.state_dict().items()}
         save_file(weights, to / f"expert_{k}.safetensors")
     record = teacher.identity() | {"name": teacher.name, "network_calls": teacher.network_calls(teacher.steps)}
-    StudentFile(list(grid), list(steps), record).write(to)
+    StudentFile(list(grid), list(steps), record | {FINGERPRINT: asdict(teacher.fingerprint)}).write(to)
+    rows = [{"expert": k} | step for k, step in zip(steps, teacher.caller.steps(grid), strict=True)]
+    (to / STEPS_FILE).write_text(json.dumps(rows, indent=1) + "\n")
 
 
 def _load_expert(folder: Path, index: int, net: nn.Module) -> nn.Module:
     path = folder / f"expert_{index}.safetensors"
     with explained(f"cannot load {path}"):
-        copy_weights(load_file(path), net)
+        own_names = {name.replace(COMPILED, ""): name for name in net.state_dict()}
+        weights = {own_names.get(name.replace(COMPILED, ""), name): x for name, x in load_file(path).items()}
+        copy_weights(weights, net)
     return net
 
 
@@ -256,11 +346,27 @@ def _start_student(teacher: ModuleTeacher, source: ModelSource, net: nn.Module, 
 def _load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
     assert source.student
     teacher = _load_teacher(source, TeacherOptions(compute))
-    if teacher.sha256 != source.student.teacher.get("sha256"):
+    checksums = [teacher.sha256, *(keys["sha256"] for keys in teacher.earlier_identities())]
+    if source.student.teacher.get("sha256") not in checksums:
         raise UserError(f"{source.name} is the student of other weights than {teacher.name} has; give its own teacher")
+    _warn_of_changed_code(teacher, source)
     experts = [_load_expert(source.folder, k, teacher.network()) for k in range(source.student.expert_count)]
     identity = student_identity(source) | {"family": MODULE, "first_sample": teacher.first_sample}
     return teacher, [net.requires_grad_(False) for net in experts], identity
+
+
+def _warn_of_changed_code(teacher: ModuleTeacher, source: ModelSource) -> None:
+    """Warn if a student is about to run with another forward or condition than it was trained with."""
+    assert source.student
+    file, record = source.folder / STUDENT_FILE, source.student.teacher
+    if source.checkpoint:  # its folder was written just now, with this teacher
+        file = run_of_checkpoint(source.checkpoint) / "config.json"
+        record = read_table(file)
+    if change := teacher.fingerprint.change_since(record.get(FINGERPRINT), file):
+        warn(
+            f"{teacher.name} does not compute what it did when {source.name} was distilled ({change}), and the student "
+            "runs with the same code; restore that code, or distil again with another out"
+        )
 
 
 FAMILY = Family(_load_teacher, _load_student, _save_student, _start_student)

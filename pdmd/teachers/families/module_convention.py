@@ -1,0 +1,133 @@
+"""Notices, without any data, that a network does not follow the convention that its FlowModel states.
+
+A trained velocity is a conditional mean, and that has two consequences. At t = 1 its estimate of x0 does not depend on
+the noise. And on its own samples it errs no more than the best multiple of x does. An untrained network fails both
+tests too, so the result is only a warning.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from itertools import pairwise
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+
+from pdmd.errors import out_of_memory
+from pdmd.flow import euler, renoise, time_grid
+from pdmd.flow_model import VELOCITY, FlowModel
+from pdmd.teachers.families.ddpm_schedule import NOISE, PREDICTIONS
+from pdmd.teachers.families.module_calls import Caller
+
+#: The largest slope of the estimated x0 on the noise at t = 1, and the largest ratio of the two errors.
+MAX_SLOPE, MAX_ERROR_RATIO = 0.5, 1.15
+#: The Euler steps that make the network's own samples, and the noise levels at which it then denoises them.
+STEPS, LEVELS = 8, (0.8, 0.6, 0.4, 0.2)
+#: The test's batch has about this many numbers, in 2 to MAX_SAMPLES samples.
+BATCH_ELEMENTS, MAX_SAMPLES = 2**15, 64
+#: The betas of DDPM, which most networks that predict noise have.
+USUAL_BETAS = "torch.linspace(1e-4, 0.02, 1000)"
+
+
+def sample_count(model: FlowModel) -> int:
+    """How many samples the test needs conditions for."""
+    return min(max(BATCH_ELEMENTS // math.prod(model.shape), 2), MAX_SAMPLES)
+
+
+def convention_warning(model: FlowModel, dtype: str, net: nn.Module, cond: Any, device: torch.device) -> str:
+    """A warning that names the likely arguments if `net` fails the test, and otherwise "". The test takes 14 calls, and
+    up to as many for each other convention if it fails."""
+
+    def error_ratio(variant: FlowModel) -> float:
+        return _error_ratio(Caller(variant, dtype), net, cond, device)
+
+    if error_ratio(model) <= MAX_ERROR_RATIO:
+        return ""
+    fitting = {}
+    for arguments, variant in _other_conventions(model, dtype):
+        try:
+            ratio = error_ratio(variant)
+        except Exception as error:  # a network that fails for such times does not have this convention
+            if out_of_memory(error):
+                raise
+            continue
+        if ratio <= MAX_ERROR_RATIO:
+            fitting[arguments] = ratio
+    problem = f"{model.name} does not denoise as a trained network does, so its convention may be wrong"
+    if not fitting:
+        return f"{problem}; check forward=, predicts= and betas= (docs/python.md)"
+    likely = min(fitting, key=lambda arguments: fitting[arguments])
+    return f"{problem}; try {likely} (docs/python.md)"
+
+
+@torch.no_grad()
+def _error_ratio(caller: Caller, net: nn.Module, cond: Any, device: torch.device) -> float:
+    """The network's squared error on its own samples over that of the best multiple of x, at the worst of LEVELS. It is
+    infinite if x0 follows the noise, or if a velocity is not finite."""
+    model, schedule, rng = caller.model, caller.schedule, torch.Generator().manual_seed(0)
+
+    def velocity(x: Tensor, t: float) -> Tensor:
+        return caller.velocity(net, x.clone(), x.new_full((len(x),), t), cond)
+
+    def noise() -> Tensor:
+        return torch.randn(sample_count(model), *model.shape, generator=rng).to(device)
+
+    z = noise()
+    x0_difference = (z - velocity(z, 1.0)) - (-z - velocity(-z, 1.0))
+    slope = float((x0_difference * z).sum() / (2 * z * z).sum())
+    if schedule and schedule.prediction == NOISE:  # converting noise to x0 has magnified the network's error
+        slope *= (1 - schedule.top) / schedule.top
+    if not abs(slope) <= MAX_SLOPE:
+        return math.inf
+
+    x0 = z
+    for t, s in pairwise(time_grid(STEPS)):
+        x0 = euler(x0, velocity(x0, t), t, s)
+    ratios = []
+    for t in LEVELS:
+        eps = noise()
+        x, v = renoise(x0, eps, 0.0, t), eps - x0
+        best_multiple = x * (x * v).sum() / (x * x).sum()
+        ratios.append((velocity(x, t) - v).square().sum() / (best_multiple - v).square().sum())
+    return float(torch.stack(ratios).nan_to_num(math.inf).max())
+
+
+def _other_conventions(model: FlowModel, dtype: str) -> Iterator[tuple[str, FlowModel]]:
+    """The usual conventions, each as the arguments to write and as the model with them."""
+    if model.forward:
+        plain = replace(model, forward=None)
+        yield "no forward=", plain
+        for arguments, variant in _other_conventions(plain, dtype):
+            yield f"{arguments}, in place of your forward", variant
+    betas = torch.linspace(1e-4, 0.02, 1000).tolist() if model.betas is None else model.betas
+    for prediction in PREDICTIONS:
+        if prediction != model.predicts:
+            with_betas = f" and your betas, such as betas={USUAL_BETAS}" if model.betas is None else ""
+            yield f'predicts="{prediction}"{with_betas}', replace(model, predicts=prediction, betas=betas)
+    if model.predicts != VELOCITY:
+        yield "neither predicts= nor betas=", replace(model, predicts=VELOCITY, betas=None)
+        return
+
+    caller = Caller(model, dtype)
+    times: dict[str, Callable[[Tensor], Tensor]] = {
+        "t": lambda t: t,
+        "1 - t": lambda t: 1 - t,
+        "1000 * t": lambda t: 1000 * t,
+        "1000 * (1 - t)": lambda t: 1000 * (1 - t),
+    }
+    for time, time_of in times.items():
+        for sign in "", "-":
+            if (sign, time) == ("", "t"):
+                continue
+            if model.forward:
+                arguments = f"{sign}forward(net, x, {time}, cond) in place of your forward"
+            else:
+                arguments = f"forward=lambda net, x, t, cond: {sign}net(x, {time}{', cond' if model.condition else ''})"
+            yield arguments, replace(model, forward=_changed_call(caller, time_of, -1.0 if sign else 1.0))
+
+
+def _changed_call(caller: Caller, time_of: Callable[[Tensor], Tensor], factor: float) -> Callable[..., Tensor]:
+    return lambda net, x, t, cond: factor * caller.velocity(net, x, time_of(t), cond)

@@ -1,0 +1,85 @@
+"""Copies of a user's module, and the proof that training a copy changes that copy and nothing else."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable
+from types import MethodType
+from typing import Any
+
+from torch import Tensor, nn
+
+from pdmd.errors import UserError, explained
+
+
+def copy_of(net: nn.Module) -> nn.Module:
+    """A deep copy, also of a module that copy.deepcopy alone refuses or leaves tied to the original."""
+    copies: dict[int, Any] = {}
+    for module in net.modules():
+        for value in vars(module).values():
+            if isinstance(value, Tensor) and not value.is_leaf:  # the old weight_norm recomputes it at each call
+                copies[id(value)] = value.detach().clone()
+    copied = copy.deepcopy(net, copies)
+
+    # `net.forward = torch.compile(net.forward)` is a function, which deepcopy shares. The copy gets its own method.
+    for module in copied.modules():
+        for name, value in list(vars(module).items()):
+            method = getattr(value, "_torchdynamo_orig_callable", None)
+            if isinstance(method, MethodType) and id(method.__self__) in copies:
+                setattr(module, name, MethodType(method.__func__, copies[id(method.__self__)]))
+    return copied
+
+
+def check_gradient(name: str, original: nn.Module, copied: nn.Module, output_of: Callable[[nn.Module], Tensor]) -> int:
+    """Run one backward pass through `output_of(copied)`. Returns how many trainable parameters of other networks it
+    reaches, and leaves their gradients as they were.
+
+    Raises UserError if the pass fails, if it reaches the `original`, or if it does not reach the copy.
+    """
+    output = output_of(copied)
+    of_copy, of_original = set(copied.parameters()), set(original.parameters())
+    outside = (_parameters_behind(output) - of_copy) | of_original
+    gradients = {parameter: parameter.grad for parameter in outside}
+    try:
+        for parameter in outside:
+            parameter.grad = None
+        if output.requires_grad:
+            hint = "turn off any gradient checkpointing of its own, or train in float32"
+            with explained(f"{name} fails in the backward pass ({hint})"):
+                output.square().mean().backward()
+        reached = {parameter for parameter in outside | of_copy if parameter.grad is not None}
+    finally:
+        for parameter, gradient in gradients.items():
+            parameter.grad = gradient
+
+    if reached & of_original:
+        raise UserError(
+            f"a copy of {name} still calls the original's layers, so the student would not learn; let forward use "
+            "self or the net that it is given, and no global variable, closure or replaced method"
+        )
+    if reached and not reached & of_copy:
+        raise UserError(
+            f"{name} calls a network that is not part of it, so pdmd cannot copy and train it; give that network to "
+            "FlowModel, and call it in forward=lambda net, x, t, cond: ..."
+        )
+    if not reached:
+        raise UserError(
+            f"{name} has nothing to train, because frozen parameters stay frozen; call net.requires_grad_(), "
+            "and remove any torch.no_grad from its forward"
+        )
+    return len(reached - of_copy)
+
+
+def _parameters_behind(output: Tensor) -> set[nn.Parameter]:
+    """The parameters in the autograd graph of a tensor."""
+    parameters, seen, nodes = set(), set(), [output.grad_fn]
+    while nodes:
+        node = nodes.pop()
+        if node is None or node in seen:
+            continue
+        seen.add(node)
+        leaf = getattr(node, "variable", None)
+        if isinstance(leaf, nn.Parameter):
+            parameters.add(leaf)
+        nodes += [earlier for earlier, _ in node.next_functions]
+    return parameters

@@ -1,0 +1,107 @@
+"""Recognises a module by its weights, and by what it computes: weights do not show that their code has changed.
+
+A checksum of results would change with the rounding of another machine. So a fingerprint holds a few random
+projections of each result, and two fingerprints are as far apart as their results, roughly.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor, nn
+from torch.utils._pytree import tree_leaves
+
+from pdmd.errors import UserError
+from pdmd.io.checksums import json_sha256
+
+#: The key of a teacher's fingerprint in a run's config.json, and under `teacher` in student.json.
+FINGERPRINT = "fingerprint"
+PROJECTIONS = 16
+#: The relative difference that rounding explains, by dtype. GPUs round the input of float32 convolutions to 10 bits.
+ROUNDING = {"float32": 0.005, "bfloat16": 0.05}
+#: A larger relative difference is no rounding, whatever precision the user's code has inside.
+SURELY_CHANGED = 0.2
+#: What torch.compile adds to the names of a module's weights.
+COMPILED = "_orig_mod."
+
+
+def weights_sha256(net: nn.Module, ignored_prefix: str = COMPILED) -> str:
+    digest = hashlib.sha256()
+    for name, value in net.state_dict().items():
+        digest.update(name.replace(ignored_prefix, "").encode())
+        for x in _plain_tensors(value):
+            digest.update(x.cpu().contiguous().view(-1).view(torch.uint8).numpy().data)
+    return digest.hexdigest()
+
+
+def _plain_tensors(value: object) -> Iterator[Tensor]:
+    """The dense tensors in an entry of a state dict, which may be quantised, sparse, or a subclass that wraps some."""
+    for x in tree_leaves(value):
+        if hasattr(x, "__tensor_flatten__"):
+            yield from _plain_tensors([getattr(x, name) for name in x.__tensor_flatten__()[0]])
+        elif isinstance(x, Tensor):
+            yield x.dequantize() if x.is_quantized else x.to_dense()
+
+
+def projections(tensors: Iterable[Tensor]) -> list[float]:
+    """PROJECTIONS sums of the tensors' values, with fixed random signs. Integers, such as labels, are scattered first,
+    so that neighbours lie as far apart as any others."""
+    parts = []
+    for x in tensors:
+        values = x.detach().cpu().double().flatten().numpy()
+        parts.append(np.nan_to_num(values, posinf=0, neginf=0) if x.is_floating_point() else np.cos(2.4 * values))
+    values = np.concatenate(parts)
+    rng = np.random.RandomState(0)  # numpy never changes this generator's numbers
+    sums = [values @ (2.0 * rng.randint(2, size=len(values), dtype=np.int8) - 1) for _ in range(PROJECTIONS)]
+    return [float(f"{total:.6g}") for total in sums]
+
+
+def coarse_sha256(parts: Iterable[list[float]]) -> str:
+    """A checksum of projections, rounded so that their last digits seldom change it."""
+    return json_sha256([[float(f"{total:.3g}") for total in part] for part in parts])
+
+
+@dataclass(frozen=True)
+class Change:
+    """The part of a fingerprint that differs most, such as "condition", and its relative difference."""
+
+    part: str
+    size: float
+
+    def __str__(self) -> str:
+        return f"its {self.part} differs by {self.size:.0%}"
+
+
+@dataclass(frozen=True)
+class Fingerprint:
+    """What a module computed in the precision `dtype`, for the prompts with the checksum `prompts`. `parts` has the
+    projections of each result, by a name for messages."""
+
+    dtype: str
+    prompts: str
+    parts: Mapping[str, list[float]]
+
+    def change_since(self, recorded: Any, where: object) -> Change | None:
+        """What differs from a `recorded` fingerprint by more than rounding. None if nothing does, and if there is
+        nothing to compare: versions up to 0.5.0 recorded no fingerprint. Raises UserError if it is damaged."""
+        if recorded is None:
+            return None
+        try:
+            earlier = Fingerprint(**recorded)
+            rounding = max(ROUNDING[self.dtype], ROUNDING[earlier.dtype])
+            common = [part for part in self.parts if part in earlier.parts and self.prompts == earlier.prompts]
+            changes = [Change(part, _distance(self.parts[part], earlier.parts[part])) for part in common]
+        except (TypeError, ValueError, KeyError) as error:
+            raise UserError(f"{where} is damaged: its {FINGERPRINT} cannot be read") from error
+        largest = max(changes, key=lambda change: change.size, default=None)
+        return largest if largest and largest.size > rounding else None
+
+
+def _distance(now: list[float], earlier: list[float]) -> float:
+    scale = max(np.linalg.norm(now), np.linalg.norm(earlier))
+    return float(np.linalg.norm(np.subtract(now, earlier)) / scale) if scale else 0.0
