@@ -112,6 +112,26 @@ def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[s
             fitting = index.equal_to(f"p{short}")
         if len({prompt.text for prompt in fitting}) == 1:
             named[key] = fitting[0]
+    return _named_once(named)
+
+
+def prompts_by_line(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> tuple[int, dict[str, Prompt]]:
+    """The number of a list's first prompt, and the prompt at the place that each of the `texts` states, by the text's
+    key. The count begins at 0 if that number occurs, and otherwise at 1. No prompts unless all texts are numbers."""
+    if not all(map(is_number, texts.values())):
+        return 1, {}
+    numbers = {key: int(text) for key, text in texts.items()}
+    first = 0 if 0 in numbers.values() else 1
+    by_number = dict(enumerate(prompts, first))
+    return first, _named_once({key: by_number[number] for key, number in numbers.items() if number in by_number})
+
+
+def states_ids(prompts: Sequence[Prompt]) -> bool:
+    """Whether a list has ids of its own, and not p001, p002 and so on."""
+    return any(prompt.id != f"p{number:03d}" for number, prompt in enumerate(prompts, 1))
+
+
+def _named_once(named: Mapping[str, Prompt]) -> dict[str, Prompt]:
     times = Counter(named.values())
     return {key: prompt for key, prompt in named.items() if times[prompt] == 1}
 

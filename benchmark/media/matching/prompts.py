@@ -26,7 +26,7 @@ from ..manifest import NAME, NO_SEED, Sample, grouped, is_foreign, read_manifest
 from ..sample_folder import Media, read_record
 from .file_names import listed, name_of
 from .name_pattern import NamePattern, other_reading, samples_by_pattern
-from .named_prompts import named_after, prompts_named
+from .named_prompts import named_after, prompts_by_line, prompts_named, states_ids
 from .pairing import own_table
 
 
@@ -131,7 +131,7 @@ def _match_folder(
         return Match(rows, _domain(record), "by its own record", record=record)
     media = media_files(folder, images=suite.frames == 1, others=others)
     if pattern:
-        by_pattern = _match_pattern(folder, media.files, pattern, sets, limit)
+        by_pattern = _match_pattern(folder, media.files, pattern, sets, limit, file is not None)
         if file and not by_pattern.prompts:
             unknown = by_pattern.samples[0].id
             raise UserError(f"--prompts {file}: it has no prompt {unknown}, which --names finds in {folder}")
@@ -208,10 +208,15 @@ def _match_rows(rows: Sequence[Sample], sets: Sequence[PromptSet], limit: int | 
 
 
 def _match_pattern(
-    folder: Path, files: Sequence[PurePosixPath], pattern: NamePattern, sets: Sequence[PromptSet], limit: int | None
+    folder: Path,
+    files: Sequence[PurePosixPath],
+    pattern: NamePattern,
+    sets: Sequence[PromptSet],
+    limit: int | None,
+    is_users_list: bool,
 ) -> Match:
     """The files that fit a pattern, as samples of the prompt set that most of them name, or else of unknown prompts.
-    Raises UserError unless most files fit."""
+    Only in the user's own list may a number be a prompt's line. Raises UserError unless most files fit."""
     readings = {str(file): pattern.read(str(file)) for file in files}
     fitting = {file: reading for file, reading in readings.items() if reading}
     left_out = {file: "does not fit --names" for file in readings if file not in fitting}
@@ -221,11 +226,16 @@ def _match_pattern(
     samples = samples_by_pattern(fitting)
     matches = []
     for prompts in sets:
-        known = prompts_named({sample.id: fitting[sample.file].prompt for sample in samples}, prompts.prompts)
+        texts = {sample.id: fitting[sample.file].prompt for sample in samples}
+        known, how = prompts_named(texts, prompts.prompts), "by --names"
+        if is_users_list and (not known or not states_ids(prompts.prompts)):
+            first_line, by_line = prompts_by_line(texts, prompts.prompts)
+            if by_line and by_line != known:
+                known, how = by_line, f"by --names, with the prompts numbered from {first_line}"
         rows = [replace(row, id=known[row.id].id, prompt=known[row.id].text) for row in samples if row.id in known]
         unknown = {row.file: f"{prompts.file} has no prompt {row.id}" for row in samples if row.id not in known}
         if len(rows) > len(unknown):
-            matches.append(Match(rows, prompts.domain, "by --names", prompts, left_out | unknown))
+            matches.append(Match(rows, prompts.domain, how, prompts, left_out | unknown))
     if matched := _largest(matches, limit):
         return matched
     if warning := other_reading(pattern, fitting):

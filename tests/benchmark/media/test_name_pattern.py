@@ -171,3 +171,15 @@ def test_a_prompt_may_stand_twice_in_a_list(tmp_path):
     media = match(clips(tmp_path / "clips", 1, ["a castle", "a dog"]), MOTION, tmp_path / "prompts.txt")
     assert [sample.id for sample in media.samples] == ["p001", "p002"]
     assert not media.lacking
+
+
+@pytest.mark.parametrize("ids", [["m000", "m001", "m002"], None])
+@pytest.mark.parametrize(("first", "pattern"), [(0, "video_{prompt}"), (0, "video_{prompt+1}"), (1, "video_{prompt}")])
+def test_clips_may_be_numbered_by_the_line_of_their_prompt(tmp_path, ids, first, pattern):
+    """A list with ids, as that of `pdmd prompts`, had "no prompt 1"."""
+    rows = [{"text": text} | ({"id": ids[i]} if ids else {}) for i, text in enumerate(["a cat", "a dog", "a fox"])]
+    (tmp_path / "list.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+    folder = clips(tmp_path / "clips", 1, [f"video_{first + line}" for line in range(3)])
+    media = match(folder, MOTION, tmp_path / "list.jsonl", pattern=parse_pattern(pattern))
+    assert [sample.prompt for sample in media.samples] == ["a cat", "a dog", "a fox"]
+    assert not any(sample.prompt for sample in match(folder, MOTION, pattern=parse_pattern(pattern)).samples)
