@@ -1,6 +1,7 @@
 """The benchmark: files in, numbers and reports out. These are its parts, in the order in which a clip passes them:
 
-api.py, commands/                     the Python functions and the commands
+commands/                             the commands
+api.py, in_memory.py, settings.py     the Python functions, and the types of their settings
 request.py, run.py, measuring.py      one run, from prompts or a folder to result.json
 models.py, untrained.py, speed.py     a student with its teacher; the teacher with fewer steps; the time of a sample
 suites.py, media/                     prompts and seeds; which file belongs to which prompt

@@ -14,12 +14,16 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
+from dataclasses import fields
 from functools import cache, lru_cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError
+from pdmd.arguments import as_device, as_flag, as_float, as_path, as_text, optional, ordinary_modes
+from pdmd.errors import UserError, check_number
+
+from .settings import checked
 
 if TYPE_CHECKING:
     from fractions import Fraction
@@ -33,6 +37,10 @@ if TYPE_CHECKING:
 
     Folder = str | Path  # or file
     Clip = Any  # or image, in one of the forms above
+
+#: The settings for measuring folders, besides the fields of a Request; and those that only a comparison has.
+FOLDER_SETTINGS = ("suite", "clips", "most_must_pair")
+COMPARISON_SETTINGS = ("as_sets", "needs_pairs", "ballots")
 
 
 def compare(
@@ -50,8 +58,11 @@ def compare(
     from .compare.render.comparison_page import shown
     from .pairs_or_sets import as_pairs_or_sets
 
-    comparison = as_pairs_or_sets(Path(base), Path(student), Path(gates) if gates else None, same_noise, **settings)
-    return shown(comparison) if isinstance(comparison, Comparison) else comparison
+    sides, gates_file = (as_path("base", base), as_path("student", student)), optional(as_path, "gates", gates)
+    same_noise, settings = as_flag("same_noise", same_noise), _settings("pdmd.compare", settings, COMPARISON_SETTINGS)
+    with ordinary_modes():
+        comparison = as_pairs_or_sets(*sides, gates_file if gates else None, same_noise, **settings)
+        return shown(comparison) if isinstance(comparison, Comparison) else comparison
 
 
 def results(folder: Folder, **settings: Any) -> DataFrame:
@@ -66,14 +77,26 @@ def results(folder: Folder, **settings: Any) -> DataFrame:
     from .results.saved import saved_in
     from .results.values import sample_frame
 
-    path = Path(folder)
+    path, settings = as_path("folder", folder), _settings("pdmd.results", settings, ("gates", "same_noise"))
     saved = saved_in(path)
     if not saved:
         from .compare.measure import measure
         from .compare.pair.sides import pair
 
-        saved = measure(pair([path], **settings))
+        with ordinary_modes():
+            saved = measure(pair([path], **settings))
     return sample_frame(saved, path)
+
+
+def _settings(function: str, settings: dict[str, Any], further: Iterable[str]) -> dict[str, Any]:
+    """A function's converted settings. Raises UserError unless they say how to measure, or are among the `further`."""
+    if not settings:
+        return {}
+    from .request import Request  # slow to import
+
+    of_request = [field.name for field in fields(Request) if field.name not in ("models", "media", "reports", "needed")]
+    values = checked(function, settings, [*of_request, *FOLDER_SETTINGS, *further])
+    return values | ({"suite": as_text("suite", values["suite"])} if "suite" in values else {})
 
 
 def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
@@ -85,10 +108,12 @@ def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None,
     from .scores.flow_pass import mean_flow
     from .scores.python_inputs import measure_clip
 
-    def measure(frames: Frames, _: Fraction | None) -> float:
-        return mean_flow(frames, _cached_loader("raft")(device, weights, fetch))
+    raft = _network("raft", device, weights, fetch)
 
-    with _measuring("optical_flow", device):
+    def measure(frames: Frames, _: Fraction | None) -> float:
+        return mean_flow(frames, raft())
+
+    with _measuring("optical_flow"):
         return measure_clip(clip, measure, moving=True)
 
 
@@ -116,14 +141,15 @@ def dynamic_degree(
     from .scores.flow_pass import dynamic_verdict
     from .scores.python_inputs import measure_clip
 
+    raft, stated_fps = _network("raft", device, weights, fetch), _as_fps(fps)
+
     def measure(frames: Frames, file_fps: Fraction | None) -> bool:
-        frame_rate = as_fraction(fps) if fps else file_fps
+        frame_rate = as_fraction(stated_fps) if stated_fps else file_fps
         if frame_rate is None:
             raise UserError("dynamic_degree: the clip has no frame rate; pass fps=")
-        raft = _cached_loader("raft")(device, weights, fetch)
-        return dynamic_verdict(frames, frame_rate, raft, stop_early=True).dynamic
+        return dynamic_verdict(frames, frame_rate, raft(), stop_early=True).dynamic
 
-    with _measuring("dynamic_degree", device):
+    with _measuring("dynamic_degree"):
         return measure_clip(clip, measure, moving=True)
 
 
@@ -140,9 +166,11 @@ def dinov3_similarity(
     from .metrics.dinov3_similarity import dinov3_similarity
     from .scores.python_inputs import middle_frames
 
-    with _measuring("dinov3_similarity", device):
+    _check_one_batch("dinov3_similarity", device)
+    dinov3 = _network("dinov3", device, weights, fetch)
+    with _measuring("dinov3_similarity"):
         pixels = middle_frames(images)
-        return dinov3_similarity(SeedsView("", pixels, _cached_loader("dinov3")(device, weights, fetch)))
+        return dinov3_similarity(SeedsView("", pixels, dinov3()))
 
 
 def lpips(images: Iterable[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
@@ -156,9 +184,11 @@ def lpips(images: Iterable[Clip], device: str = "cpu", weights: Folder | None = 
     from .metrics.lpips import lpips
     from .scores.python_inputs import middle_frames
 
-    with _measuring("lpips", device):
+    _check_one_batch("lpips", device)
+    trunk = _network("lpips_trunk", device, weights, fetch)
+    with _measuring("lpips"):
         pixels = middle_frames(images)
-        return lpips(SeedsView("", pixels, _cached_loader("lpips_trunk")(device, weights, fetch)))
+        return lpips(SeedsView("", pixels, trunk()))
 
 
 def prompt_match(
@@ -176,23 +206,45 @@ def prompt_match(
     """
     from .scores.python_inputs import measure_clip
 
-    def measure(frames: Frames, file_fps: Fraction | None) -> float:
-        return _cached_loader("qwen_vl")(device, weights, fetch).shows(prompt, frames, fps or file_fps)
+    judge, text, stated_fps = _network("qwen_vl", device, weights, fetch), as_text("prompt", prompt), _as_fps(fps)
 
-    with _measuring("prompt_match", device):
+    def measure(frames: Frames, file_fps: Fraction | None) -> float:
+        return judge().shows(text, frames, stated_fps or file_fps)
+
+    with _measuring("prompt_match"):
         return measure_clip(clip, measure)
 
 
+def _as_fps(fps: object) -> float | None:
+    """A frame rate; None for None and for 0, which libraries report if they do not know it."""
+    rate = optional(as_float, "fps", fps) or None
+    check_number("fps", rate, 1e-3, 1e6)
+    return rate
+
+
+def _check_one_batch(metric: str, second_argument: object) -> None:
+    """Raises UserError for a second batch of images, which other libraries' functions of this name take."""
+    is_array, is_picture = getattr(second_argument, "ndim", 0) > 0, hasattr(second_argument, "getpixel")
+    if is_array or is_picture or isinstance(second_argument, list | tuple):
+        raise UserError(
+            f"{metric} takes one list or batch of two or more images, and averages over all pairs; for two images call "
+            f"pdmd.{metric}([first, second])"
+        )
+
+
+def _network(name: str, device: object, weights: object, fetch: object) -> Callable[[], Any]:
+    """Convert the arguments that choose a network, and return a function that loads it. Loading takes seconds, so it
+    waits until the samples have been read."""
+    path = None if isinstance(weights, str) and not weights else optional(as_path, "weights", weights)
+    return partial(_cached_loader(name), as_device("device", device), path, bool(optional(as_flag, "fetch", fetch)))
+
+
 @contextmanager
-def _measuring(metric: str, device: str = "cpu") -> Iterator[None]:
-    """Turn a ValueError in this block into a UserError that names the metric. The caller's autocast is switched off,
-    because it would change the value."""
-    torch, device_type = sys.modules.get("torch"), str(device).partition(":")[0]
-    full_precision = nullcontext()
-    if torch and device_type in ("cpu", "cuda") and torch.is_autocast_enabled(device_type):
-        full_precision = torch.autocast(device_type, enabled=False)
+def _measuring(metric: str) -> Iterator[None]:
+    """Turn a ValueError in this block into a UserError that names the metric. The caller's modes of torch, such as
+    autocast, are switched off, because they would change the value."""
     try:
-        with full_precision:
+        with ordinary_modes():
             yield
     except ValueError as error:
         raise UserError(f"{metric}: {error}") from error
@@ -206,14 +258,17 @@ def free_networks() -> None:
 
 
 @cache
-def _cached_loader(name: str) -> Callable[[str, Folder | None, bool], Any]:
+def _cached_loader(name: str) -> Callable[[str, Path | None, bool], Any]:
     """A function that loads the network of this name (features/weights.py) and caches the last one that it loaded."""
     return lru_cache(maxsize=1)(partial(_load, name))
 
 
-def _load(name: str, device: str, path: Folder | None, fetch: bool) -> Any:
+def _load(name: str, device: str, path: Path | None, fetch: bool) -> Any:
+    from pdmd.teachers.interface import check_device
+
     from .features import load, weights
 
-    if network := load(name, {name: Path(path)} if path else {}, str(device), fetch):
+    check_device(device)
+    if network := load(name, {name: path} if path else {}, device, fetch):
         return network
     raise UserError(f"{weights.absence(name)}; give weights=FILE, or download them with fetch=True")

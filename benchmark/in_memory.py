@@ -1,22 +1,29 @@
-"""The benchmark for models in memory, as `pdmd.bench`. It is the same run as that of `pdmd bench`."""
+"""`pdmd.bench`: the command `pdmd bench` as a function, which also takes models in memory."""
 
 from __future__ import annotations
 
-import json
+import os
 from collections.abc import Sequence
 from dataclasses import fields, replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError, check_known
+from pdmd.arguments import as_flag, as_list, as_name, as_path, as_text, optional
+from pdmd.errors import UserError
+from pdmd.flow_model import FlowModel
+from pdmd.io.files import check_place
+
+from .settings import checked
 
 if TYPE_CHECKING:  # `import pdmd` needs no torch
-    from pdmd.sample import Model
+    from pdmd.teachers.sources.names import ModelSource
+
+#: Fields of a Request that no option of the command has.
+REQUEST_SETTINGS = ("codec", "command", "media_first", "name_patterns", "needed", "reports", "shard")
 
 
 def bench(
-    suite: str,
+    suite: str | None,
     models: Sequence[Any],
     out: str | Path | None = None,
     *,
@@ -28,81 +35,81 @@ def bench(
     Returns the path of each model's result.json, which `pdmd.results` and `pdmd.compare` take.
 
     Args:
-        suite: Such as "diversity" or "motion".
-        models: Students, FlowModels, and whatever `pdmd.sample.load_model` takes or returns. The base comes first.
+        suite: Such as "diversity", "motion" or "all"; None for models without prompts.
+        models: Whatever `--model` takes, students, FlowModels, functions and loaded models. The base comes first.
         out: The folder for the results; by default bench/SUITE.
         prompts: A list or a file of prompts, in place of the suite's.
         clips: For the diversity of clips, and not of images.
-        **settings: Fields of `pdmd.benchmark.run.Request`, such as `limit=20`, `device="cuda"` or `fetch=True`.
+        **settings: The options of `pdmd bench`, such as `limit=20`, `with_teacher=True` or `steps=[4, 8]`, and the
+            fields of `pdmd.benchmark.run.Request`. `teacher` may be a FlowModel.
 
     Raises UserError for bad input.
     """
-    from .media.batch_size import default_batch_size
-    from .media.unloaded import Group, Memory
-    from .report.terminal import show_results
-    from .run import Request, run_and_compare
-    from .suites import for_editing, get_suite
+    from .commands.bench import Call, run_bench
+    from .commands.bench_options import Options
+    from .media.generate import ALONE
+    from .run import sampling_modes
 
-    for key in settings:
-        check_known(f"pdmd.bench: unknown setting {key!r}", key, [field.name for field in fields(Request)])
-    if not isinstance(models, list | tuple) or not models:
+    of_command = [field.name for field in fields(Options) if field.name != "model"]
+    values = checked("pdmd.bench", settings, [*of_command, *REQUEST_SETTINGS])
+    request = {"shard": ALONE, "media_first": False}
+    request |= {name: values.pop(name) for name in REQUEST_SETTINGS if name in values}
+    values["weights"] = [f"{name}={file}" for name, file in values.get("weights", {}).items()] or None
+    module = values.pop("teacher") if isinstance(values.get("teacher"), FlowModel) else None
+    values["teacher"] = optional(as_name, "teacher", values.get("teacher"))
+    names, in_memory = _named(models)
+    if not names and not values.get("media"):
         raise UserError("pdmd.bench takes a list of models, such as [teacher, student]")
-    chosen, folder = get_suite(suite, clips), Path(out or f"bench/{suite}")
-    request = Request(chosen, (), folder, **_with_paths(settings))  # refuses bad input before a model is loaded
 
-    memory, described = Memory(), []
-    for model in models:
-        described += memory.describe(Group(partial(_load, model, request.device), runs_user_code=True))
-    if any(model.first_frames and model.frames == 1 for model in described):
-        chosen = for_editing(chosen)
-    batch_size = settings.get("batch_size") or default_batch_size(described, chosen.frames, request.device)
-    file = None if prompts is None else _prompt_file(prompts, folder)
-    request = replace(request, suite=chosen, models=described, batch_size=batch_size, prompts=file)
-
-    paths, overview = run_and_compare(request)
-    if not request.quiet:
-        show_results(paths, overview, folder)
-    return paths
+    suite, folder = optional(as_text, "suite", suite), optional(as_path, "out", out)
+    options = Options(suite=suite, model=names, out=folder if out else None, clips=as_flag("clips", clips), **values)
+    options = replace(options, prompts=_prompt_file(prompts, options.out or Path("bench", suite or "")))
+    with sampling_modes():
+        return run_bench(options, Call(in_memory, module, request, shows_results=not options.quiet))
 
 
-def _with_paths(settings: dict[str, Any]) -> dict[str, Any]:
-    """The settings with a Path for each file or folder that is given as a string."""
-    paths: dict[str, Any] = {"weights": {name: Path(file) for name, file in settings.get("weights", {}).items()}}
-    paths["media"] = [Path(folder) for folder in settings.get("media", ())]
-    if settings.get("first_frames"):
-        paths["first_frames"] = Path(settings["first_frames"])
-    return settings | paths
+def _named(models: Any) -> tuple[list[str], dict[str, ModelSource]]:
+    """A name for each model, and by these names the sources of the models that are objects."""
+    try:
+        listed = as_list("models", models, lambda _, model: model)
+    except UserError as error:
+        raise UserError(f"pdmd.bench takes a list of models, such as [teacher, student]; {error}") from error
+    names, in_memory = [], {}
+    for index, model in enumerate(listed):
+        if isinstance(model, str | os.PathLike):
+            names.append(as_name("models", model))
+        else:
+            names.append(f"<models[{index}]>")
+            in_memory[names[-1]] = _source_of(model)
+    return names, in_memory
 
 
-def _load(model: Any, device: str) -> list[Model]:
-    """A model that is ready to sample. A name is loaded on the `device`, and a FlowModel where its module is."""
-    from pdmd.flow_model import FlowModel
-    from pdmd.sample import load_model
-    from pdmd.teachers import compute_in
+def _source_of(model: Any) -> ModelSource:
+    """Raises UserError for an object that makes no samples."""
+    from pdmd.teachers.sources.names import FUNCTION, of_module
+
+    from .models import LOADED, InMemory
 
     if hasattr(model, "generate") and hasattr(model, "identity"):
-        return [model]
+        return InMemory.of(model, model.name, LOADED)
     if isinstance(model, FlowModel):
-        return [load_model(model)]
-    if isinstance(model, str | Path):
-        return [load_model(str(model), compute=compute_in(device))]
+        return of_module(model)
     if not callable(model) or hasattr(model, "state_dict") or hasattr(model, "components"):
         raise UserError(
-            f"pdmd.bench cannot sample a {type(model).__name__}; wrap a module in pdmd.FlowModel, and a pipeline in a "
-            "function make(prompt, seed)"
+            f"pdmd.bench cannot sample a {type(model).__name__} in models; wrap a module in pdmd.FlowModel, and a "
+            "pipeline in a function make(prompt, seed)"
         )
-    return [load_model(model, compute=compute_in(device))]
+    return InMemory.of(model, getattr(model, "__name__", "the function"), FUNCTION)
 
 
-def _prompt_file(prompts: str | Path | Sequence[str], out: Path) -> Path:
-    """The file of the prompts. A list is written into `out`, under a name that no other list has."""
-    from pdmd.io.checksums import json_sha256
-    from pdmd.io.files import write_text
+def _prompt_file(prompts: Any, out: Path) -> Path | None:
+    """The file of the prompts. A list is written into `out`."""
+    from .commands.bench import prompt_file
 
-    if isinstance(prompts, str | Path):
-        return Path(prompts)
-    if not prompts or not all(isinstance(text, str) and text.strip() for text in prompts):
+    if prompts is None or isinstance(prompts, str | os.PathLike):
+        return optional(as_path, "prompts", prompts)
+    texts = as_list("prompts", prompts, lambda _, text: text)
+    if not texts or not all(isinstance(text, str) and text.strip() for text in texts):
         raise UserError("pdmd.bench: prompts must be a file, or a list of strings that are not empty")
-    file = out / f"prompts-{json_sha256(list(prompts))[:8]}.jsonl"
-    write_text(file, "".join(json.dumps({"text": text}) + "\n" for text in prompts))
-    return file
+    check_place("out", out, folder=True)
+    return prompt_file(texts, out)

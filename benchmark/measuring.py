@@ -58,6 +58,7 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
         generations.append(Generation(suite, prompts, model, request.batch_size, request.codec))
     folders = [media.named(name) for media, name in zip(matched, request.media_names, strict=True)]
     if shard.rank == 0:
+        _check_sizes(request, networks)
         _announce(request, networks, folders)
     if suite.first_frames:
         edits = any(model.frames == 1 for model in request.models)
@@ -147,6 +148,20 @@ def _earlier_speed(folder: Path) -> Speed | None:
         return result.load(folder / "result.json").speed
     except UserError:
         return None
+
+
+def _check_sizes(request: Request, networks: Mapping[str, Any]) -> None:
+    """Raises UserError if only a test world's own metrics would measure a model, and they cannot read its size."""
+    for model in request.models:
+        reader, size = domain_of(model.domain).reader, getattr(model, "size", None)
+        if reader is None or not isinstance(size, tuple) or not all(size) or size == reader.size:
+            continue
+        samples = Media(request.out / model.name, request.suite.name, model.name, model.domain, ())
+        if all(spec(name).world for name in make_scorer(request, networks, model.domain).names(samples)):
+            raise UserError(
+                f"suite {request.suite.name} can measure {model.name} only at --height {reader.size[0]} --width "
+                f"{reader.size[1]}; sample it at that size, or add --fetch for metrics that take any size"
+            )
 
 
 def _announce(request: Request, networks: Mapping[str, Any], folders: Sequence[Media]) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -13,8 +13,9 @@ from pdmd.io.checksums import json_sha256
 from pdmd.io.files import without_path
 from pdmd.memory.machine import duration
 from pdmd.origin import origin_of, run_of
-from pdmd.teachers import Compute
+from pdmd.teachers import MODULE, PIPELINE, Compute, compute_in
 from pdmd.teachers.sources.names import FUNCTION, ModelSource
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.sampling import EULER, Sampling, short_name
 
 from .media.unloaded import Group, Memory, Unloaded
@@ -24,15 +25,30 @@ from .request import Request
 from .results.result import Result
 
 if TYPE_CHECKING:  # folders of media need no torch
+    from pdmd.flow_model import FlowModel
     from pdmd.sample import Model
 
 #: The network calls of a teacher's sample if its student does not record them: 40 steps with guidance.
 DEFAULT_TEACHER_CALLS = 80
+#: The kind of a model that a program has loaded itself.
+LOADED = "loaded"
+
+
+@dataclass(frozen=True)
+class InMemory(ModelSource):
+    """The source of a `model` that a program hands in: a function, or a model that is ready to sample."""
+
+    model: Any = field(default=None, compare=False)
+
+    @staticmethod
+    def of(model: Any, name: str, kind: str) -> InMemory:
+        return InMemory(name, name, kind, PipelineFolder(Path(), (), {}), model=model)
 
 
 @dataclass(frozen=True)
 class Overrides:
-    """What the command line changes in the models. Several `steps` or `strengths` make a sweep."""
+    """What the command line changes in the models. Several `steps` or `strengths` make a sweep. `dtype` is the
+    precision if the user has stated one. The modules `in_place` are a program's own, and run where they are."""
 
     compute: Compute
     steps: Sequence[int] = ()
@@ -43,6 +59,15 @@ class Overrides:
     scheduler: str | None = None
     height: int | None = None
     width: int | None = None
+    dtype: str | None = None
+    in_place: Sequence[FlowModel] = ()
+
+    def compute_of(self, source: ModelSource) -> Compute:
+        """A module and its students run in the module's precision by default, as in training."""
+        module = source.module
+        if module is None:
+            return self.compute
+        return compute_in(module.device if module in self.in_place else self.compute.device, self.dtype or module.dtype)
 
     def applied_to(self, source: ModelSource) -> Row:
         """A model with the steps, the guidance and the negative prompt."""
@@ -96,12 +121,13 @@ def plan_models(
     memory, described = Memory(), list[list[Unloaded]]()
     for row in reversed(rows):  # so that the first is still in memory when its turn comes
         has_untrained = row is rows[0] and not teacher
-        described.insert(0, memory.describe(_group(row, overrides.compute, untrained if has_untrained else None)))
+        described.insert(0, memory.describe(_group(row, overrides, untrained if has_untrained else None)))
     models = [model for of_row in described for model in of_row]
     if teacher:
         student = next((of_row[0] for row, of_row in zip(rows, described, strict=True) if row.source.student), None)
-        teacher = _at_size_of(student, teacher) if student else teacher
-        teachers = memory.describe(_group(teacher, overrides.compute, untrained))
+        if student and teacher.source.kind != MODULE:  # a module has only one size
+            teacher = _at_size_of(student, teacher)
+        teachers = memory.describe(_group(teacher, overrides, untrained))
         _note_unknown_guidance(teacher.source, teachers[0])
         models = _teacher_first(teachers, models)
     _complete_functions(models)
@@ -119,7 +145,9 @@ def _rows(sources: Sequence[ModelSource], overrides: Overrides, teacher_takes_ov
         raise UserError("--lora and --scheduler change a pipeline, but no student or function; name one with --model")
     rows = []
     for source in sources:
-        if _is_pipeline(source):
+        if _is_pipeline(source) and source.kind == MODULE:
+            rows += [replace(row, name="") for row in _rows_of_pipeline(source, overrides)]  # it has its own name
+        elif _is_pipeline(source):
             rows += _rows_of_pipeline(_fitted_to_others(source, sources), overrides)
         elif pipelines or teacher_takes_overrides:
             rows.append(Row(source))
@@ -129,7 +157,8 @@ def _rows(sources: Sequence[ModelSource], overrides: Overrides, teacher_takes_ov
 
 
 def _is_pipeline(source: ModelSource) -> bool:
-    return not source.student and source.kind != FUNCTION
+    """Whether pdmd samples a model in as many steps as it is told."""
+    return not source.student and source.kind not in (FUNCTION, LOADED)
 
 
 def _rows_of_pipeline(source: ModelSource, overrides: Overrides) -> list[Row]:
@@ -152,7 +181,7 @@ def _fitted_to_others(pipeline: ModelSource, sources: Sequence[ModelSource]) -> 
     the shape of its training images, which its base takes too unless it states a size.
     """
     students = [source.pipeline for source in sources if source.student]
-    if not students and any(source.kind == FUNCTION for source in sources):
+    if pipeline.kind == PIPELINE and not students and any(source.kind == FUNCTION for source in sources):
         return pipeline.sampled_with(Sampling(noise="pipeline"))
     settings = pipeline.pipeline.settings
     if {"height", "width"} & {*settings, *(settings.get("call") or {}), *pipeline.options}:
@@ -207,7 +236,7 @@ def _sampled_as(teacher: ModelSource, row: Row) -> Row:
 
 def _with_euler_steps(row: Row) -> Row:
     """A pipeline with the steps of pdmd's training, which the untrained rows have too, unless it states a scheduler."""
-    if row.source.kind == FUNCTION or row.source.sampling.scheduler:
+    if row.source.kind != PIPELINE or row.source.sampling.scheduler:
         return row
     return row.changed(row.source.sampled_with(Sampling(scheduler=EULER)))
 
@@ -226,14 +255,24 @@ def _note_unknown_guidance(teacher: ModelSource, model: Unloaded) -> None:
         log(f"{student.name} does not record its teacher's guidance: using {guidance}, or add --guidance W")
 
 
-def _group(row: Row, compute: Compute, untrained: Untrained | None) -> Group:
-    return Group(partial(_load, row, compute, untrained), runs_user_code=row.source.kind == FUNCTION)
+def _group(row: Row, overrides: Overrides, untrained: Untrained | None) -> Group:
+    load = partial(_load, row, overrides.compute_of(row.source), untrained)
+    return Group(load, runs_user_code=row.source.kind in (FUNCTION, LOADED, MODULE))
+
+
+def _load_in_memory(source: InMemory, compute: Compute) -> Model:
+    from pdmd.sample import load_model
+
+    if source.options:
+        raise UserError(f"{source.name} is handed in ready to sample, so it takes no {' or '.join(source.options)}")
+    return load_model(source.model, compute=compute) if source.kind == FUNCTION else source.model
 
 
 def _load(row: Row, compute: Compute, untrained: Untrained | None) -> list[Model]:
     from pdmd.sample import load_source
 
-    model = load_source(row.source, compute)
+    source = row.source
+    model = _load_in_memory(source, compute) if isinstance(source, InMemory) else load_source(source, compute)
     model.name = row.name or model.name
     models = _sweep(model, row.sweep)
     return _with_untrained(models, untrained) if untrained else models
@@ -280,9 +319,9 @@ def _teacher_first(teacher: Sequence[Unloaded], models: Sequence[Unloaded]) -> l
 
 def _complete_functions(models: Sequence[Unloaded]) -> None:
     """Give functions the prompts of a test world if the other models have them, so that they can be compared."""
-    other = next((model for model in models if not model.group.runs_user_code), None)
+    other = next((model for model in models if model.identity.get("kind") != FUNCTION), None)
     for model in models:
-        if other and model.group.runs_user_code and model.domain == "open":
+        if other and model.identity.get("kind") == FUNCTION and model.domain == "open":
             model.domain = other.domain
 
 

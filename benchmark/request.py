@@ -22,6 +22,7 @@ from .media.matching.name_pattern import parse_pattern
 from .media.matching.prompts import match
 from .media.sample_folder import Media
 from .results import provenance, result
+from .settings import converted
 from .suites import FIRST_FRAMES, Suite
 
 if TYPE_CHECKING:
@@ -61,6 +62,8 @@ class Request:
     command: str = field(default_factory=provenance.command)  # the command that repeats the run, for reports
 
     def __post_init__(self) -> None:
+        for name, value in converted(vars(self)).items():
+            object.__setattr__(self, name, value)
         weights.check_paths(self.weights)
         check_known(f"no dynamic degree {self.dynamic_degree!r}", self.dynamic_degree, DYNAMIC_DEGREE)
         if self.flow:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 from pdmd._earlier_names import also_accepts
+from pdmd.arguments import ordinary_modes
 from pdmd.errors import UserError
 
 from .compare.joint_report import compare_and_report
@@ -25,8 +29,18 @@ def run_suite(request: Request) -> list[Path]:
 
     Raises UserError for bad input, before any sample is generated, and if another process works in one of the folders.
     """
-    paths, _ = run_and_compare(request)
+    with sampling_modes():
+        paths, _ = run_and_compare(request)
     return paths
+
+
+@contextmanager
+def sampling_modes() -> Iterator[None]:
+    """torch's ordinary modes, but without gradients if the caller has none. Its own function may rely on that."""
+    torch = sys.modules.get("torch")
+    without_gradients = torch.no_grad if torch and not torch.is_grad_enabled() else nullcontext
+    with ordinary_modes(), without_gradients():
+        yield
 
 
 def run_and_compare(request: Request) -> tuple[list[Path], Overview | None]:

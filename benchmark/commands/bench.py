@@ -1,40 +1,52 @@
-"""The command `pdmd bench`."""
+"""The command `pdmd bench`. `pdmd.bench` joins it at `run_bench`."""
 
 from __future__ import annotations
 
 import inspect
+import json
 import sys
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import cycle, islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError, check_known, check_number, nearest, suggest, visible
-from pdmd.io.files import as_json, json_output, named_files, parse_json
+from pdmd.errors import UserError, suggest, visible
+from pdmd.io.files import as_json, json_output, named_files, parse_json, write_text
 
-from ..suites import (
-    ALL,
-    DIVERSITY,
-    FIRST_FRAMES,
-    MOTION,
-    SUITES,
-    UNTRAINED_SOLVERS,
-    Suite,
-    for_editing,
-    get_suite,
-    load_prompts,
-    suites_for,
-)
+from ..suites import ALL, DIVERSITY, FIRST_FRAMES, Suite, for_editing, get_suite, load_prompts, suites_for
+from .bench_checks import checked_suites
 from .bench_options import Options
-from .bench_without_prompts import WITHOUT_PROMPTS
+from .bench_without_prompts import WITHOUT_PROMPTS, Measured
 
 if TYPE_CHECKING:
+    from pdmd.flow_model import FlowModel
     from pdmd.sample import Model
-    from pdmd.teachers import Compute
     from pdmd.teachers.sources.names import ModelSource
 
     from ..media.unloaded import Unloaded
     from ..request import Request
+
+
+@dataclass(frozen=True)
+class Call:
+    """What a Python program says beyond the command's options.
+
+    in_memory       the sources of the objects among its models, by the names that stand for them in the options
+    teacher         a FlowModel in place of the option's file
+    request         fields of the Request, which replace what the options and the command line give
+    shows_results   whether the table is printed
+    """
+
+    in_memory: Mapping[str, ModelSource] = field(default_factory=dict)
+    teacher: FlowModel | None = None
+    request: Mapping[str, Any] = field(default_factory=dict)
+    shows_results: bool = True
+
+    @property
+    def modules(self) -> list[FlowModel]:
+        modules = [self.teacher, *(source.module for source in self.in_memory.values())]
+        return [module for module in modules if module is not None]
 
 
 def bench(**arguments: Any) -> None:
@@ -49,51 +61,53 @@ def bench(**arguments: Any) -> None:
 
     Under torchrun (torchrun --nproc-per-node N -m pdmd bench ...) the processes share the sampling and the measuring.
     """
-    options = Options(**arguments)
-    with json_output(options.json) as write:
-        if measured := _bench(options):
-            write(as_json(measured))
+    run_bench(Options(**arguments))
 
 
 # typer takes the command line from a function's signature; this one has a parameter for each field.
 bench.__signature__ = inspect.signature(Options, eval_str=True)  # type: ignore[attr-defined]
 
 
-def _bench(options: Options) -> dict[str, Any]:
-    """Run the benchmark. Returns each result by its path, or each student of the teacher mixture by its name. In a
-    distributed run only rank 0 has results."""
+def run_bench(options: Options, call: Call | None = None) -> list[Path]:
+    """Run the benchmark, for the command line or for the `call` of a program. Returns the path of each result.json."""
+    with json_output(options.json) as write:
+        measured = _bench(options, call)
+        if measured.numbers:
+            write(as_json(measured.numbers))
+    return measured.results
+
+
+def _bench(options: Options, call: Call | None) -> Measured:
     from pdmd.teachers import compute_in
-    from pdmd.trained import find_trained, with_each_checkpoint
+    from pdmd.trained import with_each_checkpoint
 
     from ..results import provenance
 
-    suites = _check(options)
-    compute = compute_in(options.device, options.dtype)
+    is_program, call = call is not None, call or Call()
+    suites = checked_suites(options, list(call.in_memory))
+    compute_in(options.device, options.dtype)  # refuses an unknown device or dtype
     command = provenance.command()
     if not options.model and not options.media:
-        name = _newest_model()
+        name = _newest_model(options.teacher)
         options, command = replace(options, model=[name]), provenance.command("--model", name)
-    names = options.model or []
-    options = replace(options, model=with_each_checkpoint(names)) if names else options
-    sources = [find_trained(name, options.device) for name in options.model or []]
-    has_teacher = options.lora or any(source.student or source.stands_for or source.sampling.lora for source in sources)
-    if options.with_teacher and not has_teacher:
-        raise UserError(
-            "--with-teacher needs a student, or a base with a LoRA; for any other model, name its teacher first: "
-            "--model TEACHER --model FAST"
-        )
+    names = [name for name in options.model or [] if name not in call.in_memory]
+    options = replace(options, model=with_each_checkpoint(options.model)) if options.model else options
+    teacher = _own_module(call.teacher or options.teacher)
+    sources = _find_models(options, call, teacher)
+    forces_suite = is_program and options.prompts  # with its own prompts, a program may put any model through a suite
     for kind, bench_of_kind in WITHOUT_PROMPTS.items():
-        if of_kind := [source for source in sources if source.kind == kind]:
+        of_kind = [source for source in sources if source.kind == kind]
+        if of_kind and not forces_suite:
             return bench_of_kind(options, of_kind)
-    requests = _requests(options, suites, command)  # refuses bad input before a model is loaded, which can take minutes
+    requests = _requests(options, suites, command, call)  # refuses bad input before a model is loaded
     if names and not options.quiet:
-        print(f"loading {visible(', '.join(names))}")  # it takes a while
-    models = _plan(options, sources, compute) if names else []
+        print(f"loading {visible(', '.join(names))}")  # it can take minutes
+    models = _plan(options, sources, call) if sources else []
     if options.batch_size is None:
         requests = [_with_default_batch_size(request, models) for request in requests]
     if options.action:
         _prepare_i2v(models[0].load(), requests[0], options.out or Path("bench/first-frames"))
-        return {}
+        return Measured({}, [])
     if options.suite == ALL:
         clips = all(model.frames != 1 for model in models)
         fitting = suites_for([model.domain for model in models], models[0].first_frames, clips)
@@ -102,11 +116,80 @@ def _bench(options: Options) -> dict[str, Any]:
         requests = [replace(request, suite=for_editing(request.suite)) for request in requests]
     checked = [replace(request, models=models) for request in requests]  # validates all before the first runs
     checked = [replace(request, base=_base_of(request, sources)) for request in checked]
-    measured = {}
+    if teacher and teacher.module and teacher.module.condition and not options.prompts:
+        checked = [_with_prompts_of(teacher.module, request) for request in checked]
+    paths = []
     for request in checked:
-        for path in _run(request, sources):
-            measured[str(path)] = parse_json(path.read_bytes())
-    return measured
+        paths += _run(request, sources) if call.shows_results else _run_silently(request)
+    return Measured({str(path): parse_json(path.read_bytes()) for path in paths}, paths)
+
+
+def _own_module(teacher: FlowModel | str | None) -> ModelSource | None:
+    """The module that --teacher names. Its file runs here. Raises UserError for any other kind of teacher."""
+    from pdmd.teachers.sources.names import find_module
+
+    source = find_module(teacher)
+    if teacher is not None and source is None:
+        raise UserError(
+            f"--teacher {teacher}: only a student of your own module needs it, as FILE.py:FUNCTION; to measure a "
+            "teacher, use --with-teacher or --model"
+        )
+    return source
+
+
+def _find_models(options: Options, call: Call, teacher: ModelSource | None) -> list[ModelSource]:
+    """The source of each model. Raises UserError if there is no such model, if its samples are no pictures, or if an
+    option for teachers fits no model."""
+    sources = []
+    for name in options.model or []:
+        sources.append(call.in_memory.get(name) or _find_model(name, options.device, teacher))
+    if teacher and not any(source.module is teacher.module for source in sources):
+        raise UserError(f"--teacher {teacher.name}: no model is named that is its student; name one with --model")
+    for source in sources:
+        if source.module and not source.module.has_pixels:
+            raise UserError(
+                f"{source.name} makes samples of the shape {source.module.shape}, but every metric needs pictures; "
+                "give its FlowModel a to_pixels"
+            )
+    has_teacher = options.lora or any(source.student or source.stands_for or source.sampling.lora for source in sources)
+    if options.with_teacher and not has_teacher:
+        raise UserError(
+            "--with-teacher needs a student, or a base with a LoRA; for any other model, name its teacher first: "
+            "--model TEACHER --model FAST"
+        )
+    return sources
+
+
+def _find_model(name: str, device: str, teacher: ModelSource | None) -> ModelSource:
+    """A model by name. Beside the students of the user's own `teacher`, there may be that teacher and any rival."""
+    from pdmd.teachers.sources.names import FUNCTION_NAME
+    from pdmd.trained import find_trained
+
+    if teacher and name == teacher.name and FUNCTION_NAME.fullmatch(name):
+        return teacher
+    try:
+        return find_trained(name, device)
+    except UserError:
+        if teacher is None:
+            raise
+    return find_trained(name, device, module=teacher.module)  # it raises any other error again
+
+
+def _with_prompts_of(module: FlowModel, request: Request) -> Request:
+    """The request with a module's own prompts, since it may know no others. They are cut or repeated to as many as the
+    suite has, because gates need some dozens. Each has its own seeds."""
+    count = len(load_prompts(request.suite, "open").prompts)
+    texts = list(islice(cycle(filter(str.strip, module.prompts)), count))
+    return replace(request, prompts=prompt_file(texts, request.out))
+
+
+def prompt_file(prompts: Sequence[str], out: Path) -> Path:
+    """Write a list of prompts into `out`, under a name that no other list has, and return that file."""
+    from pdmd.io.checksums import json_sha256
+
+    file = out / f"prompts-{json_sha256(list(prompts))[:8]}.jsonl"
+    write_text(file, "".join(json.dumps({"text": text}) + "\n" for text in prompts))
+    return file
 
 
 def _with_default_batch_size(request: Request, models: Sequence[Unloaded]) -> Request:
@@ -123,7 +206,7 @@ def _base_of(request: Request, sources: Sequence[ModelSource]) -> str | None:
 
     if request.base is None or request.base in request.names:
         return request.base
-    names = {Path(source.name): source.short_name for source in sources}
+    names = {Path(source.name): _table_name(source) for source in sources}
     names |= zip(request.media, request.media_names, strict=True)
     if (name := names.get(Path(request.base))) in request.names:
         return name
@@ -134,12 +217,23 @@ def _base_of(request: Request, sources: Sequence[ModelSource]) -> str | None:
     )
 
 
-def _plan(options: Options, sources: Sequence[ModelSource], compute: Compute) -> list[Unloaded]:
+def _table_name(source: ModelSource) -> str:
+    """The name of a model that is sampled in only one way."""
+    from pdmd.teachers.sources.names import FUNCTION
+
+    if source.module and not source.student:
+        return source.module.name
+    return f"{source.folder.stem}-{source.spec}" if source.kind == FUNCTION else source.short_name
+
+
+def _plan(options: Options, sources: Sequence[ModelSource], call: Call) -> list[Unloaded]:
     """The models to measure. Prints how each is sampled."""
+    from pdmd.teachers import compute_in
+
     from ..models import Overrides, Untrained, plan_models
 
     overrides = Overrides(
-        compute,
+        compute_in(options.device, options.dtype),
         options.steps or (),
         options.guidance,
         options.negative_prompt,
@@ -148,88 +242,31 @@ def _plan(options: Options, sources: Sequence[ModelSource], compute: Compute) ->
         options.scheduler,
         options.height,
         options.width,
+        options.dtype,
+        call.modules,
     )
     untrained = Untrained(options.untrained_calls or (), options.untrained_solver or ())
     models = plan_models(sources, overrides, options.with_teacher, untrained if options.wants_untrained else None)
     for model in models:
-        if not options.quiet and not model.identity.get("untrained"):  # their names say it
+        if not options.quiet and model.sampling and not model.identity.get("untrained"):  # their names say it
             print(visible(f"{model.name}: {model.sampling}"))
     return models
 
 
-def _check(options: Options) -> list[Suite]:
-    """The suites to run. Raises UserError for options that do not go together, and if a model, a folder or a prompt
-    file does not exist. This needs no torch."""
-    from pdmd.prompt_files.prompt_file import read_rows
-    from pdmd.teachers.sources.names import check_sampled
-    from pdmd.teachers.sources.sampling import STRENGTHS, check_lora, check_sides
-
-    models, media, prompts = options.model or [], options.media or [], options.prompts
-    if options.action and (options.action != "prepare-i2v" or media or len(models) > 1):
-        raise UserError(
-            f"pdmd bench {options.action}: the only action is prepare-i2v, with one --model and without --media"
-        )
-    if options.action and options.with_teacher:
-        raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out --with-teacher")
-    if options.action and (options.wants_untrained or options.has_sweep):
-        raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out sweeps and baselines")
-    if options.wants_untrained and media and not models:
-        raise UserError("--with-untrained samples a teacher: name a student or a teacher with --model")
-    for solver in options.untrained_solver or ():
-        check_known(f"--untrained-solver {solver}", solver, UNTRAINED_SOLVERS)
-    if options.suite == ALL and (prompts or media):
-        raise UserError(f"{'--prompts' if prompts else '--media'} belongs to one suite; name it instead of --suite all")
-    if options.names and not media:
-        raise UserError("--names says how the files of --media are named; add --media, or leave out --names")
-    if media and (options.steps, options.guidance, options.negative_prompt) != (None, None, None):
-        raise UserError("--steps, --guidance, --negative-prompt are for sampling a teacher; --media is already there")
-    if not models and (options.lora or options.lora_strength or options.scheduler):
-        raise UserError("--lora, --lora-strength and --scheduler change a pipeline; name it with --model")
-    if media and not models and (options.height or options.width):
-        raise UserError("--height and --width are for sampling a model; --media is already there")
-    check_sides(options.height, options.width)
-    for strength in options.lora_strength or ():
-        check_number("--lora-strength", strength, STRENGTHS.low, STRENGTHS.high)
-    check_number("--limit", options.limit)
-    check_number("--batch-size", options.batch_size)
-    for steps in options.steps or ():
-        check_number("--steps", steps)
-    for calls in options.untrained_calls or ():
-        check_number("--untrained-calls", calls)
-    names = SUITES if options.suite == ALL else [options.suite or MOTION.name]
-    suites = [get_suite(name, options.clips) for name in names]
-    for folder in media:
-        if not folder.is_dir():
-            hint = nearest(folder.name, [path.name for path in folder.parent.glob("[!.]*") if path.is_dir()])
-            raise UserError("; ".join(filter(None, [f"--media {folder}: there is no such folder", hint])))
-    if options.first_frames and not options.first_frames.is_dir():
-        raise UserError(f"there is no folder of first frames {options.first_frames}")
-    check_known(f"--domain {options.domain}", options.domain, MOTION.prompt_files)
-    if prompts or options.domain:
-        load_prompts(suites[0], options.domain or "open", prompts)
-    if prompts:
-        read_rows(prompts, lambda text: print(f"warning: {visible(text)}", file=sys.stderr))
-    for name in models:
-        check_sampled(name)
-    for name in options.lora or ():
-        check_lora(name)
-    return suites
-
-
-def _newest_model() -> str:
-    """The newest finished run, or else the built-in teacher. Prints which model was chosen."""
+def _newest_model(teacher: str | None) -> str:
+    """The newest finished run, or else the user's `teacher` or the built-in one. Prints which model was chosen."""
     from pdmd.run import newest_finished
 
     from ..media.generate import own_shard
 
-    newest = newest_finished()
+    newest, fallback = newest_finished(), teacher or "sprites"
     if own_shard().rank == 0:
         origin = "the newest finished run" if newest else "no finished run in runs/"
-        print(f"benchmarking {visible(newest or 'sprites')} ({origin})")
-    return str(newest or "sprites")
+        print(f"benchmarking {visible(newest or fallback)} ({origin})")
+    return str(newest or fallback)
 
 
-def _requests(options: Options, suites: Sequence[Suite], command: str) -> list[Request]:
+def _requests(options: Options, suites: Sequence[Suite], command: str, call: Call) -> list[Request]:
     """A benchmark run for each suite, still without models. Raises UserError for bad input."""
     from pdmd.media import CODEC, LOSSLESS
 
@@ -244,10 +281,11 @@ def _requests(options: Options, suites: Sequence[Suite], command: str) -> list[R
         "name_patterns": options.names or (),
         "codec": LOSSLESS if options.lossless else CODEC,
         "weights": named_files("--weights", options.weights or []),
-        "shard": own_shard(bool(options.model), options.device),
+        "shard": call.request.get("shard") or own_shard(bool(options.model), options.device),
         "command": command,
         "media_first": _names_media_first() and not (options.with_teacher or options.wants_untrained),
     }
+    settings |= call.request
     out = options.out or Path("bench")
     folders = [out if options.out and options.suite != ALL else out / suite.name for suite in suites]
     return [
@@ -259,6 +297,12 @@ def _names_media_first() -> bool:
     """Whether the command line has --media before --model. typer does not keep the order of two options."""
     options = [word.partition("=")[0] for word in sys.argv]
     return next((option for option in options if option in ("--media", "--model")), None) == "--media"
+
+
+def _run_silently(request: Request) -> list[Path]:
+    from ..run import run_and_compare
+
+    return run_and_compare(request)[0]
 
 
 def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:

@@ -35,6 +35,13 @@ class Options:
             "FILE.py:FUNCTION; repeatable.  [the newest run]",
         ),
     ] = None
+    teacher: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE.py:FUNCTION",
+            help="For students of your own module: its FlowModel, whose prompts replace the suite's.",
+        ),
+    ] = None
     lora: Annotated[list[str] | None, typer.Option(metavar="FILE", help=LORA_HELP)] = None
     lora_strength: Annotated[
         list[float] | None,

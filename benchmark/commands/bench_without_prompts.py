@@ -6,7 +6,7 @@ import sys
 from collections.abc import Sequence
 from dataclasses import asdict, fields
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pdmd import teachers
 from pdmd.errors import UserError, check_number, visible
@@ -38,8 +38,15 @@ UNCONDITIONAL_OPTIONS = (
 )
 
 
-def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> dict[str, Any]:
-    """Compare unconditional models with their teacher, print the answer and write the reports. Returns the numbers."""
+class Measured(NamedTuple):
+    """The `numbers` that --json writes, and the path of each result.json. In a distributed run only rank 0 has them."""
+
+    numbers: dict[str, Any]
+    results: list[Path]
+
+
+def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Measured:
+    """Compare unconditional models with their teacher, print the answer and write the reports."""
     from pdmd.io.files import check_place
     from pdmd.teachers import compute_in, faster_dtype
 
@@ -55,7 +62,7 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> dic
     if (out / "result.json").exists():
         raise UserError(f"{out} holds the result of a suite; give another --out")
     if own_shard().rank > 0:
-        return {}
+        return Measured({}, [])
     from ..sets import report, unconditional
 
     encoder = features.load("dinov2", weights, options.device, fetch=True)  # nothing can be measured without it
@@ -68,12 +75,12 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> dic
     print(f"report: {visible(out / 'report.md')} and report.html")
     folders = [str(out / name) for name in comparison.details["results"]]
     print(f"results for pdmd compare: {visible(', '.join(folders))}")
-    return report.record(comparison)
+    return Measured(report.record(comparison), [Path(folder, "result.json") for folder in folders])
 
 
-def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> dict[str, Any]:
+def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured:
     """Print the share of samples in the wrong mode for each student of the teacher mixture, and plot the weights of the
-    modes. Saves a result for each model, and returns the numbers by model name."""
+    modes. Saves a result for each model. The numbers are by model name."""
     from pdmd import modes
     from pdmd.sample import load_model, load_source
 
@@ -102,7 +109,7 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> dict[str
     picture = out / "groups.png"
     modes.plot_mode_weights(measured, picture)
     print(f"picture: {visible(picture)}")
-    return {name: asdict(spread) for name, spread in measured}
+    return Measured({name: asdict(spread) for name, spread in measured}, [folder / "result.json" for folder in folders])
 
 
 #: The benchmark for each kind of model that takes no prompts.

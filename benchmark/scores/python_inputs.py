@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from fractions import Fraction
 from os import PathLike
 from pathlib import Path
@@ -49,11 +49,19 @@ def middle_frames(samples: Any) -> np.ndarray:
 def _pixels(sample: Any, name: str) -> np.ndarray:
     """A sample in memory, or a list of its frames' files, as uint8 (frames, H, W, 3). Errors call it by `name`."""
     try:
+        if _is_column(sample):
+            sample = list(sample)
         if isinstance(sample, list | tuple):
             sample = [_frame_in(Path(frame)) if _is_file(frame) else frame for frame in sample]
         return as_pixels(sample, strict=True)
     except ValueError as error:
         raise ValueError(f"cannot read {name}: {error}") from error
+
+
+def _is_column(sample: Any) -> bool:
+    """Whether a sample has its frames or their files in a Series, an array of objects or strings, or an iterator."""
+    holds_objects = getattr(sample, "ndim", None) == 1 and getattr(sample.dtype, "kind", None) in ("O", "U")
+    return holds_objects or isinstance(sample, Iterator)
 
 
 def _frame_in(file: Path) -> np.ndarray:

@@ -1,0 +1,77 @@
+"""The type of each setting that the benchmark's Python functions take by keyword. pdmd/arguments.py converts them."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeVar
+
+from pdmd.arguments import as_device, as_dtype, as_flag, as_float, as_int, as_list, as_name, as_path, as_text, refusal
+from pdmd.errors import check_known
+from pdmd.io.files import named_files
+
+T = TypeVar("T")
+
+
+def _one_or_more(name: str, values: Any, convert: Callable[[str, Any], T]) -> list[T]:
+    """The values of a setting that the command line may repeat. A single value needs no list."""
+    is_one = (
+        isinstance(values, str | os.PathLike) or not isinstance(values, Iterable) or getattr(values, "ndim", 1) == 0
+    )
+    return [convert(name, values)] if is_one else as_list(name, values, convert)
+
+
+def _as_pattern(name: str, pattern: object) -> str:
+    """A folder without a pattern of names has None or an empty one."""
+    return "" if pattern is None else as_text(name, pattern)
+
+
+def _as_weights(name: str, weights: Any) -> dict[str, Path]:
+    """Files by the name of their network, from a mapping, or from texts NAME=PATH as on the command line."""
+    if hasattr(weights, "items"):
+        return {as_text(name, key): as_path(f"{name}[{key!r}]", file) for key, file in weights.items()}
+    texts = list(weights) if isinstance(weights, list | tuple) else [weights]
+    if not all(isinstance(text, str) and "=" in text for text in texts):
+        raise refusal(name, weights, 'files by the name of their network, such as {"raft": "raft.pth"}')
+    return named_files(name, texts)
+
+
+_SETTINGS_BY_CONVERTER: dict[Callable[[str, Any], Any], str] = {
+    as_text: "action command domain dynamic_degree flow negative_prompt scheduler",
+    as_name: "base",
+    as_path: "first_frames json out prompts",
+    as_flag: "as_sets clips fetch lossless media_first most_must_pair needs_pairs quiet reports with_teacher "
+    "with_untrained",
+    as_int: "batch_size height limit width",
+    as_float: "guidance",
+    as_device: "device",
+    as_dtype: "dtype",
+    _as_weights: "weights",
+    partial(_one_or_more, convert=as_text): "needed untrained_solver",
+    partial(_one_or_more, convert=_as_pattern): "name_patterns names",
+    partial(_one_or_more, convert=as_name): "lora",
+    partial(_one_or_more, convert=as_path): "media",
+    partial(_one_or_more, convert=as_int): "steps untrained_calls",
+    partial(_one_or_more, convert=as_float): "lora_strength",
+}
+#: By a setting's name. Those that are pdmd's own objects, such as `codec`, have none.
+CONVERTERS = {name: convert for convert, names in _SETTINGS_BY_CONVERTER.items() for name in names.split()}
+
+
+def converted(settings: Mapping[str, Any]) -> dict[str, Any]:
+    """The settings in Python's own types, without those that are None. Raises UserError for a value of another type."""
+    values = {}
+    for name, value in settings.items():
+        if value is not None:
+            values[name] = CONVERTERS[name](name, value) if name in CONVERTERS else value
+    return values
+
+
+def checked(function: str, settings: Mapping[str, Any], known: Iterable[str]) -> dict[str, Any]:
+    """The `converted` settings of a function. Raises UserError if one is not `known`."""
+    names = list(dict.fromkeys(known))
+    for name in settings:
+        check_known(f"{function}: unknown setting {name!r}", name, names)
+    return converted(settings)
