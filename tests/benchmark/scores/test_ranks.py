@@ -94,6 +94,22 @@ def test_the_images_of_a_prompt_stay_together_and_rank_0_judges_damaged_files() 
     assert_as_one_process(request)
 
 
+def test_the_embeddings_of_the_content_are_shared_too(monkeypatch) -> None:
+    def embed(frames: np.ndarray) -> np.ndarray:
+        with open(f"embedded-{os.environ.get('RANK')}", "a") as log:
+            log.write("x")
+        return frames.mean((1, 2), np.float32)
+
+    encoder = SimpleNamespace(provenance=lambda: {"name": "mean colour"}, embed=embed)
+    monkeypatch.setattr(Motion, "content_encoder", lambda *_: encoder)
+    request = replace(clips(), reports=False)
+    on_two_ranks(lambda shard: run_suite(replace(request, shard=shard)))
+    assert [Path(f"embedded-{rank}").read_text() for rank in (0, 1)] == ["xx", "xx"]
+    assert_as_one_process(request)
+    one, two = (np.load(f"{out}/clips/dinov2.npz")["embedding"] for out in ("one", "two"))
+    np.testing.assert_array_equal(one, two)
+
+
 def test_a_rank_with_other_libraries_measures_nothing(capfd) -> None:
     request = clips()
 
