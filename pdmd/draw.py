@@ -54,6 +54,7 @@ class Stream(IntEnum):
     CRITIC_LORA = 4
     TEACHER_EXPERT = 5
     WARM_START = 6
+    DITHER = 7
 
 
 def random_stream(*key: int) -> torch.Generator:

@@ -45,6 +45,8 @@ from pdmd.version import __version__
 LIBRARIES = ("torch", "diffusers", "peft", "numpy")
 #: A file in a folder best-STEP, with the gap between the student's validation metrics and the teacher's.
 PROBE_FILE = "probe.json"
+#: Marks the runs that began after version 0.5.0. They keep small updates in bfloat16, and Wan's shift follows the size.
+RULES = 2
 
 
 class Run:
@@ -108,6 +110,11 @@ class Run:
         began with; empty if it has not begun."""
         return self.content.get("made_of") or {}
 
+    @property
+    def has_earlier_rules(self) -> bool:
+        """Whether version 0.5.0 or an earlier one began the run."""
+        return bool(self.begun_with) and "rules" not in self.begun_with
+
     def note_or_compare(
         self, teacher: dict[str, Any], prompts: str, pin: str = "", earlier: Iterable[dict[str, Any]] = ()
     ) -> list[str]:
@@ -128,7 +135,7 @@ class Run:
         if self.begun_with:
             self.check_same(teacher, prompts, earlier)
             return self._differences(now)
-        self.content["made_of"] = now | {"with_configuration": True} | pin_record(pin)
+        self.content["made_of"] = now | {"with_configuration": True, "rules": RULES} | pin_record(pin)
         self._write_content()
         return []
 

@@ -34,6 +34,7 @@ from pdmd.training.ema import update_ema
 from pdmd.training.experts import experts_warning, on_teachers_experts
 from pdmd.training.prompt_images import in_shape_of_images
 from pdmd.training.reporter import Reporter, ignore
+from pdmd.training.rounding import keep_small_updates
 from pdmd.training.schedule import WARM_START, stage_name, stage_of
 from pdmd.training.signals import Signals
 from pdmd.training.state import State
@@ -168,7 +169,7 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
             for warning in differences + corrections:
                 report.warn(warning)
         run.adopt(task.config, processes.broadcast(checkpoints.last_step(run.checkpoints)))
-        task = replace(task, changes=run.changes)
+        task = replace(task, changes=run.changes, earlier_rules=run.has_earlier_rules)
         task.batches.bars = report.bars
         write_student(task, _all_steps(run, task, resume, report), run.student)
         return run.student
@@ -227,7 +228,14 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Reporter) -> State:
 def _next_stage(task: Task, state: State) -> State:
     """The state at the start of the stage that the next step belongs to."""
     stage, _ = stage_of(task.config, state.step)
-    return states.begin_stage(task.teacher, task.config, state.experts, stage, state.step)
+    return _prepared(task, states.begin_stage(task.teacher, task.config, state.experts, stage, state.step))
+
+
+def _prepared(task: Task, state: State) -> State:
+    """The state at the start of a stage, ready for the run's precision."""
+    if task.keeps_small_updates:
+        keep_small_updates(task.teacher, task.config, state)
+    return state
 
 
 def _let_signals_stop(run: Run, task: Task, signals: Signals) -> None:
@@ -260,7 +268,10 @@ def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[State, Valid
         if not reference:  # log the teacher's metrics now: for a large teacher they took hours
             run.add_to_log(max(last_saved_step, 0), **validation_set.reference.flat("teacher"), **MOTION_IN)
     first_stage, _ = stage_of(config, 0)
-    state = _load_state(run, task) if saved else states.begin(teacher, config, first_stage, start=task.start)
+    if saved:
+        state = _load_state(run, task)
+    else:
+        state = _prepared(task, states.begin(teacher, config, first_stage, start=task.start))
     task.start.clear()
     return state, validation_set
 
@@ -271,7 +282,7 @@ def _load_state(run: Run, task: Task) -> State:
     step = checkpoints.step_of(checkpoint)
     extended = step == run.finished_at  # a finished run's checkpoint has the stage of its last step, not of the next
     stage, _ = stage_of(task.config, step - 1 if extended else step)
-    state = states.begin(task.teacher, task.config, stage, step)
+    state = _prepared(task, states.begin(task.teacher, task.config, stage, step))
     checkpoints.load(state, checkpoint)
     if extended and stage != stage_of(task.config, step)[0]:
         return _next_stage(task, state)

@@ -7,6 +7,7 @@ single process nothing is sharded.
 from __future__ import annotations
 
 import logging
+import math
 import warnings
 from functools import cache
 from typing import Any
@@ -147,6 +148,15 @@ def weights_of(net: nn.Module) -> dict[str, Any]:
     from torch.distributed.checkpoint.state_dict import StateDictOptions, get_model_state_dict
 
     return get_model_state_dict(net, options=StateDictOptions(full_state_dict=True, cpu_offload=True))
+
+
+def own_shard(tensor: Tensor) -> tuple[Tensor, int]:
+    """This rank's part of a tensor, without a copy, and the index of its first element in the flattened whole. FSDP
+    gives each rank equally many rows, until none are left."""
+    if not hasattr(tensor, "to_local"):
+        return tensor, 0
+    rows = math.ceil(len(tensor) / world_size())
+    return tensor.to_local(), rank() * rows * math.prod(tensor.shape[1:])
 
 
 def copy_into(tensor: Tensor, whole: Tensor) -> None:

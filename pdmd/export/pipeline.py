@@ -21,7 +21,7 @@ from pdmd.export.stored import ERRORS, Export, base_of, read_change, without_wei
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.interface import Compute
 from pdmd.teachers.load_empty import empty_network
-from pdmd.teachers.runtime.lora import in_dtype, with_change
+from pdmd.teachers.runtime.lora import in_dtype, rounded, with_change
 from pdmd.teachers.runtime.stored_weights import load_network
 from pdmd.teachers.sources.headers import scales_in, tensor_files
 from pdmd.teachers.sources.model_files import CARD, MERGED, STUDENT_FILE
@@ -81,10 +81,12 @@ def as_copy(source: ModelSource) -> Export:
 
 @dataclass(frozen=True)
 class Expert:
-    """A transformer on the disk: its folder, and the LoRA files whose changes are merged into its weights."""
+    """A transformer on the disk: its folder, and the LoRA files whose changes are merged into its weights. If it
+    `is_merged`, an earlier export has merged a LoRA into the folder's weights."""
 
     folder: Path
     loras: Sequence[Path] = ()
+    is_merged: bool = False
 
     def sizes(self, dtype: str) -> tuple[float, float]:
         """The bytes of memory that `save` needs, and the bytes that it writes.
@@ -98,7 +100,7 @@ class Expert:
             shard_bytes.append(sum(weights[name].nbytes for name in names))
         lora_bytes = sum(file.stat().st_size for file in self.loras)
         copy_bytes = 4 * max(x.numel() for x in weights.values())
-        copies = 5 if self.loras and dtype == "bfloat16" else 3
+        copies = 5 if (self.loras or self.is_merged) and dtype == "bfloat16" else 3
         return max(shard_bytes) + copies * copy_bytes + lora_bytes, sum(shard_bytes)
 
     def save(self, compute: Compute, to: Path) -> None:
@@ -110,7 +112,8 @@ class Expert:
             changes = [read_change(file, weights) for file in self.loras]
 
             def merged_weight(name: str) -> Tensor:
-                weight = read(name).to(compute.device, weights[name].dtype)
+                weight, dtype = read(name).to(compute.device), weights[name].dtype
+                weight = rounded(weight.float(), dtype) if self.is_merged else weight.to(dtype)
                 for change in changes:
                     weight = with_change(name, weight, change)
                 return weight.cpu()
@@ -133,9 +136,11 @@ def _find_expert(source: ModelSource, number: int, teacher: PipelineTeacher) -> 
     students."""
     student = source.student
     if not (student and student.lora):
-        return Expert(teacher.pipeline_files.path / teacher.expert_names(number + 1)[number])
+        stored = source.pipeline.student
+        folder = teacher.pipeline_files.path / teacher.expert_names(number + 1)[number]
+        return Expert(folder, is_merged=bool(stored and stored.teacher.get(MERGED)))
     base = _find_expert(source.base, student.lora.on[number], teacher)
-    return Expert(base.folder, [*base.loras, source.folder / student.lora.files[number]])
+    return replace(base, loras=[*base.loras, source.folder / student.lora.files[number]])
 
 
 def _split(weights: dict[str, Tensor]) -> Any:

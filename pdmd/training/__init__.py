@@ -6,6 +6,7 @@ schedule.py            which phase a step belongs to
 state.py               the networks, optimisers and learning rates of each phase
 experts.py             a network of the student for each of the teacher's experts
 ema.py                 the EMA of the student's weights
+rounding.py            keeps small updates from being rounded away in bfloat16
 batches.py, pool.py    the samples that a training step starts from
 sizes.py               the sizes of the samples, and which one a step trains on
 training_prompts.py    the training prompts, encoded once

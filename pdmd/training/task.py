@@ -26,7 +26,8 @@ from pdmd.training.state import State
 @dataclass(frozen=True)
 class Task:
     """What a configuration asks for, loaded and ready to train. `start` has the weights of `start_from` until the
-    experts have taken them. `source` is the teacher's resolved name. `changes` are for the student's record."""
+    experts have taken them. `source` is the teacher's resolved name. `changes` are for the student's record. With
+    `earlier_rules`, the run goes on as version 0.5.0 or an earlier one began it."""
 
     config: Config
     teacher: Teacher
@@ -34,6 +35,12 @@ class Task:
     start: list[states.StateDict] = field(default_factory=list)
     source: ModelSource | None = None
     changes: Sequence[Change] = ()
+    earlier_rules: bool = False
+
+    @property
+    def keeps_small_updates(self) -> bool:
+        """Whether the run is in bfloat16, and guards its small updates against rounding."""
+        return self.config.compute.dtype == "bfloat16" and not self.earlier_rules
 
 
 def teacher_of(config: Config, compute: Compute, prove: bool = True, source: ModelSource | None = None) -> Teacher:

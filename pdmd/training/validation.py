@@ -41,7 +41,7 @@ class StageValidator:
         self.critic_monitor = CriticMonitor()
         self.guidance_progress = None
         if validation_set and task.teacher.experts:
-            progress = GuidanceProgress(validation_set, task.config.plan(), state, stage)
+            progress = GuidanceProgress(validation_set, task.config.plan(), state, stage, task.keeps_small_updates)
             self.guidance_progress = progress if progress.has_guidance else None
         self.stuck = ""
 

@@ -14,7 +14,7 @@ from itertools import groupby, pairwise
 
 import numpy as np
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from pdmd.distributed import processes
 from pdmd.distributed.processes import RowSplit
@@ -44,6 +44,8 @@ FIRST_CHECK, MIN_PROGRESS = 10, 0.1
 FOLLOWING_T = 0.6
 #: If guidance changes the velocity by less than this norm, guidance counts as turned off.
 MIN_GUIDANCE_NORM = 1e-3
+#: Samples that differ by this factor, which is a few steps of bfloat16, have independent rounding errors.
+NUDGE = 1 + 2**-6
 
 
 class ValidationSet:
@@ -211,34 +213,47 @@ class ValidationSet:
 class GuidanceProgress:
     """How far the student of a stage has moved. At the stage's first noise level, the student begins with the velocity
     of the unguided teacher. The change that guidance makes to this velocity is the least that the student has to
-    learn."""
+    learn.
+
+    In bfloat16, two nearly equal networks differ by their rounding errors, which are larger than a slow student's
+    change. If the run is `rounded`, the change is therefore measured twice, at nearly the same samples. The errors are
+    independent, so they cancel in the inner product of the two changes, which estimates the squared distance.
+    """
 
     @torch.no_grad()
-    def __init__(self, validation_set: ValidationSet, plan: Plan, state: State, stage: int) -> None:
+    def __init__(
+        self, validation_set: ValidationSet, plan: Plan, state: State, stage: int, rounded: bool = False
+    ) -> None:
         self.teacher, self.split, self.cond = validation_set.teacher, validation_set.split, validation_set.cond
         phase = plan.stages[stage][0]
-        self.net = state.experts[phase.expert]
-        self.t, self.x = phase.start, validation_set.run(plan, plan.before(phase), state)
+        self.net, self.t = state.experts[phase.expert], phase.start
+        x = validation_set.run(plan, plan.before(phase), state)
+        self.samples = [x, NUDGE * x] if rounded else [x]
         initial_net = self.teacher.experts[expert_at(plan.level(phase.expert), self.teacher.bounds)]
-        self.unguided = self._velocity(partial(self.teacher.velocity, initial_net))
-        self.guidance_norm = processes.broadcast(float((self._velocity(self.teacher.guided) - self.unguided).norm()))
+        self.unguided = self._velocities(initial_net)
+        guidance = self._velocity(self.teacher.guided, x) - self.unguided[0]
+        self.guidance_norm = processes.broadcast(float(guidance.norm()))
 
     @property
     def has_guidance(self) -> bool:
         """Whether guidance changes the teacher's velocity. Without it, progress has no scale."""
         return self.guidance_norm >= MIN_GUIDANCE_NORM
 
-    def _velocity(self, velocity: Callable[[Tensor, Tensor, Cond], Tensor]) -> Tensor:
+    def _velocities(self, net: nn.Module) -> list[Tensor]:
+        return [self._velocity(partial(self.teacher.velocity, net), x) for x in self.samples]
+
+    def _velocity(self, velocity: Callable[[Tensor, Tensor, Cond], Tensor], samples: Tensor) -> Tensor:
         def flow(x: Tensor, cond: Cond) -> Tensor:
             return velocity(x, x.new_full((len(x),), self.t), cond)
 
-        return self.split.sample(flow, self.x, self.cond)
+        return self.split.sample(flow, samples, self.cond)
 
     @torch.no_grad()
     def measure(self) -> float:
         """The distance that the student's velocity has moved, as a fraction of the change that guidance makes."""
-        now = self._velocity(partial(self.teacher.velocity, self.net))
-        return processes.broadcast(float((now - self.unguided).norm()) / self.guidance_norm)
+        change, *repeated = (now - then for now, then in zip(self._velocities(self.net), self.unguided, strict=True))
+        distance = (change * repeated[0]).sum().clamp(min=0).sqrt() if repeated else change.norm()
+        return processes.broadcast(float(distance) / self.guidance_norm)
 
     def warning(self, moved: float, remaining: int) -> str:
         """The warning after FIRST_CHECK updates, if the student is too slow for the `remaining` updates; else empty."""

@@ -6,14 +6,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
+import torch
 from torch import nn
 
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.family import copy_weights
 from pdmd.teachers.fine_tune import changes_encoders, converter, merge_file
 from pdmd.teachers.interface import Teacher, expert_at
-from pdmd.teachers.runtime.lora import Adapted, FineTune, base_of, product
-from pdmd.teachers.runtime.stored_weights import load_network
+from pdmd.teachers.runtime.lora import Adapted, FineTune, base_of, product, rounded
+from pdmd.teachers.runtime.stored_weights import load_network, round_stochastically
+from pdmd.teachers.sources.model_files import MERGED
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.students import pipeline_students
 
@@ -27,7 +29,7 @@ def from_files(files: Sequence[str], teacher: Teacher, experts: Sequence[nn.Modu
     if any(changes_encoders(Path(file)) for file in files):
         raise ValueError("it changes a text encoder, which a student leaves alone; give it as teacher_lora")
     for k, net in enumerate(experts):
-        _add(net, _read(teacher, net, Path(files[k % len(files)])))
+        _add(teacher, net, _read(teacher, net, Path(files[k % len(files)])))
 
 
 def from_model(teacher: PipelineTeacher, source: ModelSource, net: nn.Module, level: float) -> None:
@@ -43,7 +45,11 @@ def from_model(teacher: PipelineTeacher, source: ModelSource, net: nn.Module, le
         if source.snapshot:
             source.snapshot.download(source.files.weights_of(part))
         folder = source.unpacked().folder / part
-        copy_weights(load_network(type(teacher.experts[0]), folder).state_dict(), net)
+        is_merged = bool(student and student.teacher.get(MERGED))
+        dtype = getattr(torch, teacher.compute.dtype) if is_merged else torch.float32
+        stored = load_network(type(teacher.experts[0]), folder, dtype)
+        round_stochastically(stored, folder)
+        copy_weights(stored.state_dict(), net)
 
 
 def _from_adapter(source: ModelSource, teacher: PipelineTeacher, net: nn.Module, expert: int, base: int) -> None:
@@ -59,7 +65,7 @@ def _from_adapter(source: ModelSource, teacher: PipelineTeacher, net: nn.Module,
         if not fine_tune.items() <= (teacher.fine_tune or {}).items():  # earlier releases recorded fewer keys
             raise ValueError(f"it was trained with teacher_lora {', '.join(fine_tune['files'])}; set the same")
         change = _without(change, teacher.merged[base])
-    _add(net, change)
+    _add(teacher, net, change)
 
 
 def _read(teacher: PipelineTeacher, net: nn.Module, file: Path) -> FineTune:
@@ -78,15 +84,16 @@ def _without(change: FineTune, fine_tune: FineTune) -> FineTune:
     return FineTune(factors, {})
 
 
-def _add(net: nn.Module, change: FineTune) -> None:
-    """Add a change to a network's weights, or copy it into a new adapter."""
+def _add(teacher: PipelineTeacher, net: nn.Module, change: FineTune) -> None:
+    """Add a change to a network's weights, or copy it into a new adapter. Weights that the run computes with in
+    bfloat16 are rounded as in a merge, because autocast would round a small change away."""
     if isinstance(net, Adapted):
         _fill(net, change)
         return
     differences = {f"{path}.weight": product(a, b) for path, (a, b) in change.factors.items()}
     for name, difference in (*differences.items(), *change.others.items()):
         weight = net.get_parameter(name).data
-        weight += difference.to(weight)
+        weight.copy_(rounded(weight + difference.to(weight), teacher.experts[0].get_parameter(name).dtype))
 
 
 def _fill(net: Adapted, change: FineTune) -> None:

@@ -1,0 +1,38 @@
+"""Lets the small output of a young LoRA adapter reach the network's output in bfloat16.
+
+PEFT adds the adapter's output to that of the base layer, which is rounded already. The sum is rounded back to the same
+number unless the adapter adds half a step of bfloat16. Here the adapter's output enters the base layer's matrix
+product, which sums in float32 and rounds once (reports/lora).
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import torch
+from peft.tuners.lora import Linear
+from torch import Tensor, nn
+from torch.nn.functional import linear
+
+from pdmd.teachers.runtime.lora import layers_of
+
+
+class FusedLinear(Linear):
+    """PEFT's linear layer for pdmd's adapters: at most one is active, and none has dropout or a bias."""
+
+    def forward(self, x: Tensor, *args: Any, **kwargs: Any) -> Tensor:
+        base: Any = self.base_layer
+        name = next(iter(self.active_adapters), None)
+        if name not in self.lora_A:
+            return base(x)
+        rows = x.reshape(-1, x.shape[-1])
+        up: Any = self.lora_B[name]
+        added = linear(self.lora_A[name](rows) * self.scaling[name], up.weight, base.bias)
+        return torch.addmm(added, rows, base.weight.T).view(*x.shape[:-1], -1)
+
+
+def fuse_adapters(base: nn.Module) -> None:
+    """From now on, the adapters on this network's linear layers are added before rounding."""
+    for layer in layers_of(base).values():
+        if type(layer) is Linear and type(layer.base_layer) is nn.Linear:
+            layer.__class__ = FusedLinear
