@@ -11,25 +11,26 @@ import io
 import os
 import secrets
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from threading import Timer
-from typing import Any
+from typing import Any, TypeVar
 
 import torch
 import torch.distributed as dist
 from torch import Tensor
 
 from pdmd.errors import UserError, first_line
-from pdmd.io.files import check_place, nearest_existing
+from pdmd.io.files import check_place, nearest_existing, write_bytes
 
-#: How long a rank waits for the others; rank 0 may have to encode all prompts first. This applies only to collectives
+#: How long a rank waits for the others; rank 0 may have to download a model first. This applies only to collectives
 #: on the CPU, such as flags. A stuck collective on GPUs times out after torch's default of half an hour.
 TIMEOUT = timedelta(hours=12)
 #: The timeout of the rendezvous, and the seconds after which a waiting rank warns.
 RENDEZVOUS_TIMEOUT, WARN_AFTER = timedelta(minutes=30), 10
+T = TypeVar("T")
 
 
 def world_size() -> int:
@@ -205,6 +206,26 @@ def check_shared_disk(folder: Path) -> None:
             f"{folder} is on another disk for rank {sees_marker.index(False)} than for rank 0, so checkpoints could "
             "not be resumed; give an --out on a disk that all machines share"
         )
+
+
+def own_share(missing: Sequence[T], folder: Path, advice: str = "") -> Sequence[T]:
+    """This rank's share of the files that are `missing` in a cache folder. Machines may have caches of their own, so
+    only the ranks that see the same folder share the work. All ranks must call this.
+
+    Raises UserError, ending in `advice`, if the folder cannot be written.
+    """
+    if world_size() == 1 or not any_rank(bool(missing)):
+        return missing
+    token = broadcast(secrets.randbelow(10**12))
+    markers = [folder / f".rank{other}.part{token}" for other in range(world_size())]
+    write_bytes(markers[rank()], b"", advice)
+    try:
+        barrier()
+        sharing = [other for other, marker in enumerate(markers) if other == rank() or marker.exists()]
+        barrier()
+    finally:
+        markers[rank()].unlink(missing_ok=True)
+    return missing[sharing.index(rank()) :: len(sharing)]
 
 
 def check_shares(batch: int, context: int, processes: int) -> str:

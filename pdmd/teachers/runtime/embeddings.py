@@ -19,6 +19,7 @@ from safetensors import SafetensorError
 from safetensors.torch import load, save
 from torch import Tensor, nn
 
+from pdmd.distributed import processes
 from pdmd.errors import UserError, explained
 from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import write_bytes
@@ -34,6 +35,7 @@ NON_ASCII_VERSION = 2
 TOKENIZER_FILE = "tokenizer.json"
 #: Up to this many bytes of embeddings are also cached in memory.
 IN_MEMORY = 10**9
+OTHER_FOLDER = "choose another folder with --set embeddings=DIR"
 CHECKSUM_KEY = "sha256"  # the metadata key for the checksum of a file's tensor data
 #: The encoding of one prompt: named tensors, without padding.
 Rows = dict[str, Tensor]
@@ -126,12 +128,15 @@ class Embeddings:
         progress: Update | None = None,
         changes: str = "",
     ) -> None:
-        """Encode and cache the prompts that are missing, without holding all of their embeddings in memory."""
+        """Encode and cache the prompts that are missing, without holding all of their embeddings in memory. All ranks
+        must call this, and they share the work. `progress` gets this rank's numbers."""
         paths = {prompt: self.path(changes + prompt, precision(device)) for prompt in prompts}
-        missing = {prompt: path for prompt, path in paths.items() if not path.exists()}
-        for i, _ in enumerate(self._encode(missing, embed), start=1):
+        missing = [prompt for prompt, path in paths.items() if not path.exists()]
+        share = {prompt: paths[prompt] for prompt in processes.own_share(missing, self.folder, OTHER_FOLDER)}
+        for i, _ in enumerate(self._encode(share, embed), start=1):
             if progress:
-                progress(i, len(missing))
+                progress(i, len(share))
+        processes.barrier()
 
     def _encode(
         self, paths: dict[str, Path], embed: Callable[[list[str]], Iterable[Rows]]
@@ -200,7 +205,7 @@ def _write(path: Path, rows: Rows) -> None:
         stored[name] = (half if torch.equal(half.to(x.dtype), x) else x).contiguous()
     _, checksum = _header_and_checksum(save(stored))
     content = save(stored, {CHECKSUM_KEY: checksum})
-    write_bytes(path, content, "choose another folder with --set embeddings=DIR")
+    write_bytes(path, content, OTHER_FOLDER)
 
 
 def _header_and_checksum(content: bytes) -> tuple[bytes, str]:
