@@ -63,7 +63,7 @@ def _write(checkpoint: Path, folder: Path, device: str, warn: Log, module: FlowM
     groups = _saved_groups(config, teacher, step, ended_here)
     for net, group in zip(experts, groups, strict=True):
         checkpoints.load_network(net, checkpoint, group)
-    checkpoints.check_intact(checkpoint)
+    checkpoints.check_intact(checkpoint, groups)
     if warning := _untrained_experts(config, step):
         warn(f"{checkpoint}: {warning}")
 

@@ -8,6 +8,7 @@ reads the single-file checkpoints of earlier versions.
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import warnings
 from collections.abc import Collection, Mapping
@@ -20,7 +21,7 @@ from torch import Tensor, nn
 
 from pdmd.distributed import processes, sharding
 from pdmd.errors import UserError, first_line
-from pdmd.io.checksums import SUMS, changed_file, sums
+from pdmd.io.checksums import SUMS, cached_sha256, changed_file, sums
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.teachers.sources.names import CHECKPOINT_NAME, CHECKPOINTS
 from pdmd.training import compat
@@ -34,6 +35,8 @@ VERSION = 2
 NOTE, POOLS = "checkpoint.json", "pools.pt"
 #: The approximate size of a file, which is assembled in host memory before it is written.
 FILE_BYTES = 2**30
+#: The start of such a file's name. The files that differ only in it have the shards of the same tensors.
+RANK_IN_NAME = re.compile(r"^shard-\d+-")
 
 warnings.filterwarnings("ignore", message="torch.distributed is disabled")  # it is, with one process
 
@@ -112,10 +115,35 @@ def _changed_file(path: Path) -> Path | None:
     return None if compat.is_intact(path) else path
 
 
-def check_intact(checkpoint: Path) -> None:
-    """Raises UserError if a checkpoint is damaged, or has been removed. Call it after reading a checkpoint of a run
-    that may still be going: torch does not notice that the shards of some ranks are missing."""
-    changed = _changed_file(checkpoint)
+def _changed_file_of(checkpoint: Path, groups: Collection[str]) -> Path | None:
+    """As `_changed_file`, but of a folder it reads only the files with these groups of tensors. The critic and the
+    optimisers are many times as large as the student. Checksums are cached, so processes on one machine share them."""
+    from safetensors import SafetensorError, safe_open
+
+    listing, prefixes = checkpoint / SUMS, tuple(f"{group}." for group in groups)
+    path = listing
+    try:
+        lines = listing.read_text(encoding="utf-8").splitlines()
+        checksums = {checkpoint / name: checksum for checksum, _, name in (line.partition("  ") for line in lines)}
+        needed = set()  # without the rank, since a damaged header may hide that a rank has a shard of a tensor
+        for path in checksums:
+            if path.suffix == ".safetensors":
+                with safe_open(path, "pt") as opened:
+                    if any(name.startswith(prefixes) for name in opened.keys()):  # noqa: SIM118
+                        needed.add(RANK_IN_NAME.sub("", path.name))
+        for path, checksum in checksums.items():
+            if RANK_IN_NAME.sub("", path.name) in needed and cached_sha256(path) != checksum:
+                return path
+    except (OSError, ValueError, SafetensorError):
+        return path
+    return None if needed else listing
+
+
+def check_intact(checkpoint: Path, groups: Collection[str] = ()) -> None:
+    """Raises UserError if a checkpoint is damaged, or has been removed. With `groups`, only these groups of tensors
+    count. Call it after reading a checkpoint of a run that may still be going: torch does not notice that the shards of
+    some ranks are missing."""
+    changed = _changed_file_of(checkpoint, groups) if groups and not checkpoint.suffix else _changed_file(checkpoint)
     if changed and not _is_complete(checkpoint):
         raise UserError(
             f"checkpoint {checkpoint} was removed while it was being read; take a newer one, or raise the run's keep"
