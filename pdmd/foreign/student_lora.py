@@ -3,39 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
-from pathlib import Path
+from dataclasses import replace
 
-from safetensors import SafetensorError, safe_open
-
-from pdmd.errors import UserError, warn
+from pdmd.errors import warn
 from pdmd.foreign.choice import states
 from pdmd.foreign.words import guides
-from pdmd.io.files import parse_json
-from pdmd.io.strict import read
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.sampling import EULER, Sampling, lora_file
-
-
-@dataclass(frozen=True)
-class Header:
-    """What an expert's file says of its student. `boundaries` are the noise levels between the student's experts."""
-
-    grid: list[float]
-    boundaries: list[float]
-    steps_of_this_expert: list[int]
-    base_transformer: str
+from pdmd.teachers.sources.student_header import Header, by_transformer, read_header
 
 
 def as_trained(source: ModelSource) -> tuple[ModelSource, Header | None]:
     """If a pipeline's LoRAs are a student's, the pipeline with that student's steps and without guidance, and the
     header with their noise levels. Otherwise the pipeline itself.
 
-    What the user has stated counts. Warns if the samples will not be the student's.
+    The files may come in any order. What the user has stated counts. Warns if the samples will not be the
+    student's.
     """
-    headers = [header for name in source.sampling.lora_names if (header := _read_header(lora_file(name)))]
+    headers = [header for name in source.sampling.lora_names if (header := read_header(lora_file(name)))]
     if not headers:
         return source, None
+    sampling = source.sampling
+    loras, strength = by_transformer(source, sampling.lora_names, sampling.strength)
+    strengths = None if sampling.lora_strength is None else strength
+    source = replace(source, sampling=replace(sampling, lora=loras, lora_strength=strengths))
     header, steps = headers[0], len(headers[0].grid) - 1
     if not states(source.overrides, "steps") and not source.sampling.timesteps:
         source = source.with_options(**{"steps": steps, **source.options})
@@ -61,23 +52,3 @@ def _is_whole(headers: Sequence[Header]) -> bool:
     steps = sorted(step for header in headers for step in header.steps_of_this_expert)
     transformers = {header.base_transformer for header in headers}
     return steps == list(range(len(headers[0].grid) - 1)) and len(transformers) == len(headers)
-
-
-def _read_header(file: Path) -> Header | None:
-    """None if pdmd did not write the file. Raises UserError if the header is damaged."""
-    try:
-        with safe_open(file, "np") as opened:
-            text = (opened.metadata() or {}).get("pdmd")
-    except (OSError, SafetensorError):  # merging the file says what is wrong with it
-        return None
-    if text is None:
-        return None
-    try:
-        content = parse_json(text)
-        header = read(Header, {key: content[key] for key in Header.__dataclass_fields__}, str(file))
-        if len(header.grid) < 2 or header.grid != sorted(set(header.grid), reverse=True):
-            raise ValueError("its noise levels do not fall")
-    except (ValueError, KeyError, TypeError, UserError) as error:
-        advice = "export the student again, with --format lora"
-        raise UserError(f"{file}: pdmd's header in it is damaged; {advice}") from error
-    return header

@@ -14,6 +14,7 @@ from pdmd.teachers.interface import MIXTURE, MODULE, PIPELINE, UNCONDITIONAL, Co
 from pdmd.teachers.sources.model_files import Change, read_student
 from pdmd.teachers.sources.names import ModelSource, find_model, lora_paths
 from pdmd.teachers.sources.sampling import EULER, Strength, lora_file
+from pdmd.teachers.sources.student_header import by_steps, by_transformer
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
     from torch import nn
@@ -54,9 +55,9 @@ def load_teacher(
     Raises UserError if `spec` names no model, if the model cannot be loaded, or if it fails its proof.
     """
     source = find_model(spec) if isinstance(spec, str) else spec
-    _check_sampling_keys(source)
+    check_sampling_keys(source)
     settings = {**source.overrides, **(settings or {})}
-    files = [str(lora_file(name)) for name in lora]
+    files, strength = by_transformer(source, [str(lora_file(name)) for name in lora], strength)
     options = TeacherOptions(compute or Compute(), guidance, embeddings, files, strength, settings)
     teacher = _family(source.kind).load_teacher(source, options)
     if negative_prompt is not None:
@@ -66,7 +67,7 @@ def load_teacher(
     return teacher
 
 
-def _check_sampling_keys(source: ModelSource) -> None:
+def check_sampling_keys(source: ModelSource) -> None:
     """Name the keys of a pdmd.json that a teacher does not follow. Raises UserError if it would be another model."""
     if source.sampling.lora:
         raise UserError(
@@ -123,7 +124,7 @@ def start_student(
         if spec.endswith(".safetensors") and source is None:
             from pdmd.teachers.students.pipeline_start import from_files  # loads diffusers
 
-            from_files(lora_paths(spec), teacher, experts)
+            from_files(by_steps(lora_paths(spec)), teacher, experts)
             return
         source = source or find_model(spec)
         source = source.stands_for or source
