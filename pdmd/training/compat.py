@@ -17,6 +17,10 @@ from torch import Tensor
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.run import Run
+from pdmd.teachers import PIPELINE
+from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.published import CLIP
+from pdmd.teachers.sources.student_header import by_transformer
 from pdmd.trainees import Trainee
 
 #: Only checkpoint folders of version 1 have this file. It is pickled, so it is never read.
@@ -67,7 +71,13 @@ def check_not_pickled(checkpoint: Path) -> None:
         raise UserError(f"checkpoint {checkpoint} was made by many processes of an older pdmd; {advice}")
 
 
-def correction_warnings(run: Run) -> list[str]:
+def keep_shift(teacher: Any) -> None:
+    """Give the teacher of an earlier version's run the shift that Wan had at every size."""
+    if teacher.kind == PIPELINE:
+        teacher.set_shift_for(CLIP.height, CLIP.width)
+
+
+def correction_warnings(run: Run, teacher: ModelSource | None = None) -> list[str]:
     """Warnings for a resumed run that an earlier version began with formulas or weights that are now corrected."""
     if not run.begun_with:
         return []
@@ -88,4 +98,9 @@ def correction_warnings(run: Run) -> list[str]:
             for file in config.lora_files
             if not is_plain(Path(file))
         ]
+    if run.has_earlier_rules and teacher and by_transformer(teacher, config.lora_files, 1.0)[0] != config.lora_files:
+        warnings.append(
+            "begun with an older pdmd, which merged the files of teacher_lora into the wrong transformers: the run "
+            "continues with the right ones; to use them from the first step, start it again with another --out"
+        )
     return warnings

@@ -30,6 +30,7 @@ from pdmd.teachers.runtime.runner import Runner, offloaded, place
 from pdmd.teachers.sources.model_files import Settings, StudentFile
 from pdmd.teachers.sources.names import SHIPPED, ModelSource, find_planned
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
+from pdmd.teachers.sources.published import shift_for_size, with_overrides
 
 #: Limits on the pixels that are decoded in one batch. Over all frames, the limit is one clip of 81 frames of 480 x 832.
 #: Over one frame of each clip, it is one image of 1024 x 1024, since an autoencoder works on a few frames of every clip
@@ -166,6 +167,12 @@ class PipelineTeacher(Runner):
         self.size, self.frames, self.fps = (settings.height, settings.width), settings.frames, settings.fps
         if hasattr(self, "multiple"):  # a stock teacher asks its pipeline
             check_size(self)
+        self.set_shift_for(*self.size)
+
+    def set_shift_for(self, height: int, width: int) -> None:
+        """Take the makers' shift for this size, unless the model is a student or its settings state a shift."""
+        if not (self.source.student or "shift" in {**self.source.settings, **self.overrides}):
+            self.settings = replace(self.settings, shift=shift_for_size(self.defaults(self.pipeline), height, width))
 
     def at_size(self, height: int, width: int) -> PipelineTeacher:
         resized = copy.copy(self)
@@ -189,7 +196,7 @@ class PipelineTeacher(Runner):
     @classmethod
     def settings_for(cls, pipeline: Any, overrides: Mapping[str, Any]) -> Settings:
         """The defaults with the keys of a pdmd.json."""
-        return replace(cls.defaults(pipeline), **overrides)
+        return with_overrides(cls.defaults(pipeline), overrides)
 
     @staticmethod
     def absent_encoder(files: PipelineFolder, part: str) -> nn.Module | None:

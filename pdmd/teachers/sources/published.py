@@ -5,6 +5,7 @@ docs/teachers.md gives the sources of the settings, and says where pdmd differs.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -123,6 +124,10 @@ TI2V = replace(CLIP, frames=121, fps=24, height=704, width=1280, shift=5.0)
 #: folders for 480P and 720P have their own shifts.
 WAN21_I2V = replace(CLIP, steps=40, negative_prompt=f"镜头晃动，{WAN_NEGATIVE}")
 
+#: The shifts of Wan's 14B models for 480 x 832 and for 720 x 1280. Other sizes get the shift of the nearer area.
+SHIFT_480P, SHIFT_720P = 3.0, 5.0
+PIXELS_BETWEEN = (480 * 832 + 720 * 1280) / 2
+
 #: By the names that `--dry-run` takes.
 PUBLISHED = {
     "wan2.1-1.3b": Published(
@@ -132,7 +137,10 @@ PUBLISHED = {
         ("wan2.1_t2v_1.3B_fp16.safetensors",),
     ),
     "wan2.1-14b": Published(
-        "Wan-AI/Wan2.1-T2V-14B-Diffusers", replace(CLIP, shift=3.0), _wan(), ("wan2.1_t2v_14B_fp8_scaled.safetensors",)
+        "Wan-AI/Wan2.1-T2V-14B-Diffusers",
+        replace(CLIP, shift=SHIFT_480P),
+        _wan(),
+        ("wan2.1_t2v_14B_fp8_scaled.safetensors",),
     ),
     "wan2.2-t2v-a14b": Published(
         "Wan-AI/Wan2.2-T2V-A14B-Diffusers",
@@ -146,7 +154,7 @@ PUBLISHED = {
     "wan2.2-ti2v-5b-i2v": Published("", TI2V, _wan_5b("WanImageToVideoPipeline")),
     "wan2.2-i2v-a14b": Published(
         "Wan-AI/Wan2.2-I2V-A14B-Diffusers",
-        replace(CLIP, guidance=3.5, steps=40, shift=3.0),
+        replace(CLIP, guidance=3.5, steps=40, shift=SHIFT_480P),
         _wan("WanImageToVideoPipeline", 0.9, in_channels=36, out_channels=16),
         ("wan2.2_i2v_high_noise_14B_fp8_scaled.safetensors", "wan2.2_i2v_low_noise_14B_fp8_scaled.safetensors"),
     ),
@@ -191,3 +199,16 @@ PUBLISHED = {
     ),
 }
 HUB_IDS = {name: model.hub_id for name, model in PUBLISHED.items() if model.hub_id}
+
+
+def shift_for_size(defaults: Settings, height: int, width: int) -> float:
+    """The makers' shift for a model with these defaults, at another size."""
+    return SHIFT_720P if defaults.shift == SHIFT_480P and height * width > PIXELS_BETWEEN else defaults.shift
+
+
+def with_overrides(defaults: Settings, overrides: Mapping[str, Any]) -> Settings:
+    """A model's defaults with the keys of a pdmd.json. The shift follows the size, unless it is among the keys."""
+    settings = replace(defaults, **overrides)
+    if "shift" in overrides:
+        return settings
+    return replace(settings, shift=shift_for_size(defaults, settings.height, settings.width))

@@ -244,7 +244,10 @@ class StockTeacher(PipelineTeacher):
         self.prompt_encoder = PromptEncoder(self, survey)
 
     def resize(self, size: Mapping[str, int]) -> None:
+        shift = self.settings.shift
         super().resize(size)
+        if self.settings.shift != shift:
+            self.levels = noise_levels(self.pipeline.scheduler, self.settings.shift)
         if self.resized:
             self.prove()
 
