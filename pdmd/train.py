@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Iterable
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
@@ -23,15 +22,15 @@ from pdmd.plan import warm_start_plan
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.run import Run
 from pdmd.step import fit_fake, fit_fake_on, reused_samples, update_student
-from pdmd.teachers import Teacher
 from pdmd.teachers.sources.names import ModelSource, find_model, names_checkpoint
 from pdmd.trainees import NotFinite
 from pdmd.training import advice, checkpoints, compat
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
 from pdmd.training.checkpoint_student import student_of
+from pdmd.training.checks import check_samples, fitted
 from pdmd.training.ema import update_ema
-from pdmd.training.experts import experts_warning, on_teachers_experts
+from pdmd.training.experts import experts_warning
 from pdmd.training.prompt_images import in_shape_of_images
 from pdmd.training.reporter import Reporter, ignore
 from pdmd.training.rounding import keep_small_updates
@@ -84,23 +83,18 @@ def prepare(
         config = replace(config, start_from=start_source.name)
     elif config.start_from and not checkpointed and source.module:
         start_source = find_model(config.start_from, module=source.module)
+    with processes.main_process_first(), during("loading the teacher"):
+        teacher = teacher_of(config, config.compute, source=source)
+    check_samples(config, teacher)
+    config = fitted(in_shape_of_images(config, teacher, bool(resumed_sha256), warn), teacher)
+    if warn:
+        for warning in filter(None, (*teacher.differences(), experts_warning(config, teacher.bounds))):
+            warn(warning)
     with processes.main_process_first():
-        with during("loading the teacher"):
-            teacher = teacher_of(config, config.compute, source=source)
-        teacher.shape(teacher.frames)  # raises UserError if the family makes no clips of this length
-        config = in_shape_of_images(config, teacher, bool(resumed_sha256), warn)
-        config = on_teachers_experts(on_teachers_grid(config, teacher), teacher.bounds)
-        teacher.check_student(config.plan().grid, lora="lora" in (config.student, config.fake))
-        if warn:
-            for warning in filter(None, (*teacher.differences(), experts_warning(config, teacher.bounds))):
-                warn(warning)
         start = states.start_weights(teacher, config, start_source) if config.start_from and not checkpointed else []
-        if start_source and start_source.checkpoint:
-            shutil.rmtree(start_source.folder.parent)  # it is temporary, and the run may take days
-        batches = Batches(teacher, config, warn, resumed_sha256)
-    if config.context > 1:
-        for bucket in batches.encoded_prompts:
-            check_tokens(batches.sized[bucket.size], config, [bucket.frames])
+    if start_source and start_source.checkpoint:
+        shutil.rmtree(start_source.folder.parent)  # it is temporary, and the run may take days
+    batches = Batches(teacher, config, warn, resumed_sha256)
     if tuning_log and teacher.tunable and config.context == 1:  # context parallelism limits both choices
         config = _tuned(config, teacher, batches, tuning_log)
     for net in teacher.experts:
@@ -113,16 +107,6 @@ def _start_checkpoint(config: Config, warn: Log, module: FlowModel | None) -> Mo
     checkpoint = processes.broadcast(checkpoints.named(Path(config.start_from), warn))
     with processes.main_process_first(), during("loading the teacher"):
         return student_of(checkpoint, config.device, warn, module)
-
-
-def on_teachers_grid(config: Config, teacher: Teacher) -> Config:
-    """The configuration with the noise levels that the teacher's pipeline can sample a student at, if they are not
-    those of the method. Raises UserError if the configuration has others."""
-    wanted = replace(config, grid=()).plan().grid
-    grid = teacher.student_grid(wanted)
-    if config.grid and not torch.allclose(torch.tensor(config.grid), torch.tensor(grid)):
-        raise UserError(f"teacher {teacher.name} cannot have a student at the noise levels of grid; leave it out")
-    return replace(config, grid=() if grid == wanted else grid)
 
 
 def _tuned(config: Config, teacher: Any, batches: Batches, log: Log) -> Config:
@@ -141,20 +125,6 @@ def _tuned(config: Config, teacher: Any, batches: Batches, log: Log) -> Config:
     return replace(config, attention=fastest.attention, compile=fastest.compile)
 
 
-def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> None:
-    """Raises UserError if `context` processes cannot share the tokens of clips of these lengths, in frames."""
-    if config.compile:
-        raise UserError("context does not work with compile; leave one of them out")
-    for frames in lengths:
-        tokens = teacher.tokens(frames)
-        if tokens is None:
-            raise UserError(
-                f"context = {config.context}: teacher {teacher.name} cannot split its tokens over processes"
-            )
-        if tokens % config.context:
-            raise UserError(f"context = {config.context} does not divide the {tokens} tokens of a sample")
-
-
 @also_accepts("pdmd.compat:train_with_callbacks", report=Reporter)
 def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
     """Train to the end and return the student's folder. With `resume`, continue from the newest checkpoint.
@@ -163,13 +133,15 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
     """
     with closing(run), advice.memory_advice(run, task.teacher.kind):
         if processes.rank() == 0:
-            corrections = compat.correction_warnings(run)
+            corrections = compat.correction_warnings(run, task.source)
             teacher, prompts = task.teacher, task.batches.sha256
             differences = run.note_or_compare(teacher.identity(), prompts, teacher.pin, teacher.earlier_identities())
             for warning in differences + corrections:
                 report.warn(warning)
         run.adopt(task.config, processes.broadcast(checkpoints.last_step(run.checkpoints)))
         task = replace(task, changes=run.changes, earlier_rules=run.has_earlier_rules)
+        if task.earlier_rules:
+            compat.keep_shift(task.teacher)
         task.batches.bars = report.bars
         write_student(task, _all_steps(run, task, resume, report), run.student)
         return run.student

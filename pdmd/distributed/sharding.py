@@ -62,14 +62,17 @@ def keep_dtype(net: nn.Module) -> None:
             module.register_forward_hook(lambda module, args, output: output.to(args[0].dtype))
 
 
-def _enable_context_parallelism(net: Any, device: torch.device, context: int) -> None:
-    """Enable diffusers' Ulysses context parallelism: `context` neighbouring ranks each compute part of a sample's
-    tokens, and attention sees all tokens. Raises UserError if `context` does not divide the number of attention
-    heads."""
-    from diffusers import ContextParallelConfig, ParallelConfig
-
+def check_heads(net: Any, context: int) -> None:
+    """Raises UserError if `context` does not divide the number of a transformer's attention heads."""
     if net.config.num_attention_heads % context:
         raise UserError(f"context = {context} does not divide the {net.config.num_attention_heads} attention heads")
+
+
+def _enable_context_parallelism(net: Any, device: torch.device, context: int) -> None:
+    """Enable diffusers' Ulysses context parallelism: `context` neighbouring ranks each compute part of a sample's
+    tokens, and attention sees all tokens."""
+    from diffusers import ContextParallelConfig, ParallelConfig
+
     mesh = _context_mesh(device.type, context)
     config = ParallelConfig(context_parallel_config=ContextParallelConfig(ulysses_degree=context, mesh=mesh))
     config.setup(rank(), world_size(), device, mesh=mesh)

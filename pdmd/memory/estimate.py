@@ -243,9 +243,10 @@ def on_disk(size: Size, config: Config) -> tuple[float, float]:
 
 def embedding_bytes(size: Size, config: Config) -> int:
     """The most bytes that a run's encoded prompts take in their cache. Padding is not stored, so short prompts may take
-    less. A first frame is encoded at each size."""
-    elements = size.prompt + sum(other.first_frame_latent for other in size.smaller)
-    return precision(config.device).itemsize * elements * count_prompts(config)
+    less. A first frame is encoded at each size, and in float32 on every device."""
+    text = precision(config.device).itemsize * (size.prompt - size.first_frame_latent)
+    first_frames = 4 * sum(each.first_frame_latent for each in (size, *size.smaller))
+    return (text + first_frames) * count_prompts(config)
 
 
 def step_flops(size: Size, config: Config) -> float:

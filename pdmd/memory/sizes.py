@@ -120,6 +120,8 @@ def size_in(blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) ->
     level_per_token = family.first_frames and bool(blueprint.options.get("expand_timesteps"))
     first_frame_channels = config.in_channels - config.out_channels if family.first_frames else 0
     first_frame_latent = first_frame_channels * math.prod(latent[1:])
+    if level_per_token:  # the first frame replaces a frame of the latent
+        first_frame_latent = math.prod(latent) // latent[1]
     tokens, feed_forward = math.prod(latent[1:]) // 4, getattr(config, "ffn_dim", 4 * width)
     per_token = sum(m.weight.numel() for name, m in adapted.items() if not PROMPT_LAYERS.search(name))
     return Size(
@@ -232,6 +234,7 @@ def counted_size(teacher: StockTeacher, counts: Counts) -> Size:
         attention_flops=counts.attention_flops,
         latent=latent,
         prompt=counts.prompt,
+        first_frame_latent=counts.prompt if settings.image else 0,  # any of its tensors may be the image's
         encoder=sum(count_parameters(getattr(teacher.pipeline, part)) for part in teacher.encoders),
         autoencoder=count_parameters(teacher.pipeline.vae),
         decoding=counts.decoding,

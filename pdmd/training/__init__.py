@@ -1,6 +1,7 @@
 """The parts of the training loop in train.py.
 
 task.py                the teacher and the batches of a run, and writing its student
+checks.py              whether the settings suit the teacher, in training and in a dry run
 reporter.py            the callbacks for progress and warnings
 schedule.py            which phase a step belongs to
 state.py               the networks, optimisers and learning rates of each phase
@@ -18,7 +19,7 @@ checkpoints.py         saving and loading the state
 checkpoint_student.py  the student in a checkpoint
 resume.py              the settings that a resumed run may change
 advice.py              what to change after a NaN or a lack of memory
-signals.py             Ctrl-C, SIGTERM and a closed terminal
+signals.py             Ctrl-C, SIGTERM, a scheduler's warning and a closed terminal
 tuner.py               choosing the fastest attention backend and whether to compile
 compat.py              checkpoints and run folders of earlier versions
 """

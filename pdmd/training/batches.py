@@ -34,11 +34,11 @@ class Batches:
 
     def __init__(self, teacher: Teacher, config: Config, warn: Log | None = None, resumed_sha256: str = "") -> None:
         """`warn` gets warnings about the prompts; with it, slow encoding also shows a progress bar. For a resumed run,
-        `resumed_sha256` is the checksum of the prompts that it began with."""
+        `resumed_sha256` is the checksum of the prompts that it began with. All ranks must call this."""
         self.teacher, self.config, self.plan = teacher, config, config.plan()
         saves_memory = config.accumulate > 1 or config.checkpointing  # then sampling uses micro-batches, too
         self.split = RowSplit(config.context, config.rows_at_once(processes.world_size()) if saves_memory else None)
-        self.with_stills = config.image_every > 0 and teacher.frames > 1 and not teacher.first_frames
+        self.with_stills = trains_on_stills(config, teacher)
         prompts = prompts_of(config, teacher, [teacher.frames, *[1] * self.with_stills], warn, resumed_sha256)
         #: The checksum of all prompts and first frames.
         self.sha256 = checksum(prompts.values())
@@ -46,8 +46,9 @@ class Batches:
         self.sized = [teacher.at_size(*size) for size in parse_sizes(config)] or [teacher]
         #: The prompts of each bucket: of each size, and of single frames too if every `image_every`-th step has those.
         self.encoded_prompts: dict[Bucket, EncodedPrompts] = {}
+        show_progress = bool(warn) and processes.rank() == 0
         for frames, size in product(prompts, range(len(self.sized))):
-            self.encoded_prompts[Bucket(frames, size)] = self._encode(prompts[frames], self.sized[size], bool(warn))
+            self.encoded_prompts[Bucket(frames, size)] = self._encode(prompts[frames], self.sized[size], show_progress)
         #: The bucket of each step so far.
         self._schedule: list[Bucket] = []
         #: Makes a progress bar while a large pool is sampled.
@@ -162,6 +163,11 @@ class Batches:
             cached.replace(outdated, x, rows, sizes[0])
             cached.streams = streams
         return cached
+
+
+def trains_on_stills(config: Config, teacher: Teacher) -> bool:
+    """Whether some steps of a run on clips train on single frames."""
+    return config.image_every > 0 and teacher.frames > 1 and not teacher.first_frames
 
 
 def answered(bounds: Sequence[float], level: float | None) -> tuple[float, float]:

@@ -44,6 +44,13 @@ class ImageFiles(Sequence[References]):
             raise UserError(f"{where}: {error}") from error
         return images[0] if len(images) == 1 else tuple(images)
 
+    def check_present(self) -> None:
+        """Raises UserError with the line if a file is missing. It reads none of them."""
+        for where, paths in self.files:
+            for path in paths:
+                if not path.exists():
+                    raise UserError(f"{where}: there is no file {path}")
+
 
 @dataclass(frozen=True)
 class Cropped(Sequence[References]):
@@ -103,6 +110,12 @@ def _quoted(columns: Sequence[str]) -> str:
     return " and ".join(map(repr, columns))
 
 
+def check_aspect_ratio(config: Config, teacher: Teacher) -> None:
+    """Raises UserError if `aspect_ratio` is set for a teacher that does not edit."""
+    if config.aspect_ratio and not teacher.edits:
+        raise UserError(f"teacher {teacher.name} edits no images: leave out aspect_ratio, and set a size in pdmd.json")
+
+
 def in_shape_of_images(config: Config, teacher: Teacher, resumed: bool, warn: Log | None) -> Config:
     """Give the teacher's samples their aspect ratio, and return the configuration that records it.
 
@@ -110,8 +123,7 @@ def in_shape_of_images(config: Config, teacher: Teacher, resumed: bool, warn: Lo
     the shape that it began with. `warn` gets a warning about images of another shape. Raises UserError if
     `aspect_ratio` is set for a teacher that does not edit.
     """
-    if config.aspect_ratio and not teacher.edits:
-        raise UserError(f"teacher {teacher.name} edits no images: leave out aspect_ratio, and set a size in pdmd.json")
+    check_aspect_ratio(config, teacher)
     ratios: dict[str, float] = {}
     if config.prompts and teacher.first_frames and not resumed:
         path = Path(config.prompts)

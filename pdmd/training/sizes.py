@@ -61,7 +61,7 @@ def size_settings(config: Config, source: ModelSource) -> list[dict[str, int]]:
     length = {"frames": config.frames} if config.frames else {}
     sizes = [{"height": height, "width": width} | length for height, width in parse_sizes(config)]
     size_shares(config)
-    if (sizes or length) and not _has_own_code(source):
+    if (sizes or length) and not has_own_code(source):
         advice = "set one size in its pdmd.json" if source.kind == PIPELINE else "leave it out"
         raise UserError(
             f"teacher {source.name} takes no {'sizes' if sizes else 'frames'}, which is for the families with their "
@@ -70,7 +70,8 @@ def size_settings(config: Config, source: ModelSource) -> list[dict[str, int]]:
     return sizes or [length]
 
 
-def _has_own_code(source: ModelSource) -> bool:
+def has_own_code(source: ModelSource) -> bool:
+    """Whether a model is a pipeline with a family of its own, and so no stock teacher."""
     if source.kind != PIPELINE:
         return False
     from pdmd.teachers.load_pipeline import FAMILIES, family_of  # loads diffusers

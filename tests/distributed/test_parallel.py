@@ -12,21 +12,27 @@ import time
 from collections.abc import Callable
 from datetime import timedelta
 from pathlib import Path
+from unittest import mock
 
 import numpy as np
 import pytest
 import torch
+from safetensors.torch import load_file
 
 from pdmd.config import make_config
-from pdmd.distributed import processes
+from pdmd.distributed import processes, sharding
 from pdmd.errors import UserError
 from pdmd.io.checksums import SUMS, sha256
+from pdmd.media import write_png
 from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.teachers.load import load_teacher
-from pdmd.train import Interrupted, check_tokens, prepare, train
+from pdmd.teachers.runtime import embeddings
+from pdmd.train import Interrupted, prepare, train
 from pdmd.training import checkpoints, validation_metrics
 from pdmd.training import state as states
+from pdmd.training.checks import check_tokens
+from pdmd.training.rounding import dither
 from pdmd.training.sizes import Bucket
 from pdmd.training.training_prompts import EncodedPrompts
 from tests.support import tiny_pipelines
@@ -433,3 +439,50 @@ def test_ctrl_c_with_several_processes_saves_and_exits_with_130(tmp_path):
     assert started.returncode == 130, said
     assert "Traceback" not in said
     assert said.count(f"interrupted at step {checkpoints.last_step(run / 'checkpoints')};") == 1
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("caches", [1, 2])
+def test_processes_with_one_cache_share_the_encoding(tmp_path, caches):
+    """For the paper's recipe, one process would encode first frames for hours. Two caches stand for two machines."""
+    teacher, rng = tiny_pipelines.wan22_i2v(tmp_path / "wan", domain="open"), np.random.default_rng(0)
+    with (tmp_path / "prompts.jsonl").open("w") as file:
+        for i in range(6):
+            write_png(tmp_path / f"{i}.png", rng.integers(0, 256, (32, 32, 3), np.uint8))
+            print(json.dumps({"text": "a red circle" + " left" * i, "image": f"{i}.png"}), file=file)
+
+    def encode(cache: str) -> None:
+        settings = *SMALL, f"prompts={tmp_path / 'prompts.jsonl'}", f"embeddings={tmp_path / cache}"
+        prepare(make_config("phased", str(teacher), None, settings))
+
+    def count_files(folder: Path) -> None:
+        with mock.patch.object(embeddings, "_write", wraps=embeddings._write) as write:
+            encode(f"cache-{processes.rank() % caches}")
+        (folder / f"count-{processes.rank()}").write_text(str(write.call_count))
+
+    assert two_train(tmp_path, count_files)[0] == DONE
+    counts = [int((tmp_path / f"count-{rank}").read_text()) for rank in (0, 1)]
+    assert counts == {1: [7, 6], 2: [13, 13]}[caches]  # six first frames, six prompts and the negative prompt
+    encode("alone")
+    assert sorted(os.listdir(tmp_path / "cache-0")) == sorted(os.listdir(tmp_path / "alone"))
+    for file in (tmp_path / "alone").iterdir():
+        torch.testing.assert_close(load_file(tmp_path / "cache-0" / file.name), load_file(file))
+
+
+@pytest.mark.long
+def test_two_processes_dither_as_one_does(tmp_path):
+    """Five rows do not split evenly, and a single row leaves one process without a shard."""
+
+    def dithered() -> torch.nn.Module:
+        net = torch.nn.Sequential(torch.nn.Linear(3, 5), torch.nn.Linear(5, 1))
+        for parameter in net.parameters():
+            parameter.data.fill_(0.375)
+        dither(sharding.shard(net, torch.device("cpu")), torch.Generator().manual_seed(0))
+        return net
+
+    def save(folder: Path) -> None:
+        if weights := sharding.weights_of(dithered()):
+            torch.save(weights, folder / "two.pt")
+
+    assert two_train(tmp_path, save)[0] == DONE
+    torch.testing.assert_close(torch.load(tmp_path / "two.pt"), dithered().state_dict(), rtol=0, atol=0)

@@ -18,6 +18,8 @@ from pdmd.prompt_files.prompt_summary import count_words
 from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
 from pdmd.teachers.interface import TokenLimit
 from pdmd.teachers.load import load_teacher
+from pdmd.teachers.sources.names import find_model
+from pdmd.teachers.sources.published import PUBLISHED
 from tests.support import real_size_pipelines, stock_pipelines
 
 
@@ -132,3 +134,49 @@ def test_the_dry_run_names_the_largest_micro_batch_of_each_gpu():
     (line,) = [line for line in advice.dry_run(size, config, 1).splitlines() if "time on" in line and "H100" in line]
     assert line.split()[:3] == ["--set", f"accumulate={16 // on_h100}", str(on_h100)]
     assert "at a time" not in advice.dry_run(replace(size, gains_from_batches=False), config, 1)
+
+
+@pytest.mark.parametrize(
+    ("settings", "problem"),
+    [
+        (["sizes=[32x32,1080x1920]"], "1080 x 1920 pixels are not multiples of 16"),
+        (["frames=8"], "makes 1 + 4 k frames"),
+        (["guidance=4", "guidance_2=3"], "takes 1 guidance weight"),
+        (["shift=5000", "steps=40"], "lower shift"),
+        (["aspect_ratio=1.5"], "edits no images"),
+        (["start_from=runs/gone"], "there is no folder"),
+        (["prompts=empty.txt"], "empty.txt"),
+    ],
+)
+def test_the_dry_run_refuses_what_training_refuses(refused, wan_folder, tmp_path, settings, problem):
+    """Otherwise people learn of it on the GPUs that they have rented."""
+    (tmp_path / "empty.txt").touch()
+    command = "train", "--teacher", wan_folder, "--method=sgts", *(f"--set={setting}" for setting in settings)
+    assert problem in refused(*command)
+    assert problem in refused(*command, "--dry-run")
+
+
+def test_the_dry_run_checks_a_published_model_without_its_files(refused, cli, tmp_path, capfd):
+    command = "train", "--teacher=wan2.2-i2v-a14b", "--dry-run"
+    assert "not multiples of 16" in refused(*command, "--set=sizes=[1080x1920]")
+    assert "40 attention heads" in refused(*command, "--gpus=3", "--set=context=3")
+    (tmp_path / "prompts.jsonl").write_text('{"text": "a fox", "image": "gone.png"}')
+    assert "no file gone.png" in refused(*command, "--set=prompts=prompts.jsonl")
+    assert cli(*command) == 0
+    assert "trains on prompts with first frames" in capfd.readouterr().err
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", PUBLISHED)
+def test_the_dry_run_accepts_every_published_model(cli, name):
+    assert cli("train", "--teacher", name, "--dry-run") == 0
+
+
+@pytest.mark.parametrize("name", ["wan2.2-i2v", "wan2.2-5b-i2v"])
+def test_the_stated_cache_has_room_for_first_frames_in_float32(tiny, name):
+    source, settings = find_model(str(tiny(name))), ["device=cuda", "prompt_count=1", "sizes=[32x64,64x64]"]
+    config, teacher = make_config(None, source.name, None, settings), load_teacher(source)
+    image = stock_pipelines.picture(0)
+    frames = sum(teacher.at_size(height, 64).encode(["a"], [image]).given.nbytes for height in (32, 64))
+    text = 2 * sizes.PROMPT * teacher.pipeline.transformer.config.text_dim
+    assert estimate.embedding_bytes(sizes.size_of_run(source, config), config) == text + frames

@@ -44,6 +44,7 @@ from pdmd.teachers.sources.published import Blueprint
 from pdmd.trainees import Trainee
 from pdmd.training import state as states
 from pdmd.training.batches import Batches
+from pdmd.training.checks import check_tokens
 from pdmd.training.sizes import Bucket
 from pdmd.training.state import State
 from tests.support.simulation.cuda import GPU
@@ -114,7 +115,7 @@ def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Pie
             teacher.training_prompts = lambda *_: Prompts(["a prompt"], [black])
         batches = _Batches(teacher, config)
         if config.context > 1:
-            train.check_tokens(teacher, config, [teacher.frames])
+            check_tokens(teacher, config, [teacher.frames])
         for net in teacher.experts:
             sharding.shard(net, teacher.device, config.context)
         state = states.begin(teacher, config, stage)

@@ -1,0 +1,58 @@
+"""Wan's 14B models have a shift of 3 for 480p, and of 5 for 720p. Version 0.5.0 gave them 3 at every size."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from pdmd import train as trainer
+from pdmd.config import make_config
+from pdmd.run import Run
+from pdmd.teachers.load import load_teacher
+from pdmd.teachers.load_planned import planned_teacher
+from pdmd.teachers.sources.names import find_planned
+from pdmd.training.reporter import Reporter
+from tests.support import tiny_pipelines
+from tests.training.test_resume import TINY
+
+LARGE = {"height": 720, "width": 1280}
+
+
+@pytest.fixture(scope="module")
+def like_14b(tmp_path_factory) -> Path:
+    """A tiny pipeline with the heads by which pdmd recognises Wan2.1-14B."""
+    return tiny_pipelines.wan21(tmp_path_factory.mktemp("wan") / "wan", heads=40)
+
+
+@pytest.mark.parametrize(("name", "shift"), [("wan2.2-i2v-a14b", 5), ("wan2.1-1.3b", 8)])
+def test_only_the_shift_for_480p_follows_the_size(name, shift):
+    assert planned_teacher(find_planned(name), LARGE).shift == shift
+
+
+def test_the_shift_follows_a_new_size_unless_it_is_stated(like_14b):
+    teacher, stated = load_teacher(str(like_14b), settings=LARGE), load_teacher(str(like_14b), settings={"shift": 3.0})
+    assert teacher.shift == 5
+    teacher.resize({"height": 832, "width": 480})
+    assert teacher.shift == 3
+    for model in teacher, stated:
+        model.resize(LARGE)
+    assert (teacher.shift, stated.shift) == (5, 3)
+
+
+def test_a_released_run_keeps_its_shift(like_14b, tmp_path, monkeypatch):
+    """Its log has the metrics of the teacher's samples at that shift."""
+
+    def shift_in_training(run: Run) -> float:
+        task = trainer.prepare(run.config)
+        trainer.train(run, task, True, Reporter())
+        return task.teacher.shift
+
+    monkeypatch.setattr(trainer, "_all_steps", lambda *_: None)
+    monkeypatch.setattr(trainer, "write_student", lambda *_: None)
+    config = make_config("sgts", str(like_14b), None, [*TINY.split(), "sizes=[720x1280]"])
+    assert shift_in_training(Run.create(tmp_path / "run", config)) == 5
+    assert shift_in_training(Run.reopen(tmp_path / "run")) == 5
+    content = json.loads((tmp_path / "run/config.json").read_text())
+    del content["made_of"]["rules"]
+    (tmp_path / "run/config.json").write_text(json.dumps(content))
+    assert shift_in_training(Run.reopen(tmp_path / "run")) == 3
