@@ -16,7 +16,7 @@ from pdmd.teachers.sources.names import find_planned
 from pdmd.train import prepare
 from pdmd.training import state as states
 from pdmd.training.prompt_images import Cropped
-from pdmd.training.sizes import size_of_step
+from pdmd.training.sizes import Bucket, size_of_step
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.random_tensors import rng
 from tests.training.test_resume import TINY, TINY_OPTIONS, weights
@@ -110,3 +110,15 @@ def test_a_stock_pipeline_refuses_sizes(refused, tmp_path, options):
     assert "set one size in its pdmd.json" in refused(
         "train", "--teacher", folder, "--method=sgts", "--set", SIZES, *options
     )
+
+
+def test_each_size_trains_on_first_frames_of_its_own_shape(tiny, tmp_path):
+    """The pipeline would squeeze a wide image into a tall clip."""
+    image = np.random.default_rng(0).integers(0, 256, (32, 64, 3), np.uint8)
+    write_png(tmp_path / "wide.png", image)
+    (tmp_path / "prompts.jsonl").write_text(json.dumps({"text": "a red circle", "image": "wide.png"}))
+    settings = *TINY.split(), "sizes=[16x32,32x16]", f"prompts={tmp_path / 'prompts.jsonl'}"
+    batches = prepare(make_config("phased", str(tiny("wan2.2-i2v")), None, settings)).batches
+    for size, cropped in enumerate([image, image[:, 24:40]]):
+        trained_on = batches.encoded_prompts[Bucket(5, size)].read(torch.tensor([0])).given
+        assert torch.equal(trained_on, batches.sized[size].encode(["a red circle"], [cropped]).given)

@@ -226,6 +226,6 @@ def test_progress_is_measured_as_a_fraction_of_what_guidance_changes(monkeypatch
     began = state.begin(task.teacher, config)
     headway = GuidanceProgress(probe, config.plan(), began, 0)
     assert headway.measure() == pytest.approx(0, abs=1e-5)
-    guided = task.teacher.guided(headway.x, torch.ones(len(headway.x)), headway.cond)
+    guided = task.teacher.guided(headway.samples[0], torch.ones(len(headway.samples[0])), headway.cond)
     monkeypatch.setattr(task.teacher, "velocity", lambda *_: guided)
     assert headway.measure() == pytest.approx(1, abs=1e-5)
