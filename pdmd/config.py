@@ -45,6 +45,16 @@ Samples = Annotated[int, Range(0, 10**6)]
 ADAPTER_RATE = 10
 #: The settings that a resumed run may change although they change what it learns. The run and its student record that.
 RECORDED_CHANGES = ("lr", "fake_lr", "warm_start_lr", "fits", "image_fits")
+#: The other settings that pdmd's advice changes. A job's recipe does not undo such a change when it is requeued.
+ADVISED_CHANGES = (
+    "dtype",
+    "accumulate",
+    "checkpointing",
+    "offload",
+    "keep_attention",
+    "probe_every",
+    "generator_steps",
+)
 #: All settings that a resumed run may change: also where its files are, how it is computed and validated, its length.
 ON_RESUME = (
     *RECORDED_CHANGES,
@@ -355,21 +365,28 @@ def resolved(config: Config) -> Config:
     return replace(config, dtype=config.compute.dtype)
 
 
+@dataclass(frozen=True)
+class Stated:
+    """The settings that a command states: its `options`, and those of the `recipe` that it names."""
+
+    options: dict[str, Any]
+    recipe: dict[str, Any] | None = None
+
+
 def stated_settings(
     method: str | None,
     teacher: str | None,
     recipe: Path | None,
     overrides: Overrides,
     find: Callable[[str], ModelSource] = find_planned,
-) -> dict[str, Any]:
-    """The settings that a command states: by its options, and in the file or the recipe that it names. Raises UserError
-    for an unknown key, and for a value of the wrong type or range."""
+) -> Stated:
+    """Raises UserError for an unknown key, and for a value of the wrong type or range."""
     options = _options(method, teacher, overrides)
     if recipe is None:
-        return options
+        return Stated(options)
     choice = choose(method, teacher, recipe, overrides, find)
     keys = for_method(choice.recipe.stated or choice.recipe.base, choice.config.method, str(recipe))
-    return {key: getattr(choice.config, key) for key in keys} | options
+    return Stated(options, {key: getattr(choice.config, key) for key in keys})
 
 
 def check_files(config: Config) -> None:

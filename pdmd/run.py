@@ -1,7 +1,8 @@
 """A run's folder.
 
 config.json      all settings, the folder that their paths start from, the versions of libraries, and the checksums of
-                 teacher and prompts, the teacher's commit on the hub, and which learning rates changed at which step
+                 teacher and prompts, the teacher's commit on the hub, which learning rates changed at which step, and
+                 the values that other settings had before
 metrics.jsonl    one line per step, with validation metrics at some steps; its key `stage` is the phase's index
 tensorboard/     the same as curves
 checkpoints/     the newest few, each a folder step-N
@@ -30,7 +31,7 @@ import numpy as np
 import torch
 from torch.utils.tensorboard import SummaryWriter
 
-from pdmd.config import RECORDED_CHANGES, Config
+from pdmd.config import ADVISED_CHANGES, RECORDED_CHANGES, Config
 from pdmd.distributed import processes
 from pdmd.errors import UserError
 from pdmd.io.files import check_new, claim, parse_json, without_path, write_bytes
@@ -183,6 +184,9 @@ class Run:
             old, new = getattr(self.config, setting), getattr(config, setting)
             if old != new:
                 changes.append(Change(last_checkpoint, setting, old, new))
+        for setting in ADVISED_CHANGES:
+            if getattr(self.config, setting) != getattr(config, setting):
+                self.content.setdefault("replaced", []).append([setting, getattr(self.config, setting)])
         if changes:
             self.content["changes"] = [dataclasses.asdict(change) for change in changes]
         if last_checkpoint == self.config.generator_steps < config.generator_steps:

@@ -9,8 +9,8 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from pdmd.config import ON_RESUME, Config, from_dict
-from pdmd.errors import UserError
+from pdmd.config import ON_RESUME, RECORDED_CHANGES, Config, Stated, from_dict
+from pdmd.errors import UserError, warn
 from pdmd.io.files import parse_json
 from pdmd.io.hub import HUB_ID
 from pdmd.io.strict import check
@@ -91,10 +91,12 @@ def recorded_changes(folder: Path, content: Mapping[str, Any]) -> list[Change]:
     return stored["changes"] or []
 
 
-def changed_settings(folder: Path, stated: Mapping[str, Any]) -> dict[str, Any]:
-    """Those of the `stated` settings that differ from the run's. Raises UserError if one of them may not change."""
-    config, _ = read_config(folder, check_plan=False, teacher=stated.get("teacher", ""))
-    changes = {key: value for key, value in stated.items() if value != getattr(config, key)}
+def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
+    """Those of the `stated` settings that differ from the run's, except for those that would undo a change of the run.
+    Raises UserError if one of them may not change."""
+    settings = (stated.recipe or {}) | stated.options
+    config, content = read_config(folder, check_plan=False, teacher=settings.get("teacher", ""))
+    changes = {key: value for key, value in settings.items() if value != getattr(config, key)}
     if changes.get("dtype") == "auto":  # the run keeps what that has chosen
         del changes["dtype"]
     if fixed := [key for key in changes if key not in ON_RESUME]:
@@ -104,4 +106,41 @@ def changed_settings(folder: Path, stated: Mapping[str, Any]) -> dict[str, Any]:
             f"{folder} has {fixed[0]} = {getattr(config, fixed[0])}, and {fixed[0]} cannot change; for other "
             f"settings, start a new run with another --out{start} (docs/train.md)"
         )
+    earlier = _earlier_values(folder, content)
+    for key, value in list(changes.items()):
+        if [key, value] not in earlier:
+            continue
+        now = getattr(config, key)
+        if _is_from_first_command(key, stated, content):
+            del changes[key]
+            command = f"pdmd train --resume --out {quote(str(folder))} --set {key}={str(value).lower()}"
+            _warn_once(f"{folder} keeps {key}={now}, which replaced this command's {value}; to go back: {command}")
+        elif key in RECORDED_CHANGES:
+            _warn_once(f"{folder} goes back to {key}={value}, which it had replaced with {now}")
     return changes
+
+
+def _earlier_values(folder: Path, content: Mapping[str, Any]) -> list[list[Any]]:
+    """Each setting that the run has changed, with a value that it had before."""
+    replaced = content.get("replaced", [])
+    if not isinstance(replaced, list):
+        raise UserError(f'{folder / "config.json"} is damaged; remove its key "replaced"')
+    return [*replaced, *([change.setting, change.old] for change in recorded_changes(folder, content))]
+
+
+def _is_from_first_command(key: str, stated: Stated, content: Mapping[str, Any]) -> bool:
+    """Whether a setting with an earlier value only repeats the command that began the run, as a requeued job does.
+
+    A command that could begin a run names a teacher, a method or a recipe. The user's own module must always be named,
+    so there a setting in the command is taken as deliberate.
+    """
+    if key not in stated.options:
+        return True
+    is_whole = stated.recipe is not None or bool(stated.options.keys() & {"teacher", "method"})
+    return is_whole and key in RECORDED_CHANGES and not trains_module(content)
+
+
+def _warn_once(text: str) -> None:
+    """Warn in the first process only. It does not ask torch, which is not loaded yet."""
+    if os.environ.get("RANK", "0") == "0":
+        warn(text)

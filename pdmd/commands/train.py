@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from pdmd.errors import INTERRUPTED, Interrupted, UserError, visible
-from pdmd.io.files import as_json, json_output
+from pdmd.io.files import as_json, check_no_checkpoint, json_output
+from pdmd.io.warning_signals import warnings_as_sigterm
 from pdmd.job import Job, run_job, warn_once
 from pdmd.plan import METHODS
 from pdmd.teachers import MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
@@ -104,13 +105,16 @@ def train(
     elif processes > 1 and "LOCAL_RANK" not in os.environ:
         from pdmd.distributed.launcher import launch
 
-        raise typer.Exit(launch(sys.argv[1:], processes))
+        with warnings_as_sigterm():
+            raise typer.Exit(launch(sys.argv[1:], processes))
     if dry_run and FUNCTION_NAME.fullmatch(teacher or ""):
         raise UserError("--dry-run cannot estimate your own module; time a short run with --set generator_steps=10")
     job = Job(method, teacher, recipe, overrides, out, resume)
-    with _processes(out, dry_run):
+    with warnings_as_sigterm(), _processes(out, dry_run):
         if resume and out is None:
             raise UserError("--resume needs --out, the folder of the run to resume")
+        if resume and out:
+            check_no_checkpoint(out)
         if resume and not (job.continues or method or teacher or recipe):  # no new run, so --out is probably mistyped
             raise UserError(f"{out} is not a run folder: it has no config.json")
         if not dry_run:
@@ -170,6 +174,8 @@ def _timed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool
 
     if gpus > 1:
         raise UserError(f"the dry run times {config.teacher} on one device of this machine: leave out --gpus")
+    if config.prompts:
+        raise UserError(f"teacher {config.teacher} takes no prompts: leave out --set prompts")
     needs = unet.requirements(source, config)
     print(unet.dry_run(config, needs))
     return needs
@@ -177,8 +183,10 @@ def _timed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool
 
 def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool) -> dict[str, Any]:
     from pdmd.memory import advice, sizes
+    from pdmd.training.checks import check_without_weights
     from pdmd.training.experts import experts_warning, on_teachers_experts
 
+    check_without_weights(source, config, resumed, warn_once)
     size = sizes.size_of_run(source, config)
     config = on_teachers_experts(config, size.bounds)
     if warning := experts_warning(config, size.bounds):

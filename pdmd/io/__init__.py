@@ -7,5 +7,5 @@ hub.py          the Hugging Face hub: commits, downloads, and what its errors me
 python_file.py  runs a file that the user names as FILE.py:FUNCTION
 csv_file.py     tables that spreadsheets open safely
 progress.py     progress bars
-command.py      errors and signals become exit codes
+command.py      errors and signals become exit codes; warning_signals.py adds those of a scheduler
 """

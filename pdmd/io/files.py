@@ -8,6 +8,7 @@ import hashlib
 import json
 import os
 import re
+import shlex
 import shutil
 import stat
 import sys
@@ -148,10 +149,20 @@ def write_cached(path: Path, content: str | bytes) -> None:
 def check_new(folder: Path) -> None:
     """Raises UserError if a new run cannot write into a folder, or would overwrite something there. The lock and the
     temporary files of a killed process do not count."""
+    check_no_checkpoint(folder)
     if folder.exists() and (not folder.is_dir() or any(not _is_leftover(path) for path in folder.iterdir())):
         resume = "add --resume to continue it, or " if (folder / "config.json").is_file() else ""
         raise UserError(f"{folder} already exists; {resume}choose another --out")
     check_place("--out", folder, folder=True)
+
+
+def check_no_checkpoint(folder: Path) -> None:
+    """Raises UserError if a checkpoint is named in place of a run's folder, as other trainers take it for resuming."""
+    if folder.match("step-*") and ((folder / "checkpoint.json").is_file() or folder.suffix == ".pt"):
+        raise UserError(
+            f"{folder} is a checkpoint, and a run resumes only from its newest; to go back to this one, start a run "
+            f"with another --out and --set {shlex.quote(f'start_from={folder}')}"
+        )
 
 
 def _is_leftover(path: Path) -> bool:

@@ -1,4 +1,4 @@
-"""Signals that ask a run to stop: Ctrl-C, SIGTERM, and SIGHUP from a terminal that was closed."""
+"""Signals that ask a run to stop: Ctrl-C, SIGTERM, a scheduler's warning, and SIGHUP from a closed terminal."""
 
 from __future__ import annotations
 
@@ -6,9 +6,11 @@ import math
 import signal
 import threading
 import time
+from contextlib import ExitStack
 from types import FrameType
 
 from pdmd.distributed import processes
+from pdmd.io.warning_signals import warnings_as_sigterm
 
 HANGUP = getattr(signal, "SIGHUP", None)  # Windows has none
 
@@ -24,7 +26,10 @@ class Signals:
             numbers.append(HANGUP)
         if threading.current_thread() is not threading.main_thread():  # only that thread gets signals
             numbers = []
-        self.previous_handlers = {number: signal.signal(number, self._catch) for number in numbers}
+        self._restore = ExitStack()
+        for number in numbers:
+            self._restore.callback(signal.signal, number, signal.signal(number, self._catch))
+        self._restore.enter_context(warnings_as_sigterm())
         return self
 
     def _catch(self, number: int, frame: FrameType | None) -> None:
@@ -35,5 +40,4 @@ class Signals:
         return processes.any_rank(time.monotonic() - self.since >= seconds)
 
     def __exit__(self, *_: object) -> None:
-        for number, handler in self.previous_handlers.items():
-            signal.signal(number, handler)
+        self._restore.close()

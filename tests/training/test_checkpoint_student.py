@@ -1,13 +1,16 @@
 """A checkpoint is a model: the student that its run would give if it ended there."""
 
+import hashlib
 import json
 import shutil
 from pathlib import Path
 
 import pytest
 import torch
+from safetensors.torch import load_file
 
 from pdmd.config import make_config
+from pdmd.errors import UserError
 from pdmd.io.checksums import SUMS, sha256
 from pdmd.run import Run
 from pdmd.sample import load_model
@@ -16,6 +19,7 @@ from pdmd.trained import find_trained
 from pdmd.training import checkpoints
 from pdmd.training.reporter import Reporter
 from tests.support import stock_pipelines
+from tests.support.hostile_inputs import flipped
 from tests.training.test_resume import STILL, TINY_OPTIONS, weights
 
 SETTINGS = "batch=8 pool=16 fits=1 probe_every=0 ema=0.9 checkpoint_every=1 keep=99".split()
@@ -166,3 +170,27 @@ def test_a_checkpoint_needs_the_teacher_that_it_was_trained_on(cli, refused, tmp
     content = file.read_bytes()
     file.write_bytes(content[:-4] + bytes(4))
     assert "wan has changed" in refused("export", "run/checkpoints/step-000002", "out")
+
+
+def test_only_the_files_with_the_student_are_hashed(tmp_path, monkeypatch):
+    """The critic and the optimisers of Wan2.2 take hundreds of gigabytes. Damage in the student still shows."""
+    monkeypatch.setattr(checkpoints, "FILE_BYTES", 10**5)
+    run = trained(tmp_path / "run", "sgts", "generator_steps=1")
+    files = {file: load_file(file) for file in run.glob("checkpoints/*/*.safetensors")}
+    of_student = {file for file, tensors in files.items() if any(name.startswith("experts.") for name in tensors)}
+    assert len(of_student) < len(files) / 2
+    hashed, digest = set(), hashlib.file_digest
+    monkeypatch.setattr(hashlib, "file_digest", lambda file, name: hashed.add(Path(file.name)) or digest(file, name))
+    student_in(run, 1)
+    assert hashed & files.keys() == of_student
+    damaged = max(of_student)
+    damaged.write_bytes(flipped(damaged.read_bytes(), -1))
+    with pytest.raises(UserError, match=f"{damaged.name} is damaged"):
+        student_in(run, 1)
+
+
+def test_resuming_at_a_checkpoint_names_start_from(stopped, refused):
+    """Other trainers take the checkpoint to go back to."""
+    for words in ["--resume"], ["--resume", "--teacher=mixture"], ["--teacher=mixture"]:
+        line = refused("train", *words, "--out=run/checkpoints/step-000002")
+        assert "--set start_from=run/checkpoints/step-000002" in line

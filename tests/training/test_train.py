@@ -233,7 +233,7 @@ def test_a_changed_file_of_a_student_is_named(whole, tmp_path):
     load_model(str(student))  # other tools write none
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2])
 def test_interrupt_saves_and_exits_130(tmp_path, number, monkeypatch, cli, capsys):
     run, step = tmp_path / "run", trainer.train_step
 
