@@ -22,7 +22,7 @@ class FusedLinear(Linear):
 
     def forward(self, x: Tensor, *args: Any, **kwargs: Any) -> Tensor:
         base: Any = self.base_layer
-        name = next(iter(self.active_adapters), None)
+        name = next(iter(self.active_adapters), "")
         if name not in self.lora_A:
             return base(x)
         rows = x.reshape(-1, x.shape[-1])
