@@ -196,12 +196,11 @@ def _teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
     from pdmd.recipes.compat import teacher_as_begun
     from pdmd.run_config import teacher_pin, trains_module
 
-    needs_module = trains_module(run.content) and "domain" not in run.begun_with["teacher"]  # or it is built in
-    if job.module and run.begun_with and not needs_module:
+    if job.module and run.begun_with and not trains_module(run.content):
         raise UserError(f"{run.folder} is a run of {run.config.teacher}, not of your own module; choose another --out")
     if job.module:
         return job.module
-    if needs_module:
+    if trains_module(run.content):
         raise UserError(
             f"{run.folder} trains your own module, and a run's folder alone never runs code; name the teacher "
             f"again: {run.resume_command}"

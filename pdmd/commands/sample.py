@@ -85,7 +85,7 @@ def sample(
     source = source.with_options(height=height, width=width)
     unconditional = source.kind == UNCONDITIONAL
     seeds = seed or list(range(SHEET_SAMPLES if unconditional else 1))
-    takes_prompts = bool(module.condition) if module else source.takes_prompts
+    takes_prompts = bool(source.module.condition) if source.module else source.takes_prompts
     if prompt and (unconditional or (module and not takes_prompts)):
         raise UserError(
             f"{model} makes {'images' if unconditional else 'samples'} without a prompt: leave out --prompt"
@@ -95,7 +95,7 @@ def sample(
     prompt = prompt or ""
     for number in seeds:
         check_number("--seed", number, 0, 2**62)
-    if not module and (expected := source.outline):
+    if expected := source.outline:
         _output_path(expected, prompt, image, frames, len(seeds), out)  # before minutes of loading
     compute = compute_in(device, dtype or (module.dtype if module else None))
 

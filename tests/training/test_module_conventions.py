@@ -129,6 +129,16 @@ def test_a_wrong_convention_gets_a_warning_with_the_likely_argument(network, arg
     assert f"its convention may be wrong; try {advice}" in capsys.readouterr().err
 
 
+def test_a_network_too_large_for_that_test_still_samples(capsys):
+    def small_batches(x, t, labels):
+        if len(x) > 2:
+            raise torch.OutOfMemoryError("CUDA out of memory")
+        return velocity(x, t, labels)
+
+    assert load_model(images(Exact(small_batches))).latents(["a"], [0]).isfinite().all()
+    assert "too little memory to test the convention" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize(
     ("arguments", "time_scale"),
     [

@@ -124,15 +124,20 @@ class ModuleTeacher(Teacher):
         """Warnings about a module that may give a poor student. A built-in module is known to be right."""
         if self.domain != OPEN:
             return []
-        prompts, count = self.model.prompts, sample_count(self.model)
-        cond = self.encode([prompts[i * len(prompts) // count] for i in range(count)]).to(self.device)
-        warnings = [convention_warning(self.model, self.caller.dtype, self.experts[0], _tensors(cond), self.device)]
+        warnings = [self._convention_warning()]
         if self.outside_parameters:
             warnings.append(
                 f"{self.name} uses {self.outside_parameters} trainable parameter(s) that are not part of it, so its "
                 "student does not train them; store their network in the module, or freeze it"
             )
         return [warning for warning in warnings if warning]
+
+    def _convention_warning(self) -> str:
+        cond = self.encode(_spread(self.model.prompts, sample_count(self.model))).to(self.device)
+        try:
+            return convention_warning(self.model, self.caller.dtype, self.experts[0], _tensors(cond), self.device)
+        except torch.OutOfMemoryError:  # the test's batch may be larger than any that the user asks for
+            return f"there is too little memory to test the convention of {self.name}, so look at its samples"
 
     @torch.no_grad()
     def projected_velocity(self, net: nn.Module) -> list[float]:
@@ -143,8 +148,8 @@ class ModuleTeacher(Teacher):
     @ordinary_modes()
     def take_fingerprint(self) -> Fingerprint:
         """What the module and its condition compute now."""
-        all_prompts, count = self.model.prompts, min(len(self.model.prompts), FINGERPRINT_PROMPTS)
-        prompts = [all_prompts[i * len(all_prompts) // count] for i in range(count)]
+        all_prompts = self.model.prompts
+        prompts = _spread(all_prompts, min(len(all_prompts), FINGERPRINT_PROMPTS))
         parts = {"output": self.projected_velocity(self.experts[0])}
         if self.model.condition:
             parts["condition"] = projections(tree_leaves(_tensors(self.encode(prompts))))
@@ -278,6 +283,11 @@ class ModuleTeacher(Teacher):
         """Version 0.5.0 hashed the names of compiled layers with their prefix."""
         if any(COMPILED in name for name in self.net.state_dict()):
             yield {"sha256": weights_sha256(self.experts[0], ignored_prefix="")}
+
+
+def _spread(prompts: Sequence[str], count: int) -> list[str]:
+    """`count` prompts, evenly spaced. They repeat if there are fewer."""
+    return [prompts[i * len(prompts) // count] for i in range(count)]
 
 
 def _tensors(cond: Any) -> Any:
