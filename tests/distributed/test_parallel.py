@@ -50,6 +50,7 @@ RUNS = {
     "full": ("few-step", "wan", (*SMALL, "generator_steps=2", "student=full", "fake=full")),
     "lora": ("phased", "wan", (*SMALL, *LORA, "fake=lora", "fake_rank=2", "pool=5", "checkpointing=true", "ema=0.5")),
     "half": ("few-step", "wan", (*SMALL, *LORA, "generator_steps=2", "fake=lora", "fake_rank=2", "dtype=bfloat16")),
+    "half-paper": ("sgts", "wan", (*SMALL, *LORA, "generator_steps=2", "fake=full", "dtype=bfloat16", "probe_every=2")),
     "context": ("few-step", "wan", (*SMALL, "generator_steps=2", "student=full", "fake=full", "context={size}")),
     "context-lora": (
         "phased",
@@ -377,7 +378,7 @@ def test_the_command_under_torchrun(tmp_path):
 def test_networks_of_two_experts_in_two_processes(tmp_path):
     """Student and critic are fully fine-tuned, LoRA, or one of each. The ranks split rows or tokens."""
     tiny_pipelines.wan_two(tmp_path / "wan")
-    names = [name for name, (_, teacher, _) in RUNS.items() if teacher == "wan" and name != "half"]
+    names = [name for name, (_, teacher, _) in RUNS.items() if teacher == "wan" and not name.startswith("half")]
     for name in names:
         finish(start(tmp_path, f"one-{name}", name))
     ended, lines = two_train(tmp_path, *names)
@@ -486,3 +487,16 @@ def test_two_processes_dither_as_one_does(tmp_path):
 
     assert two_train(tmp_path, save)[0] == DONE
     torch.testing.assert_close(torch.load(tmp_path / "two.pt"), dithered().state_dict(), rtol=0, atol=0)
+
+
+@pytest.mark.long
+def test_a_sharded_critic_in_bfloat16_starts_as_that_of_one_process(tmp_path):
+    """It is copied from the teacher's shards, and then dithered."""
+    tiny_pipelines.wan(tmp_path / "wan", domain="open")
+    assert two_train(tmp_path, "half-paper")[0] == DONE
+    finish(start(tmp_path, "one", "half-paper"))
+    critics = [tiny_pipelines.wan_transformer() for _ in range(2)]
+    for critic, run in zip(critics, ("two-half-paper", "one"), strict=True):
+        checkpoints.load_network(critic, tmp_path / run / "checkpoints/step-000002", "fake")
+    two, one = (critic.blocks[0].attn1.to_q.weight for critic in critics)
+    assert (two - one).abs().median() < 0.1 * (one - one.bfloat16()).abs().median()

@@ -18,7 +18,7 @@ from pdmd.training import state as states
 from pdmd.training.rounding import dither, keep_small_updates
 from pdmd.training.validation_metrics import ValidationMetrics
 from pdmd.training.validation_set import GuidanceProgress, ValidationSet
-from tests.support import tiny_pipelines
+from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.random_tensors import rng
 from tests.training.test_resume import STILL, TINY, TINY_OPTIONS
 
@@ -152,3 +152,13 @@ def test_a_small_merged_lora_survives_another_export_and_start_from(cli, tmp_pat
         settings = *TINY.split(), "dtype=bfloat16", "student=full", f"start_from={start}"
         (first_weights,) = prepare(make_config("sgts", str(wan), None, settings)).start
         assert arrived(flat(first_weights).bfloat16() - base, whole - base) == pytest.approx(1, abs=0.15)
+
+
+@pytest.mark.long
+def test_a_stock_teacher_trains_with_fused_adapters(cli, tmp_path):
+    """Its pipeline hands the network float32 inputs."""
+    folder = stock_pipelines.save(stock_pipelines.sdxl, tmp_path / "sdxl")
+    options = "--method=sgts", "--student=lora", "--fake=lora", "--set=checkpointing=true", *TINY_OPTIONS, BFLOAT16
+    assert cli("train", "--teacher", folder, *options, "--out=run") == 0
+    factors = load_file(tmp_path / "run/student/expert_1.safetensors")
+    assert all(x.any() for name, x in factors.items() if "to_v.lora_B" in name)
