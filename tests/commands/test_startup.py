@@ -97,7 +97,7 @@ BAD = {
     "bench|--model|sprites|--suite|all|--prompts|x": "--prompts belongs to one suite",
     "bench|prepare": "the only action is prepare-i2v",
     "prompts|motoin": "did you mean 'motion'",
-    "prompts|motion|--domain|world": "--domain world: known: sprites, open",
+    "prompts|motion|--domain|world": "--domain world: known: pans, sprites, open",
     "prompts|motion|--format|yaml": "--format yaml: known: text, csv, jsonl",
     "prompts|motion|--out|p.json": "--out p.json: it must end in .txt, .csv, .jsonl, or add --format",
     "compare|there|there|--accept": "--accept and --reason TEXT go together",

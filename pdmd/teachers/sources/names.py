@@ -312,8 +312,8 @@ def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> Mod
 def needs_module(name: object) -> UserError:
     """The error for a student or a checkpoint of a user's own module, if that module is not given."""
     return UserError(
-        f"{name} is a student of your own module, whose code is not in its folder; load it in Python with "
-        f"pdmd.load_student({str(name)!r}, teacher)"
+        f"{name} is a student of your own module, whose code is not in its folder; add --teacher FILE.py:make, or "
+        f"load it in Python with pdmd.load_student({str(name)!r}, teacher)"
     )
 
 
