@@ -11,7 +11,7 @@ concurrency:
 jobs:
   tests:
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 75
     env:
       # The runner has no GPU: torch and torchvision come from the CPU index (their +cpu builds count as newer
       # than the package index's CUDA builds of the same version), everything else from the package index.
@@ -26,11 +26,7 @@ jobs:
       - run: bash .ci/run
   long:
     runs-on: ubuntu-latest
-    timeout-minutes: 45
-    strategy:
-      fail-fast: false
-      matrix:
-        session: ["long", "acceptance -- -m extended"]
+    timeout-minutes: 75
     env:
       PIP_EXTRA_INDEX_URL: https://download.pytorch.org/whl/cpu
     steps:
@@ -40,4 +36,4 @@ jobs:
           python-version: "3.11"
           cache: pip
           cache-dependency-path: constraints.txt
-      - run: pip install -c constraints.txt nox && nox -s ${{ matrix.session }}
+      - run: pip install -c constraints.txt nox && nox -s long

@@ -18,7 +18,7 @@ from .stand_ins import SD15, WAN, WAN_I2V, Z_IMAGE
 from .terminal import Shown, Terminal
 
 THREE_USES = "Three uses"
-#: `.ci/run` has time for these pages. The others are marked `extended`.
+#: The other pages are marked `extended`, so that a quick run can leave them out.
 CORE_PAGES = "README.md", "docs/compare.md", "docs/measure.md", "docs/models.md"
 OWN_MODULES = ROOT / "tests/support/own_modules.py"
 #: What the placeholders on a page stand for.
