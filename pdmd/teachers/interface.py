@@ -8,6 +8,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, TypeVar, get_args
 
+from pdmd.arguments import as_device, as_dtype
 from pdmd.errors import UserError, check_choices, check_known, first_line
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
@@ -127,6 +128,8 @@ class Compute:
     keep_attention: bool = False
 
     def __post_init__(self) -> None:
+        object.__setattr__(self, "dtype", as_dtype("dtype", self.dtype))
+        object.__setattr__(self, "device", as_device("device", self.device))
         check_choices(self)
 
     @property
