@@ -38,6 +38,7 @@ from pdmd.teachers.sources.kinds import call_parameters, length_argument, pipeli
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.public_students import FASTWAN
+from pdmd.teachers.sources.published import with_overrides
 from pdmd.teachers.sources.sampling import Sampling, lora_file
 
 #: The names of the parts that denoise.
@@ -285,7 +286,7 @@ def load_pipeline_model(source: ModelSource, compute: Compute) -> PipelineModel:
     identity: dict[str, Any] = {**weights, CONFIGURATION: files.configuration_sha256, **files.options}
     if convert_for_autoencoder(pipeline, dtype):
         identity["autoencoder"] = "float32"
-    settings = replace(arguments.default_settings(pipeline), **keys)
+    settings = with_overrides(arguments.default_settings(pipeline), keys)
     if lora_files:
         merge(pipeline, denoisers(pipeline), lora_files, sampling.strength, name, settings)
         identity["fine_tune"] = identity_of(lora_files, sampling.strength)

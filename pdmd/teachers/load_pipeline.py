@@ -173,7 +173,8 @@ def _full_experts(teacher: PipelineTeacher, count: int, dtype: torch.dtype) -> l
 
 def _merged(source: ModelSource, options: TeacherOptions) -> PipelineTeacher:
     """Load a LoRA student as a teacher. Its adapters are merged into copies of the base."""
-    base, adapted = _load_experts(source, TeacherOptions(Compute(), embeddings=options.embeddings))
+    on_cpu = Compute(options.compute.dtype)  # in its final dtype, so that a LoRA in the base is rounded stochastically
+    base, adapted = _load_experts(source, TeacherOptions(on_cpu, embeddings=options.embeddings))
     assert source.student
     experts = [plain(net, getattr(torch, options.compute.dtype)) for net in adapted]
     setattr(base.pipeline, base.denoiser, experts[0])  # frees the base's networks

@@ -2,15 +2,19 @@
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from pdmd import train as trainer
+from pdmd.benchmark.compare.render.sampling import other_sampling
 from pdmd.config import make_config
 from pdmd.run import Run
+from pdmd.sample import load_source
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.load_planned import planned_teacher
 from pdmd.teachers.sources.names import find_planned
+from pdmd.teachers.sources.sampling import Sampling
 from pdmd.training.reporter import Reporter
 from tests.support import tiny_pipelines
 from tests.training.test_resume import TINY
@@ -56,3 +60,12 @@ def test_a_released_run_keeps_its_shift(like_14b, tmp_path, monkeypatch):
     del content["made_of"]["rules"]
     (tmp_path / "run/config.json").write_text(json.dumps(content))
     assert shift_in_training(Run.reopen(tmp_path / "run")) == 3
+
+
+@pytest.mark.parametrize("scheduler", [None, "euler"])
+def test_a_benchmark_takes_the_shift_of_its_size_and_names_that_of_an_earlier_baseline(like_14b, scheduler):
+    source = find_planned(str(like_14b)).sampled_with(Sampling(scheduler=scheduler))
+    now = load_source(source.with_options(**LARGE)).identity
+    baseline, result = (SimpleNamespace(generation={"model": model}) for model in (now | {"shift": 3.0}, now))
+    assert other_sampling(baseline, result) == ["the time shifts differ: 5, and 3 for the base"]
+    assert other_sampling(result, result) == []

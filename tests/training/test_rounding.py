@@ -10,7 +10,8 @@ from safetensors.torch import load_file
 from torch import nn
 
 from pdmd.config import make_config
-from pdmd.teachers import Lora
+from pdmd.teachers import Compute, Lora
+from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.fused_lora import fuse_adapters
 from pdmd.teachers.runtime.lora import adapt
 from pdmd.train import prepare
@@ -152,6 +153,11 @@ def test_a_small_merged_lora_survives_another_export_and_start_from(cli, tmp_pat
         settings = *TINY.split(), "dtype=bfloat16", "student=full", f"start_from={start}"
         (first_weights,) = prepare(make_config("sgts", str(wan), None, settings)).start
         assert arrived(flat(first_weights).bfloat16() - base, whole - base) == pytest.approx(1, abs=0.15)
+
+    # A LoRA student of the export, as a teacher. Its own adapter has learned nothing.
+    assert cli("train", "--teacher=whole", "--method=sgts", *TINY_OPTIONS, STILL, "--out=second") == 0
+    (net,) = load_teacher(str(tmp_path / "second"), compute=Compute("bfloat16")).experts
+    assert arrived(flat(net.state_dict()) - base, whole - base) == pytest.approx(1, abs=0.15)
 
 
 @pytest.mark.long

@@ -11,12 +11,15 @@ SAMPLING = "sampling"
 
 
 def other_sampling(base: Result, student: Result) -> list[str]:
-    """A remark if the samplers differ, and one if a seed gave the two other noise. Nothing is known of functions and of
-    other programs' files."""
+    """A remark each if the samplers differ, if the time shifts do, and if a seed gave the two other noise. Nothing is
+    known of functions and of other programs' files."""
     remarks = []
     before, after = _sampler(base), _sampler(student)
     if before and after and before != after:
         remarks.append(f"the samplers differ: {after}, and {before} for the base")
+    base_shift, shift = _shift(base), _shift(student)
+    if base_shift and shift and base_shift != shift:
+        remarks.append(f"the time shifts differ: {shift:.3g}, and {base_shift:.3g} for the base")
     before, after = _noise(base), _noise(student)
     if before and after and before != after:
         remarks.append("each seed gave the two other noise, so the samples of a pair are unrelated")
@@ -26,6 +29,12 @@ def other_sampling(base: Result, student: Result) -> list[str]:
 def _sampler(result: Result) -> str | None:
     sampler: str | None = result.generation.get("model", {}).get("sampler")
     return sampler
+
+
+def _shift(result: Result) -> float | None:
+    """The time shift of a model that is not pdmd's student. Up to version 0.5.0, Wan's was the same at every size."""
+    shift: float | None = result.generation.get("model", {}).get("shift")
+    return shift
 
 
 def _noise(result: Result) -> str | None:
