@@ -78,7 +78,8 @@ def teacher_pin(content: Mapping[str, Any]) -> str:
 
 
 def trains_module(content: Mapping[str, Any]) -> bool:
-    """Whether the content of a run's config.json says that its teacher is the user's own module."""
+    """Whether the content of a run's config.json says that its teacher is the user's own module. A built-in
+    module has a domain."""
     begun_with = content.get("made_of")
     teacher = begun_with.get("teacher") if isinstance(begun_with, dict) else None
     return isinstance(teacher, dict) and teacher.get("family") == MODULE and "domain" not in teacher
