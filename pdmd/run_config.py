@@ -18,7 +18,7 @@ from pdmd.recipes.compat import with_missing_settings
 from pdmd.teachers import EMBEDDED, MODULE
 from pdmd.teachers.compat import earlier_settings
 from pdmd.teachers.sources.model_files import PIN, Change, StudentFile, has_student
-from pdmd.teachers.sources.names import STUDENT, names_checkpoint, relocated
+from pdmd.teachers.sources.names import FUNCTION_NAME, STUDENT, names_checkpoint, relocated
 from pdmd.version import is_newer
 
 #: The version of run folders; it rises when their layout or meaning changes.
@@ -112,9 +112,10 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
         if [key, value] not in earlier:
             continue
         now = getattr(config, key)
-        if _is_from_first_command(key, stated, content):
+        if _is_from_first_command(key, stated, config, content):
             del changes[key]
-            command = f"pdmd train --resume --out {quote(str(folder))} --set {key}={str(value).lower()}"
+            teacher = f" --teacher {quote(config.teacher)}" if FUNCTION_NAME.fullmatch(config.teacher) else ""
+            command = f"pdmd train --resume --out {quote(str(folder))}{teacher} --set {key}={str(value).lower()}"
             _warn_once(f"{folder} keeps {key}={now}, which replaced this command's {value}; to go back: {command}")
         elif key in RECORDED_CHANGES:
             _warn_once(f"{folder} goes back to {key}={value}, which it had replaced with {now}")
@@ -129,16 +130,21 @@ def _earlier_values(folder: Path, content: Mapping[str, Any]) -> list[list[Any]]
     return [*replaced, *([change.setting, change.old] for change in recorded_changes(folder, content))]
 
 
-def _is_from_first_command(key: str, stated: Stated, content: Mapping[str, Any]) -> bool:
+def _is_from_first_command(key: str, stated: Stated, config: Config, content: Mapping[str, Any]) -> bool:
     """Whether a setting with an earlier value only repeats the command that began the run, as a requeued job does.
 
     A command that could begin a run names a teacher, a method or a recipe. The user's own module must always be named,
-    so there a setting in the command is taken as deliberate.
+    so its name does not count. In Python, a call's settings are taken as deliberate.
     """
     if key not in stated.options:
         return True
-    is_whole = stated.recipe is not None or bool(stated.options.keys() & {"teacher", "method"})
-    return is_whole and key in RECORDED_CHANGES and not trains_module(content)
+    undoes_extension = key == "generator_steps" and stated.options[key] < config.generator_steps
+    if key not in RECORDED_CHANGES and not undoes_extension:
+        return False
+    names_method = stated.recipe is not None or "method" in stated.options
+    if trains_module(content):
+        return names_method and bool(FUNCTION_NAME.fullmatch(config.teacher))
+    return names_method or "teacher" in stated.options
 
 
 def _warn_once(text: str) -> None:

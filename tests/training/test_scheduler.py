@@ -49,6 +49,23 @@ def test_the_same_command_keeps_a_lowered_learning_rate(cli, tmp_path, capsys, s
     assert settings_of(run)["lr"] == 1e-3
 
 
+def test_the_same_command_keeps_an_extension(cli, tmp_path):
+    job, run = (*JOB, "--set=generator_steps=2"), tmp_path / "run"
+    assert cli(*job) == cli(*RESUME, "--set=generator_steps=4") == 0
+    stop_after(run, 3)
+    assert cli(*job) == 0
+    assert last_step(run / "checkpoints") == 4
+
+
+def test_the_same_command_keeps_the_lowered_learning_rate_of_a_module(cli, tmp_path):
+    (tmp_path / "mine.py").write_text("from tests.support.own_modules import images as make")
+    resume = *RESUME, "--teacher=mine.py:make"
+    job = *resume, "--method=sgts", "--set=lr=1e-3", *(f"--set={x}" for x in SHORT)
+    assert cli(*job, "--set=generator_steps=2") == cli(*resume, "--set=lr=1e-4", "--set=generator_steps=3") == 0
+    assert cli(*job, "--set=generator_steps=4") == 0
+    assert settings_of(tmp_path / "run")["lr"] == 1e-4
+
+
 def test_a_recipe_undoes_no_advice_but_may_be_edited(cli, tmp_path):
     recipe, run, job = tmp_path / "job.toml", tmp_path / "run", (*JOB, "--recipe=job.toml")
     recipe.write_text("generator_steps = 2\naccumulate = 1\nlr = 1e-3")
