@@ -85,11 +85,7 @@ def _merge_denoisers(
     pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str], strength: Strength, name: str
 ) -> list[FineTune]:
     """Merge the files into the denoisers, and return what changed in each."""
-    if len(files) % len(denoisers):
-        raise UserError(
-            f"{name} has {len(denoisers)} transformers and got {len(files)} LoRA file(s); give one for each, "
-            "beginning with the transformer for high noise, and further files in the same order"
-        )
+    _check_count(denoisers, files, name)
     merged = [FineTune({}, {}) for _ in denoisers]
     for index, (file, factor) in enumerate(_with_strengths(files, strength)):
         k = index % len(denoisers)
@@ -98,6 +94,27 @@ def _merge_denoisers(
         with _fitting(file, name):
             merged[k].add(merge_file(denoisers[k], file, factor, convert=converter(pipeline)))
     return merged
+
+
+def _check_count(denoisers: Sequence[nn.Module], files: Sequence[str], name: str) -> None:
+    if len(files) % len(denoisers):
+        raise UserError(
+            f"{name} has {len(denoisers)} transformers and got {len(files)} LoRA file(s); give one for each, "
+            "beginning with the transformer for high noise, and further files in the same order"
+        )
+
+
+def check_fit(pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str], name: str) -> None:
+    """Raises UserError unless there are files for each denoiser, and those on the disk name its layers. The denoisers
+    need no weights."""
+    _check_count(denoisers, files, name)
+    for index, file in enumerate(map(Path, files)):
+        if not file.is_file():  # it is on the hub
+            continue
+        names = LayerNames(denoisers[index % len(denoisers)], converter(pipeline))
+        with _fitting(file, name):
+            for layer, part, change in read_changes(file, lambda key: not TEXT_ENCODER.match(key)):
+                names.targets(layer, part, len(change.x))
 
 
 def _named_experts(file: Path) -> set[str]:

@@ -14,7 +14,7 @@ from pdmd.errors import UserError
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.teachers import Teacher
 from pdmd.teachers.load import check_sampling_keys
-from pdmd.teachers.sources.names import ModelSource, check_name, lora_paths
+from pdmd.teachers.sources.names import ModelSource, check_name, find_model, lora_paths, names_checkpoint
 from pdmd.training.batches import trains_on_stills
 from pdmd.training.experts import on_teachers_experts
 from pdmd.training.prompt_images import ImageFiles, check_aspect_ratio
@@ -69,7 +69,8 @@ def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> No
 def check_without_weights(source: ModelSource, config: Config, has_begun: bool, warn: Log) -> None:
     """Raises UserError for what training would refuse, as far as a pipeline's small files show it. The prompts and
     `start_from` of a run that `has_begun` were accepted then."""
-    from pdmd.teachers.load_planned import planned_teacher  # loads diffusers
+    from pdmd.teachers.fine_tune import check_fit  # both load diffusers
+    from pdmd.teachers.load_planned import planned_teacher
 
     check_sampling_keys(source)
     guidance = {} if config.guidance_weights is None else {"guidance": config.guidance_weights}
@@ -78,6 +79,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
     if has_own_code(source):
         check_samples(config, teacher)
         fitted(config, teacher)
+        check_fit(teacher.pipeline, teacher.experts, config.lora_files, teacher.name)
     elif config.context > 1:  # any other pipeline shows its sizes and noise levels only when it runs
         check_tokens(teacher, config, [teacher.frames])
     if not has_begun:
@@ -92,6 +94,11 @@ def _check_start(config: Config) -> None:
                 raise UserError(f"cannot read start_from {file}: there is no such file")
     elif config.start_from:
         check_name(config.start_from)
+        is_finished = Path(config.start_from).is_dir() and not names_checkpoint(config.start_from)
+        student = find_model(config.start_from).student if is_finished else None
+        if student and not student.lora and config.student == "lora":
+            problem = "has fully fine-tuned networks, which do not fit into adapters"
+            raise UserError(f"start_from {config.start_from} {problem}; add --student full")
 
 
 def _check_prompts(config: Config, teacher: Teacher, warn: Log) -> None:

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import diffusers
 import pytest
 import torch
-from safetensors.torch import load_file
+from safetensors.torch import load_file, save_file
 
 from pdmd.config import make_config
 from pdmd.memory import advice, counting, estimate, sizes
@@ -146,11 +146,14 @@ def test_the_dry_run_names_the_largest_micro_batch_of_each_gpu():
         (["aspect_ratio=1.5"], "edits no images"),
         (["start_from=runs/gone"], "there is no folder"),
         (["prompts=empty.txt"], "empty.txt"),
+        (["teacher_lora=other.safetensors"], "other.safetensors does not fit"),
     ],
 )
 def test_the_dry_run_refuses_what_training_refuses(refused, wan_folder, tmp_path, settings, problem):
     """Otherwise people learn of it on the GPUs that they have rented."""
     (tmp_path / "empty.txt").touch()
+    factors = {"foo.lora_A.weight": torch.ones(2, 3), "foo.lora_B.weight": torch.ones(3, 2)}
+    save_file(factors, tmp_path / "other.safetensors")
     command = "train", "--teacher", wan_folder, "--method=sgts", *(f"--set={setting}" for setting in settings)
     assert problem in refused(*command)
     assert problem in refused(*command, "--dry-run")
