@@ -162,6 +162,18 @@ def test_a_run_is_not_returned_or_extended_after_its_code_was_mended(part, run, 
     assert load_model(MENDED[part]).identity != load_model(images()).identity
 
 
+def test_a_run_is_not_returned_after_its_betas_were_corrected(tmp_path):
+    """Two schedules can be so close that the network's output barely shows it."""
+
+    def with_betas(betas: torch.Tensor) -> pdmd.FlowModel:
+        return images(predicts="epsilon", betas=betas, forward=lambda net, x, t, cond: net(x, t / 1000, cond))
+
+    distill(with_betas(torch.linspace(1e-4, 0.02, 1000)), tmp_path / "run")
+    distill(with_betas(torch.linspace(1e-4, 0.02, 1000, dtype=torch.float64)), tmp_path / "run")
+    with pytest.raises(UserError, match="teacher"):
+        distill(with_betas(torch.linspace(0.00085**0.5, 0.012**0.5, 1000) ** 2), tmp_path / "run")
+
+
 def test_rounding_is_no_change_and_a_small_difference_gets_a_warning(run, capsys):
     distill(scaled(1.001), run, generator_steps=3)
     distill(images(), run, generator_steps=4, dtype="bfloat16")

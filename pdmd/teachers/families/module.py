@@ -171,7 +171,7 @@ class ModuleTeacher(Teacher):
 
     def shape(self, frames: int) -> tuple[int, ...]:
         if frames != self.frames:
-            advice = "; for the diversity of its clips, add clips=True" if frames == 1 else ""
+            advice = "; for the diversity of its clips, add clips=True or --clips" if frames == 1 else ""
             raise UserError(f"{self.name} makes samples of {self.frames} frame(s), not of {frames}{advice}")
         return tuple(self.model.shape)
 
@@ -184,7 +184,7 @@ class ModuleTeacher(Teacher):
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
         """It also shows, by one backward pass, that a copy of the module learns."""
         if lora:
-            raise UserError(f"{self.name} is your own module and takes no LoRA: leave student and fake at full")
+            raise UserError(f"{self.name} is a module and takes no LoRA: leave student and fake at full")
         if self.caller.schedule:
             self.caller.schedule.check_grid(grid, self.name)
         x, cond = self._two_samples()
@@ -239,7 +239,7 @@ class ModuleTeacher(Teacher):
         if list(prompts) == [self.negative_prompt]:
             which = f"CFG's negative prompt {prompts[0]!r} (handle it there, or set negative_prompt)"
         elif prompts[0] not in self.model.prompts:
-            which += " (to measure it on its own prompts, give pdmd.bench prompts=teacher.prompts)"
+            which += " (to measure it on its own prompts, give prompts=teacher.prompts, or --prompts)"
         with explained(f"{self.name}: its condition fails for {which}"):
             cond = self.model.condition(list(prompts))
         for x in tree_leaves(cond) or [cond]:
@@ -275,8 +275,9 @@ class ModuleTeacher(Teacher):
             "guidance": self.guidance,
             "negative_prompt": self.negative_prompt,
         }
-        if self.caller.schedule:
-            sampling["predicts"] = self.model.predicts
+        if betas := self.model.betas:
+            some_betas = [float(f"{beta:.3g}") for beta in (*betas[:: max(1, len(betas) // 4)], betas[-1])]
+            sampling |= {"predicts": self.model.predicts, "timesteps": len(betas), "betas": some_betas}
         return weights | sampling | ({} if self.domain == OPEN else {"domain": self.domain})
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
@@ -319,7 +320,7 @@ def _as_clips(pixels: object, count: int, frames: int | None) -> Tensor:
 def _load_teacher(source: ModelSource, options: TeacherOptions) -> ModuleTeacher:
     assert source.module
     if options.lora or options.settings or isinstance(options.guidance, Sequence):
-        raise UserError(f"{source.name} is your own module, which takes no LoRA, no size and only one guidance")
+        raise UserError(f"{source.name} is a module, which takes no LoRA, no size and only one guidance")
     guidance = source.module.guidance if options.guidance is None else options.guidance
     negative_prompt = "" if options.guidance == 1 else source.module.negative_prompt
     model = replace(source.module, guidance=guidance, negative_prompt=negative_prompt)
