@@ -12,12 +12,12 @@ import typer
 from pdmd.errors import INTERRUPTED, UserError, check_known, check_number
 from pdmd.io.files import named_files
 
-from ..reproduce.tables import PAPER_BASELINES, TABLES, THREE_METHODS
+from ..reproduce.tables import FAST_MOTION, PAPER_BASELINES, TABLES, THREE_METHODS
 
 ALL = "all"
 IN_ALL = ("figure2", "modes", *(name for name, table in TABLES.items() if table.in_all))
-BY_PROTOCOL = (PAPER_BASELINES, THREE_METHODS)  # only these tables need the weights of RAFT, LPIPS and DINOv2
-BY_PROTOCOL_TEXT = " and ".join(BY_PROTOCOL)
+BY_PROTOCOL = (FAST_MOTION, PAPER_BASELINES, THREE_METHODS)  # only these tables need the weights of metrics
+BY_PROTOCOL_TEXT = f"{FAST_MOTION}, {PAPER_BASELINES} and {THREE_METHODS}"
 KNOWN = (*BY_PROTOCOL, *IN_ALL, ALL, *(name for name, table in TABLES.items() if not table.in_all))
 
 
@@ -59,11 +59,15 @@ def reproduce(
     check_number("--limit", limit)
     if (weights or fetch) and table not in BY_PROTOCOL:
         raise UserError(f"only {BY_PROTOCOL_TEXT} take --weights and --fetch; leave them out for {table}")
+    if table == FAST_MOTION and (teacher, i2v_teacher) != ("sprites", "sprites-i2v"):
+        raise UserError(f"{FAST_MOTION} has its own teachers; leave out --teacher and --i2v-teacher")
+    if table == FAST_MOTION and {"lr", "seed"} & {text.partition("=")[0].strip() for text in set_ or ()}:
+        raise UserError(f"{FAST_MOTION} takes its learning rates and seeds from its protocol; leave out lr and seed")
     files = named_files("--weights", weights or [])
 
     from pdmd.train import Interrupted
 
-    from ..reproduce import modes, one_dimension, three_methods
+    from ..reproduce import fast_motion, modes, one_dimension, three_methods
     from ..reproduce.make_table import make, prepare
     from ..reproduce.students import ReproduceOptions
     from ..results import provenance
@@ -74,7 +78,9 @@ def reproduce(
     comparisons = [name for name in wanted if name in TABLES]
     start = time.monotonic()
     try:
-        if table in BY_PROTOCOL:
+        if table == FAST_MOTION:
+            print(fast_motion.make(options), flush=True)
+        elif table in BY_PROTOCOL:
             print(three_methods.make(table, options), flush=True)
         if "figure2" in wanted:
             print(one_dimension.make(options), flush=True)

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import product
 
-from .pans_trials import Row, Trial, column, measured
+import numpy as np
+
+from .pans_trials import Row, Subject, Teacher, Trial, column, measured
 from .pans_worlds import PANS, World
 from .students import ReproduceOptions
 
@@ -16,8 +19,8 @@ SGTS_FINISHED = Row("sgts-finished", "SGTS, critic on finished rollouts", "sgts"
 PHASED = Row("phased", "Phased DMD", "phased")
 WARM_START = Row("phased-warm-start", "Phased DMD, warm start", "phased", {"warm_start": 100})
 NO_STOP = Row("phased-no-stop", "Phased DMD, no random stop", "phased", {"sgts": False})
-STEPWISE = Row("stepwise", "`stepwise`", "stepwise")
-TRAJECTORY = Row("trajectory", "`trajectory`", "trajectory")
+STEPWISE = Row("stepwise", "stepwise", "stepwise")
+TRAJECTORY = Row("trajectory", "trajectory", "trajectory")
 
 MAIN = (FEW_STEP, SGTS, SGTS_2, SGTS_FINISHED, PHASED)
 BY_RAFT = (SGTS, PHASED, FEW_STEP, SGTS_2)
@@ -37,6 +40,19 @@ WITH_HEADINGS = (
 )
 
 
+@dataclass(frozen=True)
+class Outcome:
+    """The `motion` of some models of one world, in percent of their teacher's, and their `blur`."""
+
+    motion: np.ndarray
+    blur: np.ndarray
+
+
+def outcome(options: ReproduceOptions, models: Sequence[Subject]) -> Outcome:
+    teacher, *values = measured(options, [Teacher(models[0].world), *models])
+    return Outcome(100 * column(values, "speed") / teacher["speed"], column(values, "blur"))
+
+
 def tuning_trials(options: ReproduceOptions, row: Row, lr: float) -> list[Trial]:
     return [Trial(row, lr, seed) for seed in TUNING_SEEDS[: options.seeds]]
 
@@ -49,7 +65,7 @@ def choose_rates(options: ReproduceOptions) -> dict[Row, float]:
     measured(options, trials)  # all at once, so that several processes can share them
     chosen = {}
     for row, rates in RATES.items():
-        blur = {lr: column(measured(options, tuning_trials(options, row, lr)), "blur").mean() for lr in rates}
+        blur = {lr: outcome(options, tuning_trials(options, row, lr)).blur.mean() for lr in rates}
         chosen[row] = min(rates, key=lambda lr: blur[lr])
     return chosen
 

@@ -117,6 +117,10 @@ def prompts(shown: Shown, folder: Path) -> None:
 
 
 def reproduce(shown: Shown, folder: Path) -> None:
+    if "fast-motion" in shown.command:
+        (page,) = re.findall(r"^.*fast-motion\.md$", shown.text, re.MULTILINE)
+        assert "| Phased DMD against |" in (folder / page).read_text(encoding="utf-8"), shown
+        return
     (page,) = re.findall(r"^.*README\.md$", shown.text, re.MULTILINE)
     assert "| table |" in (folder / page).read_text(encoding="utf-8"), shown
 
