@@ -117,6 +117,13 @@ def store_module() -> None:
     write_png(Path("module-run.png"), student.generate([""], [3])[0, 0])
 
 
+def store_pans() -> None:
+    """A student of the built-in module, and a sample of it."""
+    short = {"generator_steps": 2, "batch": 2, "lr": 0.01, "ema": 0, "probe_every": 0}
+    student = distill("pans", "dmd", out="pans-run", quiet=True, **short)
+    write_png(Path("pans-run.png"), student.generate(["dunes"], [3])[0, 0])
+
+
 def store() -> None:
     """Write the samples into the current folder."""
     write_teacher(Path("teacher"))
@@ -150,6 +157,7 @@ def store() -> None:
 NOT_READ = (
     "run/student", "run/checkpoints/step-00000[134]", "*run/tensorboard", "mixture-run", "**/.lock",
     "*/sprites/report.*", "*/sprites/*.png", "baseline/sprites/media", "diversity/sprites/media",
+    "pans-run/checkpoints",
 )  # fmt: skip
 
 
@@ -168,4 +176,5 @@ def store_all(folder: Path) -> None:
         store()
         store_unet()
         store_module()
+        store_pans()
         trim()

@@ -33,6 +33,7 @@ SAFELY = {"filter": "data"} if hasattr(tarfile, "data_filter") else {}  # Python
 ARCHIVES = sorted(HERE.glob("*.tar.gz"))
 WITH_A_UNET = ARCHIVES[2:]  # from version 0.3.0 on
 WITH_A_MODULE = ARCHIVES[4:]  # from version 0.5.0 on
+WITH_PANS = ARCHIVES[5:]  # from version 0.6.0 on
 #: Settings that say how a run is computed, not what the student learns.
 COMPUTED = "dtype", "checkpointing", "accumulate"
 
@@ -187,3 +188,10 @@ def test_the_run_of_a_module_draws_the_same_picture_and_continues(stored):
     assert np.abs(now - read_video(stored / "module-run.png").frames).mean() < 1  # of 255 levels
     pdmd.distill(module_teacher(), out=stored / "module-run", generator_steps=3, quiet=True)
     assert (stored / "module-run/student-000002").is_dir()
+
+
+@pytest.mark.parametrize("stored", WITH_PANS, indirect=True, ids=lambda path: path.name.removesuffix(".tar.gz"))
+def test_a_student_of_pans_draws_the_same_picture(stored):
+    """Its folder has no code, so this fails if the built-in teacher or its decoder changes."""
+    now = pdmd.load_student(stored / "pans-run").generate(["dunes"], [3])[0, :1].astype(float)
+    assert np.abs(now - read_video(stored / "pans-run.png").frames).mean() < 1  # of 255 levels
