@@ -56,7 +56,7 @@ def make(options: ReproduceOptions) -> Path:
 
 ![Clips of the teacher and of two students, from the same prompts and noise]({FAST_MOTION}.webp)
 
-These are the {ANIMATED} of the first {CANDIDATES} prompts for which the teacher moves fastest, played forwards and backwards.
+These are the teacher's {ANIMATED} fastest clips of {CANDIDATES}, played forwards and backwards.
 
 ## All models
 
@@ -81,7 +81,7 @@ The tables from here on give the mean, and the range over the seeds.
 
 {worlds_table(judged)}
 
-In the slowest world, the jitter of blurred frames is a large part of the measured speed.
+In the slowest world, the jitter of blurred frames may add to the measured speed.
 
 ## When does Phased DMD fail?
 
