@@ -4,7 +4,7 @@ The method, in reading order:  flow, plan, rollout, loss, step (with draw and tr
 In Python:                     api, flow_model (your own module as a teacher), arguments
 A run:                         job, config, recipes/, train, training/, run, distributed/, memory/
 Using a student:               trained (its name), sample, solvers, export/, origin (its teacher), stopwatch, modes
-The models:                    teachers/, foreign/ (those of others), domains/, sprites/ (the built-in test world)
+The models:                    teachers/, foreign/ (those of others), domains/, sprites/ and pans/ (the test worlds)
 The command line:              cli, commands/
 Files:                         io/, media/, prompt_files/
 Earlier versions:              compat, step_compat

@@ -1,6 +1,5 @@
 """The tables `three-methods` and `paper-baselines` follow their protocols in reports/paper."""
 
-import re
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -129,18 +128,6 @@ def test_the_first_protocols_tests_are_in_the_index_and_its_values_on_the_baseli
     assert set(values) <= set(without_origin(PAPER / "paper-baselines.md"))
 
 
-def test_readme_shows_the_means_of_the_baselines() -> None:
-    """README has the page's table without the distance and the intervals. A failure prints the table to paste."""
-    page = (PAPER / "paper-baselines.md").read_text(encoding="utf-8")
-    (full,) = re.findall(r"^\|  \| NFE \|.*?\n\n", page, re.MULTILINE | re.DOTALL)
-    table = ""
-    for line in full.strip().splitlines():
-        model, nfe, _, *values = line[2:-2].split(" | ")
-        means = [value.partition(" %")[0] for value in values]
-        table += f"| {' | '.join([model, nfe, *means])} |\n"
-    assert f"\n\n{table}\n" in (ROOT / "README.md").read_text(encoding="utf-8"), table
-
-
 def test_motion_is_a_share_of_the_teachers_in_the_same_replicate() -> None:
     flows = {"teacher": (1, 4), "sgts": (0.5, 3)}
     lines = [{row: {"values": {"optical_flow": flow[k]}} for row, flow in flows.items()} for k in (0, 1)]
@@ -152,7 +139,9 @@ def test_motion_is_a_share_of_the_teachers_in_the_same_replicate() -> None:
 def test_missing_weights_are_named_before_any_training(refused) -> None:
     for name in PROTOCOLS:
         assert "add --fetch, or --weights raft=FILE" in refused("reproduce", name)
-    assert "only paper-baselines and three-methods take --weights" in refused("reproduce", "table2", "--fetch")
+    assert "only fast-motion, paper-baselines and three-methods take --weights" in refused(
+        "reproduce", "table2", "--fetch"
+    )
 
 
 @pytest.mark.slow

@@ -1,0 +1,99 @@
+"""The paper's result on motion: the committed page, README's table, and two students that are trained again."""
+
+import json
+import re
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from pdmd.benchmark.reproduce import fast_motion, pans_protocol
+from pdmd.benchmark.reproduce.pans_protocol import Judged, Outcome
+from pdmd.benchmark.reproduce.pans_trials import Trial, true_motion
+from pdmd.benchmark.reproduce.replicates import training_compute
+from pdmd.benchmark.reproduce.students import ReproduceOptions
+from pdmd.config import make_config
+from pdmd.pans import teacher
+from pdmd.sample import load_model
+
+ROOT = Path(__file__).parents[2]
+PAPER = ROOT / "reports/paper"
+SAVED = ReproduceOptions(out=PAPER)
+
+
+def rows_of(page: Path) -> list[str]:
+    return [line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("|")]
+
+
+def test_the_page_comes_from_the_saved_results_without_any_training(cli, tmp_path):
+    (tmp_path / "out/results").mkdir(parents=True)
+    for name in "results/fast-motion.jsonl", "fast-motion.webp":
+        shutil.copy(PAPER / name, tmp_path / "out" / name)
+    assert cli("reproduce", "fast-motion", "--out", "out") == 0
+    assert rows_of(tmp_path / "out/fast-motion.md") == rows_of(PAPER / "fast-motion.md")
+    assert {file.name for file in (tmp_path / "out").glob("*.png")} == {"fast-motion-blur.png", "fast-motion-speed.png"}
+    assert not (tmp_path / "runs").exists()
+
+
+def test_readme_has_the_pages_figures():
+    """README's columns are the page's motion, blur, flow by RAFT and dynamic degree, without intervals."""
+    page, readme = rows_of(PAPER / "fast-motion.md"), (ROOT / "README.md").read_text(encoding="utf-8")
+    cells = [line[2:-2].split(" | ") for line in page]
+    main = [row for row in cells if len(row) == 7 and row[0] in [row.label for row in pans_protocol.MAIN]]
+    assert len(main) == len(pans_protocol.MAIN)
+    for label, motion, blur, _, _, flow, degree in main:
+        figures = f"{motion.split()[0]} | {blur.split()[0]} | {flow} | {degree}".replace("not measured", "–")
+        assert re.search(rf"^\| {label} \| `[^`]+` \| {re.escape(figures)} \|", readme, re.MULTILINE), (label, figures)
+
+
+def test_users_get_the_judged_students_and_all_rows_have_the_same_compute():
+    rates, budget = pans_protocol.choose_rates(SAVED), training_compute(make_config("phased", "pans"))
+    for row in *pans_protocol.MAIN, *pans_protocol.LEADS:
+        (trial,) = Judged(SAVED, rates).trials(row, seeds=1)
+        judged, default = trial.config(SAVED), make_config(row.method, "pans")
+        assert training_compute(judged) == pytest.approx(budget, rel=0.01)
+        assert default.lr == judged.lr
+        assert row.settings or default.generator_steps == judged.generator_steps
+
+
+@pytest.mark.parametrize(("blur", "verdict"), [(0.1, "**more motion**"), (0.2, "no verdict: the leader has more blur")])
+def test_a_lead_in_motion_counts_only_at_equal_blur(monkeypatch, blur, verdict):
+    """A student that has learned little keeps all motion."""
+
+    def outcome(_: ReproduceOptions, trials: list[Trial]) -> Outcome:
+        noise = np.random.default_rng(len(trials[0].name)).normal(size=len(trials))
+        is_phased = trials[0].row == pans_protocol.PHASED
+        return Outcome((90 if is_phased else 50) + noise, np.full(len(trials), blur if is_phased else 0.1))
+
+    monkeypatch.setattr(fast_motion, "outcome", outcome)
+    table = fast_motion.verdicts(Judged(SAVED, {pans_protocol.PHASED: 1e-4}))
+    assert table.count(verdict) == len(pans_protocol.MAIN) - 1
+
+
+@pytest.mark.parametrize("option", ["--set=lr=1e-4", "--set=seed=1", "--teacher=mixture"])
+def test_what_the_protocol_fixes_cannot_be_set(refused, option):
+    assert "leave out" in refused("reproduce", "fast-motion", option)
+
+
+@pytest.mark.long
+def test_sgts_loses_its_motion_and_both_validation_and_the_gates_notice(cli, tmp_path, capfd):
+    """README's three commands with their defaults. The bounds lie outside the range of the protocol's eight seeds."""
+    warned = {}
+    for method in "sgts", "phased":
+        assert cli("train", "--teacher", "pans", "--method", method) == 0
+        warned[method] = "warning: step 900: the motion is" in capfd.readouterr().err
+    assert warned == {"sgts": True, "phased": False}
+
+    names, prompts = ("pans", "runs/pans-sgts", "runs/pans-phased"), teacher.load().prompts
+    base, sgts, phased = (true_motion(load_model(name), prompts) for name in names)
+    assert sgts["speed"] < 0.65 * base["speed"]
+    assert phased["speed"] > 0.85 * base["speed"]
+    assert phased["blur"] < min(sgts["blur"], 0.09)
+
+    assert cli("bench", "--suite", "motion", "--model", names[1], "--model", names[2], "--with-teacher") == 0
+    assert cli("compare", "bench/motion/pans", "bench/motion/pans-sgts", "--json", "sgts.json") == 1
+    assert any(
+        "optical_flow_dis" in failure for failure in json.loads((tmp_path / "sgts.json").read_text())["failures"]
+    )
+    assert cli("compare", "bench/motion/pans", "bench/motion/pans-phased") == 0
