@@ -57,8 +57,9 @@ def as_name(name: str, value: object) -> str:
 
 
 def as_text(name: str, value: object) -> str:
+    """A string. That of numpy becomes Python's; any other subclass stays, since it may carry more than its text."""
     if isinstance(value, str):
-        return str(value)  # numpy's strings are a subclass
+        return str(value) if hasattr(value, "dtype") else value
     raise refusal(name, value, "a string")
 
 
