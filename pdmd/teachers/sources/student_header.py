@@ -6,8 +6,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from safetensors import SafetensorError, safe_open
-
 from pdmd.errors import UserError
 from pdmd.io.files import parse_json
 from pdmd.io.strict import read
@@ -31,6 +29,8 @@ class Header:
 
 def read_header(file: Path) -> Header | None:
     """None if pdmd did not write the file. Raises UserError if the header is damaged."""
+    from safetensors import SafetensorError, safe_open  # a comparison of folders works without it
+
     try:
         with safe_open(file, "np") as opened:
             text = (opened.metadata() or {}).get("pdmd")
