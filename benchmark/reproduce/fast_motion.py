@@ -141,7 +141,7 @@ def main_table(judged: Judged) -> str:
     options = judged.options
     rows: dict[str, Sequence[Subject]] = {"teacher, 80 NFE": [TEACHER], "undistilled, 4 NFE": [UNDISTILLED]}
     rows |= {row.label: judged.trials(row, MAIN_SEEDS) for row in MAIN}
-    by_raft = [TEACHER, *judged.main(protocol.BY_RAFT, protocol.RAFT_SEEDS)]
+    by_raft: list[Subject] = [TEACHER, *judged.main(protocol.BY_RAFT, protocol.RAFT_SEEDS)]
     if options.weights:
         measured(options, by_raft, RAFT)
     (teacher,) = measured(options, [TEACHER], DIS)

@@ -121,6 +121,7 @@ def test_clips_of_the_built_in_world_have_another_dis(tmp_path) -> None:
 
 def test_the_folders_of_prompts_say_which_domains_a_suite_has() -> None:
     assert list(get_suite("motion").prompt_files.items()) == [
+        ("pans", "pans/motion.jsonl"),
         ("sprites", "sprites/motion.jsonl"),
         ("open", "motion.jsonl"),
     ]

@@ -38,6 +38,7 @@ def test_a_comparison_shows_its_answer_and_the_worst_pair(folders) -> None:
 
 def test_one_network_of_a_kind_stays_in_memory(monkeypatch) -> None:
     monkeypatch.setattr("pdmd.benchmark.features.load", lambda name, paths, device, fetch: {device})
+    monkeypatch.setattr("pdmd.teachers.interface.check_device", lambda device: None)
     networks = [weakref.ref(api._cached_loader("raft")(device, None, False)) for device in ("cpu", "cuda")]
     assert [network() for network in networks] == [None, {"cuda"}]
     api.free_networks()
