@@ -139,13 +139,17 @@ def _spec(world: World, options: ReproduceOptions) -> FlowModel | str:
 
 
 @cache
-def _teacher_sha256() -> str:
-    return sha256(WEIGHTS)
+def _sha256(file: Path) -> str:
+    return sha256(file)
 
 
 def _identity(options: ReproduceOptions, subject: Subject, way: str) -> dict[str, Any]:
+    """What a saved line must agree with. Values by other weights of RAFT than the given ones are measured again."""
     limit = None if way == LATENTS else options.limit
-    return {"teacher_sha256": _teacher_sha256(), "settings": subject.identity(options), "limit": limit}
+    identity = {"teacher_sha256": _sha256(WEIGHTS), "settings": subject.identity(options), "limit": limit}
+    if way == RAFT and RAFT in options.weights:
+        identity["weights"] = _sha256(options.weights[RAFT])
+    return identity
 
 
 def saved_line(options: ReproduceOptions, subject: Subject, way: str) -> dict[str, Any] | None:
@@ -181,8 +185,6 @@ def _measure_unless_taken(
         print(f"{subject.name}: {way}", flush=True)
         values = _from_latents(options, subject) if way == LATENTS else _by_the_suite(options, subject, way)
         content = _identity(options, subject, way) | {"values": values, "commit": provenance.commit_text()}
-        if way == RAFT:
-            content["weights"] = sha256(options.weights[RAFT])
         write_line(options, FAST_MOTION, f"{subject.name} {way}", content)
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from pdmd.benchmark.reproduce import fast_motion, pans_protocol
 from pdmd.benchmark.reproduce.pans_protocol import Judged, Outcome
-from pdmd.benchmark.reproduce.pans_trials import Trial, true_motion
+from pdmd.benchmark.reproduce.pans_trials import RAFT, Teacher, Trial, saved_line, true_motion
 from pdmd.benchmark.reproduce.replicates import training_compute
 from pdmd.benchmark.reproduce.students import ReproduceOptions
 from pdmd.config import make_config
@@ -45,6 +45,12 @@ def test_readme_has_the_pages_figures():
     for label, motion, blur, _, _, flow, degree in main:
         figures = f"{motion.split()[0]} | {blur.split()[0]} | {flow} | {degree}".replace("not measured", "–")
         assert re.search(rf"^\| {label} \| `[^`]+` \| {re.escape(figures)} \|", readme, re.MULTILINE), (label, figures)
+
+
+def test_values_by_different_weights_of_raft_are_not_mixed(tmp_path):
+    (tmp_path / "other.pth").write_bytes(b"other weights")
+    assert saved_line(SAVED, Teacher(), RAFT)
+    assert not saved_line(ReproduceOptions(out=PAPER, weights={RAFT: tmp_path / "other.pth"}), Teacher(), RAFT)
 
 
 def test_users_get_the_judged_students_and_all_rows_have_the_same_compute():
