@@ -259,7 +259,8 @@ def _animate(judged: Judged, path: Path) -> None:
     """Animate the teacher and the first students of SGTS and Phased DMD. The students play no part in which clips are
     shown."""
     prompts = load_prompts(MOTION, PANS.name, limit=CANDIDATES).prompts
-    texts, seeds = [prompt.text for prompt in prompts], [MOTION.seeds_of(prompt)[0] for prompt in prompts]
+    texts = [prompt.text for prompt in prompts]
+    seeds = [MOTION.seeds_of(prompt)[0] for prompt in prompts]
     models = {"teacher": TEACHER.load(judged.options)}
     models |= {row.label: judged.trials(row)[0].load(judged.options) for row in (SGTS, PHASED)}
     speeds, _ = speed_and_blur(models["teacher"].latents(texts, seeds))

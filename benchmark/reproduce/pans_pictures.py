@@ -48,7 +48,8 @@ def plot_blur(curves: Mapping[str, Sequence[Outcome]], references: Mapping[str, 
     """Motion against blur. A method's curve runs through its learning rates, with a larger dot for a higher rate."""
     figure, axes = _axes("blur (larger dots: higher learning rates)")
     for label, outcomes in curves.items():
-        blur, motion = [outcome.blur.mean() for outcome in outcomes], [outcome.motion.mean() for outcome in outcomes]
+        blur = [outcome.blur.mean() for outcome in outcomes]
+        motion = [outcome.motion.mean() for outcome in outcomes]
         axes.plot(blur, motion, color=COLOURS[label], label=label)
         axes.scatter(blur, motion, s=np.linspace(15, 70, len(outcomes)), color=COLOURS[label])
     for label, outcome in references.items():

@@ -61,7 +61,8 @@ def choose_rates(options: ReproduceOptions) -> dict[Row, float]:
     """Each row's learning rate: the one with the least blur on the tuning seeds. Motion plays no part in the choice."""
     trials = []
     for row, rates in RATES.items():
-        trials += [Trial(row, lr, seed) for lr, seed in product(rates, TUNING_SEEDS[: options.seeds])]
+        for lr in rates:
+            trials += tuning_trials(options, row, lr)
     measured(options, trials)  # all at once, so that several processes can share them
     chosen = {}
     for row, rates in RATES.items():
@@ -82,9 +83,15 @@ class Judged:
         return [Trial(row, lr, FIRST_SEED + number, world) for number in range(count)]
 
     def main(self, rows: tuple[Row, ...] = MAIN, seeds: int = MAIN_SEEDS) -> list[Trial]:
-        return [trial for row in rows for trial in self.trials(row, seeds)]
+        trials = []
+        for row in rows:
+            trials += self.trials(row, seeds)
+        return trials
 
     def others(self) -> list[Trial]:
         """The students of all further questions."""
         pairs = [*WITH_HEADINGS, *product(LEADS, [PANS]), *product((SGTS, PHASED), (*SPEEDS, TRANSFORMER))]
-        return [trial for row, world in pairs for trial in self.trials(row, world=world)]
+        trials = []
+        for row, world in pairs:
+            trials += self.trials(row, world=world)
+        return trials

@@ -24,7 +24,7 @@ FINGERPRINT = "fingerprint"
 PROJECTIONS = 16
 #: The relative difference that rounding explains, by dtype. GPUs round the input of float32 convolutions to 10 bits.
 ROUNDING = {"float32": 0.005, "bfloat16": 0.05}
-#: A larger relative difference is no rounding, whatever precision the user's code has inside.
+#: A larger relative difference cannot come from rounding, whatever precision the user's code has inside.
 SURELY_CHANGED = 0.2
 #: What torch.compile adds to the names of a module's weights.
 COMPILED = "_orig_mod."
