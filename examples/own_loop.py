@@ -1,84 +1,31 @@
-"""Phased DMD in a loop of your own, with a changed objective: the student also pays for the ink in its digits.
+"""Phased DMD with a changed loss: the student has a brightness penalty, so it draws thinner digits.
 
-    python own_loop.py          # beside digits.py, whose teacher it distils
-
-pdmd's trainer has no hook for losses. Its equations are plain functions, so a loop like this one takes their place.
+python own_loop.py          # beside digits.py, whose teacher it distils
 """
 
-import copy
 from dataclasses import replace
 
-import torch
-from digits import NO_LABEL, SHAPE, trained_net
-from torch import Tensor, nn
+from digits import DIGITS, make
 
-from pdmd.draw import draw
-from pdmd.flow import guide, renoise
-from pdmd.loss import fake_loss, student_gradient, surrogate
 from pdmd.plan import phased
-from pdmd.rollout import rollout, simulate
-
-PLAN = replace(phased(steps=4, shift=1.0), weight="normalised")
-UPDATES_PER_PHASE, CRITIC_UPDATES, BATCH, GUIDANCE = 100, 4, 64, 1.5
-
-
-def velocity(net: nn.Module, x: Tensor, t: Tensor, labels: Tensor) -> Tensor:
-    return net(x, t, labels)
+from pdmd.step import dmd_loss
+from pdmd.teachers import load_teacher
+from pdmd.trainer import Trainer
 
 
-def ink(x0: Tensor) -> Tensor:
-    """The mean pixel, from 0 to 1."""
+def brightness(x0):
     return (x0.clamp(-1, 1) / 2 + 0.5).mean()
 
 
-def descend(optimizer: torch.optim.Optimizer, loss: Tensor) -> None:
-    optimizer.zero_grad()
-    loss.backward()
-    optimizer.step()
+def penalised_loss(phase, batch, x_s, sample, gradient):
+    penalty = brightness(x_s) if phase.end == 0 else 0  # the samples of an earlier phase are still noisy
+    return dmd_loss(phase, batch, x_s, sample, gradient) + penalty
 
 
-def distil(teacher: nn.Module, price_of_ink: float) -> list[nn.Module]:
-    """The student's experts, one for each phase."""
-    rng, experts = torch.Generator().manual_seed(0), []
-    for phase in PLAN.phases:
-        student, critic = copy.deepcopy(teacher), copy.deepcopy(teacher)
-        experts.append(student)
-        student_optimizer = torch.optim.Adam(student.parameters(), 5e-5, betas=(0.0, 0.999), fused=True)
-        critic_optimizer = torch.optim.Adam(critic.parameters(), 4e-4, betas=(0.0, 0.999), fused=True)
-        for turn in (["critic"] * CRITIC_UPDATES + ["student"]) * UPDATES_PER_PHASE:
-            # The earlier experts lead to the phase's start, and the student goes on to its end. Then noise is added.
-            labels = torch.randint(10, (BATCH,), generator=rng)
-            z = torch.randn(BATCH, *SHAPE, generator=rng)
-            batch = draw(PLAN, phase, simulate(velocity, experts, PLAN.before(phase), z, labels), labels, rng)
-            with torch.set_grad_enabled(turn == "student"):
-                sample = rollout(velocity, student, phase, batch.start, labels, batch.stop)
-            t = batch.t
-            x_t = renoise(sample.x_s.detach(), batch.eps, phase.end, t)
-
-            if turn == "critic":
-                losses = fake_loss(PLAN, phase, critic(x_t, t, labels), sample, batch.eps, x_t, t)
-                descend(critic_optimizer, losses.mean())
-                continue
-
-            with torch.no_grad():
-                unconditional = teacher(x_t, t, torch.full_like(labels, NO_LABEL))
-                teacher_v = guide(teacher(x_t, t, labels), unconditional, GUIDANCE)
-                gradient = student_gradient(PLAN, phase, sample, x_t, t, teacher_v, critic(x_t, t, labels))
-            loss = surrogate(sample.x_s, gradient)
-            # The change. The samples of an earlier phase are still noisy, and `sample.x0` carries no gradient.
-            if phase.end == 0:
-                loss = loss + price_of_ink * ink(sample.x_s)
-            descend(student_optimizer, loss)
-    return experts
-
-
-def main() -> None:
-    teacher = trained_net().eval()
-    z, labels = torch.randn(1000, *SHAPE, generator=torch.Generator().manual_seed(1)), torch.arange(1000) % 10
-    for price_of_ink in 0.0, 1.0:
-        samples = simulate(velocity, distil(teacher, price_of_ink), PLAN.phases, z, labels)
-        print(f"at a price of {price_of_ink:g}, the ink covers {ink(samples):.1%}")
-
-
-if __name__ == "__main__":
-    main()
+teacher, plan = load_teacher(make()), replace(phased(shift=1.0), weight="normalised")
+for loss in dmd_loss, penalised_loss:
+    trainer = Trainer(teacher, plan, updates=200, lr=5e-5, loss=loss)
+    for _ in range(200):
+        trainer.step()
+    samples = trainer.sample(teacher.encode(DIGITS * 100))
+    print(f"{loss.__name__}: the mean brightness is {brightness(samples):.1%}")

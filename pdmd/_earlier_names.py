@@ -114,3 +114,5 @@ class _WithEarlierNames(SourceFileLoader):
             return resolve_name(moved_names[name])
 
         vars(module)["__getattr__"] = earlier_name
+        if "__all__" in vars(module):  # `from module import *` used to give these names too
+            vars(module)["__all__"] += moved_names

@@ -12,8 +12,9 @@ from torch import Tensor
 
 from pdmd.flow import shift_time
 from pdmd.plan import Phase, Plan
-from pdmd.rollout import draw_stop
-from pdmd.teachers import Cond
+from pdmd.protocol import Cond
+
+__all__ = ["EVERYWHERE", "T_MARGIN", "Batch", "Stream", "draw", "draw_noise", "draw_stop", "draw_t", "random_stream"]
 
 #: t stays away from both ends of its interval by this fraction of the interval, before the time shift.
 T_MARGIN = 0.02
@@ -61,6 +62,13 @@ def random_stream(*key: int) -> torch.Generator:
     """The random generator for a key such as (seed, Stream.UPDATE, phase, step). A resumed run gets the same
     numbers."""
     return torch.Generator().manual_seed(int(np.random.SeedSequence(key).generate_state(1, np.uint64)[0] >> 1))
+
+
+def draw_stop(phase: Phase, rng: torch.Generator) -> int:
+    """The number of steps in a rollout: uniform from 1 to `phase.steps` if the phase has a random stop, else all."""
+    if not phase.random_stop:
+        return phase.steps
+    return int(torch.randint(1, phase.steps + 1, (), generator=rng, device=rng.device))
 
 
 def draw_t(

@@ -17,6 +17,12 @@ from itertools import pairwise
 import torch
 from torch import Tensor
 
+__all__ = [
+    "SMALLEST_T", "alpha_ts", "eps_from_velocity", "euler", "guide", "naive_target", "renoise", "score_from_velocity",
+    "shift_of", "shift_time", "sigma_ts", "snr", "student_weight", "subinterval_target", "subinterval_weight",
+    "time_grid", "velocity_from_score", "velocity_from_x0", "x0_from_velocity",
+]  # fmt: skip
+
 Time = Tensor | float
 
 #: Noise levels are clamped to at least this value before they are used as a divisor.

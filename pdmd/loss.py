@@ -1,18 +1,17 @@
-"""The losses: the critic's regression, the student's gradient of distribution matching, and the student's regression in
-methods without a critic.
-
-In equations T is the guided teacher and F is the critic. The critic is also known as the fake score network, hence
-`fake` in names.
-"""
+"""The losses of the critic and of the student. In equations, T is the guided teacher and F is the critic."""
 
 from __future__ import annotations
 
 from torch import Tensor
 
 from pdmd import flow
-from pdmd._earlier_names import also_accepts
 from pdmd.plan import Phase, Plan
 from pdmd.rollout import Rollout
+
+__all__ = [
+    "CRITIC_LOSSES", "IMPORTANCE_CLAMP", "NORMALISER_FLOOR", "SNR_CLAMP", "STRAIGHTEN", "WEIGHTED_GRADIENTS",
+    "critic_gap", "critic_loss", "importance_weight", "normaliser", "student_gradient", "student_loss", "surrogate",
+]  # fmt: skip
 
 #: Smallest denominator of the normalised gradient, in standard deviations of the latents.
 NORMALISER_FLOOR = 1e-2
@@ -32,21 +31,9 @@ def _per_sample(values: Tensor, like: Tensor) -> Tensor:
     return values.view(-1, *[1] * (like.ndim - 1))
 
 
-@also_accepts("pdmd.step_compat:first_importance", x0=Tensor)
-def importance(x0: Tensor, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
-    """TDM's importance weight (n,): how much more likely x_t is given the student's x0 than given x_s.
-
-    The noise eps leads from x_s to x_t, and the noise `eps_from_x0` leads from x0 to x_t. Their mean squares replace
-    the sums of squares, because in many dimensions the plain ratio of densities is 0 or infinite.
-    """
-    t = _per_sample(t, x_t)
-    eps_from_x0 = (x_t - (1 - t) * x0) / t.clamp(min=flow.SMALLEST_T)
-    return ((_sample_means(eps**2) - _sample_means(eps_from_x0**2)) / 2).exp().clamp(max=IMPORTANCE_CLAMP)
-
-
-def fake_loss(plan: Plan, phase: Phase, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
+def critic_loss(plan: Plan, phase: Phase, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
     """The critic's loss (n,) for its velocity v (n, ...) at the student's noisy samples x_t, with the plan's target."""
-    return FAKE_LOSSES[plan.target](phase.end, v, sample, eps, x_t, t)
+    return CRITIC_LOSSES[plan.target](phase.end, v, sample, eps, x_t, t)
 
 
 def _exact_loss(s: float, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
@@ -62,16 +49,27 @@ def _naive_loss(s: float, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, 
 
 
 def _x0_loss(s: float, v: Tensor, sample: Rollout, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
-    """TDM's loss: the squared error of x0, weighted by the signal-to-noise ratio and by `importance`."""
+    """TDM's loss: the squared error of x0, weighted by the signal-to-noise ratio and by `importance_weight`."""
     error = _sample_means((flow.x0_from_velocity(x_t, v, t) - sample.x0) ** 2)
-    return importance(sample.x0, eps, x_t, t) * flow.snr(t).clamp(max=SNR_CLAMP) * error
+    return importance_weight(sample.x0, eps, x_t, t) * flow.snr(t).clamp(max=SNR_CLAMP) * error
+
+
+def importance_weight(x0: Tensor, eps: Tensor, x_t: Tensor, t: Tensor) -> Tensor:
+    """TDM's importance weight (n,): how much more likely x_t is given the student's x0 than given x_s.
+
+    The noise eps leads from x_s to x_t, and the noise `eps_from_x0` leads from x0 to x_t. Their mean squares replace
+    the sums of squares, because in many dimensions the plain ratio of densities is 0 or infinite.
+    """
+    t = _per_sample(t, x_t)
+    eps_from_x0 = (x_t - (1 - t) * x0) / t.clamp(min=flow.SMALLEST_T)
+    return ((_sample_means(eps**2) - _sample_means(eps_from_x0**2)) / 2).exp().clamp(max=IMPORTANCE_CLAMP)
 
 
 #: The critic's loss for each name in `plan.Target`.
-FAKE_LOSSES = {"exact": _exact_loss, "naive": _naive_loss, "x0": _x0_loss}
+CRITIC_LOSSES = {"exact": _exact_loss, "naive": _naive_loss, "x0": _x0_loss}
 
 
-def fake_gap(phase: Phase, v: Tensor, sample: Rollout, x_t: Tensor, t: Tensor) -> Tensor:
+def critic_gap(phase: Phase, v: Tensor, sample: Rollout, x_t: Tensor, t: Tensor) -> Tensor:
     """How far the critic lags behind the student, (n,): the squared error of its velocity v against the velocity that
     the student's own estimate of x0 implies.
 
@@ -80,12 +78,6 @@ def fake_gap(phase: Phase, v: Tensor, sample: Rollout, x_t: Tensor, t: Tensor) -
     """
     target = flow.velocity_from_x0(x_t, sample.x0, t)
     return flow.subinterval_weight(phase.end, t) * _sample_means((v.float() - target) ** 2)
-
-
-def path_loss(v: Tensor, target: Tensor) -> Tensor:
-    """The student's loss in methods without a critic, a scalar: half the mean squared error between the velocity v of a
-    step and the teacher's mean velocity over that step."""
-    return 0.5 * (v.float() - target).pow(2).mean()
 
 
 def normaliser(sample: Rollout, teacher_x0: Tensor) -> Tensor:

@@ -25,13 +25,18 @@ small steps lead, as SFD does, arXiv 2409.19681, but starts these steps from the
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
-from itertools import groupby, pairwise
-from typing import Literal, get_args
+from itertools import accumulate, pairwise
+from typing import Any, Literal, get_args
 
-from pdmd.errors import check_choices, check_known
-from pdmd.teachers import expert_at
+from pdmd.errors import UserError, check_choices, check_known, check_number
+
+__all__ = [
+    "METHODS", "PAPER_NAMES", "Along", "FakeSamples", "Interval", "Phase", "Plan", "Regression", "Target", "WarmStart",
+    "Weight", "by_expert", "dmd", "few_step", "on_grid", "path", "phased", "sgts", "split", "stepwise", "tdm",
+    "trajectory", "with_floor", "with_options", "with_two_networks",
+]  # fmt: skip
 
 Interval = Literal["nested", "disjoint"]
 Target = Literal["exact", "naive", "x0"]
@@ -39,6 +44,8 @@ Weight = Literal["paper", "normalised"]
 FakeSamples = Literal["stopped", "finished"]
 Along = Literal["line", "path"]
 Regression = Literal["path", "trajectory"]
+#: The number of the warm start among the stages. The plan's own stages count from 0.
+WARM_START = -1
 
 
 @dataclass(frozen=True)
@@ -102,7 +109,7 @@ def by_expert(phases: Sequence[Phase]) -> list[Phase]:
 class WarmStart:
     """A number of `updates` by regression before a plan's phases. Every expert starts from the resulting weights.
 
-    `method` is the plan of a method without a critic. `warm_start_plan` replaces its phases.
+    `method` is the plan of a method without a critic. `regression.warm_start_plan` replaces its phases.
     """
 
     updates: int
@@ -310,25 +317,28 @@ METHODS: dict[str, Callable[..., Plan]] = {
 PAPER_NAMES = {"dmd2": "sgts"}
 
 
-def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:
-    """The plan of a warm start, in which one network learns all steps. The plan's experts are then initialised from it.
+def training_schedule(plan: Plan, updates: int | Sequence[int]) -> dict[int, range]:
+    """The updates of each stage, beginning with WARM_START. `updates` is a total, whose rest after the warm start is
+    split evenly, or has a number for each of the plan's stages. Raises UserError if it does not fit the plan."""
+    warm_start, stages = plan.warm_start.updates if plan.warm_start else 0, len(plan.stages)
+    if not isinstance(updates, Iterable):
+        check_number("updates", updates, warm_start + stages)
+        each, rest = divmod(updates - warm_start, stages)
+        updates = [each] * (stages - 1) + [each + rest]
+    if len(updates) != stages or min(updates) < 0 or warm_start + sum(updates) == 0:
+        raise UserError(f"updates {updates}: give a total, or a count for each of the plan's {stages} stage(s)")
+    ends = accumulate([warm_start, *updates], initial=0)
+    return {stage: range(*span) for stage, span in enumerate(pairwise(ends), start=WARM_START)}
 
-    A teacher with several networks has their boundaries in `bounds`. The warm start then trains one network for each of
-    the teacher's networks that an expert starts from. A phase's `expert` is the first of the experts that it covers.
-    """
-    assert plan.warm_start
 
-    def teacher_network(phase: Phase) -> int:
-        return int(expert_at(plan.level(phase.expert), bounds))
+def stage_at(schedule: dict[int, range], done: int) -> int:
+    """The stage that follows `done` updates. After the end it is the last stage that has any updates."""
+    return max(stage for stage, updates in schedule.items() if updates and updates.start <= done)
 
-    phases = []
-    for _, group in groupby(by_expert(plan.phases), teacher_network):
-        first, *others = group
-        times = first.times
-        for phase in others:
-            times += phase.times[1:]
-        phases.append(Phase(times, times[-1], 1.0, first.expert, each_step=True))
-    return replace(plan.warm_start.method, phases=tuple(phases), interleaved=True)
+
+def expert_at(t: Any, bounds: Sequence[float]) -> Any:
+    """The index of the teacher's network for noise level t, a number or a tensor. `bounds` are the teacher's."""
+    return sum(t < bound for bound in bounds)
 
 
 def with_two_networks(plan: Plan, boundary: int) -> Plan:

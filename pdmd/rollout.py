@@ -1,5 +1,4 @@
-"""Rollouts: the student's steps from noise to the samples x_s at the end of a phase. Methods without a critic also need
-the teacher's mean velocity over one of these steps."""
+"""Rollouts: the student's steps from noise to the samples x_s at the end of a phase."""
 
 from __future__ import annotations
 
@@ -11,15 +10,14 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
-from pdmd._earlier_names import earlier_keywords
 from pdmd.flow import euler, x0_from_velocity
 from pdmd.plan import Phase, by_expert
-from pdmd.teachers import Cond, Teacher
+from pdmd.protocol import Cond
+
+__all__ = ["Experts", "Rollout", "jumps", "network_of", "rollout", "simulate"]
 
 #: (network, x_t (n, ...), t (n,), condition) -> velocity (n, ...), float32.
 Velocity = Callable[[nn.Module, Tensor, Tensor, Any], Tensor]
-#: Fine details appear at the lowest noise levels, so on the way to t = 0 the teacher's steps shrink with this power.
-SHRINK = 1.5
 
 
 @dataclass(frozen=True)
@@ -34,14 +32,6 @@ class Rollout:
     def detached(self) -> Rollout:
         """The samples without their graph and without the inputs of the steps."""
         return Rollout(self.x_s.detach(), self.x0)
-
-
-@earlier_keywords(generator="rng")
-def draw_stop(phase: Phase, rng: torch.Generator) -> int:
-    """The number of steps in a rollout: uniform from 1 to `phase.steps` if the phase has a random stop, else all."""
-    if not phase.random_stop:
-        return phase.steps
-    return int(torch.randint(1, phase.steps + 1, (), generator=rng, device=rng.device))
 
 
 class Experts(nn.ModuleDict):
@@ -98,51 +88,3 @@ def simulate(
     for phase in by_expert(phases):
         x = rollout(velocity, experts[phase.expert], phase, x, cond, phase.steps).x_s
     return x
-
-
-@torch.no_grad()
-def along_line(teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int) -> Tensor:
-    """The guided teacher's mean velocity (n, ...) on the straight line that the student's velocity v follows from x at
-    noise level t down to s. It uses the midpoint rule with `points` equal intervals."""
-    total = torch.zeros_like(x)
-    for k in range(points):
-        u = t + (k + 0.5) / points * (s - t)
-        total += teacher.guided(euler(x, v, t, u), x.new_full((len(x),), u), cond)
-    return total / points
-
-
-@torch.no_grad()
-def along_path(
-    teacher: Teacher, x: Tensor, v: Tensor, cond: Cond, t: float, s: float, points: int, shrink: float = SHRINK
-) -> Tensor:
-    """The guided teacher's mean velocity (n, ...) on its own path from x at noise level t down to s, in `points` small
-    steps. The student's velocity v is not used. On the way to s = 0 the steps shrink with the power `shrink`."""
-    power = shrink if s == 0 else 1.0
-    levels = [t, *(s + (t - s) * (1 - k / points) ** power for k in range(1, points + 1))]
-    return (x - predict_and_correct(teacher, x, cond, levels)) / (t - s)
-
-
-@torch.no_grad()
-def predict_and_correct(
-    teacher: Teacher, x: Tensor, cond: Cond, levels: Sequence[float], euler_last: bool = False
-) -> Tensor:
-    """The guided teacher's latents (n, ...) at the last of the noise `levels`, from x at the first.
-
-    The solver is of second order and calls the teacher once per step. The Adams-Bashforth rule predicts a step. The
-    velocity at the predicted point first corrects that step by the trapezoidal rule, and then predicts the next step.
-    Nothing corrects the last step. If that step is long, `euler_last` keeps it from overshooting.
-    """
-    x_u, v_u = x, teacher.guided(x, x.new_full((len(x),), levels[0]), cond)
-    predicted = euler(x_u, v_u, levels[0], levels[1])
-    for u_previous, u, u_next in zip(levels, levels[1:], levels[2:], strict=False):
-        v_previous, v_u = v_u, teacher.guided(predicted, x.new_full((len(x),), u), cond)
-        x_u = euler(x_u, (v_previous + v_u) / 2, u_previous, u)
-        if euler_last and u_next == levels[-1]:
-            return euler(x_u, v_u, u, u_next)
-        slope = (v_u - v_previous) / (u - u_previous)
-        predicted = euler(x_u, v_u + slope * (u_next - u) / 2, u, u_next)
-    return predicted
-
-
-#: The regression target of a method without a critic, for each value of `Plan.along`.
-MEAN_VELOCITY = {"line": along_line, "path": along_path}

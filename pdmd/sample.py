@@ -33,7 +33,7 @@ from pdmd.foreign import function_model
 from pdmd.foreign.words import OFFLOADED, sampling_in_words
 from pdmd.io.checksums import json_sha256
 from pdmd.io.progress import Update
-from pdmd.rollout import SHRINK, along_path, predict_and_correct
+from pdmd.regression import SHRINK, along_path, predict_and_correct
 from pdmd.solvers import expert_flow, guided_flow, noise
 from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, References, Teacher

@@ -1,28 +1,85 @@
-"""The functions that step.py had in earlier versions, in terms of today's. Today's code uses none."""
+"""The functions and classes that the core had in earlier versions, in terms of today's. Today's code uses none."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from operator import attrgetter
 
 import torch
 from torch import Generator, Tensor, nn
 
 from pdmd import draw as drawing
-from pdmd import step
+from pdmd import step, trainees
 from pdmd._earlier_names import also_accepts, earlier_keywords
 from pdmd.draw import Batch
 from pdmd.flow import renoise
-from pdmd.loss import importance
+from pdmd.loss import importance_weight
 from pdmd.plan import Phase, Plan
 from pdmd.rollout import Rollout
 from pdmd.teachers import Cond, Teacher
-from pdmd.trainees import BeforePart, Networks, Trainee, nothing
+from pdmd.trainees import BeforePart, Nets, in_groups, nothing
+
+# Up to version 0.5.0, which called the critic `fake`
+
+
+class Trainee(trainees.Trainee):
+    """A network in training, with a whole update in one call."""
+
+    def descend(self, losses: Iterable[Tensor], name: str, unit: bool = False) -> Tensor:
+        """Take one optimiser step on the sum of the losses. Each loss is backpropagated before the next is computed."""
+        self.clear_gradient()
+        for loss in losses:
+            self.backward(loss)
+        return self.step(name, unit)
+
+
+@dataclass(frozen=True)
+class Networks:
+    """`Nets` with the earlier names of its fields. It has all members of `Nets`, so the updates take either."""
+
+    teacher: Teacher
+    expert: trainees.Trainee
+    fake: trainees.Trainee | None
+    level: float | None = None
+
+    student = property(attrgetter("expert"))
+    critic = property(attrgetter("fake"))
+    student_velocity = Nets.student_velocity
+    fake_velocity = critic_velocity = Nets.critic_velocity
+    answering = teacher_on_device = Nets.teacher_on_device
+
+    def with_student(self, net: nn.Module) -> Networks:
+        return replace(self, expert=replace(self.expert, net=net))
+
+    def groups(self, batch: Batch, parts: int, levels: Sequence[float] = ()) -> list[list[tuple[Batch, float]]]:
+        """`in_groups` as it was called up to version 0.3.0: each micro-batch with its fraction of the batch."""
+        groups = in_groups(Nets(self.teacher, self.expert, self.fake, self.level), batch, parts, nothing, levels)
+        return [list(zip(group.micro_batches, group.shares, strict=True)) for group in groups]
+
+
+@also_accepts("pdmd.step_compat:first_fit_fake")
+def fit_fake(
+    nets: Nets, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: BeforePart = nothing
+) -> Tensor:
+    """One critic update on fresh samples of the student. Returns the critic's mean gap, a scalar."""
+    return step.update_critic(nets, plan, phase, step.fresh_samples(nets, plan, phase, batch, parts, before_part))
+
+
+@also_accepts("pdmd.step_compat:first_fake_error")
+def fake_error(nets: Nets, plan: Plan, phase: Phase, batch: Batch, sample: Rollout | None = None) -> Tensor:
+    """The critic's loss, a scalar, on `sample` or else on fresh samples of the student."""
+    return step.critic_errors(nets, plan, phase, batch, sample or step.critic_sample(nets, plan, phase, batch))[0]
+
+
+fake_errors = also_accepts("pdmd.step_compat:losses_of_parts", sample=Rollout)(step.critic_errors)
+importance = also_accepts("pdmd.step_compat:first_importance", x0=Tensor)(importance_weight)
 
 # Version 0.1.0, whose updates took bare networks and drew their own batches
 
 draw = also_accepts("pdmd.step_compat:first_draw")(drawing.draw)
 draw_noise = earlier_keywords(generator="rng")(drawing.draw_noise)
+draw_stop = earlier_keywords(generator="rng")(drawing.draw_stop)
 draw_t = earlier_keywords(generator="rng")(drawing.draw_t)
 ALL_ROWS = slice(None)
 
@@ -45,7 +102,7 @@ def first_importance(sample: Rollout, x_t: Tensor, s: float, t: Tensor) -> Tenso
     """Today's corrected weight, with the noise that led from x_s to x_t."""
     zeros, ones = torch.zeros_like(x_t), torch.ones_like(x_t)
     eps = (x_t - renoise(sample.x_s, zeros, s, t)) / renoise(zeros, ones, s, t)
-    return importance(sample.x0, eps, x_t, t)
+    return importance_weight(sample.x0, eps, x_t, t)
 
 
 def parts(n: int, count: int) -> list[tuple[slice, float]]:
@@ -70,7 +127,7 @@ def first_fake_error(
     rows: slice = ALL_ROWS,
 ) -> Tensor:
     batch = Batch(start, cond, drawn.stop, drawn.t, drawn.eps)
-    return step.fake_error(Networks(teacher, _evaluated(expert), _evaluated(fake)), plan, phase, batch[rows])
+    return fake_error(Nets(teacher, _evaluated(expert), _evaluated(fake)), plan, phase, batch[rows])
 
 
 def first_fit_fake(
@@ -85,7 +142,7 @@ def first_fit_fake(
     count: int = 1,
 ) -> Tensor:
     """One critic update. Returns the loss, where today's returns the gap."""
-    nets, batch = Networks(teacher, _evaluated(expert), fake), drawing.draw(plan, phase, start, cond, generator)
+    nets, batch = Nets(teacher, _evaluated(expert), fake), drawing.draw(plan, phase, start, cond, generator)
     total = start.new_zeros(())
     fake.clear_gradient()
     for loss in losses_of_parts(nets, plan, phase, batch, count):
@@ -108,25 +165,25 @@ def update_generator(
 ) -> step.Update:
     """One update of the student."""
     batch = drawing.draw(plan, phase, start, cond, generator)
-    return step.update_student(Networks(teacher, expert, _evaluated(fake)), plan, phase, batch, count)
+    return step.update_student(Nets(teacher, expert, _evaluated(fake)), plan, phase, batch, count)
 
 
 # Versions 0.2.0 and 0.3.0
 
 
 def errors_of_parts(
-    nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int, before_part: BeforePart = nothing
+    nets: Nets, plan: Plan, phase: Phase, batch: Batch, parts: int, before_part: BeforePart = nothing
 ) -> Iterator[tuple[Tensor, Tensor]]:
     """The critic's loss and gap for each micro-batch, times its fraction of the batch."""
     for group, samples in step.fresh_samples(nets, plan, phase, batch, parts, before_part):
         with nets.teacher_on_device():
             for micro_batch, share, sample in zip(group.micro_batches, group.shares, samples, strict=True):
-                loss, gap = step.fake_errors(nets, plan, phase, micro_batch, sample)
+                loss, gap = step.critic_errors(nets, plan, phase, micro_batch, sample)
                 yield share * loss, share * gap
 
 
 def losses_of_parts(
-    nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int, before_part: BeforePart = nothing
+    nets: Nets, plan: Plan, phase: Phase, batch: Batch, parts: int, before_part: BeforePart = nothing
 ) -> Iterator[Tensor]:
     """The `fake_errors` of version 0.2.0, which had no gap."""
     return (loss for loss, _ in errors_of_parts(nets, plan, phase, batch, parts, before_part))

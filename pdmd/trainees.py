@@ -6,7 +6,7 @@ offloaded, all micro-batches form one group, so that the teacher is moved to the
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 
@@ -14,7 +14,11 @@ import torch
 from torch import Tensor, nn
 
 from pdmd.draw import Batch
-from pdmd.teachers import Cond, Teacher
+from pdmd.protocol import Cond, Teacher
+from pdmd.rollout import Rollout
+
+__all__ = ["Nets", "NotFinite", "Trainee"]
+
 
 #: Gradients are clipped to this norm.
 CLIP = 1.0
@@ -67,13 +71,6 @@ class Trainee:
         finite(f"{name}_weights", _unsharded(torch.nn.utils.get_total_norm(weights)))
         return norm
 
-    def descend(self, losses: Iterable[Tensor], name: str, unit: bool = False) -> Tensor:
-        """Take one optimiser step on the sum of the losses. Each loss is backpropagated before the next is computed."""
-        self.clear_gradient()
-        for loss in losses:
-            self.backward(loss)
-        return self.step(name, unit)
-
 
 def _unsharded(norm: Tensor) -> Tensor:
     """The norm over all ranks, if the weights are sharded."""
@@ -81,46 +78,33 @@ def _unsharded(norm: Tensor) -> Tensor:
 
 
 @dataclass(frozen=True)
-class Networks:
-    """The networks of an update: the teacher, the student's `expert` for this phase, and the critic `fake`, if the plan
-    has a critic.
+class Nets:
+    """The networks of an update: the teacher, the student's expert for this phase, and the critic if there is one.
 
-    If the teacher has several experts and this update uses only one of them, `level` is a noise level in that expert's
-    range.
+    If the teacher has several experts and this update uses only one, `level` is a noise level in its range.
     """
 
     teacher: Teacher
-    expert: Trainee
-    fake: Trainee | None
+    student: Trainee
+    critic: Trainee | None
     level: float | None = None
 
-    @property
-    def student(self) -> Trainee:
-        return self.expert
-
-    def with_student(self, net: nn.Module) -> Networks:
+    def with_student(self, net: nn.Module) -> Nets:
         """The same networks, with only this one of the student's experts that train together."""
-        return replace(self, expert=replace(self.expert, net=net))
+        return replace(self, student=replace(self.student, net=net))
 
     def student_velocity(self, x: Tensor, t: float, cond: Cond) -> Tensor:
         """The student's velocity (n, ...) at one noise level for all samples."""
         return self.teacher.velocity(self.student.net, x, x.new_full((len(x),), t), cond)
 
-    def fake_velocity(self, x_t: Tensor, t: Tensor, cond: Cond) -> Tensor:
+    def critic_velocity(self, x_t: Tensor, t: Tensor, cond: Cond) -> Tensor:
         """The critic's velocity (n, ...). The plan must have a critic."""
-        assert self.fake
-        return self.teacher.velocity(self.fake.net, x_t, t, cond)
+        assert self.critic
+        return self.teacher.velocity(self.critic.net, x_t, t, cond)
 
     def teacher_on_device(self) -> AbstractContextManager[None]:
         """Keep the teacher's network for `level` on the device inside this block."""
         return nullcontext() if self.level is None else self.teacher.hold_at(self.level)
-
-    answering = teacher_on_device  # its name up to version 0.3.0
-
-    def groups(self, batch: Batch, parts: int, levels: Sequence[float] = ()) -> list[list[tuple[Batch, float]]]:
-        """`in_groups` as it was called up to version 0.3.0: each micro-batch with its fraction of the batch."""
-        groups = in_groups(self, batch, parts, nothing, levels)
-        return [list(zip(group.micro_batches, group.shares, strict=True)) for group in groups]
 
 
 @dataclass(frozen=True)
@@ -152,7 +136,7 @@ class Group:
 
 
 def in_groups(
-    nets: Networks, batch: Batch, parts: int, before_part: BeforePart, levels: Sequence[float] = ()
+    nets: Nets, batch: Batch, parts: int, before_part: BeforePart, levels: Sequence[float] = ()
 ) -> list[Group]:
     """Split the batch into `parts` micro-batches. They form a single group if the teacher's network for `nets.level`,
     or else for any of `levels`, is offloaded. Otherwise each micro-batch is its own group."""
@@ -161,3 +145,24 @@ def in_groups(
         return [Group(micro_batches, shares, before_part)]
     weighted = zip(micro_batches, shares, strict=True)
     return [Group([micro_batch], [share], before_part) for micro_batch, share in weighted]
+
+
+#: A group of micro-batches, and the student's rollout for each micro-batch.
+Sampled = tuple[Group, Sequence[Rollout]]
+
+
+@dataclass(frozen=True)
+class Update:
+    """The statistics of a student update. The value of its surrogate loss is not informative.
+
+    `gradient` is the mean square of the gradient at the samples, and `norm` is the gradient's norm at the weights.
+    `normaliser` (n,) is the divisor of each sample's normalised gradient. The critic can reuse the `samples`.
+
+    Without a critic, `gradient` is the mean squared error of the student's velocities, and there are no normalisers or
+    samples.
+    """
+
+    gradient: Tensor
+    norm: Tensor
+    normaliser: Tensor | None
+    samples: Sequence[Sampled] = ()

@@ -30,8 +30,9 @@ from pdmd.sample import Sampler, Student, expert_flow, load_model, noise
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers.families.mixture import Mixture
 from pdmd.training import checkpoints
-from pdmd.training.schedule import stage_of
-from pdmd.training.state import begin
+from pdmd.training.batches import Batches
+from pdmd.training.run_trainer import RunTrainer
+from pdmd.training.task import Task
 
 PAGE = Path(__file__).parent
 ONNXRUNTIME = "onnxruntime-web@1.31.1"
@@ -101,13 +102,13 @@ def record(run: Path) -> list[dict[str, Any]]:
     """How the samples of a mixture's student spread over the modes, before the training and at each checkpoint."""
     teacher, (config, _) = Mixture(), read_config(run)
     plan, x = config.plan(), noise(teacher, range(SAMPLES), 1)
-    rows = []
+    task, rows = Task(config, teacher, Batches(teacher, config)), []
     for path in [None, *checkpoints.list_checkpoints(run / CHECKPOINTS)]:
         step = checkpoints.step_of(path) if path else 0
-        state = begin(teacher, config, stage_of(config, step)[0], step)
+        trainer = RunTrainer(task, step)
         if path:
-            checkpoints.load(state, path)
-        modes = teacher.measure(expert_flow(teacher, state.experts, plan.experts, x, torch.zeros(1), plan.grid))
+            checkpoints.load(trainer, path)
+        modes = teacher.measure(expert_flow(teacher, trainer.experts, plan.experts, x, torch.zeros(1), plan.grid))
         shares = [round(share, 4) for share in modes.shares]
         rows.append({"step": step, "shares": shares, "wrong": round(modes.weights_tv, 4)})
     return rows

@@ -7,7 +7,8 @@ from dataclasses import astuple, dataclass
 import numpy as np
 
 from pdmd.config import Config
-from pdmd.plan import Phase, Plan, warm_start_plan
+from pdmd.plan import Phase, Plan
+from pdmd.regression import warm_start_plan
 from pdmd.training.pool import has_pool
 from pdmd.training.schedule import stage_name
 

@@ -16,6 +16,8 @@ sources/          model names, folders and the hub, before any weights are loade
 students/         a student's folder, its model card, and its files for other programs
 """
 
+from pdmd.plan import expert_at
+from pdmd.protocol import Cond
 from pdmd.teachers.compat import Pictured
 from pdmd.teachers.interface import (
     EMBEDDED,
@@ -24,7 +26,6 @@ from pdmd.teachers.interface import (
     PIPELINE,
     UNCONDITIONAL,
     Compute,
-    Cond,
     Guidance,
     Lora,
     Prompts,
@@ -32,7 +33,6 @@ from pdmd.teachers.interface import (
     Teacher,
     check_device,
     compute_in,
-    expert_at,
     faster_dtype,
 )
 from pdmd.teachers.load import load_teacher

@@ -6,8 +6,9 @@ from abc import abstractmethod
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, TypeVar, get_args
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, get_args
 
+from pdmd import protocol
 from pdmd.arguments import as_device, as_dtype
 from pdmd.errors import UserError, check_choices, check_known, first_line
 
@@ -35,6 +36,8 @@ GUIDANCE_OFF = (1.0, 0.0)
 AS_PIPELINE, AS_TOKENS, AS_PIXELS = "pipeline", "tokens", "pixels"
 Dtype = Literal["float32", "bfloat16"]
 DTYPES = get_args(Dtype)
+#: A Trainer without a run keeps this many default prompts in memory. Each takes about 10 MB for a large model.
+PROMPTS_IN_MEMORY = 256
 #: The supported device types, as torch names them.
 DEVICES = ("cpu", "cuda", "mps", "xpu", "hpu", "npu")
 #: Advice for replacing a CPU-only torch with a CUDA build.
@@ -44,7 +47,6 @@ OLD_DRIVER = (
     "if nvidia-smi shows an older CUDA than torch.version.cuda, update the driver, or install torch and torchvision "
     "from PyTorch's wheel index for an older CUDA, such as cu126"
 )
-C = TypeVar("C", bound="Cond")
 
 
 @dataclass(frozen=True)
@@ -186,25 +188,8 @@ def faster_dtype(device: str) -> Dtype:
     return "bfloat16" if device.startswith("cuda") else "float32"
 
 
-def expert_at(t: Any, bounds: Sequence[float]) -> Any:
-    """The index of the expert for noise level t, which may be a number or a tensor. `bounds` has the boundaries between
-    experts, in descending order."""
-    return sum(t < bound for bound in bounds)
-
-
-class Cond(Protocol):
-    """The conditions of n samples: a tensor (n, ...), or an object that holds several tensors.
-
-    The trainer counts the rows, selects rows by a slice or a tensor of indices, and moves them to a device.
-    """
-
-    def __len__(self) -> int: ...
-    def __getitem__(self: C, index: Any, /) -> C: ...
-    def to(self: C, device: torch.device, /) -> C: ...
-
-
-class Teacher(Protocol):
-    """What the trainer and the sampler need from a model family.
+class Teacher(protocol.Teacher, Protocol):
+    """What a run and the sampler need from a model family, in addition to the trainer's protocol.
 
     `frames` is the length of its clips (1 for images) and `fps` their frame rate. `domain` names the kind of prompts
     that it understands. `guidance` is the guidance scale w; `steps` and `shift` are the teacher's own sampling
@@ -235,8 +220,6 @@ class Teacher(Protocol):
     size_is_set: bool = True
     #: The teacher's networks, if it has any. Each expert covers its own range of noise levels.
     experts: Sequence[nn.Module] = ()
-    #: The boundaries between the experts, in descending order.
-    bounds: Sequence[float] = ()
     #: Whether all experts fit on the device at once.
     roomy: bool = False
     #: The order of the noise in its latents, against that of its pipeline.
@@ -286,6 +269,12 @@ class Teacher(Protocol):
         """The latents at the first noise level t of a grid, computed from standard normal noise z."""
         return z
 
+    def initial_noise(self, n: int, t: float, rng: torch.Generator, frames: int | None = None) -> Tensor:
+        import torch
+
+        z = torch.randn((n, *self.shape(frames or self.frames)), generator=rng)
+        return self.from_noise(z.to(self.device), t)
+
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
         """Raises UserError if a student with these noise levels cannot be saved, or if `lora` is not supported."""
 
@@ -297,14 +286,6 @@ class Teacher(Protocol):
     def networks(self, levels: Sequence[float], lora: Lora | None = None) -> list[nn.Module]:
         """One new trainable network for each noise level. The levels must belong to different experts."""
         return [self.network(t, lora) for t in levels]
-
-    @abstractmethod
-    def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """A network's velocity (n, ...) at x (n, ...) and t (n,), float32."""
-
-    @abstractmethod
-    def guided(self, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """The teacher's own velocity with guidance, float32, without gradient."""
 
     def calls_at(self, t: float) -> int:
         """How many network calls `guided` makes for one sample at noise level t: two with guidance, otherwise one."""
@@ -353,6 +334,10 @@ class Teacher(Protocol):
     def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
         """n default prompts for training; with `image` for single images. Raises UserError if the family has none."""
 
+    def training_conditions(self) -> Any:
+        prompts = self.training_prompts(PROMPTS_IN_MEMORY, 0, False)
+        return self.encode(prompts.texts, prompts.images)
+
     def network_calls(self, steps: int) -> int:
         """How many network calls one sample takes with this many steps."""
         return sum(self.calls_at(t) for t in self.grid(steps)[:-1])
@@ -392,18 +377,6 @@ class Teacher(Protocol):
         """For sampling: set `roomy` if the device has room for all experts."""
         return
 
-    def is_offloaded(self, t: float) -> bool:
-        """Whether the teacher's expert for noise level t is offloaded."""
-        return False
-
-    def hold(self, net: nn.Module) -> AbstractContextManager[None]:
-        """Keep an offloaded network on the device inside this block. Otherwise it is moved for each call."""
-        return nullcontext()
-
     def copies_on_cpu(self) -> AbstractContextManager[None]:
         """Inside this block, `network` makes its full copies in host memory."""
-        return nullcontext()
-
-    def hold_at(self, t: float) -> AbstractContextManager[None]:
-        """Keep the teacher's expert for noise level t on the device inside this block."""
         return nullcontext()

@@ -9,10 +9,11 @@ from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, explained, warn
+from pdmd.flow_model import FlowModel
 from pdmd.teachers.family import Family, TeacherOptions
 from pdmd.teachers.interface import MIXTURE, MODULE, PIPELINE, UNCONDITIONAL, Compute, Guidance, Teacher
 from pdmd.teachers.sources.model_files import Change, read_student
-from pdmd.teachers.sources.names import ModelSource, find_model, lora_paths
+from pdmd.teachers.sources.names import ModelSource, find_model, lora_paths, of_module
 from pdmd.teachers.sources.sampling import EULER, Strength, lora_file
 from pdmd.teachers.sources.student_header import by_steps, by_transformer
 
@@ -34,7 +35,7 @@ def _family(kind: str) -> Family:
 
 
 def load_teacher(
-    spec: str | ModelSource,
+    spec: str | FlowModel | ModelSource,
     guidance: Guidance | None = None,
     embeddings: Path | None = None,
     compute: Compute | None = None,
@@ -45,7 +46,7 @@ def load_teacher(
     prove: bool = True,
 ) -> Teacher:
     """Load a teacher by built-in name, from a folder in the diffusers format or a single file, or by hub id.
-    `spec` may also be a name that `find_model` has resolved.
+    `spec` may also be a FlowModel, or a name that `find_model` has resolved.
 
     `guidance` and `negative_prompt` override the teacher's defaults. `embeddings` is a folder that caches prompt
     embeddings, so that the text encoder is in memory only while it is needed. `lora` names LoRA files, on the disk or
@@ -54,6 +55,9 @@ def load_teacher(
 
     Raises UserError if `spec` names no model, if the model cannot be loaded, or if it fails its proof.
     """
+    if isinstance(spec, FlowModel):
+        compute = compute or Compute(spec.dtype, device=spec.device)
+        spec = of_module(spec)
     source = find_model(spec) if isinstance(spec, str) else spec
     check_sampling_keys(source)
     settings = {**source.overrides, **(settings or {})}

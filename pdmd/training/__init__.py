@@ -4,9 +4,9 @@ task.py                the teacher and the batches of a run, and writing its stu
 checks.py              whether the settings suit the teacher, in training and in a dry run
 reporter.py            the callbacks for progress and warnings
 schedule.py            which phase a step belongs to
-state.py               the networks, optimisers and learning rates of each phase
+run_trainer.py         the Trainer with a run's networks and batches
+networks.py            the student's and the critic's networks: full copies or LoRA
 experts.py             a network of the student for each of the teacher's experts
-ema.py                 the EMA of the student's weights
 rounding.py            keeps small updates from being rounded away in bfloat16
 batches.py, pool.py    the samples that a training step starts from
 sizes.py               the sizes of the samples, and which one a step trains on

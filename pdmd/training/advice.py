@@ -9,11 +9,11 @@ from typing import Any
 from pdmd.config import Config, choose
 from pdmd.distributed import processes
 from pdmd.errors import OutOfMemory, UserError, out_of_memory
+from pdmd.plan import WARM_START
 from pdmd.run import Run
 from pdmd.teachers import MIXTURE, MODULE, PIPELINE
 from pdmd.teachers.sources.names import find_model
 from pdmd.training import checkpoints
-from pdmd.training.schedule import WARM_START
 from pdmd.training.task import Task
 
 #: The factors for a learning rate if a run diverges, and if its student hardly learns.

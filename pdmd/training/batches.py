@@ -8,23 +8,23 @@ from functools import partial
 from itertools import product
 
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 
 from pdmd.config import Config
 from pdmd.distributed import processes
 from pdmd.distributed.processes import RowSplit
-from pdmd.draw import EVERYWHERE, Batch, Stream, draw, draw_t, random_stream
+from pdmd.draw import EVERYWHERE, Batch, Stream, draw_t, random_stream
 from pdmd.errors import during
 from pdmd.io.progress import Bars, no_bars
-from pdmd.plan import Phase, Plan
+from pdmd.plan import Phase
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.rollout import simulate
 from pdmd.teachers import Prompts, Teacher, expert_at
+from pdmd.trainer import Trainer
 from pdmd.training import pool
 from pdmd.training.pool import Pool
 from pdmd.training.prompt_images import Cropped
 from pdmd.training.sizes import Bucket, parse_sizes, size_of_step
-from pdmd.training.state import State
 from pdmd.training.training_prompts import EncodedPrompts, LazyConditions, checksum, encoded, prompts_of
 
 
@@ -85,43 +85,32 @@ class Batches:
         rng = random_stream(self.config.seed, Stream.TEACHER_EXPERT, *step)
         return max(float(draw_t(self.plan, phase, torch.empty(1), rng)), phase.floor)  # float32 rounds 0.9 down
 
-    def draw(
-        self, state: State, phase: Phase, bucket: Bucket, rng: torch.Generator, level: float | None = None
-    ) -> Batch:
-        """This rank's rows of a batch. With `level`, all t belong to the same expert of the teacher."""
-        start, rows = self._starts(state, phase, bucket, rng)
-        batch = draw(self.plan, phase, start, rows, rng, answered(self.teacher.bounds, level))
-        return self._own_rows(batch, rows, bucket)
-
-    def draw_fresh(self, state: State, plan: Plan, phase: Phase, bucket: Bucket, rng: torch.Generator) -> Batch:
-        """This rank's rows of a batch for a phase of another plan, such as the warm start. It never uses a pool."""
-        z, rows = self._noise(self.config.batch, bucket, rng)
-        start = self._simulate(state, plan.before(phase), z, rows, bucket, len(z))
-        return self._own_rows(draw(plan, phase, start, rows, rng), rows, bucket)
-
-    def _own_rows(self, batch: Batch, rows: Tensor, bucket: Bucket) -> Batch:
+    def own_rows(self, batch: Batch, rows: Tensor, bucket: Bucket) -> Batch:
         """This rank's rows of a batch, with the conditions of their prompts."""
         local = self.split.own(len(rows))
         cond = self.encoded_prompts[bucket].read(rows[local])  # only this rank's: each has 8 to 13 MB for FLUX.2-klein
         return replace(batch[local], cond=cond)
 
-    def _starts(self, state: State, phase: Phase, bucket: Bucket, rng: torch.Generator) -> tuple[Tensor, Tensor]:
-        """Samples (batch, ...) at the phase's start, and the index of each sample's prompt."""
-        before = self.plan.before(phase)
-        if pool.has_pool(self.config, phase):
-            stage = next(i for i, phases in enumerate(self.plan.stages) if phase in phases)
-            return self._pool(state, stage, before, bucket).draw(self.config.batch, rng)
+    def fresh_starts(
+        self, experts: Sequence[nn.Module], before: tuple[Phase, ...], bucket: Bucket, rng: torch.Generator
+    ) -> tuple[Tensor, Tensor]:
+        """New samples (batch, ...) at the end of the phases `before`, and the index of each sample's prompt."""
         z, rows = self._noise(self.config.batch, bucket, rng)
-        return self._simulate(state, before, z, rows, bucket, len(z)), rows
+        return self._simulate(experts, before, z, rows, bucket, len(z)), rows
 
     def _noise(self, n: int, bucket: Bucket, rng: torch.Generator) -> tuple[Tensor, Tensor]:
         """Noise at the plan's first noise level, and the index of each sample's prompt."""
-        z = torch.randn((n, *self.sized[bucket.size].shape(bucket.frames)), generator=rng).to(self.teacher.device)
-        z = self.teacher.from_noise(z, self.plan.grid[0])
+        z = self.sized[bucket.size].initial_noise(n, self.plan.grid[0], rng, bucket.frames)
         return z, torch.randint(len(self.encoded_prompts[bucket].prompts), (n,), generator=rng)
 
     def _simulate(
-        self, state: State, before: tuple[Phase, ...], z: Tensor, rows: Tensor, bucket: Bucket, at_once: int
+        self,
+        experts: Sequence[nn.Module],
+        before: tuple[Phase, ...],
+        z: Tensor,
+        rows: Tensor,
+        bucket: Bucket,
+        at_once: int,
     ) -> Tensor:
         """Run the noise z through the phases `before`. All samples pass through one expert before the next, since an
         expert may be offloaded. A sample's last digits can depend on its batch, so blocks of `at_once` samples stay
@@ -129,8 +118,8 @@ class Batches:
         prompts, velocity, count = self.encoded_prompts[bucket], self.teacher.velocity, -(-len(z) // at_once)
         bars = self.bars if count > 1 else no_bars  # a single block is quick
         for phase, update in zip(before, bars("samples for the next phase", [count] * len(before)), strict=True):
-            run_phase, blocks = partial(simulate, velocity, state.experts, (phase,)), list[Tensor]()
-            with self.teacher.hold(state.experts[phase.expert]):
+            run_phase, blocks = partial(simulate, velocity, experts, (phase,)), list[Tensor]()
+            with self.teacher.hold(experts[phase.expert]):
                 for block, block_rows in zip(z.split(at_once), rows.split(at_once), strict=True):
                     update(len(blocks), count)
                     cond = (
@@ -141,11 +130,11 @@ class Batches:
             z = torch.cat(blocks)
         return z
 
-    def _pool(self, state: State, stage: int, before: tuple[Phase, ...], bucket: Bucket) -> Pool:
-        """The pool that a step of a later phase draws from. Blocks that are missing or outdated are sampled first."""
-        config, cached = self.config, state.pools.get(bucket)
-        drawn = self._earlier_steps(bucket, state.step)
-        streams, sizes = pool.streams(config, state.step, drawn), pool.block_sizes(config)
+    def refilled(self, cached: Pool | None, trainer: Trainer, before: tuple[Phase, ...], bucket: Bucket) -> Pool:
+        """The pool of the trainer's next update. The blocks that are missing or outdated in `cached` are sampled."""
+        config, stage = self.config, trainer.stage
+        drawn = self._earlier_steps(bucket, trainer.done)
+        streams, sizes = pool.streams(config, trainer.done, drawn), pool.block_sizes(config)
         outdated = [i for i, stream in enumerate(streams) if cached is None or cached.streams[i] != stream]
         if cached and not outdated:
             return cached
@@ -156,12 +145,11 @@ class Batches:
         ]
         z, rows = (torch.cat(blocks) for blocks in zip(*noise, strict=True))
         with during("sampling for the next phase"):
-            x = self._simulate(state, before, z, rows, bucket, sizes[0])
+            x = self._simulate(trainer.experts, before, z, rows, bucket, sizes[0])
         if cached is None:
-            cached = state.pools[bucket] = Pool(x, rows, streams)
-        else:
-            cached.replace(outdated, x, rows, sizes[0])
-            cached.streams = streams
+            return Pool(x, rows, streams)
+        cached.replace(outdated, x, rows, sizes[0])
+        cached.streams = streams
         return cached
 
 

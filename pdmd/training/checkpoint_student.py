@@ -20,17 +20,18 @@ import torch
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.flow_model import FlowModel
-from pdmd.plan import warm_start_plan
+from pdmd.plan import WARM_START
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.recipes.compat import teacher_as_begun
+from pdmd.regression import warm_start_plan
 from pdmd.run import is_same_teacher
 from pdmd.run_config import read_config, recorded_changes, teacher_pin, trains_module
 from pdmd.teachers import Compute, Teacher
 from pdmd.teachers.load import save_student
 from pdmd.teachers.sources.names import STUDENT, ModelSource, find_model, find_module, needs_module, run_of_checkpoint
 from pdmd.training import checkpoints
-from pdmd.training.schedule import WARM_START, stage_of, stage_steps
-from pdmd.training.state import first_experts
+from pdmd.training.networks import first_experts
+from pdmd.training.schedule import stage_of, stage_steps
 from pdmd.training.task import teacher_of
 
 

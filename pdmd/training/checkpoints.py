@@ -26,8 +26,8 @@ from pdmd.prompt_files.prompt_file import Log
 from pdmd.teachers.sources.names import CHECKPOINT_NAME, CHECKPOINTS
 from pdmd.training import compat
 from pdmd.training.pool import Pool
+from pdmd.training.run_trainer import RunTrainer
 from pdmd.training.sizes import Bucket
-from pdmd.training.state import State
 
 #: The version of a folder; it rises when the content changes its meaning.
 VERSION = 2
@@ -165,14 +165,14 @@ def prune(folder: Path, keep: int) -> None:
             compat.remove(old)
 
 
-def save(state: State, folder: Path, keep: int) -> Path:
+def save(trainer: RunTrainer, folder: Path, keep: int) -> Path:
     """Write a checkpoint and return its path. Only the newest `keep` remain. Raises UserError on all ranks if any rank
     cannot write."""
     import torch.distributed.checkpoint as dcp  # slow to import
 
-    path = folder / f"step-{state.step:06d}"
+    path = folder / f"step-{trainer.done:06d}"
     temporary = folder / f".{path.name}.part0"
-    tensors = _savable(_tensors(state, optimizers=bool(state.expert.optimizer.state)))
+    tensors = _savable(_tensors(trainer, optimizers=bool(trainer.student.optimizer.state)))
     ends = accumulate(x.nbytes for x in tensors.values())
     files = {name: 1 + end // FILE_BYTES for name, end in zip(tensors, ends, strict=True)}
     try:
@@ -185,7 +185,7 @@ def save(state: State, folder: Path, keep: int) -> Path:
         checksum_lines = processes.all_gather(sums(temporary, written))
         if processes.rank() == 0:
             (temporary / NOTE).write_text(json.dumps({"version": VERSION}) + "\n")
-            pools = {tuple(bucket): vars(pool) for bucket, pool in state.pools.items()}  # the same on all ranks
+            pools = {tuple(bucket): vars(pool) for bucket, pool in trainer.pools.items()}  # the same on all ranks
             torch.save(pools, temporary / POOLS)
             (temporary / SUMS).write_text("".join([*checksum_lines, sums(temporary, [NOTE, POOLS])]))
             shutil.rmtree(path, ignore_errors=True)
@@ -210,13 +210,13 @@ def _savable(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
     return savable
 
 
-def load(state: State, checkpoint: Path) -> None:
-    """Load a checkpoint into the state. Raises UserError if it is damaged, or of another teacher or other settings."""
-    state.step = step_of(checkpoint)
+def load(trainer: RunTrainer, checkpoint: Path) -> None:
+    """Load a checkpoint into the trainer. Raises UserError if it is damaged, or does not fit the trainer."""
+    trainer.done = step_of(checkpoint)
     if checkpoint.is_dir():
-        _load_folder(state, checkpoint)
+        _load_folder(trainer, checkpoint)
     else:
-        _load_file(state, checkpoint)
+        _load_file(trainer, checkpoint)
 
 
 def load_network(net: nn.Module, checkpoint: Path, group: str) -> None:
@@ -237,66 +237,66 @@ def load_network(net: nn.Module, checkpoint: Path, group: str) -> None:
         raise UserError(f"checkpoint {checkpoint} does not fit its run's settings: {_cause(error)}") from error
 
 
-def _load_pools(state: State, stored: Mapping[Any, Any]) -> None:
+def _load_pools(trainer: RunTrainer, stored: Mapping[Any, Any]) -> None:
     """Restore the pools, which take half an hour to sample for a large model. Missing pools are sampled again later."""
-    device = next(state.expert.net.parameters()).device
-    state.pools = {}
+    device = next(trainer.student.net.parameters()).device
+    trainer.pools = {}
     for key, pool in stored.items():
         bucket = Bucket(key) if isinstance(key, int) else Bucket(*key)  # up to 0.4.0 the key was the number of frames
-        state.pools[bucket] = Pool(**pool | {"x": pool["x"].to(device, copy=True)})
+        trainer.pools[bucket] = Pool(**pool | {"x": pool["x"].to(device, copy=True)})
 
 
-def _tensors(state: State, optimizers: bool) -> dict[str, Tensor]:
-    """A state's tensors by name, without copies: loading into them changes the state.
+def _tensors(trainer: RunTrainer, optimizers: bool) -> dict[str, Tensor]:
+    """A trainer's tensors by name, without copies: loading into them changes the trainer.
 
     Before the first step `optimizers` must be False: torch creates the moments by a step, which would count.
     """
     from torch.distributed.checkpoint.state_dict import get_model_state_dict, get_optimizer_state_dict
 
-    groups: dict[str, Any] = {f"experts.{k}": get_model_state_dict(net) for k, net in enumerate(state.experts)}
-    groups |= {"fake": get_model_state_dict(state.fake.net) if state.fake else {}, "average": state.ema or {}}
+    groups: dict[str, Any] = {f"experts.{k}": get_model_state_dict(net) for k, net in enumerate(trainer.experts)}
+    groups |= {"fake": get_model_state_dict(trainer.critic.net) if trainer.critic else {}, "average": trainer.ema}
     if optimizers:
-        for role, trainee in state.trainees.items():
+        for role, trainee in trainer.trainees.items():
             moments: Any = get_optimizer_state_dict(trainee.net, trainee.optimizer)["state"]
             groups |= {f"optimizers.{role}.{name}": tensors for name, tensors in moments.items()}
     return {f"{group}.{name}": x for group, tensors in groups.items() for name, x in tensors.items()}
 
 
-def _load_targets(state: State, saved: Collection[str]) -> dict[str, Tensor]:
-    """The state's tensors that a checkpoint with the names `saved` is loaded into. Parameters that no loss depends on
+def _load_targets(trainer: RunTrainer, saved: Collection[str]) -> dict[str, Tensor]:
+    """The trainer's tensors that a checkpoint with the names `saved` is loaded into. Parameters that no loss depends on
     have no optimiser moments in a checkpoint, so the moments that torch has created for them are removed."""
-    tensors = _tensors(state, optimizers=any(name.startswith("optimizers.") for name in saved))
-    for role, trainee in state.trainees.items():
+    tensors = _tensors(trainer, optimizers=any(name.startswith("optimizers.") for name in saved))
+    for role, trainee in trainer.trainees.items():
         for name, p in trainee.net.named_parameters():
             if f"optimizers.{role}.{name}.step" not in saved:
                 trainee.optimizer.state.pop(p, None)
     return {name: x for name, x in tensors.items() if name in saved or not name.startswith("optimizers.")}
 
 
-def _load_file(state: State, path: Path) -> None:
+def _load_file(trainer: RunTrainer, path: Path) -> None:
     """Load the single-file checkpoint of an earlier version."""
     content = compat.read(path)
     try:
-        saved = compat.tensors_in(content, state.trainees)
-        targets = _load_targets(state, saved)
+        saved = compat.tensors_in(content, trainer.trainees)
+        targets = _load_targets(trainer, saved)
         if targets.keys() != saved.keys() or any(x.shape != saved[name].shape for name, x in targets.items()):
             raise ValueError("its weights have other names or shapes")
         for name, x in targets.items():
             sharding.copy_into(x, saved[name])
-        _load_pools(state, content.get("pools", {}))
+        _load_pools(trainer, content.get("pools", {}))
     except (KeyError, IndexError, ValueError, RuntimeError, TypeError) as error:
         raise UserError(f"the checkpoint does not fit this teacher: {first_line(error)}") from error
 
 
-def _load_folder(state: State, folder: Path) -> None:
+def _load_folder(trainer: RunTrainer, folder: Path) -> None:
     import torch.distributed.checkpoint as dcp
 
     reader = dcp.HuggingFaceStorageReader(str(folder))
     try:
         if (folder / POOLS).exists():
-            _load_pools(state, torch.load(folder / POOLS, map_location="cpu", weights_only=True))
+            _load_pools(trainer, torch.load(folder / POOLS, map_location="cpu", weights_only=True))
         saved = reader.read_metadata().state_dict_metadata
-        dcp.load(_load_targets(state, saved), storage_reader=reader, no_dist=processes.world_size() == 1)
+        dcp.load(_load_targets(trainer, saved), storage_reader=reader, no_dist=processes.world_size() == 1)
     except (Exception, dcp.CheckpointException) as error:  # a damaged file may raise anything
         if processes.lost_peer(error):
             raise

@@ -18,8 +18,7 @@ from pdmd.config import Config
 from pdmd.distributed import sharding
 from pdmd.draw import Stream, random_stream
 from pdmd.teachers import Teacher
-from pdmd.training.ema import update_ema
-from pdmd.training.state import State
+from pdmd.trainer import Trainer
 
 #: The layers whose parameters autocast rounds. Norms and tables compute with their float32 values.
 ROUNDED_LAYERS = (nn.Linear, nn.Conv1d, nn.Conv2d, nn.Conv3d, nn.ConvTranspose2d, nn.MultiheadAttention)
@@ -29,20 +28,19 @@ STEP = 2**16
 PERIOD = 65537
 
 
-def keep_small_updates(teacher: Teacher, config: Config, state: State) -> None:
+def keep_small_updates(teacher: Teacher, config: Config, trainer: Trainer) -> None:
     """Prepare the networks of a stage that is about to begin."""
     if "lora" in (config.student, config.fake):
         from pdmd.teachers.runtime.fused_lora import fuse_adapters  # loads PEFT
 
         for net in teacher.experts:
             fuse_adapters(net)
-    rng = random_stream(config.seed, Stream.DITHER, state.step)
-    if state.fake and config.fake == "full":
-        dither(state.fake.net, rng)
+    rng = random_stream(config.seed, Stream.DITHER, trainer.done)
+    if trainer.critic and config.fake == "full":
+        dither(trainer.critic.net, rng)
     if config.student == "full":
-        dither(state.expert.net, rng)
-        if state.ema:
-            update_ema(state.ema, state.expert.net, decay=0.0)
+        dither(trainer.student.net, rng)
+        trainer.update_ema(decay=0.0)
 
 
 @torch.no_grad()

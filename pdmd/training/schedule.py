@@ -5,30 +5,21 @@ A stage is one phase, or all phases of an interleaved plan. Messages call it a p
 
 from __future__ import annotations
 
-from itertools import accumulate, pairwise
-
 from pdmd.config import Config
-
-#: The number of the warm start among the stages. The plan's own stages count from 0.
-WARM_START = -1
+from pdmd.plan import WARM_START, stage_at, training_schedule
 
 
 def stage_steps(config: Config) -> dict[int, range]:
     """The steps of each stage, in the order of training. A stage may have none."""
-    ends = accumulate([config.warm_start, *config.stage_lengths], initial=0)
-    return {stage: range(*steps) for stage, steps in enumerate(pairwise(ends), start=WARM_START)}
+    return training_schedule(config.plan(), config.stage_lengths)
 
 
 def stage_of(config: Config, step: int) -> tuple[int, int]:
     """The stage that a step belongs to, and the step at which that stage ends. Steps after the run's end belong to its
     last stage that has any."""
-    step = min(step, config.generator_steps - 1)
-    return next((stage, steps.stop) for stage, steps in stage_steps(config).items() if step in steps)
-
-
-def first_step(config: Config, stage: int) -> int:
-    """The step at which a stage starts."""
-    return stage_steps(config)[stage].start
+    schedule = stage_steps(config)
+    stage = stage_at(schedule, step)
+    return stage, schedule[stage].stop
 
 
 def stage_name(stage: int) -> str:

@@ -17,10 +17,10 @@ from pdmd.teachers import Compute, Teacher
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.model_files import CARD, Change
 from pdmd.teachers.sources.names import ModelSource, find_model
-from pdmd.training import state as states
+from pdmd.trainer import Trainer
 from pdmd.training.batches import Batches
+from pdmd.training.networks import StateDict, first_experts
 from pdmd.training.sizes import size_settings
-from pdmd.training.state import State
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,7 @@ class Task:
     config: Config
     teacher: Teacher
     batches: Batches
-    start: list[states.StateDict] = field(default_factory=list)
+    start: list[StateDict] = field(default_factory=list)
     source: ModelSource | None = None
     changes: Sequence[Change] = ()
     earlier_rules: bool = False
@@ -59,9 +59,9 @@ def teacher_of(config: Config, compute: Compute, prove: bool = True, source: Mod
     )
 
 
-def write_student(task: Task, state: State, to: Path, gap: float | None = None) -> None:
+def write_student(task: Task, trainer: Trainer, to: Path, gap: float | None = None) -> None:
     """Write the student and its checksums atomically into the new folder `to`, with its validation `gap` if given."""
-    config, teacher, experts = task.config, task.teacher, state.experts
+    config, teacher, experts = task.config, task.teacher, trainer.experts
     plan = config.plan()
     if processes.world_size() > 1:
         weights = [sharding.weights_of(net) for net in experts]
@@ -71,14 +71,14 @@ def write_student(task: Task, state: State, to: Path, gap: float | None = None) 
         teacher = teacher.for_saving(
             teacher_of(config, replace(config.compute, device="cpu"), prove=False, source=task.source)
         )
-        experts = states.first_experts(teacher, config)
+        experts = first_experts(teacher, config)
         for net, trained in zip(experts, weights, strict=True):
             net.load_state_dict(trained)
     try:
         with whole_folder(to) as temporary:
             save_student(teacher, experts, plan.grid, plan.experts, temporary, task.changes)
             if gap is not None:
-                (temporary / PROBE_FILE).write_text(json.dumps({"step": state.step, "gap": gap}))
+                (temporary / PROBE_FILE).write_text(json.dumps({"step": trainer.done, "gap": gap}))
             write_sums(temporary, CARD)
     except OSError as error:
         advice = "move it away" if isinstance(error, FileExistsError) else "make room"

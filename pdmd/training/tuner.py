@@ -18,7 +18,8 @@ from torch.utils._pytree import tree_leaves, tree_map_only
 
 from pdmd.distributed import sharding
 from pdmd.errors import first_line
-from pdmd.teachers.interface import Compute, Cond
+from pdmd.protocol import Cond
+from pdmd.teachers.interface import Compute
 from pdmd.teachers.runtime.runner import ATTENTION, Runner
 
 #: The largest relative error against plain torch that counts as rounding, by dtype.

@@ -18,8 +18,8 @@ import torch
 from pdmd.distributed import processes
 from pdmd.draw import Batch
 from pdmd.plan import Phase, Plan
-from pdmd.step import fake_errors, fresh_samples
-from pdmd.trainees import Networks, nothing
+from pdmd.step import critic_errors, fresh_samples
+from pdmd.trainees import Nets, nothing
 
 #: Below this share of the teacher's diversity the run prints a warning.
 MIN_DIVERSITY = 0.5
@@ -159,12 +159,12 @@ class CriticMonitor:
 
 @torch.no_grad()
 def critic_lag(
-    nets: Networks, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: Callable[[], None] = nothing
+    nets: Nets, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: Callable[[], None] = nothing
 ) -> float:
-    """How far the critic lags behind the student: its mean `fake_gap` on fresh samples, over all ranks."""
+    """How far the critic lags behind the student: its mean `critic_gap` on fresh samples, over all ranks."""
     gaps = []
     for group, samples in fresh_samples(nets, plan, phase, batch, parts, before_part):
         with nets.teacher_on_device():
             for micro_batch, share, sample in zip(group.micro_batches, group.shares, samples, strict=True):
-                gaps.append(share * fake_errors(nets, plan, phase, micro_batch, sample)[1])
+                gaps.append(share * critic_errors(nets, plan, phase, micro_batch, sample)[1])
     return float(processes.mean(torch.stack(gaps).sum()))

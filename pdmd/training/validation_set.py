@@ -21,11 +21,11 @@ from pdmd.distributed.processes import RowSplit
 from pdmd.domains import domain_of
 from pdmd.flow import renoise
 from pdmd.io.progress import Bars, no_bars
-from pdmd.plan import Phase, Plan, by_expert
+from pdmd.plan import Phase, by_expert
 from pdmd.rollout import simulate
 from pdmd.solvers import guided_flow, noise
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher, expert_at
-from pdmd.training.state import State
+from pdmd.trainer import Trainer
 from pdmd.training.validation_metrics import ValidationMetrics, colour_and_contrast, pixel_motion
 
 PROMPTS, SEEDS = 4, 4
@@ -64,7 +64,7 @@ class ValidationSet:
         #: The number of samples per prompt. Without prompts, all samples form one group.
         self.seeds = PROMPTS * SEEDS if teacher.domain == UNCONDITIONAL else SEEDS
         self.seeds = domain_of(teacher.domain).validation_seeds or self.seeds
-        # Prompts of medium length state some factors and leave others open.
+        # Prompts of medium length trainer some factors and leave others open.
         texts = prompts.texts
         middle = sorted(len(text.split()) for text in texts)[len(texts) // 2]
         by_length = sorted(dict.fromkeys(texts), key=lambda text: (abs(len(text.split()) - middle), text))
@@ -95,10 +95,11 @@ class ValidationSet:
         return x
 
     @torch.no_grad()
-    def sample(self, plan: Plan, state: State, stage: int) -> Tensor:
+    def sample(self, trainer: Trainer) -> Tensor:
         """The student's latents (n, ...), finished by the teacher if later phases are not trained yet."""
-        trained = plan.phases if plan.interleaved else plan.phases[: stage + 1]
-        x = self.run(plan, trained, state)
+        plan = trainer.plan
+        trained = plan.phases if plan.interleaved else plan.phases[: trainer.stage + 1]
+        x = self.run(trained, trainer)
         if trained[-1].end > 0:
             remaining = [t for t in self.teacher.grid(4 * FINISH_STEPS) if t < trained[-1].end]
             grid = (trained[-1].end, *remaining[:: max(1, len(remaining) // FINISH_STEPS)], 0.0)
@@ -106,15 +107,15 @@ class ValidationSet:
         return x
 
     @torch.no_grad()
-    def run(self, plan: Plan, phases: Sequence[Phase], state: State) -> Tensor:
+    def run(self, phases: Sequence[Phase], trainer: Trainer) -> Tensor:
         """The validation noise after these first phases of the plan (n, ...)."""
-        return self._run(plan, phases, state, self.z, self.cond)
+        return self._run(phases, trainer, self.z, self.cond)
 
-    def _run(self, plan: Plan, phases: Sequence[Phase], state: State, z: Tensor, cond: Cond) -> Tensor:
-        x = self.teacher.from_noise(z, plan.grid[0])
+    def _run(self, phases: Sequence[Phase], trainer: Trainer, z: Tensor, cond: Cond) -> Tensor:
+        x = self.teacher.from_noise(z, trainer.plan.grid[0])
         for phase in by_expert(phases):
-            with self.teacher.hold(state.experts[phase.expert]):
-                x = self.split.sample(partial(simulate, self.teacher.velocity, state.experts, (phase,)), x, cond)
+            with self.teacher.hold(trainer.experts[phase.expert]):
+                x = self.split.sample(partial(simulate, self.teacher.velocity, trainer.experts, (phase,)), x, cond)
         return x
 
     def measure(self, x: Tensor, show: Callable[[np.ndarray], object] | None = None) -> ValidationMetrics:
@@ -148,7 +149,7 @@ class ValidationSet:
         return gain / max(difference, MIN_GUIDANCE_NORM**2)
 
     @torch.no_grad()
-    def wide_following(self, x: Tensor, plan: Plan, state: State) -> float | None:
+    def wide_following(self, x: Tensor, trainer: Trainer) -> float | None:
         """How well a finished student follows its prompts, over its validation latents x and its samples of
         `extra_texts`."""
         if not self.can_judge_prompts or len(self.extra_texts) < 2:
@@ -157,7 +158,7 @@ class ValidationSet:
         for seeds in torch.arange(len(self.extra_texts)).tensor_split(-(-len(self.extra_texts) // len(x))):
             cond = self.teacher.encode([self.extra_texts[i] for i in seeds]).to(self.teacher.device)
             z = noise(self.teacher, (SEEDS + 1 + seeds).tolist(), self.teacher.frames)
-            extra_gain, extra_difference = self._prompt_gain(self._run(plan, plan.phases, state, z, cond), cond, 1)
+            extra_gain, extra_difference = self._prompt_gain(self._run(trainer.plan.phases, trainer, z, cond), cond, 1)
             gain, difference = gain + extra_gain, difference + extra_difference
         return gain / max(difference, MIN_GUIDANCE_NORM**2)
 
@@ -221,13 +222,12 @@ class GuidanceProgress:
     """
 
     @torch.no_grad()
-    def __init__(
-        self, validation_set: ValidationSet, plan: Plan, state: State, stage: int, rounded: bool = False
-    ) -> None:
+    def __init__(self, validation_set: ValidationSet, trainer: Trainer, rounded: bool = False) -> None:
         self.teacher, self.split, self.cond = validation_set.teacher, validation_set.split, validation_set.cond
-        phase = plan.stages[stage][0]
-        self.net, self.t = state.experts[phase.expert], phase.start
-        x = validation_set.run(plan, plan.before(phase), state)
+        plan = trainer.plan
+        phase = plan.stages[trainer.stage][0]
+        self.net, self.t = trainer.experts[phase.expert], phase.start
+        x = validation_set.run(plan.before(phase), trainer)
         self.samples = [x, NUDGE * x] if rounded else [x]
         initial_net = self.teacher.experts[expert_at(plan.level(phase.expert), self.teacher.bounds)]
         self.unguided = self._velocities(initial_net)

@@ -188,7 +188,7 @@ def test_what_diverged_or_is_trained_elsewhere_does_not_hold_up_the_rest(tmp_pat
     diverged = students.train(options, [theirs, wild, ours], measure)
     assert order == [ours, theirs]
     assert list(diverged) == [wild.name]
-    with pytest.raises(UserError, match="seed0: fake_loss is not finite"):
+    with pytest.raises(UserError, match="seed0: critic_loss is not finite"):
         students.train_all(options, [wild], measure)
 
 

@@ -12,7 +12,7 @@ import pytest
 import torch
 from safetensors.torch import load_file, save_file
 
-from pdmd import train as trainer
+from pdmd import train as loop
 from pdmd.config import make_config
 from pdmd.distributed import processes
 from pdmd.media import write_png
@@ -76,7 +76,7 @@ def test_a_lack_of_memory_gets_other_advice_each_time_until_none_is_left(type_in
 
     settings = "--set batch=3 --set accumulate=1 --set checkpointing=false"
     with monkeypatch.context() as patch:
-        patch.setattr(trainer, "train_step", full)
+        patch.setattr(loop, "train_step", full)
         _, message = type_in(f"train --teacher {wan_folder} {' '.join(TINY_OPTIONS)} {settings} --out run")
         for setting in "accumulate=2", "accumulate=3", "checkpointing=true", "dtype=bfloat16":
             assert printed_command(message) == f"train --resume --out run --set {setting}"

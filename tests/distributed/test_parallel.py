@@ -30,14 +30,14 @@ from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import embeddings
 from pdmd.train import Interrupted, prepare, train
 from pdmd.training import checkpoints, validation_metrics
-from pdmd.training import state as states
 from pdmd.training.checks import check_tokens
 from pdmd.training.rounding import dither
-from pdmd.training.sizes import Bucket
+from pdmd.training.run_trainer import RunTrainer
 from pdmd.training.training_prompts import EncodedPrompts
 from tests.support import tiny_pipelines
 from tests.support.forks import DONE, KILLED, Process, train_together
 from tests.support.hostile_inputs import flipped
+from tests.support.trainers import trainer_at
 
 SMALL = (
     "dtype=float32 checkpointing=false accumulate=1 generator_steps=4 batch=4 fits=1 prompt_count=4 probe_every=0 "
@@ -139,15 +139,18 @@ def same_losses(a: Path, b: Path, within: float = 1e-5) -> None:
             assert row[name] == value, (name, row["step"])
 
 
-def save_as_before(state: states.State, folder: Path, keep: int) -> None:
+def save_as_before(trainer: RunTrainer, folder: Path, keep: int) -> None:
     """Write the checkpoint that one process of an earlier version wrote."""
-    path = folder / f"step-{state.step:06d}.pt"
+    path = folder / f"step-{trainer.done:06d}.pt"
     folder.mkdir(exist_ok=True)
-    content = {"experts": [net.state_dict() for net in state.experts], "fake": state.fake.net.state_dict()}
-    content |= {"expert": state.expert.optimizer.state_dict(), "fake_optimizer": state.fake.optimizer.state_dict()}
-    pools = {bucket.frames: vars(pool) for bucket, pool in state.pools.items()}
-    torch.save({"version": 1, "step": state.step, **content, "average": state.ema, "pools": pools}, path)
-    path.with_suffix(".json").write_text(json.dumps({"sha256": sha256(path), "version": 1, "step": state.step}))
+    content = {"experts": [net.state_dict() for net in trainer.experts], "fake": trainer.critic.net.state_dict()}
+    content |= {
+        "expert": trainer.student.optimizer.state_dict(),
+        "fake_optimizer": trainer.critic.optimizer.state_dict(),
+    }
+    pools = {bucket.frames: vars(pool) for bucket, pool in trainer.pools.items()}
+    torch.save({"version": 1, "step": trainer.done, **content, "average": trainer.ema or None, "pools": pools}, path)
+    path.with_suffix(".json").write_text(json.dumps({"sha256": sha256(path), "version": 1, "step": trainer.done}))
 
 
 @pytest.fixture(scope="module")
@@ -267,7 +270,6 @@ def test_a_damaged_checkpoint_or_one_of_another_teacher_is_one_line(folder, two_
     run = Run.reopen(folder / "two-mixture")
     run.close()
     task = prepare(run.config)
-    experts = states.begin(task.teacher, run.config).experts
     checkpoint = checkpoints.newest(run.checkpoints)
     parts = sorted(checkpoint.iterdir())
     assert len(parts) == 5  # a file from each process, the version, the samples to start from, and the checksums
@@ -279,13 +281,14 @@ def test_a_damaged_checkpoint_or_one_of_another_teacher_is_one_line(folder, two_
                 checkpoints.newest(run.checkpoints)
             assert part.name in str(caught.value) or part.name == SUMS
         part.write_bytes(whole)
-    state = states.begin_stage(task.teacher, run.config, [*experts, *experts], 1, 0)
+    trainer = trainer_at(task.teacher, run.config, 1)
+    trainer.experts *= 2
     with pytest.raises(UserError, match="does not fit this teacher"):
-        checkpoints.load(state, checkpoint)
+        checkpoints.load(trainer, checkpoint)
     for part in checkpoint.glob("*.safetensors"):
         part.write_bytes(part.read_bytes()[: part.stat().st_size // 2])
     with pytest.raises(UserError, match="is damaged") as caught:
-        checkpoints.load(states.begin_stage(task.teacher, run.config, experts, 1, 0), checkpoint)
+        checkpoints.load(trainer_at(task.teacher, run.config, 1), checkpoint)
     assert len(str(caught.value).splitlines()) == 1
 
 
@@ -322,9 +325,10 @@ def test_neighbours_that_share_tokens_have_the_same_rows(monkeypatch):
 def test_a_process_reads_only_its_own_prompts(wan_folder, monkeypatch):
     task = prepare(make_config("phased", str(wan_folder), None, SMALL))
     read, phase, read_all = [], task.config.plan().phases[0], EncodedPrompts.read
+    trainer = RunTrainer(task)
 
     def draw():
-        return task.batches.draw(None, phase, Bucket(5), torch.Generator().manual_seed(0))
+        return trainer.validation_inputs(phase)[1]
 
     whole = draw()
     monkeypatch.setattr(EncodedPrompts, "read", lambda bank, rows: read.append(len(rows)) or read_all(bank, rows))

@@ -33,10 +33,10 @@ from pdmd.teachers.sources.model_files import BOUNDARY_MARGIN, StudentFile, read
 from pdmd.teachers.sources.names import find_model
 from pdmd.teachers.students import pipeline_students
 from pdmd.teachers.students.other_programs import workflow
-from pdmd.training import state as states
 from tests.support import tiny_pipelines
 from tests.support.simulation.meter import Meter
 from tests.support.tiny_pipelines import stock_latents, stock_noise
+from tests.support.trainers import trainer_at
 
 PROMPTS = ["a red circle", "two small blue squares moving left"]
 
@@ -46,7 +46,7 @@ def write_student(folder: Path, phases: int, to: Path, kind: str = "lora", chang
     settings = (f"phases={phases}", f"student={kind}", "student_rank=2", "fake=lora")
     teacher, config = load_teacher(str(folder)), make_config("phased", str(folder), None, settings)
     plan = config.plan()
-    experts = states.begin(teacher, config).experts
+    experts = trainer_at(teacher, config).experts
     g = torch.Generator().manual_seed(0)
     for net in experts:
         for p in net.parameters():

@@ -11,7 +11,7 @@ import pytest
 import torch
 from peft.tuners.lora import LoraLayer
 
-from pdmd import train as trainer
+from pdmd import train as loop
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.run import Run
@@ -27,13 +27,13 @@ SHORT = ("generator_steps=4", "batch=4", "fits=2", "pool=4", "prompt_count=4", "
 def run_to_the_end(folder: Path, *settings: str, resume: bool = False) -> list[str]:
     """Train a mixture student and return the log without the times."""
     run = Run.reopen(folder) if resume else Run.create(folder, make_config("dmd", "mixture", None, (*SHORT, *settings)))
-    trainer.train(run, trainer.prepare(run.config), resume, lambda *_: None, lambda text: None)
+    loop.train(run, loop.prepare(run.config), resume, lambda *_: None, lambda text: None)
     rows = [json.loads(line) for line in (folder / "metrics.jsonl").read_text().splitlines()]
     return [json.dumps({k: v for k, v in row.items() if k != "seconds"}) for row in rows]
 
 
 def test_a_signal_stops_a_long_step_and_the_run_resumes_from_its_checkpoint(tmp_path, monkeypatch):
-    monkeypatch.setattr(trainer, "CHECKPOINT_SECONDS", 0)
+    monkeypatch.setattr(loop, "CHECKPOINT_SECONDS", 0)
     expected = run_to_the_end(tmp_path / "whole", "probe_every=0")
     velocity, calls = Mixture.velocity, []
 
@@ -45,8 +45,8 @@ def test_a_signal_stops_a_long_step_and_the_run_resumes_from_its_checkpoint(tmp_
 
     with monkeypatch.context() as patch:
         patch.setattr(Mixture, "velocity", interrupted)
-        patch.setattr(trainer, "GRACE", 0.0)
-        with pytest.raises(trainer.Interrupted, match="1"):
+        patch.setattr(loop, "GRACE", 0.0)
+        with pytest.raises(loop.Interrupted, match="1"):
             run_to_the_end(tmp_path / "run", "probe_every=0")
     assert len(calls) < 24  # it did not wait for the end of the step
     assert run_to_the_end(tmp_path / "run", resume=True) == expected
@@ -55,8 +55,8 @@ def test_a_signal_stops_a_long_step_and_the_run_resumes_from_its_checkpoint(tmp_
 def test_a_resumed_run_does_not_measure_the_teacher_again(tmp_path, monkeypatch):
     """For a large teacher that takes an hour of guided sampling."""
     with monkeypatch.context() as patch:
-        patch.setattr(trainer, "CHECKPOINT_SECONDS", 0)
-        patch.setattr(trainer, "write_student", lambda *_: (_ for _ in ()).throw(KeyboardInterrupt))
+        patch.setattr(loop, "CHECKPOINT_SECONDS", 0)
+        patch.setattr(loop, "write_student", lambda *_: (_ for _ in ()).throw(KeyboardInterrupt))
         with pytest.raises(KeyboardInterrupt):
             run_to_the_end(tmp_path / "run", "probe_every=4")
     measured = []
@@ -84,7 +84,7 @@ def test_memory_that_runs_out_is_one_line_with_the_moment(tmp_path, monkeypatch,
     def full(*_, **__):
         raise torch.OutOfMemoryError("CUDA out of memory. Tried to allocate 2.00 GiB.")
 
-    monkeypatch.setattr(trainer, "CHECKPOINT_SECONDS", 0)
+    monkeypatch.setattr(loop, "CHECKPOINT_SECONDS", 0)
     monkeypatch.setattr(place, full)
     with pytest.raises(UserError, match=f"out of memory during: {moment}"):
         run_to_the_end(tmp_path / "run", "probe_every=1")

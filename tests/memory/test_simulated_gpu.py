@@ -7,24 +7,23 @@ import pytest
 import torch.distributed as dist
 from transformers import AutoTokenizer
 
-from pdmd import train
 from pdmd.benchmark.studies.gpu.blank import blank_teacher
 from pdmd.config import make_config
 from pdmd.memory import estimate, sizes
+from pdmd.plan import WARM_START
 from pdmd.sample import guided_flow, noise
 from pdmd.teachers import Compute
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.runtime.embeddings import Embeddings
 from pdmd.teachers.sources.names import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, Blueprint
-from pdmd.training import state as states
 from pdmd.training.batches import Batches
-from pdmd.training.schedule import WARM_START
 from tests.support import tiny_pipelines
 from tests.support.simulation.gpu import fake_gpu
 from tests.support.simulation.meter import Meter
 from tests.support.simulation.processes import fake_processes
 from tests.support.simulation.run import Piece, measure, with_blocks
+from tests.support.trainers import trainer_at
 
 pytestmark = pytest.mark.fault("a GPU that is not there")
 
@@ -170,9 +169,9 @@ def test_two_networks_train_together_while_the_teacher_may_be_offloaded(tiny, ki
     config = make_config("stepwise", folder, None, (*SETTINGS, *KINDS[kind], *lengths, "boundary=3", "device=cuda"))
     with fake_gpu(Meter()):
         teacher = blank_teacher(folder, with_blocks(find_planned(folder).blueprint, 1), config.compute)
-        state = states.begin(teacher, config)
-        train.train_step(train.Task(config, teacher, Batches(teacher, config)), state, 0)
-        assert all(next(net.parameters()) in state.expert.optimizer.state for net in state.experts)
+        trainer = trainer_at(teacher, config, 0, Batches(teacher, config))
+        trainer.update()
+        assert all(next(net.parameters()) in trainer.student.optimizer.state for net in trainer.experts)
         on_gpu = [next(net.parameters()).device.type for net in teacher.experts].count("cuda")
     assert on_gpu == estimate.experts_on_device(sizes.find_size(folder), config)
 
@@ -185,9 +184,9 @@ def test_a_warm_start_goes_through_while_other_networks_are_offloaded(tiny, fami
     config = make_config("phased", folder, None, (*SETTINGS, *KINDS[kind], *lengths, "device=cuda"))
     with fake_gpu(Meter()):
         teacher = blank_teacher(folder, with_blocks(find_planned(folder).blueprint, 1), config.compute)
-        state = states.begin(teacher, config, WARM_START)
-        train.train_step(train.Task(config, teacher, Batches(teacher, config)), state, WARM_START)
-        moments = [moment["exp_avg"] for moment in state.expert.optimizer.state.values()]
+        trainer = trainer_at(teacher, config, WARM_START, Batches(teacher, config))
+        trainer.update()
+        moments = [moment["exp_avg"] for moment in trainer.student.optimizer.state.values()]
         assert {moment.device.type for moment in moments} == {"cuda"}
-        states.end_stage(teacher, config, state, WARM_START)
-        assert states.begin_stage(teacher, config, state.experts, 0, 1).fake
+        trainer.end_stage()
+        assert trainer.critic

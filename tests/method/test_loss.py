@@ -10,18 +10,19 @@ from pdmd import flow
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.loss import (
-    FAKE_LOSSES,
+    CRITIC_LOSSES,
     NORMALISER_FLOOR,
     WEIGHTED_GRADIENTS,
-    fake_gap,
-    fake_loss,
-    importance,
+    critic_gap,
+    critic_loss,
+    importance_weight,
     normaliser,
     student_gradient,
     surrogate,
 )
 from pdmd.plan import Along, Phase, Plan, Target, Weight, dmd, phased, tdm, with_options
-from pdmd.rollout import MEAN_VELOCITY, Rollout
+from pdmd.regression import MEAN_VELOCITY
+from pdmd.rollout import Rollout
 from pdmd.teachers import Compute
 from pdmd.teachers.families.mixture import Mixture
 from tests.support.random_tensors import normal, rng
@@ -90,12 +91,12 @@ def test_surrogate_has_the_gradient_it_is_given():
 def test_half_precision_velocities_give_float32_losses():
     plan, eps = phased(), normal(6, 2, 3, seed=5)
     assert student_gradient(plan, TO_S, SAMPLE, X_T, TIMES, T.bfloat16(), F.bfloat16()).dtype == torch.float32
-    assert fake_loss(plan, TO_S, F.bfloat16(), SAMPLE, eps, X_T, TIMES).dtype == torch.float32
+    assert critic_loss(plan, TO_S, F.bfloat16(), SAMPLE, eps, X_T, TIMES).dtype == torch.float32
 
 
 def at_zero(plan: Plan, v: Tensor, t: Tensor) -> Tensor:
     x0, eps = X_S, normal(6, 2, 3, seed=5)
-    return fake_loss(plan, dmd().phases[0], v, Rollout(x0, x0), eps, flow.renoise(x0, eps, 0.0, t), t)
+    return critic_loss(plan, dmd().phases[0], v, Rollout(x0, x0), eps, flow.renoise(x0, eps, 0.0, t), t)
 
 
 @pytest.mark.parametrize("target", get_args(Target))
@@ -104,7 +105,7 @@ def test_losses_are_finite_where_t_equals_s(target, s):
     """Loops that draw whole timesteps meet the end of the interval."""
     plan, phase, t = with_options(phased(), target=target), Phase((1.0, s), s, 1.0, 0), torch.full((6,), s)
     v = F.clone().requires_grad_()
-    losses = fake_loss(plan, phase, v, SAMPLE, T, flow.renoise(X_S, T, s, t), t)
+    losses = critic_loss(plan, phase, v, SAMPLE, T, flow.renoise(X_S, T, s, t), t)
     losses.sum().backward()
     assert losses.isfinite().all()
     assert v.grad.isfinite().all()
@@ -141,7 +142,7 @@ def test_regression_recovers_the_marginal_velocity(t, target, unbiased):
     """The loss is stationary at a velocity exactly where that is the target's mean given x_t."""
     sample, eps, x_t, at = drawn(300_000, t)
     v = LINE.exact_velocity(x_t, at).requires_grad_()
-    fake_loss(with_options(phased(), target=target), TO_S, v, sample, eps, x_t, at).sum().backward()
+    critic_loss(with_options(phased(), target=target), TO_S, v, sample, eps, x_t, at).sum().backward()
     error = binned(x_t, v.grad / 2).abs().max() / float(flow.subinterval_weight(S, t))
     assert error < 0.15 if unbiased else error > 0.3
 
@@ -154,7 +155,7 @@ def test_importance_makes_draws_from_x_s_draws_from_x0():
     x_s = flow.renoise(x0, normal(n, 1, seed=2), 0.0, S)
     eps = normal(n, 1, seed=3)
     x_t = flow.renoise(x_s, eps, S, t)
-    w = importance(x0, eps, x_t, torch.full((n,), t))
+    w = importance_weight(x0, eps, x_t, torch.full((n,), t))
     assert float(w.mean()) == pytest.approx(t / float(flow.sigma_ts(S, t)), abs=0.02)
     w = w / w.mean()
     assert float((w * x_t[:, 0]).mean()) == pytest.approx((1 - t) * 1.5, abs=0.02)
@@ -178,7 +179,7 @@ def test_tdm_is_the_published_method():
     ratio = (-0.5 * (mixed**2).mean((1, 2))).exp() / (-0.5 * (eps**2).mean((1, 2))).exp()
     snr = (((1 - t) / t) ** 2).clamp(max=5)
     expected = ((x_t - at * F - x0) ** 2).mean((1, 2)) * snr * ratio
-    torch.testing.assert_close(fake_loss(tdm(), phase, F, sample, eps, x_t, t), expected, rtol=1e-3, atol=1e-4)
+    torch.testing.assert_close(critic_loss(tdm(), phase, F, sample, eps, x_t, t), expected, rtol=1e-3, atol=1e-4)
 
     real_x0, fake_x0 = (x_t - at * T).detach(), (x_t - at * F).detach()
     target = x0.detach() + real_x0 - fake_x0
@@ -194,20 +195,20 @@ def test_the_gap_of_the_critic_is_its_loss_for_clean_samples_and_says_something_
     plan, clean = dmd(), Rollout(X_S, X_S)
     eps = normal(6, 2, 3, seed=11)
     x_t = flow.renoise(X_S, eps, 0.0, TIMES)
-    gap = fake_gap(plan.phases[0], F, clean, x_t, TIMES)
-    torch.testing.assert_close(gap, fake_loss(plan, plan.phases[0], F, clean, eps, x_t, TIMES), rtol=1e-4, atol=1e-4)
+    gap = critic_gap(plan.phases[0], F, clean, x_t, TIMES)
+    torch.testing.assert_close(gap, critic_loss(plan, plan.phases[0], F, clean, eps, x_t, TIMES), rtol=1e-4, atol=1e-4)
     noisy = flow.renoise(SAMPLE.x0, eps, 0.0, S)  # samples at the end of a first phase
     x_t = flow.renoise(noisy, normal(6, 2, 3, seed=12), S, TIMES)
     right = flow.velocity_from_x0(x_t, SAMPLE.x0, TIMES)
     sample = Rollout(noisy, SAMPLE.x0)
-    assert fake_gap(TO_S, right, sample, x_t, TIMES).max() < 1e-6
-    assert fake_gap(TO_S, right + 1, sample, x_t, TIMES).min() > 0.1
+    assert critic_gap(TO_S, right, sample, x_t, TIMES).max() < 1e-6
+    assert critic_gap(TO_S, right + 1, sample, x_t, TIMES).min() > 0.1
 
 
 def test_every_name_of_a_weight_or_target_has_its_function_and_others_are_errors():
     """A name without a function must not train silently as another one."""
     assert set(WEIGHTED_GRADIENTS) == set(get_args(Weight))
-    assert set(FAKE_LOSSES) == set(get_args(Target))
+    assert set(CRITIC_LOSSES) == set(get_args(Target))
     assert set(MEAN_VELOCITY) == set(get_args(Along))
     for field in "weight", "target", "fake_samples", "along":
         with pytest.raises(UserError, match=f"no {field} 'mine'"):

@@ -4,9 +4,10 @@ import pytest
 import torch
 from torch import nn
 
+from pdmd.draw import draw_stop
 from pdmd.flow import euler, x0_from_velocity
 from pdmd.plan import dmd, few_step, phased, sgts, stepwise, tdm
-from pdmd.rollout import draw_stop, jumps, rollout, simulate
+from pdmd.rollout import jumps, rollout, simulate
 from tests.support.random_tensors import normal
 
 GRID = few_step().grid

@@ -11,17 +11,22 @@ from pdmd.config import make_config
 from pdmd.draw import Batch, draw, draw_noise, draw_t
 from pdmd.flow import score_from_velocity, shift_time
 from pdmd.plan import METHODS, Phase, Plan, phased, sgts, stepwise, trajectory, with_options
-from pdmd.rollout import along_path, jumps, rollout, simulate
-from pdmd.step import fake_error, fit_fake, update_student
+from pdmd.regression import along_path
+from pdmd.rollout import jumps, rollout, simulate
+from pdmd.step import critic_errors, critic_sample, fresh_samples, update_critic, update_student
 from pdmd.teachers.families.mixture import MLP, Mixture, Modes
-from pdmd.train import prepare, train_step
-from pdmd.trainees import Networks, Trainee
-from pdmd.training.state import begin
+from pdmd.train import prepare
+from pdmd.trainees import Nets, Trainee
+from pdmd.training.run_trainer import RunTrainer
 from tests.support.random_tensors import rng
 
 TEACHER = Mixture()
 BATCH, STEPS, LR, FAKE_LR = 256, 100, 1e-3, 2e-3
 COND = TEACHER.encode([""] * BATCH)
+
+
+def train_critic(nets: Nets, plan: Plan, phase: Phase, batch: Batch) -> None:
+    update_critic(nets, plan, phase, fresh_samples(nets, plan, phase, batch))
 
 
 def trainee(net: nn.Module, lr: float) -> Trainee:
@@ -44,8 +49,8 @@ def distil(plan: Plan, steps: int, seed: int = 0) -> list[nn.Module]:
                 return draw(plan, phase, simulate(TEACHER.velocity, experts, before, z, COND), COND, g)
 
             for _ in range(plan.fits):
-                fit_fake(Networks(TEACHER, expert, fake), plan, phase, batch())
-            update_student(Networks(TEACHER, expert, fake), plan, phase, batch())
+                train_critic(Nets(TEACHER, expert, fake), plan, phase, batch())
+            update_student(Nets(TEACHER, expert, fake), plan, phase, batch())
     return experts
 
 
@@ -83,9 +88,9 @@ def test_the_generators_seed_determines_the_step_and_the_global_one_does_not(met
     torch.manual_seed(1)
     first = one_step(plan, seed=0)
     torch.manual_seed(2)
-    state = torch.get_rng_state()
+    trainer = torch.get_rng_state()
     assert all(torch.equal(a, b) for a, b in zip(first, one_step(plan, seed=0), strict=True))
-    assert torch.equal(torch.get_rng_state(), state)
+    assert torch.equal(torch.get_rng_state(), trainer)
     assert any(not torch.equal(a, b) for a, b in zip(first, one_step(plan, seed=1), strict=True))
 
 
@@ -104,14 +109,14 @@ def test_each_update_reaches_its_own_network_alone(method):
         expert, fake = (trainee(MLP(2, rng(k), width=16), 1e-3) for k in range(2))
         x = draw_noise(torch.empty(BATCH, 2), rng(2))
         was, fake_was = copies(expert.net), copies(fake.net)
-        nets = Networks(TEACHER, expert, fake)
+        nets = Nets(TEACHER, expert, fake)
         update_student(nets, plan, phase, draw(plan, phase, x, COND, rng(3)))
         assert changed(expert.net, was)
         assert not changed(fake.net, fake_was)
         assert all(p.grad is None for p in fake.net.parameters())
         expert.optimizer.zero_grad(set_to_none=True)
         was = copies(expert.net)
-        fit_fake(nets, plan, phase, draw(plan, phase, x, COND, rng(4)))
+        train_critic(nets, plan, phase, draw(plan, phase, x, COND, rng(4)))
         assert not changed(expert.net, was)
         assert all(p.grad is None for p in expert.net.parameters())
         assert changed(fake.net, fake_was)
@@ -122,7 +127,7 @@ def test_a_student_whose_critic_is_the_teacher_stands_still(weight):
     plan = with_options(phased(), weight=weight)
     expert = trainee(MLP(2, rng(), width=16), 1e-3)
     x = draw_noise(torch.empty(BATCH, 2), rng(2))
-    phase, nets = plan.phases[0], Networks(TEACHER, expert, Trainee(Exact(), None))
+    phase, nets = plan.phases[0], Nets(TEACHER, expert, Trainee(Exact(), None))
     update = update_student(nets, plan, phase, draw(plan, phase, x, COND, rng(3)))
     assert update.gradient == 0
     assert update.norm == 0
@@ -145,12 +150,13 @@ def test_steps_of_stepwise_lead_more_directly_to_the_sample_than_without_their_p
 
 def test_the_critic_learns_from_stopped_or_finished_rollouts():
     phase = sgts().phases[0]
-    nets = Networks(TEACHER, Trainee(MLP(2, rng(), width=16), None), Trainee(TEACHER.network(), None))
+    nets = Nets(TEACHER, Trainee(MLP(2, rng(), width=16), None), Trainee(TEACHER.network(), None))
     drawn = draw(sgts(), phase, draw_noise(torch.empty(BATCH, 2), rng(2)), COND, rng(7))
 
     def error(samples: str, stop: int) -> float:
         plan = with_options(sgts(), fake_samples=samples)
-        return float(fake_error(nets, plan, phase, replace(drawn, stop=stop)).detach())
+        batch = replace(drawn, stop=stop)
+        return float(critic_errors(nets, plan, phase, batch, critic_sample(nets, plan, phase, batch))[0].detach())
 
     assert error("stopped", 1) != error("finished", 1) == error("finished", 4) == error("stopped", 4)
 
@@ -256,7 +262,7 @@ def test_without_a_critic_each_step_learns_the_mean_velocity_along_it(monkeypatc
             return (t - 0.25)[:, None].expand_as(x) + self.off
 
     net = Means()
-    nets = Networks(TEACHER, Trainee(net, torch.optim.SGD(net.parameters(), 0.1)), None)
+    nets = Nets(TEACHER, Trainee(net, torch.optim.SGD(net.parameters(), 0.1)), None)
     drawn = draw(plan, phase, x, COND, rng(3))
     assert update_student(nets, plan, phase, drawn).gradient < 1e-12
     net.off.data.fill_(1.0)
@@ -281,7 +287,8 @@ def test_unit_gradients_make_small_and_large_errors_count_equally():
     for size in 1e-3, 1e3:
         net = nn.Linear(1, 1, bias=False)
         before = net.weight.detach().clone()
-        Trainee(net, torch.optim.SGD(net.parameters(), 1.0)).descend([size * net.weight.sum()], "student", unit=True)
+        (size * net.weight.sum()).backward()
+        Trainee(net, torch.optim.SGD(net.parameters(), 1.0)).step("student", unit=True)
         assert float(before - net.weight.detach()) == pytest.approx(1.0, rel=1e-4)
 
 
@@ -295,10 +302,10 @@ def test_the_critic_can_learn_from_the_students_own_samples(method, fake_samples
     def student_calls(reuse: bool) -> int:
         settings = "batch=8", "fits=2", f"fake_samples={fake_samples}", f"reuse_sample={reuse}"
         task = prepare(make_config(method, "mixture", None, settings))
-        state, calls = begin(task.teacher, task.config), []
-        state.expert.net.register_forward_hook(lambda *_: calls.append(1))
-        train_step(task, state, 0)
-        assert {int(moments["step"]) for moments in state.fake.optimizer.state.values()} == {2}
+        trainer, calls = RunTrainer(task), []
+        trainer.student.net.register_forward_hook(lambda *_: calls.append(1))
+        trainer.update()
+        assert {int(moments["step"]) for moments in trainer.critic.optimizer.state.values()} == {2}
         return len(calls)
 
     assert student_calls(False) - student_calls(True) == saved

@@ -24,6 +24,7 @@ from typing import Any, Literal, get_args, get_origin
 import typer
 
 from pdmd.cli import app
+from pdmd.compat import MOVED_NAMES
 
 FILE = Path(__file__).with_suffix(".txt")
 RENEW = "python -m tests.released.offered"
@@ -37,8 +38,12 @@ PUBLIC = {
     "pdmd.rollout": ALL,
     "pdmd.loss": ALL,
     "pdmd.step": ALL,
+    "pdmd.draw": ALL,
+    "pdmd.trainees": ALL,
+    "pdmd.regression": ALL,
+    "pdmd.protocol": ALL,
+    "pdmd.trainer": ALL,
     "pdmd.config": "Config Training make_config",
-    "pdmd.draw": "draw",
     "pdmd.errors": "UserError Interrupted",
     "pdmd.sample": "load_model noise guided_flow",
     "pdmd.run": "Run",
@@ -150,11 +155,9 @@ def command_line() -> Offers:
     return offers
 
 
-def is_defined(module: ModuleType, name: str) -> bool:
-    """Whether a public name belongs to a module, and is not only imported there."""
-    value = getattr(module, name)
-    home = module.__name__ if get_origin(value) is Literal else getattr(value, "__module__", module.__name__)
-    return not (name.startswith("_") or name == "TYPE_CHECKING" or inspect.ismodule(value)) and home == module.__name__
+def marked_public(module: ModuleType) -> list[str]:
+    """The names in a module's `__all__`, without the earlier names that are added to it for `import *`."""
+    return [name for name in module.__all__ if name not in MOVED_NAMES.get(module.__name__, {})]
 
 
 def public_python(public: Mapping[str, str]) -> Offers:
@@ -162,8 +165,7 @@ def public_python(public: Mapping[str, str]) -> Offers:
     offers: Offers = {}
     for path, listed in public.items():
         module = import_module(path)
-        defined = [name for name in vars(module) if is_defined(module, name)]
-        for name in listed.split() or getattr(module, "__all__", defined):
+        for name in listed.split() or marked_public(module):
             offers |= offers_of(f"{path}:{name}", getattr(module, name), with_members=listed == ALL)
     return offers
 

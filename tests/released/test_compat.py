@@ -44,6 +44,13 @@ def test_an_unknown_name_is_still_an_attribute_error(module: str) -> None:
         _ = import_module(module).no_such_name
 
 
+def test_a_star_import_still_gives_the_earlier_names() -> None:
+    """These modules had no `__all__`."""
+    names: dict[str, object] = {}
+    exec("from pdmd.step import *; from pdmd.loss import *; from pdmd.rollout import *", names)
+    assert {"fit_fake", "Networks", "Batch", "update_student", "fake_loss", "along_path"} <= names.keys()
+
+
 def test_the_training_loop_of_the_first_release_learns() -> None:
     """Its `fit_fake` and `update_generator` took bare networks and drew their own batches."""
     teacher, plan, n = Mixture(), METHODS["dmd"](shift=1.0), 256

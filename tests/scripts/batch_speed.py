@@ -18,8 +18,8 @@ import torch
 
 from pdmd.config import make_config
 from pdmd.teachers.load import load_teacher
-from pdmd.train import prepare, train_step
-from pdmd.training import state as states
+from pdmd.train import prepare
+from pdmd.training.run_trainer import RunTrainer
 from tests.scripts.tiny_sd_student import TEACHER
 
 SAMPLES, ROUNDS = 16, 5
@@ -50,12 +50,12 @@ def training_steps(teacher: str, embeddings: Path) -> Callable[[], object]:
     """Four steps of the recipe `sprites`, of which one is on single frames."""
     overrides = ["prompt_count=64", f"embeddings={embeddings}"]
     task = prepare(make_config(teacher=teacher, recipe=Path("sprites"), overrides=overrides))
-    state = states.begin(task.teacher, task.config, 0)
+    trainer = RunTrainer(task)
 
     def steps() -> None:
         for step in range(task.config.image_every):
-            state.step = step
-            train_step(task, state, 0)
+            trainer.done = step
+            trainer.update()
 
     return steps
 

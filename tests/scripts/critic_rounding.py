@@ -20,10 +20,10 @@ from pdmd.config import make_config
 from pdmd.domains import domain_of
 from pdmd.rollout import simulate
 from pdmd.solvers import noise
-from pdmd.train import prepare, train_step
+from pdmd.train import prepare
 from pdmd.trainees import Trainee
-from pdmd.training import state as states
 from pdmd.training.rounding import ROUNDED_LAYERS, dither
+from pdmd.training.run_trainer import RunTrainer
 from pdmd.training.task import Task
 
 SETTINGS = "frames=1 batch=4 fits=2 ema=0 lr=5e-5 prompt_count=256 dtype=float32".split()
@@ -54,17 +54,16 @@ def compute_with_rounded_weights(critic: Trainee) -> None:
 def samples_of_student(task: Task, critic: str, prompts: list[str]) -> Tensor:
     """Train a student with an "exact", a "rounded" or a "dithered" critic. Returns its latents for the prompts."""
     teacher, config = task.teacher, task.config
-    state = states.begin(teacher, config)
-    assert state.fake
+    trainer = RunTrainer(task)
+    assert trainer.critic
     if critic == "dithered":
-        dither(state.fake.net, torch.Generator().manual_seed(config.seed))
+        dither(trainer.critic.net, torch.Generator().manual_seed(config.seed))
     if critic != "exact":
-        compute_with_rounded_weights(state.fake)
-    while state.step < config.generator_steps:
-        train_step(task, state, 0)
-        state.step += 1
+        compute_with_rounded_weights(trainer.critic)
+    while trainer.done < config.generator_steps:
+        trainer.update()
     z = noise(teacher, range(len(prompts)), 1)
-    return simulate(teacher.velocity, state.experts, config.plan().phases, z, teacher.encode(prompts))
+    return simulate(teacher.velocity, trainer.experts, config.plan().phases, z, teacher.encode(prompts))
 
 
 def main(critic_lr: str, updates: str, *seeds: str) -> None:

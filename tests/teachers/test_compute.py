@@ -17,11 +17,11 @@ from pdmd.teachers import Compute, Lora
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import runner
 from pdmd.train import prepare, train
-from pdmd.training import state as states
 from pdmd.training.batches import answered
 from tests.support import tiny_pipelines
 from tests.support.moves import recorded_moves
 from tests.support.simulation.card import card
+from tests.support.trainers import trainer_at
 
 SHORT = "generator_steps=4 batch=3 fits=1 pool=4 prompt_count=4 probe_every=0 lr=1e-3 fake_lr=1e-3".split()
 SHORT += tiny_pipelines.EXACT
@@ -128,8 +128,7 @@ def first_phase_on_card(folder: str, *settings: str) -> tuple:
     small = "student_rank=2", "fake_rank=2", "weight=paper", "device=cuda"
     config = make_config("phased", folder, None, (*tiny_pipelines.EXACT, *small, *settings))
     teacher, plan = load_teacher(folder, None, None, config.compute), config.plan()
-    experts = states.begin(teacher, config).experts
-    return teacher, plan, states.begin_stage(teacher, config, experts, 0, 0)
+    return teacher, plan, trainer_at(teacher, config)
 
 
 @pytest.mark.parametrize(
@@ -145,7 +144,7 @@ def test_offloading_the_teachers_experts_keeps_the_gradients(tmp_path, monkeypat
 
     def gradients(moving: bool) -> list[torch.Tensor]:
         with card(1e9), pytest.MonkeyPatch.context() as patch:
-            teacher, plan, state = first_phase_on_card(folder, *kinds, setting)
+            teacher, plan, trainer = first_phase_on_card(folder, *kinds, setting)
             cond = teacher.encode(["a cross"] * 4).to("cuda")
             teacher.unprompted(1)  # encoding moves networks too
             if not moving:
@@ -163,15 +162,16 @@ def test_offloading_the_teachers_experts_keeps_the_gradients(tmp_path, monkeypat
             phase, x = plan.phases[0], noise(teacher, range(4), 5)
             batch = step.draw(plan, phase, x, cond, step.random_stream(0), answered(teacher.bounds, level))
             assert len({bool(one < teacher.bounds[0]) for one in batch.t}) == (1 if level else 2)
-            nets = state.networks(teacher, level)
+            patch.setattr(trainer, "_level", lambda phase: level)
+            nets = trainer._nets(phase)
             step.update_student(nets, plan, phase, batch, 2)
             assert set(most) == ({1} if moving else {2})
             assert bool(moves) == moving
-            grown = [p.grad for p in state.expert.net.parameters() if p.grad is not None]
-            step.fit_fake(nets, plan, phase, batch, 2)
+            grown = [p.grad for p in trainer.student.net.parameters() if p.grad is not None]
+            step.update_critic(nets, plan, phase, step.fresh_samples(nets, plan, phase, batch, 2))
             came = [net for net, where in moves if where == "cuda"]
             assert not (moving and level) or came == teacher.experts[::-1] * 2
-            return [*grown, *(p.grad for p in state.fake.net.parameters() if p.grad is not None)]
+            return [*grown, *(p.grad for p in trainer.critic.net.parameters() if p.grad is not None)]
 
     moved, still = gradients(True), gradients(False)
     assert max(g.abs().max() for g in still) > 0
@@ -184,9 +184,9 @@ def test_a_graph_releases_weights_before_they_are_offloaded(tiny):
     kinds = ("student=lora", "fake=lora", "checkpointing=true")
     folder = str(tiny("wan2.2"))
     with card(1e9) as gpu:
-        teacher, _, state = first_phase_on_card(folder, *kinds)
+        teacher, _, trainer = first_phase_on_card(folder, *kinds)
         base, x = teacher.experts[0], noise(teacher, [0], 5)
-        v = teacher.velocity(state.expert.net, x, x.new_tensor([0.95]), teacher.encode(["a cross"]))
+        v = teacher.velocity(trainer.student.net, x, x.new_tensor([0.95]), teacher.encode(["a cross"]))
         weights = sum(p.nbytes for name, p in base.named_parameters() if "lora_" not in name)
         before = gpu.used
         runner.move(base, runner.CPU)

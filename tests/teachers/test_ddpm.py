@@ -10,7 +10,7 @@ from diffusers import DDIMPipeline, DDIMScheduler, DDPMScheduler
 from huggingface_hub import try_to_load_from_cache
 from safetensors.torch import load_file
 
-from pdmd import train as trainer
+from pdmd import train as loop
 from pdmd.benchmark.features import weights
 from pdmd.config import make_config
 from pdmd.flow import euler, time_grid
@@ -150,15 +150,15 @@ def test_a_resumed_run_ends_with_the_same_weights(cli, tmp_path, teacher_folder,
     """In bfloat16 the weights have their channels last, and the learning rate depends on the step."""
     options = "--teacher", teacher_folder, *SHORT, "--set=dtype=bfloat16", "--set=generator_steps=4"
     assert cli("train", *options, "--out", "whole") == 0
-    step = trainer.train_step
+    step = loop.train_step
 
-    def interrupted(task, state, stage):
-        if state.step == 2:
-            raise trainer.Interrupted(2)
-        return step(task, state, stage)
+    def interrupted(trainer):
+        if trainer.done == 2:
+            raise loop.Interrupted(2)
+        return step(trainer)
 
     with monkeypatch.context() as patch:
-        patch.setattr(trainer, "train_step", interrupted)
+        patch.setattr(loop, "train_step", interrupted)
         assert cli("train", *options, "--set=checkpoint_every=2", "--out", "resumed") == 130
     assert cli("train", "--resume", "--out", "resumed") == 0
     file = "student/unet/diffusion_pytorch_model.safetensors"

@@ -26,9 +26,9 @@ from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.load_pipeline import FAMILIES
 from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.train import prepare, train
-from pdmd.training import state as states
 from pdmd.training.task import teacher_of
 from tests.support import tiny_pipelines
+from tests.support.trainers import trainer_at
 
 PROMPTS = ["a red circle", "two small blue squares moving left"]
 IMAGES = tiny_pipelines.images(PROMPTS)
@@ -131,7 +131,7 @@ def test_a_family_trains_samples_exports_and_reloads(tiny, tmp_path, name, metho
     settings = (*tiny_pipelines.EXACT, *short, "student=full", "image_every=2", *overrides)
     run = Run.create(tmp_path / "run", make_config(method, str(tiny(name)), None, settings))
     task = prepare(run.config)
-    start = states.begin(task.teacher, run.config)
+    start = trainer_at(task.teacher, run.config)
     last = {}
 
     def report(step: int, total: int, stage: int, row: dict) -> None:
@@ -195,10 +195,10 @@ def test_experts_and_critic_start_from_the_experts_that_own_their_levels(
     for one, wanted in (False, fakes), (True, [[name] for name in alone]):
         settings = (*overrides, "student=full", "fake=full", f"fake_experts={str(not one).lower()}")
         config = make_config(method, folder, None, settings)
-        made = states.begin(teacher, config).experts
+        made = trainer_at(teacher, config).experts
         assert names(made) == experts
         for stage, fake in enumerate(wanted):
-            net = states.begin_stage(teacher, config, made, stage, 0).fake.net
+            net = trainer_at(teacher, config, stage).critic.net
             assert names(net.values() if isinstance(net, torch.nn.ModuleDict) else [net]) == fake
 
 
@@ -207,7 +207,7 @@ def test_the_adapters_of_narrow_networks_learn_faster_in_one_critic_or_two(tiny)
     teacher, rates = load_teacher(folder), []
     for two in "false", "true":
         config = make_config("phased", folder, None, (f"fake_experts={two}", "fake_lr=1e-4", "lr_width=96"))
-        fake = states.begin(teacher, config, 1).fake
+        fake = trainer_at(teacher, config, 1).critic
         assert isinstance(fake.net, torch.nn.ModuleDict) == (two == "true")
         rates.append(fake.optimizer.param_groups[0]["lr"])
     assert rates == pytest.approx([1e-4 * (96 / 24) ** 0.5] * 2)

@@ -23,10 +23,11 @@ from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.embeddings import encoder_class
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.training import checkpoints
-from pdmd.training import state as states
+from pdmd.training.run_trainer import RunTrainer
 from tests.support.hostile_inputs import EXAMPLES, Payload, fuzz, mangled, twisted
 from tests.support.sandbox import refused_or_read
 from tests.support.tiny_pipelines import wan
+from tests.support.trainers import trainer_at
 
 pytestmark = [
     pytest.mark.fault("a hostile model's folder or checkpoint, by hypothesis"),
@@ -137,23 +138,25 @@ def test_a_pickle_in_a_text_encoder_loaded_by_itself_is_refused(pipeline, tmp_pa
 CONFIG = make_config("few-step", "mixture", None, ("generator_steps=2", "batch=4", "prompt_count=4", "probe_every=0"))
 
 
-def new_state() -> states.State:
-    return states.begin(load_teacher("mixture"), CONFIG)
+def new_trainer() -> RunTrainer:
+    return trainer_at(load_teacher("mixture"), CONFIG)
 
 
 @pytest.fixture(scope="module")
 def checkpoint(tmp_path_factory) -> Path:
     """A checkpoint as many processes write it, but written by one. All its numbers are 0.25."""
     folder = tmp_path_factory.mktemp("checkpoint") / "step-000001"
-    tensors = {name: torch.full_like(x, 0.25) for name, x in checkpoints._tensors(new_state(), optimizers=True).items()}
+    tensors = {
+        name: torch.full_like(x, 0.25) for name, x in checkpoints._tensors(new_trainer(), optimizers=True).items()
+    }
     dcp.save(tensors, storage_writer=dcp.HuggingFaceStorageWriter(str(folder), save_distributed=True), no_dist=True)
     return folder
 
 
 def test_a_checkpoint_of_many_processes_loads(checkpoint) -> None:
-    state = new_state()
-    checkpoints.load(state, checkpoint)
-    for trainee in (state.expert, state.fake):
+    trainer = new_trainer()
+    checkpoints.load(trainer, checkpoint)
+    for trainee in (trainer.student, trainer.critic):
         moments = [trainee.optimizer.state[p] for p in trainee.net.parameters()]
         for tensors in (trainee.net.state_dict(), *moments):
             assert tensors
@@ -192,7 +195,7 @@ def test_header_of_a_checkpoint(checkpoint, tmp_path, data) -> None:
     folder = tmp_path / "step-000001"
     folder.mkdir(exist_ok=True)
     (folder / path.name).write_bytes(start + content[head:])
-    refused_or_read(lambda: checkpoints.load(new_state(), folder))
+    refused_or_read(lambda: checkpoints.load(new_trainer(), folder))
 
 
 def with_offsets(header: dict, offsets: str) -> bytes:

@@ -19,8 +19,8 @@ from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.gradient_checkpointing import checkpoint_blocks
 from pdmd.teachers.runtime.lora import adapt, plain
 from pdmd.train import prepare, train
-from pdmd.training import state as states
 from tests.support import tiny_pipelines
+from tests.support.trainers import trainer_at
 
 LORA = ("student=lora", "fake=lora", "student_rank=2", "fake_rank=3")
 SHORT = ("generator_steps=2", "batch=2", "fits=1", "pool=2", "prompt_count=4", "probe_every=0", "lr=1e-2")
@@ -88,9 +88,9 @@ def test_gradients_are_those_of_three_separate_networks(tiny, name, checkpointin
 def test_a_new_adapter_changes_nothing_and_comes_from_its_seed_alone(wan_folder):
     teacher = load_teacher(str(wan_folder))
     x, t, cond = torch.randn(1, *teacher.shape(5)), torch.tensor([0.7]), teacher.encode(["a cross"])
-    before, state = teacher.velocity(teacher.owner(1.0), x, t, cond), torch.get_rng_state()
+    before, trainer = teacher.velocity(teacher.owner(1.0), x, t, cond), torch.get_rng_state()
     one = teacher.network(1.0, Lora("a", 2, 8, 5))
-    assert torch.equal(torch.get_rng_state(), state)
+    assert torch.equal(torch.get_rng_state(), trainer)
     assert torch.equal(teacher.velocity(one, x, t, cond), before)
     two = load_teacher(str(wan_folder)).network(1.0, Lora("b", 2, 8, 5))
     assert all(torch.equal(p, q) for p, q in zip(one.parameters(), two.parameters(), strict=True))
@@ -139,11 +139,12 @@ def test_a_run_trains_adapters_alone(wan_folder, tmp_path):
 
 def test_the_critic_restarts_in_every_phase_and_the_old_one_leaves_the_base(wan_folder):
     teacher, config = load_teacher(str(wan_folder)), make_config("phased", str(wan_folder), None, LORA)
-    state = states.begin(teacher, config)
-    first = state.fake.net
-    state = states.begin_stage(teacher, config, state.experts, 1, 0)
-    assert not torch.equal(next(first.parameters()), next(state.fake.net.parameters()))
-    layer = next(m for m in state.fake.net.base.modules() if hasattr(m, "lora_A"))
+    trainer = trainer_at(teacher, config)
+    first = trainer.critic.net
+    trainer.done = config.stage_lengths[0]
+    trainer.end_stage()
+    assert not torch.equal(next(first.parameters()), next(trainer.critic.net.parameters()))
+    layer = next(m for m in trainer.critic.net.base.modules() if hasattr(m, "lora_A"))
     assert sorted(layer.lora_A) == ["expert_0", "expert_1", "fake"]
 
 
@@ -169,14 +170,14 @@ def test_the_papers_recipe_and_the_flags_over_it(monkeypatch, cli):
 def test_the_mixture_refuses_adapters():
     config = make_config("phased", "mixture", None, LORA)
     with pytest.raises(UserError, match="takes no LoRA"):
-        states.begin(load_teacher("mixture"), config)
+        trainer_at(load_teacher("mixture"), config)
 
 
 @pytest.mark.long
 def test_narrow_transformers_get_a_higher_learning_rate_than_wide_ones():
     def rates(*settings: str) -> tuple[float, float]:
         config = make_config(None, "sprites", Path("default"), ("dtype=float32", *settings))
-        began = states.begin(load_teacher("sprites", compute=config.compute), config)
+        began = trainer_at(load_teacher("sprites", compute=config.compute), config)
         return tuple(trainee.optimizer.param_groups[0]["lr"] for trainee in began.trainees.values())
 
     assert rates() == pytest.approx([1e-4 * (5120 / 192) ** 0.5] * 2)

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pdmd import train as trainer
+from pdmd import train as loop
 from pdmd.benchmark.compare.render.sampling import other_sampling
 from pdmd.config import make_config
 from pdmd.run import Run
@@ -47,12 +47,12 @@ def test_a_released_run_keeps_its_shift(like_14b, tmp_path, monkeypatch):
     """Its log has the metrics of the teacher's samples at that shift."""
 
     def shift_in_training(run: Run) -> float:
-        task = trainer.prepare(run.config)
-        trainer.train(run, task, True, Reporter())
+        task = loop.prepare(run.config)
+        loop.train(run, task, True, Reporter())
         return task.teacher.shift
 
-    monkeypatch.setattr(trainer, "_all_steps", lambda *_: None)
-    monkeypatch.setattr(trainer, "write_student", lambda *_: None)
+    monkeypatch.setattr(loop, "_all_steps", lambda *_: None)
+    monkeypatch.setattr(loop, "write_student", lambda *_: None)
     config = make_config("sgts", str(like_14b), None, [*TINY.split(), "sizes=[720x1280]"])
     assert shift_in_training(Run.create(tmp_path / "run", config)) == 5
     assert shift_in_training(Run.reopen(tmp_path / "run")) == 5

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import torch
 
-from pdmd import train as trainer
+from pdmd import trainer
 from pdmd.sample import load_model
 from tests.training.test_checkpoint_student import student_in, trained
 from tests.training.test_resume import STILL, TINY_OPTIONS
@@ -29,13 +29,13 @@ def run(tmp_path) -> Path:
 
 
 def test_the_new_settings_are_used_and_recorded(run, cli, monkeypatch):
-    fit_fake, critic_rates = trainer.fit_fake, []
+    update_critic, critic_rates = trainer.update_critic, []
 
     def noting(nets, *arguments):
-        critic_rates.append(nets.fake.optimizer.param_groups[0]["lr"])
-        return fit_fake(nets, *arguments)
+        critic_rates.append(nets.critic.optimizer.param_groups[0]["lr"])
+        return update_critic(nets, *arguments)
 
-    monkeypatch.setattr(trainer, "fit_fake", noting)
+    monkeypatch.setattr(trainer, "update_critic", noting)
     assert cli(*RESUME, STILL, "--set=fake_lr=2e-4", "--set=fits=3") == 0
     assert critic_rates == [2e-4] * 6
     before, after = (load_model(str(folder)).latents([""], [0]) for folder in (student_in(run, 2), run))

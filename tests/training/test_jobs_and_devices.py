@@ -8,7 +8,7 @@ import torch
 from torch.nn.functional import scaled_dot_product_attention
 from torch.overrides import TorchFunctionMode
 
-from pdmd import train as trainer
+from pdmd import train as loop
 from pdmd.config import make_config
 from pdmd.distributed import processes
 from pdmd.errors import UserError
@@ -16,8 +16,9 @@ from pdmd.memory import estimate, sizes
 from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import runner
-from pdmd.training import state as states
 from pdmd.training import tuner
+from pdmd.training.networks import start_weights
+from pdmd.training.run_trainer import RunTrainer
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.simulation.card import card
 from tests.support.without_float64 import WithoutFloat64
@@ -73,7 +74,7 @@ def test_start_from_copies_full_networks_off_the_device(wan_folder, monkeypatch)
     monkeypatch.setattr(runner, "plain", lambda net: places.append(runner.place(net).type) or plain(net))
     with card(1e9):
         teacher = load_teacher(str(wan_folder), compute=Compute(device="cuda"))
-        assert len(states.start_weights(teacher, config)) == 2
+        assert len(start_weights(teacher, config)) == 2
     assert places == ["cpu", "cpu"]
     size = sizes.find_size(str(wan_folder))
     assert estimate.host_memory(size, config)["the weights of start_from"] == 3 * 4 * size.parameters
@@ -108,7 +109,7 @@ def test_a_training_step_makes_no_float64(tmp_path, kind):
         "sd2": lambda folder: stock_pipelines.save(stock_pipelines.sd2, folder),
     }
     settings = [*tiny_pipelines.EXACT, "batch=1", "prompt_count=2", "warm_start=0", "pool=0"]
-    task = trainer.prepare(make_config("phased", str(builders[kind](tmp_path / kind)), None, settings))
-    state = states.begin(task.teacher, task.config)
+    task = loop.prepare(make_config("phased", str(builders[kind](tmp_path / kind)), None, settings))
+    trainer = RunTrainer(task)
     with WithoutFloat64():
-        assert np.isfinite(trainer.train_step(task, state, 0)["gradient"])
+        assert np.isfinite(trainer.update()["gradient"])

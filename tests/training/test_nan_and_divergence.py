@@ -58,8 +58,8 @@ class Broken(Mixture):
     [
         ("teacher", 4, "teacher", math.nan),
         ("sample", 9, "sample", math.inf),
-        ("loss", 7, "fake_loss", math.nan),
-        ("gradient", 7, "fake_gradient", math.inf),
+        ("loss", 7, "critic_loss", math.nan),
+        ("gradient", 7, "critic_gradient", math.inf),
     ],
 )
 def test_what_is_not_finite_is_named_in_its_step_and_nothing_is_lost(tmp_path, what, call, says, value):
@@ -79,8 +79,9 @@ def test_what_is_not_finite_is_named_in_its_step_and_nothing_is_lost(tmp_path, w
 def test_weights_that_a_step_makes_infinite_end_it():
     net = torch.nn.Linear(1, 1, bias=False)
     net.weight.data.fill_(-3e38)
+    net.weight.sum().backward()
     with pytest.raises(NotFinite, match="here_weights"):
-        Trainee(net, torch.optim.SGD(net.parameters(), 3e38)).descend([net.weight.sum()], "here")
+        Trainee(net, torch.optim.SGD(net.parameters(), 3e38)).step("here")
 
 
 def test_a_model_that_makes_nan_says_so_instead_of_black():

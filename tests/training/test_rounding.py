@@ -15,12 +15,12 @@ from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.fused_lora import fuse_adapters
 from pdmd.teachers.runtime.lora import adapt
 from pdmd.train import prepare
-from pdmd.training import state as states
 from pdmd.training.rounding import dither, keep_small_updates
 from pdmd.training.validation_metrics import ValidationMetrics
 from pdmd.training.validation_set import GuidanceProgress, ValidationSet
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.random_tensors import rng
+from tests.support.trainers import trainer_at
 from tests.training.test_resume import STILL, TINY, TINY_OPTIONS
 
 BFLOAT16 = "--set=dtype=bfloat16"
@@ -80,14 +80,14 @@ def test_moved_is_the_same_in_bfloat16():
     for dtype in "float32", "bfloat16":
         settings = "frames=1", "student=lora", "student_rank=4", "prompt_count=16", f"dtype={dtype}"
         task = prepare(make_config("sgts", "sprites", None, settings))
-        state = states.begin(task.teacher, task.config)
+        trainer = trainer_at(task.teacher, task.config)
         if task.keeps_small_updates:
-            keep_small_updates(task.teacher, task.config, state)
+            keep_small_updates(task.teacher, task.config, trainer)
         reference, batches = ValidationMetrics(1, 1, 1, 1, None), task.batches
         samples = ValidationSet(task.teacher, batches.main_prompts.prompts, batches.split, reference)
-        progress = GuidanceProgress(samples, task.config.plan(), state, 0, task.keeps_small_updates)
+        progress = GuidanceProgress(samples, trainer, task.keeps_small_updates)
         for scale in 1e-4, 1e-2:
-            for _, up in state.expert.net.parts().values():
+            for _, up in trainer.student.net.parts().values():
                 up.weight.data = scale * torch.randn(up.weight.shape, generator=rng())
             moved[dtype, scale] = progress.measure()
     assert moved["float32", 1e-4] < 0.0002 < 0.003 < moved["float32", 1e-2] < 0.01

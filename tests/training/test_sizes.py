@@ -14,11 +14,11 @@ from pdmd.memory.sizes import size_of_run
 from pdmd.sample import load_model
 from pdmd.teachers.sources.names import find_planned
 from pdmd.train import prepare
-from pdmd.training import state as states
 from pdmd.training.prompt_images import Cropped
 from pdmd.training.sizes import Bucket, size_of_step
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.random_tensors import rng
+from tests.support.trainers import trainer_at
 from tests.training.test_resume import TINY, TINY_OPTIONS, weights
 
 SIZES = "sizes=[32x64,64x32]"
@@ -35,14 +35,14 @@ def test_even_a_short_run_has_the_stated_shares():
 def test_each_size_has_its_own_latents_pool_and_first_frames(tiny, family):
     task = prepare(make_config("phased", str(tiny(family)), None, [*TINY.split(), SIZES]))
     teacher, batches, phase = task.teacher, task.batches, task.config.plan().phases[1]
-    state = states.begin(teacher, task.config, 1)
+    trainer = trainer_at(teacher, task.config, 1, batches)
     shapes = []
     for step in 0, 1:
-        batch = batches.draw(state, phase, batches.bucket(step), rng())
+        batch = trainer._draw_batch(trainer.plan, phase, rng(), batches.bucket(step))
         assert teacher.guided(batch.start, batch.t, batch.cond).shape == batch.start.shape
         shapes.append(batch.start.shape[-2:])
     (height, width), turned = shapes
-    assert (2 * height, turned, len(state.pools)) == (width, (width, height), 2)
+    assert (2 * height, turned, len(trainer.pools)) == (width, (width, height), 2)
 
 
 def test_a_first_frame_is_cropped_at_its_centre_and_not_stretched():

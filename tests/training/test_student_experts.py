@@ -13,8 +13,9 @@ from pdmd.plan import few_step, sgts, tdm, with_two_networks
 from pdmd.sample import load_model
 from pdmd.step import update_student
 from pdmd.teachers import load_teacher
-from pdmd.training import state as states
+from pdmd.trainees import Nets
 from pdmd.training.experts import experts_warning, on_teachers_experts
+from tests.support.trainers import trainer_at
 from tests.training.test_resume import MIXTURE, TINY_OPTIONS, weights
 
 
@@ -26,12 +27,12 @@ def changed_by_update(method: str, stops: list[int]) -> list[bool]:
     """Whether the last of several updates, whose rollouts stop after these steps, changes each of two networks."""
     config = make_config(method, "mixture", None, ["boundary=2", "beta1=0.9"])
     teacher, plan, rng = load_teacher("mixture"), config.plan(), torch.Generator().manual_seed(0)
-    state, (phase,) = states.begin(teacher, config), plan.phases
+    trainer, (phase,) = trainer_at(teacher, config), plan.phases
     for stop in stops:
-        before = [flat(net) for net in state.experts]
+        before = [flat(net) for net in trainer.experts]
         batch = draw(plan, phase, torch.randn(4, *teacher.shape(1), generator=rng), teacher.encode([""] * 4), rng)
-        update_student(state.networks(teacher), plan, phase, replace(batch, stop=stop))
-    return [not torch.equal(flat(net), old) for net, old in zip(state.experts, before, strict=True)]
+        update_student(Nets(teacher, trainer.student, trainer.critic), plan, phase, replace(batch, stop=stop))
+    return [not torch.equal(flat(net), old) for net, old in zip(trainer.experts, before, strict=True)]
 
 
 def test_the_first_steps_run_on_one_network_and_the_rest_on_another():

@@ -15,7 +15,7 @@ import pytest
 import torch
 from safetensors.torch import load_file
 
-from pdmd import train as trainer
+from pdmd import train as loop
 from pdmd.config import make_config
 from pdmd.draw import random_stream
 from pdmd.errors import UserError
@@ -24,15 +24,15 @@ from pdmd.io.files import PART
 from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.train import Interrupted, prepare, train
-from pdmd.trainees import Trainee
 from pdmd.training import checkpoints
-from pdmd.training import state as states
 from pdmd.training.batches import Batches
 from pdmd.training.reporter import Reporter
+from pdmd.training.run_trainer import RunTrainer
 from pdmd.training.sizes import Bucket
 from pdmd.training.validation_metrics import ValidationMetrics
 from pdmd.training.validation_set import ValidationSet
 from tests.support.hostile_inputs import flipped
+from tests.support.trainers import trainer_at
 
 SHORT = ("generator_steps=12", "batch=16", "pool=32", "checkpoint_every=4", "probe_every=5", "keep=9", "prompt_count=8")
 
@@ -140,10 +140,10 @@ def test_a_checkpoint_is_written_in_parts(tmp_path, monkeypatch):
     """One of Wan2.1-1.3B in full fine-tuning has 45 GB."""
     monkeypatch.setattr(checkpoints, "FILE_BYTES", 2**21)
     net = torch.nn.ParameterList(torch.zeros(2**18) for _ in range(20))
-    trainee = Trainee(net, torch.optim.SGD(net.parameters()))
-    state = states.State(1, [net], trainee, trainee, None)
+    trainer = RunTrainer(prepare(make_config("dmd", "mixture")))
+    trainer.experts = [net, net]
     tracemalloc.start()
-    path = checkpoints.save(state, tmp_path, 1)
+    path = checkpoints.save(trainer, tmp_path, 1)
     assert tracemalloc.get_traced_memory()[1] < 0.2 * sum(file.stat().st_size for file in path.iterdir())
     tracemalloc.stop()
     assert checkpoints.newest(tmp_path) == path
@@ -155,19 +155,19 @@ def test_each_step_of_a_later_phase_adds_new_samples_and_a_resumed_run_has_the_s
     )  # as for a teacher of one's own
     task, plan = prepare(config), config.plan()
 
-    def pool(state: states.State, step: int, batches: Batches = task.batches) -> set[tuple[float, ...]]:
-        state.step = step
-        batches.draw(state, plan.phases[1], Bucket(1), random_stream(step))
-        return set(map(tuple, state.pools[Bucket(1)].x.flatten(1).tolist()))
+    def pool(trainer: RunTrainer, step: int, batches: Batches = task.batches) -> set[tuple[float, ...]]:
+        trainer.done, trainer.task = step, dataclasses.replace(task, batches=batches)
+        trainer._draw_batch(plan, plan.phases[1], random_stream(step))
+        return set(map(tuple, trainer.pools[Bucket(1)].x.flatten(1).tolist()))
 
-    state, *others = (states.begin(task.teacher, config, 1) for _ in range(4))
-    seen = [pool(state, step) for step in range(6, 12)]
+    trainer, *others = (trainer_at(task.teacher, config, 1) for _ in range(4))
+    seen = [pool(trainer, step) for step in range(6, 12)]
     assert [len(new - old) for old, new in pairwise(seen)] == [4] * 5
     assert len(set().union(*seen)) == 8 + 5 * 4
     assert pool(others[0], 11) == seen[-1]
     fixed = Batches(task.teacher, dataclasses.replace(config, pool_refresh=0))  # as runs of earlier versions continue
     assert pool(others[1], 6, fixed) == pool(others[2], 11, fixed)
-    checkpoints.load(others[0], checkpoints.save(state, tmp_path, 1))
+    checkpoints.load(others[0], checkpoints.save(trainer, tmp_path, 1))
     monkeypatch.delattr(Batches, "_simulate")  # a checkpoint has them: a large model takes half an hour
     assert pool(others[0], 11) == seen[-1]
 
@@ -235,14 +235,14 @@ def test_a_changed_file_of_a_student_is_named(whole, tmp_path):
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2])
 def test_interrupt_saves_and_exits_130(tmp_path, number, monkeypatch, cli, capsys):
-    run, step = tmp_path / "run", trainer.train_step
+    run, step = tmp_path / "run", loop.train_step
 
-    def interrupted(task, state, *rest):
-        if state.step == 5:
+    def interrupted(trainer):
+        if trainer.done == 5:
             os.kill(os.getpid(), number)
-        return step(task, state, *rest)
+        return step(trainer)
 
-    monkeypatch.setattr(trainer, "train_step", interrupted)
+    monkeypatch.setattr(loop, "train_step", interrupted)
     settings = ["--set", "generator_steps=9999", "--set", "probe_every=0", "--set", "pool=32"]
     assert cli("train", "--teacher", "mixture", "--out", run, *settings) == 130
     assert "--resume" in capsys.readouterr().err
@@ -268,7 +268,7 @@ def test_samples_for_the_next_phase_and_validation_are_given_up(tmp_path, monkey
         os.kill(os.getpid(), signal.SIGTERM)
         return compute(*args, **options)
 
-    monkeypatch.setattr(trainer, "GRACE", 0.0)
+    monkeypatch.setattr(loop, "GRACE", 0.0)
     monkeypatch.setattr(ValidationSet, "_teacher_metrics", lambda *_: ValidationMetrics(1.0, 0.0, 0.3, 0.2, None))
     monkeypatch.setattr(f"pdmd.{name}", interrupted)
     run = Run.create(tmp_path / "run", make_config("phased", "mixture", None, (*SHORT, "accumulate=16")))
@@ -309,7 +309,7 @@ def test_a_signal_while_a_run_starts_or_its_student_is_written_is_one_line(tmp_p
         assert capsys.readouterr().err.strip() == "pdmd: interrupted"
         assert not run.exists()
     line = f"interrupted; resume with: pdmd train --resume --out {run}"
-    for name, part in (("states.begin", command), ("write_student", ["train", "--resume", "--out", str(run)])):
+    for name, part in (("RunTrainer", command), ("write_student", ["train", "--resume", "--out", str(run)])):
         with monkeypatch.context() as patch:
             patch.setattr(f"pdmd.train.{name}", killed)
             assert cli(*part) == 130

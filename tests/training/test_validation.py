@@ -3,6 +3,7 @@
 import json
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -15,8 +16,8 @@ from pdmd.run import PROBE_FILE, Run
 from pdmd.sample import guided_flow, load_model
 from pdmd.teachers import load_teacher
 from pdmd.train import prepare, train
-from pdmd.training import state
 from pdmd.training.reporter import Reporter
+from pdmd.training.run_trainer import RunTrainer
 from pdmd.training.validation_metrics import (
     CLEAR_MOTION,
     FLICKER,
@@ -181,11 +182,11 @@ def test_the_best_student_is_chosen_by_more_prompts_than_the_validation_set_has(
     probe = ValidationSet(teacher, teacher.training_prompts(64, 0, True), RowSplit(), TEACHER)
     x = guided_flow(teacher, probe.z, probe.cond, teacher.grid(8))
     monkeypatch.setattr(
-        probe, "_run", lambda plan, phases, state, z, cond: guided_flow(teacher, z, cond, teacher.grid(8))
+        probe, "_run", lambda plan, phases, trainer, z, cond: guided_flow(teacher, z, cond, teacher.grid(8))
     )
-    sound = replace(TEACHER, following=probe.wide_following(x, plan, None))
-    monkeypatch.setattr(probe, "_run", lambda plan, phases, state, z, cond: x[: len(z)])
-    narrow = replace(TEACHER, following=probe.wide_following(x, plan, None))
+    sound = replace(TEACHER, following=probe.wide_following(x, SimpleNamespace(plan=plan)))
+    monkeypatch.setattr(probe, "_run", lambda plan, phases, trainer, z, cond: x[: len(z)])
+    narrow = replace(TEACHER, following=probe.wide_following(x, SimpleNamespace(plan=plan)))
     reference = replace(TEACHER, following=probe.following(x))
     assert len(probe.extra_texts) == EXTRA_PROMPTS
     assert narrow.gap(reference) > sound.gap(reference) + 0.5
@@ -223,8 +224,8 @@ def test_progress_is_measured_as_a_fraction_of_what_guidance_changes(monkeypatch
     task = prepare(config)
     monkeypatch.setattr(ValidationSet, "_teacher_metrics", lambda *_: TEACHER)
     probe = ValidationSet(task.teacher, task.batches.main_prompts.prompts, task.batches.split)
-    began = state.begin(task.teacher, config)
-    headway = GuidanceProgress(probe, config.plan(), began, 0)
+    began = RunTrainer(task)
+    headway = GuidanceProgress(probe, began)
     assert headway.measure() == pytest.approx(0, abs=1e-5)
     guided = task.teacher.guided(headway.samples[0], torch.ones(len(headway.samples[0])), headway.cond)
     monkeypatch.setattr(task.teacher, "velocity", lambda *_: guided)

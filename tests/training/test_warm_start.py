@@ -9,16 +9,17 @@ from dataclasses import replace
 import pytest
 import torch
 
-from pdmd import train as trainer
+from pdmd import train as loop
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.memory.passes import network_calls
-from pdmd.plan import METHODS, WarmStart, path, phased, warm_start_plan
+from pdmd.plan import METHODS, WARM_START, WarmStart, path, phased
+from pdmd.regression import warm_start_plan
 from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.teachers.families.mixture import Mixture
 from pdmd.training.reporter import Reporter
-from pdmd.training.schedule import WARM_START, stage_of
+from pdmd.training.schedule import stage_of
 from tests.support import tiny_pipelines
 from tests.training.test_resume import weights
 
@@ -30,9 +31,9 @@ KILLED_IN_STEP = """
 import os, runpy, signal
 from pdmd import train
 
-def doomed_step(task, state, stage, train_step=train.train_step):
-    row = train_step(task, state, stage)
-    if state.step + 1 == {}:
+def doomed_step(trainer, train_step=train.train_step):
+    row = train_step(trainer)
+    if trainer.done == {}:
         os.kill(os.getpid(), signal.SIGKILL)
     return row
 
@@ -122,8 +123,8 @@ def test_it_learns_and_every_expert_starts_from_it(cli, tmp_path):
 def test_experts_share_it_if_they_start_as_the_same_network_of_the_teacher(tiny, tmp_path, family, student):
     settings = f"student={student} batch=1 prompt_count=2 probe_every=0 dtype=float32 student_rank=2 warm_start_lr=1e-2"
     settings += " generator_steps=2 warm_start=2 phase_steps=[0]"
-    task = trainer.prepare(make_config("phased", str(tiny(family)), None, settings.split()))
-    model = load_model(str(trainer.train(Run.create(tmp_path / "run", task.config), task, False, Reporter())))
+    task = loop.prepare(make_config("phased", str(tiny(family)), None, settings.split()))
+    model = load_model(str(loop.train(Run.create(tmp_path / "run", task.config), task, False, Reporter())))
     base, x, t = (
         load_model(str(tiny(family)), scheduler="euler").teacher,
         torch.ones(1, *model.teacher.shape(1)),
@@ -158,7 +159,7 @@ def test_more_updates_go_to_the_last_phase_even_if_it_had_none(cli, tmp_path, ph
 
 def test_the_dry_run_counts_the_calls_that_a_run_makes(tmp_path, monkeypatch):
     settings = "batch=4 pool=8 probe_every=0 sgts=false generator_steps=9 warm_start=3 phase_steps=[1]"
-    task, calls = trainer.prepare(make_config("phased", "mixture", None, settings.split())), []
+    task, calls = loop.prepare(make_config("phased", "mixture", None, settings.split())), []
     velocity, guided = Mixture.velocity, Mixture.guided
 
     def counted_velocity(self, net, x, *rest):
@@ -173,5 +174,5 @@ def test_the_dry_run_counts_the_calls_that_a_run_makes(tmp_path, monkeypatch):
 
     monkeypatch.setattr(Mixture, "velocity", counted_velocity)
     monkeypatch.setattr(Mixture, "guided", counted_guided)
-    trainer.train(Run.create(tmp_path / "run", task.config), task, False, Reporter())
+    loop.train(Run.create(tmp_path / "run", task.config), task, False, Reporter())
     assert sum(calls) == pytest.approx(network_calls(task.config), abs=4 * 2)  # the first pool has the first new batch

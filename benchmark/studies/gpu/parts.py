@@ -155,8 +155,8 @@ def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Ro
     from pdmd.run import Run
     from pdmd.sample import load_model
     from pdmd.teachers import Compute
-    from pdmd.training import state
     from pdmd.training.reporter import Reporter
+    from pdmd.training.run_trainer import RunTrainer
 
     from ...request import Request
     from ...results import result
@@ -169,8 +169,8 @@ def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Ro
     start = time.monotonic()
     config = make_config("phased", "sprites", None, [f"device={device}", *(TINY_SETTINGS if tiny else ())])
     task = train.prepare(config)
-    initial = state.begin(task.teacher, config)
-    step_seconds = statistics.median([train.train_step(task, initial, 0)["seconds"] for _ in range(5)][1:])
+    trainer = RunTrainer(task)
+    step_seconds = statistics.median([train.train_step(trainer)["seconds"] for _ in range(5)][1:])
     yield {"what": "a step of training", "seconds": step_seconds}
     left = TRAINING_SHARE * (seconds - (time.monotonic() - start))
     steps = max(2, min(config.generator_steps, int(left / step_seconds)))

@@ -28,14 +28,15 @@ from pdmd.memory.sizes import build_encoder, find_size
 from pdmd.plan import METHODS
 from pdmd.run import Run
 from pdmd.sample import noise
-from pdmd.step import fit_fake, update_student
+from pdmd.step import fresh_samples, update_critic, update_student
 from pdmd.teachers.runtime.embeddings import Embeddings
 from pdmd.teachers.sources.names import SHIPPED, find_planned
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
-from pdmd.train import Task, prepare, train, train_step
-from pdmd.training import state as states
+from pdmd.train import Task, prepare, train
+from pdmd.trainees import Nets
 from pdmd.training.batches import Batches
 from pdmd.training.reporter import Reporter
+from pdmd.training.run_trainer import RunTrainer
 
 from .blank import blank_teacher
 from .parts import Row, attempt, speed, timed, within
@@ -65,7 +66,7 @@ SPRITES = SHIPPED["sprites"]
 #: One clip a batch. All other settings are those of the README's command.
 README_COMMAND = ("batch=1", "accumulate=1", "prompt_count=4", "probe_every=0")
 #: A training step on one clip, whose rollouts have one step.
-ONE_CLIP = ("dtype=bfloat16", "checkpointing=true", "batch=1", "fits=1")
+ONE_CLIP = ("dtype=bfloat16", "checkpointing=true", "batch=1", "fits=1", "prompt_count=1")
 #: The paper's setting, and what is tried if it does not fit.
 MEMORY_SAVINGS: tuple[tuple[str, ...], ...] = (("fake=full",), ("fake=lora",), ("fake=lora", "offload=true"))
 
@@ -174,8 +175,8 @@ def first_minute(device: str, tiny: bool, **_: object) -> Iterator[Row]:
     with tempfile.TemporaryDirectory() as folder:
         teacher.embeddings = RandomEncoder(Path(folder), spec)
         yield row("encoding 4 prompts", lambda: teacher.encode(["a red circle", "two", "three", "four"]))
-        task, state = Task(config, teacher, Batches(teacher, config)), states.begin(teacher, config)
-        yield row("a training step on one clip", lambda: train_step(task, state, 0))
+        trainer = RunTrainer(Task(config, teacher, Batches(teacher, config)))
+        yield row("a training step on one clip", trainer.update)
         yield row("decoding a clip", lambda: teacher.decode(noise(teacher, [0], teacher.frames)))
 
 
@@ -191,14 +192,17 @@ def training_step(part: str, device: str, tiny: bool, **_: object) -> Iterator[R
     start = time.perf_counter()
     teacher = random_teacher(spec, config)
     plan = config.plan()
-    phase, state = plan.phases[0], states.begin(teacher, config)
+    phase, trainer = plan.phases[0], RunTrainer(Task(config, teacher, Batches(teacher, config)))
 
     def updates(frames: int) -> list[Row]:
         """The critic update and the student update on a clip of this length."""
-        nets, rng = state.networks(teacher), random_stream(config.seed)
+        nets, rng = Nets(teacher, trainer.student, trainer.critic), random_stream(config.seed)
         batch = draw(plan, phase, noise(teacher, [0], frames), teacher.encode([""]).to(teacher.device), rng)
-        parts = {"an update of F": fit_fake, "an update of the student": update_student}
-        return [{"what": what} | timed(partial(run, nets, plan, phase, batch), device) for what, run in parts.items()]
+        samples = fresh_samples(nets, plan, phase, batch)  # lazily, so the critic's time includes the rollout
+        return [
+            {"what": "an update of F"} | timed(partial(update_critic, nets, plan, phase, samples), device),
+            {"what": "an update of the student"} | timed(partial(update_student, nets, plan, phase, batch), device),
+        ]
 
     updates(frames=5)
     kinds = f"student {config.student}, F {config.fake}{', offload' * config.offload}"

@@ -25,8 +25,9 @@ from torch import Tensor, nn
 from pdmd.errors import UserError, explained
 from pdmd.flow import time_grid
 from pdmd.io.checksums import check_sums
+from pdmd.plan import expert_at
 from pdmd.teachers.family import Family, TeacherOptions, copy_weights
-from pdmd.teachers.interface import MIXTURE, Compute, Lora, Prompts, References, Teacher, expert_at
+from pdmd.teachers.interface import MIXTURE, Compute, Lora, Prompts, References, Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
 from pdmd.teachers.sources.names import ModelSource
 

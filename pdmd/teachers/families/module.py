@@ -25,6 +25,7 @@ from pdmd.flow import guide, time_grid, x0_from_velocity
 from pdmd.flow_model import CHANNELS, FlowModel
 from pdmd.io.checksums import json_sha256
 from pdmd.media.pixels import as_pixels
+from pdmd.plan import expert_at
 from pdmd.teachers.families.module_calls import Caller, described
 from pdmd.teachers.families.module_convention import convention_warning, sample_count
 from pdmd.teachers.families.module_copies import check_gradient, copy_of
@@ -37,7 +38,7 @@ from pdmd.teachers.families.module_fingerprint import (
     weights_sha256,
 )
 from pdmd.teachers.family import Family, TeacherOptions, copy_weights, student_identity
-from pdmd.teachers.interface import MODULE, Compute, Lora, Prompts, References, Teacher, expert_at
+from pdmd.teachers.interface import MODULE, Compute, Lora, Prompts, References, Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
 from pdmd.teachers.sources.names import ModelSource, run_of_checkpoint
 from pdmd.teachers.sources.pipeline_folder import read_table

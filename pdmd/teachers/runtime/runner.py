@@ -15,7 +15,8 @@ from torch.utils._pytree import tree_map_only
 
 from pdmd.distributed import processes, sharding
 from pdmd.errors import UserError, first_line
-from pdmd.teachers.interface import Compute, Lora, Teacher, expert_at
+from pdmd.plan import expert_at
+from pdmd.teachers.interface import Compute, Lora, Teacher
 from pdmd.teachers.runtime.gradient_checkpointing import checkpoint_blocks
 from pdmd.teachers.runtime.lora import adapt, adapters_of, base_of, plain, remove
 

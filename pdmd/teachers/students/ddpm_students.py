@@ -19,10 +19,11 @@ import torch
 from torch import Tensor, nn
 
 from pdmd.io.files import without_path
+from pdmd.plan import expert_at
 from pdmd.teachers.families.ddpm import Ddpm, check_compute, load, read_schedule, read_unet
 from pdmd.teachers.families.ddpm_schedule import Schedule
 from pdmd.teachers.family import Family, TeacherOptions, copy_weights, student_identity
-from pdmd.teachers.interface import Compute, Teacher, expert_at
+from pdmd.teachers.interface import Compute, Teacher
 from pdmd.teachers.sources.model_files import CARD, StudentFile, pin_record
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.students.model_card import public_name, remove_private_path, unconditional_card

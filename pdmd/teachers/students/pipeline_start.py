@@ -9,10 +9,11 @@ from pathlib import Path
 import torch
 from torch import nn
 
+from pdmd.plan import expert_at
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.family import copy_weights
 from pdmd.teachers.fine_tune import changes_encoders, converter, merge_file
-from pdmd.teachers.interface import Teacher, expert_at
+from pdmd.teachers.interface import Teacher
 from pdmd.teachers.runtime.lora import Adapted, FineTune, base_of, product, rounded
 from pdmd.teachers.runtime.stored_weights import load_network, round_stochastically
 from pdmd.teachers.sources.model_files import MERGED

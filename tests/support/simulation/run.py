@@ -16,7 +16,6 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from pdmd import train
 from pdmd.benchmark.studies.gpu.blank import blank_teacher
 from pdmd.config import Config
 from pdmd.distributed import sharding
@@ -42,14 +41,13 @@ from pdmd.teachers.interface import Prompts
 from pdmd.teachers.sources.names import SHIPPED, find_planned
 from pdmd.teachers.sources.published import Blueprint
 from pdmd.trainees import Trainee
-from pdmd.training import state as states
 from pdmd.training.batches import Batches
 from pdmd.training.checks import check_tokens
 from pdmd.training.sizes import Bucket
-from pdmd.training.state import State
 from tests.support.simulation.cuda import GPU
 from tests.support.simulation.gpu import fake_gpu
 from tests.support.simulation.meter import Meter
+from tests.support.trainers import trainer_at
 
 #: What a GPU is sold as -> the GB that it has. Smaller ones count in GiB; error correction takes a part of larger ones.
 CARDS = {24: 25.8, 32: 34.2, 48: 48.0, 80: 80.0}
@@ -84,19 +82,17 @@ class _FirstMicroBatch(Batch):
 
 
 class _Batches(Batches):
-    """Batches whose rollouts take all steps of their phase. What they start from is not sampled."""
+    """Batches whose rollouts take all steps of the last phase. What they start from is not sampled."""
 
     def level(self, phase: Phase, *step: int) -> float | None:
         return (phase.low + phase.high) / 2 if self.config.fake_experts and self.teacher.bounds else None
 
-    def draw(
-        self, state: State, phase: Phase, bucket: Bucket, rng: torch.Generator, level: float | None = None
-    ) -> Batch:
-        batch = super().draw(state, phase, bucket, rng, level)
-        return _FirstMicroBatch(batch.start, batch.cond, phase.steps, batch.t, batch.eps)
+    def own_rows(self, batch: Batch, rows: Tensor, bucket: Bucket) -> Batch:
+        batch = super().own_rows(batch, rows, bucket)
+        return _FirstMicroBatch(batch.start, batch.cond, self.plan.phases[-1].steps, batch.t, batch.eps)
 
     def _simulate(
-        self, state: State, before: tuple[Phase, ...], z: Tensor, rows: Tensor, bucket: Bucket, at_once: int
+        self, experts: object, before: tuple[Phase, ...], z: Tensor, rows: Tensor, bucket: Bucket, at_once: int
     ) -> Tensor:
         return z
 
@@ -118,8 +114,8 @@ def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Pie
             check_tokens(teacher, config, [teacher.frames])
         for net in teacher.experts:
             sharding.shard(net, teacher.device, config.context)
-        state = states.begin(teacher, config, stage)
-        trainees = {STUDENT: state.expert, CRITIC: state.fake}
+        trainer = trainer_at(teacher, config, stage, batches)
+        trainees = {STUDENT: trainer.student, CRITIC: trainer.critic}
 
         def next_piece() -> None:
             flops.append(meter.flops)
@@ -127,8 +123,8 @@ def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Pie
                 make_gradients(trainees.values())
             for name, trainee in trainees.items():
                 meter.name(name, tensors_of(trainee))
-            meter.name(POOL, (pool.x for pool in state.pools.values()))
-            meter.name(EMA, (state.ema or {}).values())
+            meter.name(POOL, (pool.x for pool in trainer.pools.values()))
+            meter.name(EMA, trainer.ema.values())
             peaks.append(meter.parts(ACTIVATIONS))
             meter.restart()
 
@@ -138,12 +134,12 @@ def measure(spec: str, blueprint: Blueprint, config: Config) -> tuple[Piece, Pie
         meter.name(FROZEN, (p for net in teacher.experts for p in net.parameters()))
         gc.collect()  # building a network leaves reference cycles
         batches.split = replace(batches.split, before_part=next_piece)
-        train.train_step(train.Task(config, teacher, batches), state, stage)
+        trainer.update()
         next_piece()
-        batch = batches.draw(state, plan.stages[stage][0], Bucket(teacher.frames), torch.Generator())
+        _, batch = trainer.validation_inputs(plan.stages[stage][0])
         ((part, _),) = batch.parts(config.accumulate)
         with torch.no_grad():
-            teacher.velocity(state.expert.net, part.start, part.t, part.cond)
+            teacher.velocity(trainer.student.net, part.start, part.t, part.cond)
         flops.append(meter.flops)
         meter.restart()
         teacher.guided(part.start, part.t, part.cond)

@@ -1,0 +1,276 @@
+"""The reference trainer: DMD, DMD with SGTS and Phased DMD (arXiv 2510.27684) in one loop.
+
+    trainer = Trainer(load_teacher("mixture"), phased(shift=1.0), updates=400)
+    for _ in range(400):
+        trainer.step()
+
+A student makes a sample in a few steps. The critic, or fake score network, learns the velocity of these samples.
+The student then moves its samples along the difference between the frozen teacher and the critic. The methods differ
+only in their plan:
+
+    DMD         `dmd` has one step. `few_step` has several, and backpropagates through all of them.
+    SGTS        `sgts` stops at a random step and jumps to the clean sample. Only that jump carries gradient.
+    Phased DMD  `phased` splits the steps into phases, and trains an expert for each phase in turn. A phase ends at a
+                noise level s, so the critic learns from noisy samples x_s, and t lies between s and 1.
+
+Read on in plan.py (the methods), step.py (the two updates), rollout.py, loss.py and flow.py (the equations).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import KW_ONLY, dataclass
+from functools import cached_property
+from typing import Literal
+
+import torch
+from torch import Tensor, nn
+
+from pdmd.draw import Batch, Stream, draw, random_stream
+from pdmd.errors import UserError, check_number
+from pdmd.plan import WARM_START, Phase, Plan, stage_at, training_schedule
+from pdmd.protocol import Cond, Teacher
+from pdmd.regression import WARM_START_BETA1, follow_teacher, share_warm_start, warm_start_plan
+from pdmd.rollout import Experts, simulate
+from pdmd.step import StudentLoss, dmd_loss, fresh_samples, reused_samples, update_critic, update_student
+from pdmd.trainees import Nets, Trainee, Update
+
+__all__ = ["Trainer"]
+
+#: Devices for which torch has a fused AdamW.
+FUSED = ("cpu", "cuda", "mps", "xpu")
+#: With `lr_decay`, the student's learning rate warms up over this many updates.
+WARM_UP = 3
+
+
+@dataclass(eq=False, repr=False)
+class Trainer:
+    """Distils a teacher by a plan, in memory. After the last `step`, `experts` holds the student's networks.
+
+    Args:
+        teacher: What `pdmd.teachers.load_teacher` returns, or your own `pdmd.protocol.Teacher`.
+        plan: The method, with its number of critic updates, its gradient's weight and its EMA.
+        cond: The conditions to train on, such as `teacher.encode(prompts)`; by default the teacher's own.
+        updates: The number of student updates in total, or a list with a number for each of the plan's stages.
+        batch: Samples per update.
+        accumulate: Micro-batches per batch.
+        lr: The student's learning rate.
+        critic_lr: The critic's learning rate.
+        warm_start_lr: The learning rate of the plan's warm start; by default `lr`.
+        lr_decay: The student's learning rate warms up, then decays linearly to zero in each stage.
+        betas: AdamW's betas.
+        loss: The student's loss, a function like `pdmd.step.dmd_loss`.
+        seed: With the number of an update, it determines all random numbers of that update.
+        done: The number of updates made so far.
+    """
+
+    teacher: Teacher
+    plan: Plan
+    _: KW_ONLY
+    cond: Cond | None = None
+    updates: int | Sequence[int] = 400
+    batch: int = 64
+    accumulate: int = 1
+    lr: float = 1e-4
+    critic_lr: float = 4e-4
+    warm_start_lr: float | None = None
+    lr_decay: bool = False
+    betas: tuple[float, float] = (0.0, 0.999)
+    loss: StudentLoss = dmd_loss
+    seed: int = 0
+    done: int = 0
+
+    def __post_init__(self) -> None:
+        self._check_arguments()
+        self.schedule = training_schedule(self.plan, self.updates)
+        self.experts = self._new_experts()
+        self.begin_stage()
+
+    # Training
+
+    def step(self) -> dict[str, float]:
+        """Make one update, and end the stage after its last update. Returns the metrics, named as in metrics.jsonl."""
+        if self.finished:
+            raise UserError(f"the trainer has made all its {self.done} updates; to train longer, give it more updates=")
+        metrics = self.update()
+        if self.stage_is_over:
+            self.end_stage()
+        return metrics
+
+    @torch.enable_grad()
+    def update(self) -> dict[str, float]:
+        """The first half of `step`. `pdmd train` validates between it and `end_stage`."""
+        self._set_learning_rate()
+        metrics = self._warm_start_update() if self.stage == WARM_START else self._phase_update()
+        self.done += 1
+        return metrics
+
+    def _phase_update(self) -> dict[str, float]:
+        """Several critic updates, then one student update."""
+        plan, rng = self.plan, random_stream(self.seed, Stream.UPDATE, self.stage, self.done)
+        phases = plan.stages[self.stage]  # one phase, unless the plan interleaves them
+        phase = phases[int(torch.randint(len(phases), (), generator=rng))]
+        nets, critic_updates = self._nets(phase), self._critic_updates()
+        reuse = critic_updates > 0 and plan.reuses_sample(phase)
+
+        # 1. The critic learns the student's current distribution.
+        gaps = []
+        for _ in range(critic_updates - 1 if reuse else critic_updates):
+            batch = self._draw_batch(plan, phase, rng)
+            samples = fresh_samples(nets, plan, phase, batch, self.accumulate, self._before_micro_batch)
+            gaps.append(update_critic(nets, plan, phase, samples))
+
+        # 2. The student descends the difference between the teacher and the critic.
+        batch = self._draw_batch(plan, phase, rng)
+        update = update_student(nets, plan, phase, batch, self.accumulate, self._before_micro_batch, self.loss)
+        if reuse:  # as in DMD2, the last critic update saves a rollout
+            gaps.append(update_critic(nets, plan, phase, reused_samples(update)))
+
+        # 3. The EMA follows the student.
+        self.update_ema(plan.ema)
+        return self._metrics([update], gaps)
+
+    def _draw_batch(self, plan: Plan, phase: Phase, rng: torch.Generator) -> Batch:
+        """The inputs of an update. The experts of the earlier phases lead from noise to this phase's start."""
+        z = self.teacher.initial_noise(self.batch, plan.grid[0], rng)
+        rows = torch.randint(len(self._conditions), (self.batch,), generator=rng)
+        cond = self._conditions[rows].to(z.device)
+        start = simulate(self.teacher.velocity, self.experts, plan.before(phase), z, cond)
+        return draw(plan, phase, start, cond, rng)
+
+    def sample(self, cond: Cond, seed: int = 0) -> Tensor:
+        """The student's latents (n, ...) for n conditions. A stage that has not ended uses its latest weights."""
+        z = self.teacher.initial_noise(len(cond), self.plan.grid[0], random_stream(seed))
+        return simulate(self.teacher.velocity, self.experts, self.plan.phases, z, cond.to(z.device))
+
+    # Stages. Each phase of Phased DMD is a stage. DMD and SGTS have a single stage.
+
+    def begin_stage(self) -> None:
+        """Begin the stage of the next update. Only its experts train, and the critic restarts from the teacher."""
+        self.stage = stage_at(self.schedule, self.done)
+        student, critic = self._stage_networks()
+        is_warm_start = self.stage == WARM_START
+        lr = self.warm_start_lr if is_warm_start and self.warm_start_lr else self.lr
+        self.student = self._trainee("student", student, lr)
+        self.critic = None if critic is None else self._trainee("critic", critic, self.critic_lr)
+        self.ema: dict[str, Tensor] = {}
+        if self.plan.ema and not is_warm_start:
+            self.ema = {name: weights.detach().clone() for name, weights in student.named_parameters()}
+
+    def end_stage(self) -> None:
+        """Replace the weights of the stage's experts by their EMA, and begin the next stage if there is one."""
+        self.swap_ema()
+        self.student.clear_gradient()
+        if self.stage == WARM_START:
+            share_warm_start(self.plan, self.teacher.bounds, self.experts)
+        if not self.finished:
+            self.begin_stage()
+
+    @property
+    def stage_is_over(self) -> bool:
+        """Whether the current stage has made all its updates."""
+        return self.done >= self.schedule[self.stage].stop
+
+    @property
+    def finished(self) -> bool:
+        """Whether all updates are made."""
+        return all(self.done >= updates.stop for updates in self.schedule.values())
+
+    def _stage_networks(self) -> tuple[nn.Module, nn.Module | None]:
+        """The student's network that the stage trains, and a new critic if the stage has a critic."""
+        experts = Experts({str(k): self.experts[k] for k in self._trained_experts()})
+        if self.stage == WARM_START:
+            return experts, None
+        student = experts if len(experts) > 1 else next(iter(experts.values()))
+        return student, self._new_critic() if self.plan.has_fake else None
+
+    def _trained_experts(self) -> list[int]:
+        if self.stage == WARM_START:
+            return warm_start_plan(self.plan, self.teacher.bounds).trained_experts(0)
+        return self.plan.trained_experts(self.stage)
+
+    # The EMA of the student's weights
+
+    def update_ema(self, decay: float) -> None:
+        """ema <- decay * ema + (1 - decay) * weights."""
+        for name, average in self.ema.items():
+            average.lerp_(self.student.net.get_parameter(name).data, 1 - decay)
+
+    def swap_ema(self) -> None:
+        """Exchange the student's weights and their EMA. A second call undoes it."""
+        for name, average in self.ema.items():
+            weights = self.student.net.get_parameter(name).data
+            latest = weights.clone()
+            weights.copy_(average)
+            average.copy_(latest)
+
+    # Networks and optimisers. `pdmd train` overrides some of these for LoRA and sharding, and `_draw_batch` for pools.
+
+    def _new_experts(self) -> list[nn.Module]:
+        return [self.teacher.network(self.plan.level(k)) for k in range(max(self.plan.experts) + 1)]
+
+    def _new_critic(self) -> nn.Module:
+        return self.teacher.network(self.plan.fake_level(self.stage))
+
+    def _trainee(self, role: Literal["student", "critic"], net: nn.Module, lr: float) -> Trainee:
+        if not any(weights.requires_grad for weights in net.parameters()):
+            raise UserError(f"the {role} has no trainable parameters; unfreeze the network that the teacher copies")
+        betas = (WARM_START_BETA1, self.betas[1]) if self.stage == WARM_START else self.betas
+        fused = next(net.parameters()).device.type in FUSED
+        return Trainee(net, torch.optim.AdamW(net.parameters(), lr, betas, weight_decay=0.0, fused=fused))
+
+    def _nets(self, phase: Phase) -> Nets:
+        return Nets(self.teacher, self.student, self.critic)
+
+    def _critic_updates(self) -> int:
+        return self.plan.fits if self.critic else 0
+
+    def _before_micro_batch(self) -> None:
+        """A subclass may raise here to stop a long update."""
+
+    def _set_learning_rate(self) -> None:
+        if self.lr_decay or self.stage == WARM_START:
+            updates = self.schedule[self.stage]
+            done = self.done - updates.start
+            factor = min(1.0, (done + 1) / WARM_UP) * (1 - done / len(updates))
+            for group in self.student.optimizer.param_groups:
+                group["lr"] = factor * self.student.optimizer.defaults["lr"]
+
+    # What the paper does not have: an optional warm start, the metrics, and the arguments
+
+    def _warm_start_update(self) -> dict[str, float]:
+        """Each of the student's steps learns by regression on the teacher."""
+        plan = warm_start_plan(self.plan, self.teacher.bounds)
+        rng, updates = random_stream(self.seed, Stream.WARM_START, self.done), []
+        for phase in plan.phases:
+            nets = self._nets(phase).with_student(self.experts[phase.expert])
+            batch = self._draw_batch(plan, phase, rng)
+            with self.teacher.hold(nets.student.net):
+                updates.append(follow_teacher(nets, plan, phase, batch, self.accumulate, self._before_micro_batch))
+        return self._metrics(updates, [])
+
+    def _metrics(self, updates: list[Update], gaps: list[Tensor]) -> dict[str, float]:
+        metrics = {}
+        if self.critic:
+            metrics["fake_loss"] = float(torch.stack(gaps).mean()) if gaps else 0.0
+        metrics["gradient"] = sum(float(update.gradient) for update in updates) / len(updates)
+        metrics["gradient_norm"] = max(float(update.norm) for update in updates)
+        return metrics
+
+    @cached_property
+    def _conditions(self) -> Cond:
+        return self.teacher.training_conditions() if self.cond is None else self.cond
+
+    def _check_arguments(self) -> None:
+        if not hasattr(self.teacher, "guided"):
+            raise UserError("Trainer: that is not a loaded teacher; give pdmd.teachers.load_teacher(name or FlowModel)")
+        if not isinstance(self.plan, Plan):
+            raise UserError(f"Trainer: plan is a {type(self.plan).__name__}; give a Plan, such as pdmd.plan.phased()")
+        if self.cond is not None and not (hasattr(self.cond, "to") and len(self.cond)):
+            raise UserError("Trainer: cond is empty or not encoded; give teacher.encode(prompts)")
+        if self.loss is not dmd_loss and not self.plan.has_fake:
+            raise UserError("Trainer: a plan without a critic would not use loss=; leave it out")
+        if self.warm_start_lr and not self.plan.warm_start:
+            raise UserError("Trainer: a plan without a warm start would not use warm_start_lr=; leave it out")
+        for name, lowest in {"batch": 1, "accumulate": 1, "lr": 0, "critic_lr": 0, "seed": 0, "done": 0}.items():
+            check_number(f"Trainer: {name}", getattr(self, name), lowest)

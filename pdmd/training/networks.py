@@ -1,0 +1,86 @@
+"""Makes the networks of a run: full copies of the teacher, or LoRA adapters on it.
+
+Three models can have experts: the student has an expert for each phase, the teacher may have an expert for each range
+of noise levels, and the critic can have an expert for each of the teacher's.
+"""
+
+from __future__ import annotations
+
+import math
+from contextlib import nullcontext
+
+from torch import Tensor, nn
+
+from pdmd.config import Config
+from pdmd.distributed import sharding
+from pdmd.draw import Stream, random_stream
+from pdmd.teachers import Lora, Teacher, expert_at
+from pdmd.teachers.load import start_student
+from pdmd.teachers.sources.names import ModelSource
+
+#: A network's parameters by name.
+StateDict = dict[str, Tensor]
+
+
+def start_weights(teacher: Teacher, config: Config, source: ModelSource | None = None) -> list[StateDict]:
+    """The weights that `start_from` gives each expert. They are put together in host memory, because the teacher
+    is not sharded yet. `source` is that student, if it is resolved already. Raises UserError if it does not fit."""
+    with teacher.copies_on_cpu() if config.student == "full" else nullcontext():
+        experts = first_experts(teacher, config)
+    start_student(config.start_from, teacher, experts, [config.plan().level(k) for k in range(len(experts))], source)
+    weights = []
+    for net in experts:
+        weights.append({name: parameter.detach().cpu() for name, parameter in net.named_parameters()})
+    return weights
+
+
+def first_experts(teacher: Teacher, config: Config) -> list[nn.Module]:
+    """The student's networks before the first step. A teacher with several networks gives each expert the one for the
+    expert's noise levels."""
+    plan = config.plan()
+    return [teacher.network(plan.level(k), student_lora(config, k)) for k in range(max(plan.experts) + 1)]
+
+
+def first_critic(teacher: Teacher, config: Config, stage: int) -> nn.Module:
+    """The critic at the start of a stage: the teacher's network for the stage's noise levels. If these levels span
+    several of the teacher's experts, it is a ModuleDict with a network for each expert's index."""
+    lora, bounds = critic_lora(config, stage), teacher.bounds if config.fake_experts else ()
+    levels = config.plan().fake_levels(stage, bounds)
+    if len(levels) == 1:
+        return sharding.shard(teacher.network(levels[0], lora), teacher.device, config.context)
+    return nn.ModuleDict(
+        {
+            str(expert_at(t, bounds)): sharding.shard(net, teacher.device, config.context)
+            for t, net in zip(levels, teacher.networks(levels, lora), strict=True)
+        }
+    )
+
+
+def student_lora(config: Config, expert: int) -> Lora | None:
+    """The LoRA settings of one of the student's experts; None for full fine-tuning."""
+    if config.student == "full":
+        return None
+    seed = random_stream(config.seed, Stream.STUDENT_LORA, expert).initial_seed()
+    return Lora(f"expert_{expert}", config.student_rank, config.student_alpha, seed)
+
+
+def critic_lora(config: Config, stage: int) -> Lora | None:
+    """The LoRA settings of the critic in a stage; None for full fine-tuning."""
+    if config.fake == "full":
+        return None
+    seed = random_stream(config.seed, Stream.CRITIC_LORA, stage).initial_seed()
+    return Lora("fake", config.fake_rank, config.fake_alpha, seed)
+
+
+def learning_rate_of(net: nn.Module, lr: float, width: int) -> float:
+    """The learning rate of a network. At a fixed learning rate, a transformer's output changes with the square root of
+    its width, so adapters on transformers narrower than `width` get a higher learning rate."""
+    if not width:
+        return lr
+    from pdmd.teachers.runtime.lora import Adapted  # loads PEFT
+
+    widths = []
+    for expert in net.values() if isinstance(net, nn.ModuleDict) else [net]:
+        if isinstance(expert, Adapted):
+            widths += [down.weight.shape[1] for down, _ in expert.parts().values()]
+    return lr * math.sqrt(width / min(widths)) if widths else lr

@@ -1,0 +1,42 @@
+"""The core is closed, so that it can be read alone. This contract lists what it may import, which also covers any
+module or library that is added later."""
+
+import ast
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+import pdmd
+
+CORE = "trainer plan step rollout loss flow draw trainees protocol regression errors".split()
+LIBRARIES = {"numpy", "torch", *sys.stdlib_module_names}
+
+
+def imports(source: str) -> Iterator[str]:
+    """The modules that a source imports, also inside functions."""
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom) and node.module == "pdmd":
+            yield from (f"pdmd.{alias.name}" for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            yield "." * node.level + (node.module or "")
+
+
+def outside_the_core(source: str) -> list[str]:
+    core = {f"pdmd.{name}" for name in CORE}
+    return [name for name in imports(source) if name not in core and name.partition(".")[0] not in LIBRARIES]
+
+
+@pytest.mark.parametrize("name", CORE)
+def test_the_core_imports_only_itself_numpy_and_torch(name):
+    assert outside_the_core(Path(pdmd.__file__).with_name(f"{name}.py").read_text(encoding="utf-8")) == []
+
+
+@pytest.mark.parametrize(
+    "source", ["import scipy", "from pdmd import config", "from . import io", "def f(): from pdmd.teachers import Cond"]
+)
+def test_each_kind_of_import_is_noticed(source):
+    assert outside_the_core(source)

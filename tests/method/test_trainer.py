@@ -1,0 +1,183 @@
+"""The Trainer works without a run, and it is what `pdmd train` runs."""
+
+import copy
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import torch
+from torch import Tensor, nn
+from torch.nn.utils import parameters_to_vector
+
+import pdmd
+from pdmd.config import make_config
+from pdmd.errors import UserError
+from pdmd.plan import METHODS, WARM_START, WarmStart, path, phased, sgts, stage_at, training_schedule
+from pdmd.protocol import Teacher
+from pdmd.step import dmd_loss
+from pdmd.teachers import load_teacher
+from pdmd.trainer import Trainer
+
+MIXTURE = load_teacher("mixture")
+MEANS, STD = torch.tensor([[-1.0], [2.0]]), 0.5
+
+
+class GaussianVelocity(nn.Module):
+    """The exact velocity of a Gaussian with a mean for each class, plus a correction that starts at zero."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.correction = nn.Parameter(torch.zeros(4, 2))
+
+    def forward(self, x: Tensor, t: Tensor, labels: Tensor) -> Tensor:
+        t, mean = t[:, None], MEANS[labels]
+        slope, offset = (t ** torch.arange(4) @ self.correction).split(1, dim=1)
+        slope = slope + (t - (1 - t) * STD**2) / (t**2 + (1 - t) ** 2 * STD**2)
+        return slope * (x - (1 - t) * mean) - mean + offset
+
+
+class Gaussians(Teacher):
+    """A teacher with nothing but the protocol's five methods."""
+
+    def __init__(self) -> None:
+        self.net = GaussianVelocity()
+
+    def network(self, t=1.0):
+        return copy.deepcopy(self.net)
+
+    def velocity(self, net, x, t, cond):
+        return net(x, t, cond)
+
+    def guided(self, x, t, cond):
+        return self.net(x, t, cond).detach()
+
+    def initial_noise(self, n, t, rng):
+        return torch.randn(n, 1, generator=rng)
+
+    def training_conditions(self):
+        return torch.arange(2)
+
+
+def finish(trainer: Trainer) -> list[dict[str, float]]:
+    rows = []
+    while not trainer.finished:
+        rows.append(trainer.step())
+    return rows
+
+
+def weights(nets) -> list[list[float]]:
+    return [parameters_to_vector(net.parameters()).tolist() for net in nets]
+
+
+@pytest.mark.parametrize(
+    ("teacher", "method", "settings"),
+    [
+        *(("mixture", method, {}) for method in METHODS),
+        ("mixture", "sgts", {"boundary": 2, "reuse_sample": True, "fake_samples": "stopped"}),
+        ("mixture", "phased", {"warm_start": 2}),
+        ("pans", "phased", {}),
+    ],
+)
+def test_alone_it_gives_the_losses_and_the_student_of_a_run(tmp_path, teacher, method, settings):
+    """Bit for bit, so that what a reader sees in trainer.py is what the command does."""
+    settings = settings | dict(generator_steps=5, batch=4, pool=0, ema=0.5, probe_every=0, seed=3)
+    logged = []
+    student = pdmd.distill(teacher, method, out=tmp_path / "run", on_step=lambda row, _: logged.append(row), **settings)
+
+    config = make_config(method, teacher, None, settings)
+    adam = dict(lr=config.lr, critic_lr=config.fake_lr, lr_decay=config.lr_decay, betas=(config.beta1, config.beta2))
+    trainer = Trainer(load_teacher(teacher), config.plan(), updates=5, batch=4, seed=3, **adam)
+    for row, logged_row in zip(finish(trainer), logged, strict=True):
+        assert row.items() <= logged_row.items()
+    assert weights(trainer.experts) == weights(student.experts)
+
+
+@pytest.mark.parametrize("method", ["few-step", "phased", "path"])
+def test_a_teacher_of_five_methods_is_distilled_without_any_file(tmp_path, monkeypatch, method):
+    """Two undistilled steps lose more than half of the standard deviation."""
+    monkeypatch.chdir(tmp_path)
+    plan = replace(METHODS[method](steps=2, shift=1.0), ema=0.9)
+    trainer, labels = (
+        Trainer(Gaussians(), plan, updates=200, batch=256, lr=5e-3, critic_lr=2e-2),
+        torch.ones(4000).long(),
+    )
+    assert trainer.sample(labels).std() < STD / 2
+    with torch.no_grad():  # as in a notebook that has turned gradients off
+        finish(trainer)
+    samples = trainer.sample(labels)
+    assert (float(samples.mean()), float(samples.std())) == pytest.approx((2.0, STD), abs=0.1)
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.long
+def test_the_defaults_distil_the_mixture():
+    """The example at the top of trainer.py."""
+    trainer, cond = Trainer(MIXTURE, phased(shift=1.0)), MIXTURE.encode([""] * 8192)
+    undistilled = MIXTURE.measure(trainer.sample(cond))
+    assert len(finish(trainer)) == 400
+    distilled = MIXTURE.measure(trainer.sample(cond))
+    assert distilled.weights_tv < 0.6 * undistilled.weights_tv
+
+
+def test_a_phase_trains_only_its_expert_and_ends_with_its_ema_and_a_new_critic():
+    trainer = Trainer(MIXTURE, replace(phased(), ema=0.5), updates=4, batch=4)
+    (initial,) = weights([MIXTURE.network()])
+    trainer.step()
+    trainer.update()
+    ema = parameters_to_vector(trainer.ema.values()).tolist()
+    trainer.end_stage()
+    assert weights([*trainer.experts, trainer.critic.net]) == [ema, initial, initial]
+    finish(trainer)
+    first, second = weights(trainer.experts)
+    assert first == ema != initial != second
+    with pytest.raises(UserError, match="all its 4 updates"):
+        trainer.step()
+
+
+def test_the_loss_and_the_conditions_are_the_callers():
+    seen = set()
+
+    def pulled_down(phase, batch, x_s, sample, gradient):
+        seen.update(batch.cond.tolist())
+        return dmd_loss(phase, batch, x_s, sample, gradient) + 100 * x_s.mean()
+
+    trainer = Trainer(Gaussians(), sgts(), cond=torch.tensor([1]), updates=20, lr=1e-2, loss=pulled_down)
+    finish(trainer)
+    assert seen == {1}
+    assert trainer.sample(torch.ones(1000).long()).mean() < 1.8
+
+
+@pytest.mark.parametrize("name", ["sprites", "sprites-i2v"])
+@pytest.mark.long
+def test_a_pipeline_trains_on_its_own_prompts(name):
+    trainer = Trainer(load_teacher(name), replace(phased(), fits=1), updates=2, batch=2)
+    assert all(row["gradient_norm"] > 0 for row in finish(trainer))
+
+
+def test_the_schedule_skips_a_stage_without_updates():
+    plan = replace(phased(phases=3), warm_start=WarmStart(1, path()))
+    assert list(map(len, training_schedule(plan, 9).values())) == [1, 2, 2, 4]
+    schedule = training_schedule(plan, [0, 2, 0])
+    assert [stage_at(schedule, done) for done in range(4)] == [WARM_START, 1, 1, 1]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ({"teacher": "mixture"}, "load_teacher"),
+        ({"plan": phased}, "plan is a function"),
+        ({"cond": ["a dog"]}, "teacher.encode"),
+        ({"updates": 1}, "at least 2"),
+        ({"updates": [1, 2, 3]}, "2 stage"),
+        ({"batch": 0}, "batch 0"),
+        ({"warm_start_lr": 0.1}, "without a warm start"),
+        ({"plan": path(), "loss": lambda *_: 0}, "without a critic"),
+    ],
+)
+def test_an_argument_that_cannot_be_used_is_refused(arguments, message):
+    with pytest.raises(UserError, match=message):
+        Trainer(**{"teacher": MIXTURE, "plan": phased()} | arguments)
+
+
+def test_the_file_stays_short_enough_to_read():
+    assert len(Path(pdmd.trainer.__file__).read_text(encoding="utf-8").splitlines()) <= 300
