@@ -81,9 +81,9 @@ except Exception as error:
 
 #: What `nox -s torture` runs.
 TORTURE = [
-    "tests/training/test_corrupted_checkpoints.py",
-    "tests/training/test_nan_and_divergence.py",
-    "tests/training/test_long_runs.py",
+    "tests/train/test_corrupted_checkpoints.py",
+    "tests/train/test_nan_and_divergence.py",
+    "tests/train/test_long_runs.py",
     "tests/io/test_hostile_files.py",
     "tests/teachers/test_hostile_models.py",
     "tests/benchmark/commands/test_kill.py",

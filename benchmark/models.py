@@ -12,11 +12,11 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import without_path
 from pdmd.memory.machine import duration
-from pdmd.origin import origin_of, run_of
 from pdmd.teachers import MODULE, PIPELINE, Compute, compute_in
 from pdmd.teachers.sources.names import FUNCTION, ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.sampling import EULER, Sampling, short_name
+from pdmd.train.origin import origin_of, run_of
 
 from .media.unloaded import Group, Memory, Unloaded
 from .report.markdown import is_teacher

@@ -57,8 +57,8 @@ def distill(
 
     Raises UserError for bad input, and `pdmd.errors.Interrupted` after Ctrl-C, once the state is saved.
     """
+    from pdmd.commands.job import Job, run_job
     from pdmd.distributed import processes  # loads torch, whose modes are set below
-    from pdmd.job import Job, run_job
 
     if os.environ.get("WORLD_SIZE", "1") != "1" or processes.world_size() > 1:
         raise UserError(
@@ -97,7 +97,7 @@ def load_student(
     from pdmd.sample import Student, load_source
     from pdmd.teachers import compute_in
     from pdmd.teachers.sources.names import find_model, find_module
-    from pdmd.trained import find_trained
+    from pdmd.train.trained import find_trained
 
     name, device = as_name("run", run), optional(as_device, "device", device)
     with ordinary_modes():

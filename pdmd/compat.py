@@ -1,27 +1,17 @@
-"""The modules, names and arguments that programs for earlier versions of the trainer use. Today's code uses none.
-
-step_compat.py has the earlier functions of step.py. Files that earlier versions stored are read by the compat.py of
-the package that reads today's.
-"""
+"""The modules and names that programs for earlier versions of the trainer use. Today's code uses none."""
 
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING
 
 from pdmd._earlier_names import EarlierNames
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from pdmd.io.progress import Bars
-    from pdmd.prompt_files.prompt_file import Log
-    from pdmd.run import Run
-    from pdmd.training.reporter import OnStep, Reporter
-    from pdmd.training.task import Task
-
 MOVED_MODULES = {
     "pdmd.export.graphs": "pdmd.export.onnx_graphs",
+    "pdmd.job": "pdmd.commands.job",
+    "pdmd.origin": "pdmd.train.origin",
+    "pdmd.run": "pdmd.train.run",
+    "pdmd.run_config": "pdmd.train.run_config",
     "pdmd.teachers.embeddings": "pdmd.teachers.runtime.embeddings",
     "pdmd.teachers.flux2_klein": "pdmd.teachers.families.flux2_klein",
     "pdmd.teachers.images": "pdmd.teachers.families.images",
@@ -35,8 +25,33 @@ MOVED_MODULES = {
     "pdmd.teachers.wan": "pdmd.teachers.families.wan",
     "pdmd.teachers.wan_i2v": "pdmd.teachers.families.wan_i2v",
     "pdmd.teachers.z_image": "pdmd.teachers.families.z_image",
+    "pdmd.trained": "pdmd.train.trained",
+    "pdmd.training": "pdmd.train",
+    "pdmd.training.advice": "pdmd.train.advice",
+    "pdmd.training.batches": "pdmd.train.batches",
+    "pdmd.training.checkpoint_student": "pdmd.train.checkpoint_student",
+    "pdmd.training.checkpoints": "pdmd.train.checkpoints",
+    "pdmd.training.checks": "pdmd.train.checks",
+    "pdmd.training.compat": "pdmd.train.compat",
     "pdmd.training.ema": "pdmd.trainer",
-    "pdmd.training.state": "pdmd.training.networks",
+    "pdmd.training.experts": "pdmd.train.experts",
+    "pdmd.training.loop": "pdmd.train.loop",
+    "pdmd.training.pool": "pdmd.train.pool",
+    "pdmd.training.preparation": "pdmd.train.preparation",
+    "pdmd.training.prompt_images": "pdmd.train.prompt_images",
+    "pdmd.training.reporter": "pdmd.train.reporter",
+    "pdmd.training.resume": "pdmd.train.resume",
+    "pdmd.training.rounding": "pdmd.train.rounding",
+    "pdmd.training.schedule": "pdmd.train.schedule",
+    "pdmd.training.signals": "pdmd.train.signals",
+    "pdmd.training.sizes": "pdmd.train.sizes",
+    "pdmd.training.state": "pdmd.train.networks",
+    "pdmd.training.task": "pdmd.train.task",
+    "pdmd.training.training_prompts": "pdmd.train.training_prompts",
+    "pdmd.training.tuner": "pdmd.train.tuner",
+    "pdmd.training.validation": "pdmd.train.validation",
+    "pdmd.training.validation_metrics": "pdmd.train.validation_metrics",
+    "pdmd.training.validation_set": "pdmd.train.validation_set",
 }
 MOVED_NAMES = {
     "pdmd.flow": {"generator_weight": "pdmd.flow:student_weight"},
@@ -99,26 +114,15 @@ MOVED_NAMES = {
         "scheduler_shift": "pdmd.teachers.families.wan:scheduler_shift",
         "settings_of": "pdmd.teachers.families.wan:settings_of",
     },
-    "pdmd.train": {"Report": "pdmd.training.reporter:OnStep"},
+    "pdmd.train": {
+        "Diverged": "pdmd.train.loop:Diverged",
+        "Interrupted": "pdmd.errors:Interrupted",
+        "Report": "pdmd.train.reporter:OnStep",
+        "Reporter": "pdmd.train.reporter:Reporter",
+        "Task": "pdmd.train.task:Task",
+        "prepare": "pdmd.train_compat:prepare",
+        "train": "pdmd.train_compat:train",
+    },
     "pdmd.trainees": {"Networks": "pdmd.step_compat:Networks"},
 }
 sys.meta_path.insert(0, EarlierNames(MOVED_MODULES, MOVED_NAMES))
-
-
-def train_with_callbacks(
-    run: Run,
-    task: Task,
-    resume: bool,
-    report: OnStep | Reporter,
-    say: Log | None = None,
-    bars: Bars | None = None,
-    tell: Log | None = None,
-) -> Path:
-    """`train` as it was called up to version 0.3.0, with the fields of a Reporter one by one."""
-    from pdmd.io.progress import no_bars
-    from pdmd.train import train
-    from pdmd.training.reporter import Reporter, ignore
-
-    if not isinstance(report, Reporter):
-        report = Reporter(on_step=report, warn=say or ignore, log=tell or ignore, bars=bars or no_bars)
-    return train(run, task, resume, report)

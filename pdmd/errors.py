@@ -22,7 +22,7 @@ class UserError(Exception):
     with code 2."""
 
 
-#: What helps when the memory runs out, by what the program was doing. Once a run has begun, training/advice.py knows
+#: What helps when the memory runs out, by what the program was doing. Once a run has begun, train/advice.py knows
 #: better, from the run's settings.
 OUT_OF_MEMORY_ADVICE = {
     "loading the teacher": "free some memory; --dry-run shows what the run needs, and which settings would fit",

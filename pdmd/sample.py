@@ -45,7 +45,7 @@ from pdmd.teachers.load import load_student, load_teacher
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.teachers.sources.names import FUNCTION, ModelSource, of_module
 from pdmd.teachers.sources.sampling import EULER, Sampling, Strength
-from pdmd.trained import find_trained
+from pdmd.train.trained import find_trained
 
 #: A teacher warms up with this many steps: all of them could take minutes.
 WARM_UP_STEPS = 2
@@ -507,7 +507,7 @@ def _load_guided(source: ModelSource, compute: Compute) -> Guided:
 
 def _load_origin(source: ModelSource, compute: Compute) -> Guided:
     """A student's teacher, as it was in training."""
-    from pdmd.origin import check_unchanged
+    from pdmd.train.origin import check_unchanged
 
     assert source.teacher_of
     try:

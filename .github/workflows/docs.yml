@@ -35,7 +35,7 @@ jobs:
       - uses: actions/cache@v6
         with:
           path: runs/site
-          key: students-${{ hashFiles('pdmd/*.py', 'pdmd/training/*', 'pdmd/recipes/*', 'pdmd/teachers/**/*.py', 'pdmd/sprites/teacher/**') }}
+          key: students-${{ hashFiles('pdmd/*.py', 'pdmd/train/*', 'pdmd/recipes/*', 'pdmd/teachers/**/*.py', 'pdmd/sprites/teacher/**') }}
       - run: pip install -c constraints.txt nox && nox -s site
       - uses: actions/upload-pages-artifact@v5
         with:

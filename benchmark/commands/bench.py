@@ -79,7 +79,7 @@ def run_bench(options: Options, call: Call | None = None) -> list[Path]:
 
 def _bench(options: Options, call: Call | None) -> Measured:
     from pdmd.teachers import compute_in
-    from pdmd.trained import with_each_checkpoint
+    from pdmd.train.trained import with_each_checkpoint
 
     from ..results import provenance
 
@@ -163,7 +163,7 @@ def _find_models(options: Options, call: Call, teacher: ModelSource | None) -> l
 def _find_model(name: str, device: str, teacher: ModelSource | None) -> ModelSource:
     """A model by name. Beside the students of the user's own `teacher`, there may be that teacher and any rival."""
     from pdmd.teachers.sources.names import FUNCTION_NAME
-    from pdmd.trained import find_trained
+    from pdmd.train.trained import find_trained
 
     if teacher and name == teacher.name and FUNCTION_NAME.fullmatch(name):
         return teacher
@@ -255,7 +255,7 @@ def _plan(options: Options, sources: Sequence[ModelSource], call: Call) -> list[
 
 def _newest_model(teacher: str | None) -> str:
     """The newest finished run, or else the user's `teacher` or the built-in one. Prints which model was chosen."""
-    from pdmd.run import newest_finished
+    from pdmd.train.run import newest_finished
 
     from ..media.generate import own_shard
 

@@ -65,7 +65,7 @@ def reproduce(
         raise UserError(f"{FAST_MOTION} takes its learning rates and seeds from its protocol; leave out lr and seed")
     files = named_files("--weights", weights or [])
 
-    from pdmd.train import Interrupted
+    from pdmd.errors import Interrupted
 
     from ..reproduce import fast_motion, modes, one_dimension, three_methods
     from ..reproduce.make_table import make, prepare

@@ -18,18 +18,20 @@ from pathlib import Path
 import numpy as np
 from scipy.stats import zscore
 
-from pdmd import train as trainer
 from pdmd.config import Config, from_dict, make_config
 from pdmd.errors import UserError
 from pdmd.io.files import claim, parse_json
-from pdmd.run import Run
 from pdmd.sample import Guided
 from pdmd.teachers.families.mixture import Mixture, lattice
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.names import STUDENT
-from pdmd.training.batches import Batches
-from pdmd.training.reporter import Reporter
+from pdmd.train import loop
+from pdmd.train.batches import Batches
+from pdmd.train.preparation import prepare
+from pdmd.train.reporter import Reporter
+from pdmd.train.run import Run
+from pdmd.train.task import Task
 
 from .tables import Variant
 
@@ -132,13 +134,13 @@ class StudentRun:
     def folder(self, options: ReproduceOptions) -> Path:
         return options.runs / "students" / self.mixture / self.name
 
-    def task(self, options: ReproduceOptions) -> trainer.Task:
+    def task(self, options: ReproduceOptions) -> Task:
         """The config, teacher and batches of this training run. Loads the teacher."""
         config = self.config(options)
         if self.teacher != "mixture":
-            return trainer.prepare(config)
+            return prepare(config)
         teacher = MIXTURES[self.mixture]
-        return trainer.Task(config, teacher, Batches(teacher, config))
+        return Task(config, teacher, Batches(teacher, config))
 
     def command(self, options: ReproduceOptions) -> str:
         """The `pdmd train` command that trains this student, unless its teacher is a non-default mixture."""
@@ -191,7 +193,7 @@ def train(
                     measure(student)
                 else:
                     elsewhere.append(student)
-            except trainer.Diverged as error:
+            except loop.Diverged as error:
                 diverged[student.name] = str(error)
         if elsewhere == waiting:
             time.sleep(POLL_SECONDS)
@@ -248,6 +250,6 @@ def train_here(options: ReproduceOptions, student: StudentRun) -> bool:
         if not has_student(run.student):  # another process may have finished it meanwhile
             if not student.mixture:  # no command trains on a non-default mixture
                 print(student.command(options), flush=True)
-            trainer.train(run, student.task(options), resume, Reporter(on_step=print_progress, warn=print))
+            loop.train(run, student.task(options), resume, Reporter(on_step=print_progress, warn=print))
             shutil.rmtree(run.checkpoints)  # each checkpoint is a copy of all networks
     return True

@@ -16,11 +16,11 @@ from typing import Any
 
 from pdmd.io.files import without_path
 from pdmd.io.progress import add_bar, progress_bars
-from pdmd.origin import origin_of
 from pdmd.sample import Guided, PredictorCorrector, Sampler, load_source
 from pdmd.teachers import Compute
 from pdmd.teachers.sources.model_files import pin_record
 from pdmd.teachers.sources.names import ModelSource
+from pdmd.train.origin import origin_of
 
 from ..features.dino import Dinov2
 from ..speed import Speed, speedup

@@ -24,15 +24,15 @@ from onnx import helper, numpy_helper
 
 from pdmd.export import onnx_graphs
 from pdmd.modes import SAMPLES, WRONG
-from pdmd.run import CHECKPOINTS
-from pdmd.run_config import read_config
 from pdmd.sample import Sampler, Student, expert_flow, load_model, noise
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers.families.mixture import Mixture
-from pdmd.training import checkpoints
-from pdmd.training.batches import Batches
-from pdmd.training.run_trainer import RunTrainer
-from pdmd.training.task import Task
+from pdmd.train import checkpoints
+from pdmd.train.batches import Batches
+from pdmd.train.run import CHECKPOINTS
+from pdmd.train.run_config import read_config
+from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.task import Task
 
 PAGE = Path(__file__).parent
 ONNXRUNTIME = "onnxruntime-web@1.31.1"

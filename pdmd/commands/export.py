@@ -32,7 +32,7 @@ def export(
     from pdmd.io.progress import announce
     from pdmd.teachers import compute_in
     from pdmd.teachers.sources.names import find_model
-    from pdmd.trained import find_trained
+    from pdmd.train.trained import find_trained
 
     check(model, to, format)
     if format == "onnx" and (result or dtype != "float32"):

@@ -9,8 +9,8 @@ from pdmd.domains import domain_of
 from pdmd.media import write_png
 from pdmd.teachers import UNCONDITIONAL
 from pdmd.teachers.interface import only_image
-from pdmd.train import Task
-from pdmd.training.prompt_images import ImageFiles
+from pdmd.train.prompt_images import ImageFiles
+from pdmd.train.task import Task
 
 #: A benchmark on the prompts of the training takes at most this many of them.
 OWN_PROMPTS = 64

@@ -69,7 +69,7 @@ def sample(
     mixture and its students, a picture shows 3,000 samples.
     """
     from pdmd.teachers import MIXTURE, UNCONDITIONAL, compute_in
-    from pdmd.trained import find_trained
+    from pdmd.train.trained import find_trained
 
     check_number("--lora-strength", lora_strength, STRENGTHS.low, STRENGTHS.high)
     check_number("--frames", frames)

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from pdmd.commands.job import Job, run_job, warn_once
 from pdmd.errors import INTERRUPTED, Interrupted, UserError, visible
 from pdmd.io.files import as_json, check_no_checkpoint, json_output
 from pdmd.io.warning_signals import warnings_as_sigterm
-from pdmd.job import Job, run_job, warn_once
 from pdmd.plan import METHODS
 from pdmd.teachers import MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources.model_files import has_student
@@ -32,8 +32,8 @@ from pdmd.teachers.sources.names import (
 
 if TYPE_CHECKING:
     from pdmd.config import Config
-    from pdmd.run import Run
-    from pdmd.train import Task
+    from pdmd.train.run import Run
+    from pdmd.train.task import Task
 
 
 def train(
@@ -159,7 +159,7 @@ def _dry_run_of_a_new_run(job: Job, gpus: int, json: Path | None) -> None:
 def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = False) -> dict[str, Any]:
     """Print what a run would need, and return the numbers. A `resumed` run cannot change all settings."""
     from pdmd.distributed import processes
-    from pdmd.training.sizes import size_settings
+    from pdmd.train.sizes import size_settings
 
     size_settings(config, source)  # raises UserError for a teacher that takes no sizes
     if source.kind not in DRY_RUNS:
@@ -183,8 +183,8 @@ def _timed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool
 
 def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool) -> dict[str, Any]:
     from pdmd.memory import advice, sizes
-    from pdmd.training.checks import check_without_weights
-    from pdmd.training.experts import experts_warning, on_teachers_experts
+    from pdmd.train.checks import check_without_weights
+    from pdmd.train.experts import experts_warning, on_teachers_experts
 
     check_without_weights(source, config, resumed, warn_once)
     size = sizes.size_of_run(source, config)
@@ -203,9 +203,9 @@ DRY_RUNS = {UNCONDITIONAL: _timed_dry_run, PIPELINE: _computed_dry_run}
 
 def _dry_run_of_the_rest(folder: Path, changes: Mapping[str, Any], gpus: int, json: Path | None) -> None:
     """Print what a run with these `changes` would need, and how much of it is done. The run's folder is only read."""
-    from pdmd.run_config import read_config, teacher_pin
-    from pdmd.training.checkpoints import last_step
-    from pdmd.training.resume import amended
+    from pdmd.train.checkpoints import last_step
+    from pdmd.train.resume import amended
+    from pdmd.train.run_config import read_config, teacher_pin
 
     begun, content = read_config(folder, teacher=changes.get("teacher", ""))
     config = amended(folder, begun, changes)

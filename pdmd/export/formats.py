@@ -17,7 +17,7 @@ from pdmd.teachers import PIPELINE, UNCONDITIONAL, Compute
 from pdmd.teachers.sources.model_files import CARD
 from pdmd.teachers.sources.names import ModelSource, check_name, find_model
 from pdmd.teachers.sources.sampling import EULER, Sampling
-from pdmd.trained import find_trained
+from pdmd.train.trained import find_trained
 
 if TYPE_CHECKING:
     from pdmd.export.stored import Export

@@ -13,7 +13,7 @@ from pdmd.io.command import run_command
 from pdmd.memory.estimate import GB, host_memory, step_memory
 from pdmd.memory.sizes import size_of_run
 from pdmd.teachers.sources.names import find_planned
-from pdmd.training.experts import on_teachers_experts
+from pdmd.train.experts import on_teachers_experts
 
 #: Names of version 0.1.0 for published sizes.
 RENAMED = {"wan2.2-a14b": "wan2.2-t2v-a14b"}

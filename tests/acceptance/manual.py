@@ -21,7 +21,7 @@ NOT_RUN = {
     "python examples/phased_dmd.py": "tests/docs/test_examples.py runs it at full length",
     "pip install -c constraints.txt -r compare-only.txt": f"{NEEDS_INDEX}; the workflow systems.yml runs it",
     "pdmd train --resume --processes 8 --recipe paper-wan2.1-t2i --device cuda --out runs/job &": (
-        "tests/training/test_scheduler.py runs its whole script"
+        "tests/train/test_scheduler.py runs its whole script"
     ),
     "pip install --no-deps -e .": f"{NEEDS_INDEX}; the workflow systems.yml runs it",
     "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14": f"{NEEDS_INDEX}; `nox -s tests` runs it",

@@ -21,7 +21,7 @@ from pdmd.sample import Guided
 from tests.commands.test_advice import MIXTURE
 from tests.support.hub import serving
 from tests.support.two_folders import write_clips
-from tests.training.test_resume import TINY_OPTIONS
+from tests.train.test_resume import TINY_OPTIONS
 
 ONE_CLIP = "bench", "--suite", "motion", "--limit", "1", "--model"
 

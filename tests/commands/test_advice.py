@@ -12,17 +12,17 @@ import pytest
 import torch
 from safetensors.torch import load_file, save_file
 
-from pdmd import train as loop
 from pdmd.config import make_config
 from pdmd.distributed import processes
 from pdmd.media import write_png
 from pdmd.prompt_files.prompt_summary import short_warning
-from pdmd.run import Run
 from pdmd.teachers import PIPELINE, UNCONDITIONAL
-from pdmd.training.advice import _next_saving
-from pdmd.training.validation_metrics import CriticMonitor
+from pdmd.train import loop
+from pdmd.train.advice import _next_saving
+from pdmd.train.run import Run
+from pdmd.train.validation_metrics import CriticMonitor
 from tests.support import stock_pipelines
-from tests.training.test_resume import TINY_OPTIONS
+from tests.train.test_resume import TINY_OPTIONS
 
 MIXTURE = "train --teacher mixture --set batch=8 --set pool=16 --set probe_every=0 --set generator_steps=4 --out run"
 

@@ -58,6 +58,6 @@ def test_a_defect_does_not_look_like_a_failed_gate(cli, capfd, monkeypatch) -> N
 
 def test_a_check_that_could_not_run_says_so(cli, capfd, monkeypatch) -> None:
     monkeypatch.setattr(sizes, "size_in", raising(KeyError("z_dim")))
-    monkeypatch.setattr("pdmd.train.prepare", raising(SystemExit(0)))
+    monkeypatch.setattr("pdmd.train.preparation.prepare", raising(SystemExit(0)))
     assert cli("train") == 0
     assert "warning: memory, disk space and time were not checked: cannot read the size" in capfd.readouterr().err

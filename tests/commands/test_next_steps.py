@@ -6,7 +6,7 @@ from pathlib import Path
 
 from pdmd.commands.next_steps import sample_and_bench
 from pdmd.config import make_config
-from pdmd.train import prepare
+from pdmd.train.preparation import prepare
 
 
 def test_they_keep_the_device_of_the_run() -> None:

@@ -21,19 +21,21 @@ from safetensors.torch import load_file
 
 from pdmd.config import make_config
 from pdmd.distributed import processes, sharding
-from pdmd.errors import UserError
+from pdmd.errors import Interrupted, UserError
 from pdmd.io.checksums import SUMS, sha256
 from pdmd.media import write_png
-from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import embeddings
-from pdmd.train import Interrupted, prepare, train
-from pdmd.training import checkpoints, validation_metrics
-from pdmd.training.checks import check_tokens
-from pdmd.training.rounding import dither
-from pdmd.training.run_trainer import RunTrainer
-from pdmd.training.training_prompts import EncodedPrompts
+from pdmd.train import checkpoints, validation_metrics
+from pdmd.train.checks import check_tokens
+from pdmd.train.loop import train
+from pdmd.train.preparation import prepare
+from pdmd.train.reporter import Reporter
+from pdmd.train.rounding import dither
+from pdmd.train.run import Run
+from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.training_prompts import EncodedPrompts
 from tests.support import tiny_pipelines
 from tests.support.forks import DONE, KILLED, Process, train_together
 from tests.support.hostile_inputs import flipped
@@ -82,7 +84,7 @@ def finish(run: Run, resume: bool = False, at_cut: Callable[[], object] = lambda
         if step == CUT:
             at_cut()
 
-    train(run, prepare(run.config), resume, report, lambda text: None)
+    train(run, prepare(run.config), resume, Reporter(report))
 
 
 def signal_last(number: int) -> Callable[[], object]:

@@ -11,15 +11,17 @@ import pytest
 import torch
 from peft.tuners.lora import LoraLayer
 
-from pdmd import train as loop
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.run import Run
 from pdmd.sample import noise
 from pdmd.teachers import Compute, Lora
 from pdmd.teachers.families import pipeline
 from pdmd.teachers.families.mixture import Mixture
 from pdmd.teachers.load import load_teacher
+from pdmd.train import loop
+from pdmd.train.preparation import prepare
+from pdmd.train.reporter import Reporter
+from pdmd.train.run import Run
 
 SHORT = ("generator_steps=4", "batch=4", "fits=2", "pool=4", "prompt_count=4", "accumulate=2", "checkpoint_every=9")
 
@@ -27,7 +29,7 @@ SHORT = ("generator_steps=4", "batch=4", "fits=2", "pool=4", "prompt_count=4", "
 def run_to_the_end(folder: Path, *settings: str, resume: bool = False) -> list[str]:
     """Train a mixture student and return the log without the times."""
     run = Run.reopen(folder) if resume else Run.create(folder, make_config("dmd", "mixture", None, (*SHORT, *settings)))
-    loop.train(run, loop.prepare(run.config), resume, lambda *_: None, lambda text: None)
+    loop.train(run, prepare(run.config), resume, Reporter())
     rows = [json.loads(line) for line in (folder / "metrics.jsonl").read_text().splitlines()]
     return [json.dumps({k: v for k, v in row.items() if k != "seconds"}) for row in rows]
 
@@ -61,7 +63,7 @@ def test_a_resumed_run_does_not_measure_the_teacher_again(tmp_path, monkeypatch)
             run_to_the_end(tmp_path / "run", "probe_every=4")
     measured = []
     monkeypatch.setattr(
-        "pdmd.training.validation_set.ValidationSet._teacher_metrics", lambda self, _: measured.append(self)
+        "pdmd.train.validation_set.ValidationSet._teacher_metrics", lambda self, _: measured.append(self)
     )
     run_to_the_end(tmp_path / "run", resume=True)
     assert measured == []
@@ -70,14 +72,14 @@ def test_a_resumed_run_does_not_measure_the_teacher_again(tmp_path, monkeypatch)
 @pytest.mark.parametrize(
     ("place", "moment"),
     [
-        ("pdmd.train.teacher_of", "loading the teacher; free some memory; --dry-run"),
+        ("pdmd.train.preparation.teacher_of", "loading the teacher; free some memory; --dry-run"),
         (
             "pdmd.teachers.families.mixture.Mixture.encode",
             "encoding the prompts; the text encoder needs the GPU for itself",
         ),
-        ("pdmd.train.train_step", "a training step; continue with: .* --set accumulate=4"),
-        ("pdmd.training.validation._validate", "validation; continue with: .* --set probe_every=0"),
-        ("pdmd.training.checkpoints.save", "saving; free some host memory"),
+        ("pdmd.train.loop.train_step", "a training step; continue with: .* --set accumulate=4"),
+        ("pdmd.train.validation._validate", "validation; continue with: .* --set probe_every=0"),
+        ("pdmd.train.checkpoints.save", "saving; free some host memory"),
     ],
 )
 def test_memory_that_runs_out_is_one_line_with_the_moment(tmp_path, monkeypatch, place, moment):

@@ -96,7 +96,7 @@ def have(monkeypatch, **free: float) -> None:
 def test_too_little_memory_is_one_line_before_loading(wan_folder, monkeypatch, refused):
     size = sizes.find_size(str(wan_folder))
     assert size.parameters == sum(p.numel() for p in tiny_pipelines.wan_transformer().parameters())
-    monkeypatch.setattr("pdmd.training.task.load_teacher", lambda *_: pytest.fail("loaded"))
+    monkeypatch.setattr("pdmd.train.task.load_teacher", lambda *_: pytest.fail("loaded"))
     monkeypatch.setattr(machine, "free", lambda device: 1.0)
     assert re.search(r"needs about .* GB on device cpu.*no settings", refused("train", "--teacher", wan_folder))
 
@@ -264,7 +264,7 @@ def test_a_long_run_prints_what_it_trains_on_how_long_and_how_much_memory(
 
     file = tmp_path / "captions.txt"
     file.write_text('[{"a": 1},\na dog\x1b[2J\n' + "x" * 100 + "\nnot shown\n")
-    monkeypatch.setattr("pdmd.train.prepare", enough)
+    monkeypatch.setattr("pdmd.train.preparation.prepare", enough)
     assert said() == [f"loading {wan_folder}"]
     _, what, how_long, memory = said("generator_steps=1000000000")
     shown = f'[{{"a": 1}}, | a dog⟨U+001B⟩[2J | {"x" * 60}...'

@@ -15,9 +15,9 @@ from pdmd.regression import along_path
 from pdmd.rollout import jumps, rollout, simulate
 from pdmd.step import critic_errors, critic_sample, fresh_samples, update_critic, update_student
 from pdmd.teachers.families.mixture import MLP, Mixture, Modes
-from pdmd.train import prepare
+from pdmd.train.preparation import prepare
+from pdmd.train.run_trainer import RunTrainer
 from pdmd.trainees import Nets, Trainee
-from pdmd.training.run_trainer import RunTrainer
 from tests.support.random_tensors import rng
 
 TEACHER = Mixture()

@@ -18,8 +18,8 @@ import torch
 
 from pdmd.config import make_config
 from pdmd.teachers.load import load_teacher
-from pdmd.train import prepare
-from pdmd.training.run_trainer import RunTrainer
+from pdmd.train.preparation import prepare
+from pdmd.train.run_trainer import RunTrainer
 from tests.scripts.tiny_sd_student import TEACHER
 
 SAMPLES, ROUNDS = 16, 5

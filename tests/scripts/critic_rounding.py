@@ -20,11 +20,11 @@ from pdmd.config import make_config
 from pdmd.domains import domain_of
 from pdmd.rollout import simulate
 from pdmd.solvers import noise
-from pdmd.train import prepare
+from pdmd.train.preparation import prepare
+from pdmd.train.rounding import ROUNDED_LAYERS, dither
+from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.task import Task
 from pdmd.trainees import Trainee
-from pdmd.training.rounding import ROUNDED_LAYERS, dither
-from pdmd.training.run_trainer import RunTrainer
-from pdmd.training.task import Task
 
 SETTINGS = "frames=1 batch=4 fits=2 ema=0 lr=5e-5 prompt_count=256 dtype=float32".split()
 #: The students are measured on this many prompts, with as many seeds each.

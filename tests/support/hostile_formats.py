@@ -19,9 +19,9 @@ from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.suites import get_suite, parse_prompts
 from pdmd.config import Config, make_config
 from pdmd.prompt_files.prompt_file import read_rows
-from pdmd.run import Run
 from pdmd.teachers.sources.model_files import Settings, read_settings, read_student
-from pdmd.training.prompt_images import image_files
+from pdmd.train.prompt_images import image_files
+from pdmd.train.run import Run
 from tests.support.hostile_inputs import image_file, weight_files
 
 FOLDER = Path(tempfile.mkdtemp())

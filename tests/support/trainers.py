@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pdmd.config import Config
 from pdmd.teachers import Teacher
-from pdmd.training.batches import Batches
-from pdmd.training.run_trainer import RunTrainer
-from pdmd.training.schedule import stage_steps
-from pdmd.training.task import Task
+from pdmd.train.batches import Batches
+from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.schedule import stage_steps
+from pdmd.train.task import Task
 
 
 def trainer_at(teacher: Teacher, config: Config, stage: int = 0, batches: Batches | None = None) -> RunTrainer:

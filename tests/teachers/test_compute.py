@@ -11,13 +11,15 @@ from diffusers.models import attention_dispatch
 from pdmd import step
 from pdmd.config import Config, make_config
 from pdmd.errors import UserError
-from pdmd.run import Run
 from pdmd.sample import noise
 from pdmd.teachers import Compute, Lora
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import runner
-from pdmd.train import prepare, train
-from pdmd.training.batches import answered
+from pdmd.train.batches import answered
+from pdmd.train.loop import train
+from pdmd.train.preparation import prepare
+from pdmd.train.reporter import Reporter
+from pdmd.train.run import Run
 from tests.support import tiny_pipelines
 from tests.support.moves import recorded_moves
 from tests.support.simulation.card import card
@@ -39,7 +41,7 @@ TOLERANCE = {
 def trace(wan_folder: Path, to: Path, *settings: str) -> list[list[float]]:
     lora = ("student=lora", "student_rank=2", "fake=full", "image_every=0")
     run = Run.create(to, make_config("phased", str(wan_folder), None, (*SHORT, *lora, *settings)))
-    train(run, prepare(run.config), False, lambda *_: None, lambda text: None)
+    train(run, prepare(run.config), False, Reporter())
     rows = [json.loads(line) for line in run.metrics.read_text().splitlines()]
     return [[row[name] for name in FIGURES] for row in rows]
 

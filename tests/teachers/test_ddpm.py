@@ -10,19 +10,19 @@ from diffusers import DDIMPipeline, DDIMScheduler, DDPMScheduler
 from huggingface_hub import try_to_load_from_cache
 from safetensors.torch import load_file
 
-from pdmd import train as loop
 from pdmd.benchmark.features import weights
 from pdmd.config import make_config
 from pdmd.flow import euler, time_grid
 from pdmd.media import read_video
 from pdmd.memory.passes import network_calls
 from pdmd.plan import METHODS
-from pdmd.run import Run
 from pdmd.sample import Student, load_model
 from pdmd.teachers import load_teacher
 from pdmd.teachers.families.ddpm import Ddpm
 from pdmd.teachers.families.ddpm_schedule import PREDICTIONS, Schedule, radius
 from pdmd.teachers.load import save_student
+from pdmd.train import loop
+from pdmd.train.run import Run
 from tests.support.tiny_pipelines import unconditional
 
 # When this module is read, the cache is still the user's.

@@ -19,14 +19,16 @@ from pdmd.errors import UserError
 from pdmd.export.formats import export
 from pdmd.flow import time_grid
 from pdmd.media import read_video
-from pdmd.run import Run
 from pdmd.sample import Guided, load_model, noise
 from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.load_pipeline import FAMILIES
 from pdmd.teachers.sources.model_files import StudentFile
-from pdmd.train import prepare, train
-from pdmd.training.task import teacher_of
+from pdmd.train.loop import train
+from pdmd.train.preparation import prepare
+from pdmd.train.reporter import Reporter
+from pdmd.train.run import Run
+from pdmd.train.task import teacher_of
 from tests.support import tiny_pipelines
 from tests.support.trainers import trainer_at
 
@@ -137,7 +139,7 @@ def test_a_family_trains_samples_exports_and_reloads(tiny, tmp_path, name, metho
     def report(step: int, total: int, stage: int, row: dict) -> None:
         last.update(row)
 
-    train(run, task, False, report, lambda text: None)
+    train(run, task, False, Reporter(report))
     assert all(np.isfinite(value) for value in last.values())
     model = load_model(str(run.folder))
     assert len(model.experts) == max(run.config.plan().experts) + 1

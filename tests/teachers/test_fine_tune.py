@@ -14,14 +14,16 @@ from safetensors.torch import load_file, save_file
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.export.formats import export
-from pdmd.run import Run
 from pdmd.sample import load_model, noise
 from pdmd.teachers import Lora
 from pdmd.teachers.fine_tune import merge_file
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.names import find_model
 from pdmd.teachers.sources.public_students import needs_few_steps
-from pdmd.train import prepare, train
+from pdmd.train.loop import train
+from pdmd.train.preparation import prepare
+from pdmd.train.reporter import Reporter
+from pdmd.train.run import Run
 from tests.support import tiny_pipelines
 
 SHORT = ("batch=2", "fits=1", "pool=2", "prompt_count=4", "probe_every=0", "lr=1e-2", "generator_steps=2")
@@ -186,7 +188,7 @@ def test_a_student_of_a_fine_tune_fits_the_published_base(tiny, tmp_path):
     settings = (*tiny_pipelines.EXACT, *SHORT, *SMALL, *named)
     run = Run.create(tmp_path / "run", make_config("phased", str(folder), None, settings))
     task = prepare(run.config)
-    train(run, task, False, lambda *_: None, lambda text: None)
+    train(run, task, False, Reporter())
     assert task.teacher.fine_tune["strength"] == 0.8
     trained = [velocity(task.teacher, net) for net in task.teacher.experts]
     changed = load_file(files[0])
@@ -237,6 +239,6 @@ def test_a_distilled_teacher_gets_a_warning(wan_folder, tmp_path, cli, capsys, m
     (tmp_path / "model_index.json").write_text('{"_class_name": "X", "is_distilled": true}')
     assert find_model(str(tmp_path)).is_distilled
     (tmp_path / "Wan2.2-Lightning.safetensors").touch()
-    monkeypatch.setattr("pdmd.train.prepare", lambda *_: sys.exit(3))
+    monkeypatch.setattr("pdmd.train.preparation.prepare", lambda *_: sys.exit(3))
     assert cli("train", "--teacher", wan_folder, "--set", "teacher_lora=Wan2.2-Lightning.safetensors") == 3
     assert "warning: Wan2.2-Lightning.safetensors is distilled already" in capsys.readouterr().err

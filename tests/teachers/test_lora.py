@@ -10,7 +10,6 @@ from pdmd import step
 from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.run import Run
 from pdmd.sample import load_model
 from pdmd.sprites import grammar, reader
 from pdmd.teachers import Lora
@@ -18,7 +17,10 @@ from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.gradient_checkpointing import checkpoint_blocks
 from pdmd.teachers.runtime.lora import adapt, plain
-from pdmd.train import prepare, train
+from pdmd.train.loop import train
+from pdmd.train.preparation import prepare
+from pdmd.train.reporter import Reporter
+from pdmd.train.run import Run
 from tests.support import tiny_pipelines
 from tests.support.trainers import trainer_at
 
@@ -130,7 +132,7 @@ def test_a_run_trains_adapters_alone(wan_folder, tmp_path):
     task = prepare(whole.config)
     net = task.teacher.owner(1.0)
     before = {k: v.clone() for k, v in plain(net).state_dict().items()}
-    train(whole, task, False, lambda *_: None, lambda text: None)
+    train(whole, task, False, Reporter())
     assert all(torch.equal(v, before[k]) for k, v in plain(net).state_dict().items())
     assert all(p.grad is None or p.requires_grad for p in net.parameters())
 
@@ -160,7 +162,7 @@ def test_the_papers_recipe_and_the_flags_over_it(monkeypatch, cli):
         configs.append(config)
         raise UserError("enough")
 
-    monkeypatch.setattr("pdmd.train.prepare", asked)
+    monkeypatch.setattr("pdmd.train.preparation.prepare", asked)
     for words in ((), ("--student", "full"), ("--fake", "lora"), ("--student", "full", "--fake", "lora")):
         assert cli("train", "--teacher", "sprites", "--recipe", "paper", *words) == 2
     kinds = [(config.student, config.fake) for config in configs]
@@ -192,7 +194,7 @@ def test_the_default_recipe_trains_adapters_as_far_as_full_fine_tuning(tmp_path,
     """On single images, which take 5 minutes. Full fine-tuning gets 91 % of the attributes right, no training 80 %."""
     settings = "dtype=float32", "accumulate=1", "checkpointing=false", "image_every=1", "probe_every=0"
     run = Run.create(tmp_path / "run", make_config(method, "sprites", Path("default"), settings))
-    train(run, prepare(run.config), False, lambda *_: None, lambda _: None)
+    train(run, prepare(run.config), False, Reporter())
     model, shown = load_model(str(run.folder)), []
     for prompt in load_prompts(get_suite("diversity"), "sprites").prompts:
         images = model.generate([prompt.text] * 8, range(8), 1)

@@ -13,14 +13,16 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_png
 from pdmd.memory import sizes
-from pdmd.run import Run
 from pdmd.sample import load_model, noise
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers import Pictured, load_teacher
-from pdmd.train import prepare, train
-from pdmd.training.batches import Batches
-from pdmd.training.sizes import Bucket
-from pdmd.training.training_prompts import checksum, prompts_of
+from pdmd.train.batches import Batches
+from pdmd.train.loop import train
+from pdmd.train.preparation import prepare
+from pdmd.train.reporter import Reporter
+from pdmd.train.run import Run
+from pdmd.train.sizes import Bucket
+from pdmd.train.training_prompts import checksum, prompts_of
 from tests.support import tiny_pipelines
 from tests.support.hostile_formats import pictured_prompts
 
@@ -102,7 +104,7 @@ def test_training_on_pairs_of_a_file(pairs, tmp_path):
     task = prepare(run.config)
     assert [*task.batches.encoded_prompts] == [Bucket(5)]  # no single frames, whatever image_every says
     rows = []
-    train(run, task, False, lambda *row: rows.append(row[-1]), lambda text: None)
+    train(run, task, False, Reporter(lambda *row: rows.append(row[-1])))
     assert len(rows) == 2
     assert all(np.isfinite(value) for row in rows for value in row.values())
     assert "probe/distance" in rows[-1]

@@ -6,18 +6,19 @@ from types import SimpleNamespace
 
 import pytest
 
-from pdmd import train as loop
 from pdmd.benchmark.compare.render.sampling import other_sampling
 from pdmd.config import make_config
-from pdmd.run import Run
 from pdmd.sample import load_source
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.load_planned import planned_teacher
 from pdmd.teachers.sources.names import find_planned
 from pdmd.teachers.sources.sampling import Sampling
-from pdmd.training.reporter import Reporter
+from pdmd.train import loop
+from pdmd.train.preparation import prepare
+from pdmd.train.reporter import Reporter
+from pdmd.train.run import Run
 from tests.support import tiny_pipelines
-from tests.training.test_resume import TINY
+from tests.train.test_resume import TINY
 
 LARGE = {"height": 720, "width": 1280}
 
@@ -47,7 +48,7 @@ def test_a_released_run_keeps_its_shift(like_14b, tmp_path, monkeypatch):
     """Its log has the metrics of the teacher's samples at that shift."""
 
     def shift_in_training(run: Run) -> float:
-        task = loop.prepare(run.config)
+        task = prepare(run.config)
         loop.train(run, task, True, Reporter())
         return task.teacher.shift
 

@@ -88,9 +88,9 @@ def training_of(student: Result) -> Training:
     model = student.generation.get("model", {})
     if model.get("kind") != "student":
         return Training()
-    from pdmd.run_config import read_config  # slow to import, and most comparisons have no run
     from pdmd.teachers.sources.model_files import read_student
     from pdmd.teachers.sources.names import CHECKPOINTS
+    from pdmd.train.run_config import read_config  # slow to import, and most comparisons have no run
 
     folder = Path(str(model.get("path")))
     try:

@@ -150,13 +150,14 @@ def networks(device: str, **_: object) -> Iterator[Row]:
 def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Row]:
     """Train the default student of `sprites` and run the motion suite on it. The last row is a student from a CPU, for
     comparison. The student gets fewer steps if time is short."""
-    from pdmd import train
     from pdmd.config import make_config
-    from pdmd.run import Run
     from pdmd.sample import load_model
     from pdmd.teachers import Compute
-    from pdmd.training.reporter import Reporter
-    from pdmd.training.run_trainer import RunTrainer
+    from pdmd.train import loop
+    from pdmd.train.preparation import prepare
+    from pdmd.train.reporter import Reporter
+    from pdmd.train.run import Run
+    from pdmd.train.run_trainer import RunTrainer
 
     from ...request import Request
     from ...results import result
@@ -168,15 +169,15 @@ def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Ro
 
     start = time.monotonic()
     config = make_config("phased", "sprites", None, [f"device={device}", *(TINY_SETTINGS if tiny else ())])
-    task = train.prepare(config)
+    task = prepare(config)
     trainer = RunTrainer(task)
-    step_seconds = statistics.median([train.train_step(trainer)["seconds"] for _ in range(5)][1:])
+    step_seconds = statistics.median([loop.train_step(trainer)["seconds"] for _ in range(5)][1:])
     yield {"what": "a step of training", "seconds": step_seconds}
     left = TRAINING_SHARE * (seconds - (time.monotonic() - start))
     steps = max(2, min(config.generator_steps, int(left / step_seconds)))
     with tempfile.TemporaryDirectory() as name:
         start, run = time.monotonic(), Run.create(Path(name) / "run", replace(config, generator_steps=steps))
-        train.train(run, task, False, Reporter(warn=print))
+        loop.train(run, task, False, Reporter(warn=print))
         yield {"what": f"training, {steps} steps", "seconds": time.monotonic() - start}
         start, model = time.monotonic(), load_model(str(run.folder), compute=Compute(device=device))
         limit, out = 2 if tiny else None, Path(name) / "bench"

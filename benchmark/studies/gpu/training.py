@@ -26,17 +26,19 @@ from pdmd.memory.estimate import GB, step_flops, total
 from pdmd.memory.machine import room
 from pdmd.memory.sizes import build_encoder, find_size
 from pdmd.plan import METHODS
-from pdmd.run import Run
 from pdmd.sample import noise
 from pdmd.step import fresh_samples, update_critic, update_student
 from pdmd.teachers.runtime.embeddings import Embeddings
 from pdmd.teachers.sources.names import SHIPPED, find_planned
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
-from pdmd.train import Task, prepare, train
+from pdmd.train.batches import Batches
+from pdmd.train.loop import train
+from pdmd.train.preparation import prepare
+from pdmd.train.reporter import Reporter
+from pdmd.train.run import Run
+from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.task import Task
 from pdmd.trainees import Nets
-from pdmd.training.batches import Batches
-from pdmd.training.reporter import Reporter
-from pdmd.training.run_trainer import RunTrainer
 
 from .blank import blank_teacher
 from .parts import Row, attempt, speed, timed, within

@@ -14,9 +14,11 @@ from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import get_suite
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.run import Run
-from pdmd.train import prepare, train
-from pdmd.training import checkpoints
+from pdmd.train import checkpoints
+from pdmd.train.loop import train
+from pdmd.train.preparation import prepare
+from pdmd.train.reporter import Reporter
+from pdmd.train.run import Run
 from tests.support.forks import DONE, Process, share_out, train_together
 from tests.support.interruptions import fill_disk_at_random, kill_at_random
 
@@ -40,10 +42,10 @@ def training():
             run = Run.reopen(folder)
         except UserError:  # it was killed before its config was written
             run = Run.create(folder, CONFIG)
-            train(run, task, False, lambda *_: None, lambda text: None)
+            train(run, task, False, Reporter())
         else:
             if not (run.student / "student.json").is_file():
-                train(run, task, True, lambda *_: None, lambda text: None)
+                train(run, task, True, Reporter())
 
     return work
 
@@ -142,7 +144,7 @@ def test_a_checkpoint_that_finds_no_room_says_so(tmp_path):
         resource.setrlimit(resource.RLIMIT_FSIZE, (room, resource.RLIM_INFINITY))
         full = pytest.raises(UserError, match="File too large; make room and use --resume")
         with nullcontext() if room == resource.RLIM_INFINITY else full:
-            train(run, task, begun, lambda *_: None, lambda text: None)
+            train(run, task, begun, Reporter())
 
     for name, rooms in (("whole", [-1]), ("full", [100_000, 100_000, -1])):
         for room in rooms:

@@ -15,9 +15,11 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.io.files import claim
 from pdmd.media import write_video
-from pdmd.run import Run
 from pdmd.sprites import world
-from pdmd.train import prepare, train
+from pdmd.train.loop import train
+from pdmd.train.preparation import prepare
+from pdmd.train.reporter import Reporter
+from pdmd.train.run import Run
 
 SHORT = "generator_steps=6 batch=4 pool=8 checkpoint_every=2 probe_every=3 prompt_count=8".split()
 CONFIG = make_config("phased", "mixture", None, SHORT)
@@ -39,7 +41,7 @@ def clips(tmp_path_factory) -> Path:
 
 
 def trained(folder: Path, task) -> dict[str, bytes]:
-    student = train(Run.create(folder, CONFIG), task, False, lambda *_: None, lambda text: None)
+    student = train(Run.create(folder, CONFIG), task, False, Reporter())
     return {path.name: path.read_bytes() for path in student.iterdir()}
 
 

@@ -40,10 +40,10 @@ from pdmd.plan import Phase
 from pdmd.teachers.interface import Prompts
 from pdmd.teachers.sources.names import SHIPPED, find_planned
 from pdmd.teachers.sources.published import Blueprint
+from pdmd.train.batches import Batches
+from pdmd.train.checks import check_tokens
+from pdmd.train.sizes import Bucket
 from pdmd.trainees import Trainee
-from pdmd.training.batches import Batches
-from pdmd.training.checks import check_tokens
-from pdmd.training.sizes import Bucket
 from tests.support.simulation.cuda import GPU
 from tests.support.simulation.gpu import fake_gpu
 from tests.support.simulation.meter import Meter

@@ -1,0 +1,32 @@
+"""What `pdmd train` adds to pdmd/trainer.py: a folder, checkpoints, validation, pools and sharding. Start at loop.py.
+
+loop.py                drives the Trainer, and saves, validates and stops it
+preparation.py         loads the teacher and the prompts
+run.py, run_config.py  a run's folder, and its config.json
+task.py                the teacher and the batches of a run, and writing its student
+checks.py              whether the settings suit the teacher, in training and in a dry run
+reporter.py            the callbacks for progress and warnings
+schedule.py            which phase a step belongs to
+run_trainer.py         the Trainer with a run's networks and batches
+networks.py            the student's and the critic's networks: full copies or LoRA
+experts.py             a network of the student for each of the teacher's experts
+rounding.py            keeps small updates from being rounded away in bfloat16
+batches.py, pool.py    the samples that a training step starts from
+sizes.py               the sizes of the samples, and which one a step trains on
+training_prompts.py    the training prompts, encoded once
+prompt_images.py       the images that come with the prompts, and the shape of the samples
+validation.py          when to validate, the warnings, and the best student so far
+validation_set.py      the fixed prompts and noise for validation
+validation_metrics.py  the metrics of validation
+checkpoints.py         saving and loading the state
+checkpoint_student.py  the student in a checkpoint
+trained.py, origin.py  finds the student that a name means, and the teacher that it was trained from
+resume.py              the settings that a resumed run may change
+advice.py              what to change after a NaN or a lack of memory
+signals.py             Ctrl-C, SIGTERM, a scheduler's warning and a closed terminal
+tuner.py               choosing the fastest attention backend and whether to compile
+compat.py              checkpoints and run folders of earlier versions
+"""
+
+#: This file loads no torch. The table of earlier names adds `prepare` and `train`, which are imported when used.
+__all__: list[str] = []

@@ -1,0 +1,130 @@
+"""The student in a checkpoint: what the run would give if it ended there.
+
+It is written into a temporary folder by the code that writes a run's student, and is then loaded like any other. So a
+benchmark can go on after the run has removed the checkpoint. The run's folder is only read.
+"""
+
+from __future__ import annotations
+
+import atexit
+import gc
+import shutil
+import tempfile
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import torch
+
+from pdmd.config import Config
+from pdmd.errors import UserError
+from pdmd.flow_model import FlowModel
+from pdmd.plan import WARM_START
+from pdmd.prompt_files.prompt_file import Log
+from pdmd.recipes.compat import teacher_as_begun
+from pdmd.regression import warm_start_plan
+from pdmd.teachers import Compute, Teacher
+from pdmd.teachers.load import save_student
+from pdmd.teachers.sources.names import STUDENT, ModelSource, find_model, find_module, needs_module, run_of_checkpoint
+from pdmd.train import checkpoints
+from pdmd.train.networks import first_experts
+from pdmd.train.run import is_same_teacher
+from pdmd.train.run_config import read_config, recorded_changes, teacher_pin, trains_module
+from pdmd.train.schedule import stage_of, stage_steps
+from pdmd.train.task import teacher_of
+
+
+def student_of(path: Path, device: str, warn: Log, module: FlowModel | None = None) -> ModelSource:
+    """The student in the checkpoint at `path`, or in the newest checkpoint of the run there. Warns of experts that have
+    not begun to train. `module` is the run's teacher, if that is the user's own.
+
+    Raises UserError if the checkpoint is damaged or is removed meanwhile, or if the run's teacher has changed.
+    """
+    checkpoint = checkpoints.named(path, warn)
+    folder = Path(tempfile.mkdtemp(prefix="pdmd-"), STUDENT)
+    atexit.register(shutil.rmtree, folder.parent, ignore_errors=True)
+    _write(checkpoint, folder, device, warn, module)
+    gc.collect()  # pipelines have reference cycles, and the teacher is about to be loaded again
+    return replace(find_model(str(folder), module=module), name=str(checkpoint), checkpoint=checkpoint)
+
+
+def _write(checkpoint: Path, folder: Path, device: str, warn: Log, module: FlowModel | None) -> None:
+    run, step = run_of_checkpoint(checkpoint), checkpoints.step_of(checkpoint)
+    config, content = read_config(run)
+    if trains_module(content) and module is None:
+        raise needs_module(checkpoint)
+    plan, teacher = config.plan(), _load_teacher(run, config, content, device, module)
+    ended_here = (
+        step in (config.generator_steps, content.get("finished_at")) or (run / f"{STUDENT}-{step:06d}").is_dir()
+    )
+
+    with teacher.copies_on_cpu(), torch.no_grad():
+        experts = first_experts(teacher, config)
+    groups = _saved_groups(config, teacher, step, ended_here)
+    for net, group in zip(experts, groups, strict=True):
+        checkpoints.load_network(net, checkpoint, group)
+    checkpoints.check_intact(checkpoint, groups)
+    if warning := _untrained_experts(config, step):
+        warn(f"{checkpoint}: {warning}")
+
+    changes = [change for change in recorded_changes(run, content) if change.step < step]
+    try:
+        folder.mkdir()
+        save_student(teacher, experts, plan.grid, plan.experts, folder, changes)
+    except OSError as error:
+        raise UserError(
+            f"cannot write {folder}: {error.strerror}; make room, or set TMPDIR to a larger disk"
+        ) from error
+
+
+def _load_teacher(
+    run: Path, config: Config, content: Mapping[str, Any], device: str, module: FlowModel | None
+) -> Teacher:
+    """The run's teacher as it was in training. Raises UserError if it is gone or has changed."""
+    begun_with = content.get("made_of") or {}
+    try:
+        own_module = find_module(module) if trains_module(content) else None
+        source = own_module or find_model(config.teacher, teacher_pin(content))
+        source = teacher_as_begun(source, begun_with.get("teacher"))
+        teacher = teacher_of(config, Compute(config.compute.dtype, device=device), source=source)
+    except UserError as error:
+        raise UserError(f"the checkpoints of {run} need its teacher: {error}") from error
+    if config.aspect_ratio:
+        teacher.set_aspect_ratio(config.aspect_ratio)
+    if not is_same_teacher(begun_with, teacher.identity(), teacher.earlier_identities()):
+        raise UserError(f"the checkpoints of {run} need its teacher, but {config.teacher} has changed; restore it")
+    return teacher
+
+
+def _saved_groups(config: Config, teacher: Teacher, step: int, ended_here: bool) -> list[str]:
+    """For each expert, the group of tensors in the checkpoint that the student takes.
+
+    An expert in training has its EMA in "average". A stage ends with the EMA in place of the latest weights, so frozen
+    experts, and all experts where the run `ended_here`, have it in their own group.
+    """
+    plan, (stage, _) = config.plan(), stage_of(config, step)
+    groups = [f"experts.{k}" for k in range(max(plan.experts) + 1)]
+    if stage == WARM_START:  # one network learns the steps of several experts
+        for expert, learner in zip(plan.experts, warm_start_plan(plan, teacher.bounds).experts, strict=True):
+            groups[expert] = f"experts.{learner}"
+    elif plan.ema and not ended_here:
+        trained = plan.trained_experts(stage)
+        for expert in trained:
+            groups[expert] = f"average.{expert}" if len(trained) > 1 else "average"
+    return groups
+
+
+def _untrained_experts(config: Config, step: int) -> str:
+    """A warning about the experts whose first update comes after this step; empty if there are none."""
+    plan, first_update = config.plan(), dict[int, int]()
+    for stage, steps in stage_steps(config).items():
+        if stage != WARM_START and steps:
+            for expert in plan.trained_experts(stage):
+                first_update.setdefault(expert, steps.start + 1)
+    waiting = [expert for expert, update in first_update.items() if update > step]
+    if not waiting:
+        return ""
+    origin = "the warm start" if config.warm_start else config.start_from or "the teacher"
+    names = ", ".join(f"expert {expert + 1} (from update {first_update[expert]})" for expert in waiting)
+    return f"training has not begun for {names}; such an expert has the weights of {origin}"

@@ -1,0 +1,309 @@
+"""The checkpoints of a run. Any number of processes can resume from them.
+
+A checkpoint is a folder step-N of safetensors files. With torch.distributed.checkpoint, each rank writes its own shard
+of every tensor. Everything that is not a tensor, such as a learning rate, comes from the run's configuration. compat.py
+reads the single-file checkpoints of earlier versions.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import warnings
+from collections.abc import Collection, Mapping
+from itertools import accumulate
+from pathlib import Path
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+
+from pdmd.distributed import processes, sharding
+from pdmd.errors import UserError, first_line
+from pdmd.io.checksums import SUMS, cached_sha256, changed_file, sums
+from pdmd.prompt_files.prompt_file import Log
+from pdmd.teachers.sources.names import CHECKPOINT_NAME, CHECKPOINTS
+from pdmd.train import compat
+from pdmd.train.pool import Pool
+from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.sizes import Bucket
+
+#: The version of a folder; it rises when the content changes its meaning.
+VERSION = 2
+#: The files with a checkpoint's version and with its pools.
+NOTE, POOLS = "checkpoint.json", "pools.pt"
+#: The approximate size of a file, which is assembled in host memory before it is written.
+FILE_BYTES = 2**30
+#: The start of such a file's name. The files that differ only in it have the shards of the same tensors.
+RANK_IN_NAME = re.compile(r"^shard-\d+-")
+
+warnings.filterwarnings("ignore", message="torch.distributed is disabled")  # it is, with one process
+
+
+def list_checkpoints(folder: Path) -> list[Path]:
+    """The complete checkpoints of a folder, oldest first."""
+    paths = [path for path in folder.glob("step-*") if CHECKPOINT_NAME.fullmatch(path.name)]
+    return sorted(filter(_is_complete, paths), key=step_of)
+
+
+def _is_complete(checkpoint: Path) -> bool:
+    """Whether a checkpoint has its checksums, which are written last and removed first."""
+    return (compat.checksum_file(checkpoint) if checkpoint.suffix else checkpoint / SUMS).exists()
+
+
+def named(path: Path, warn: Log) -> Path:
+    """The checkpoint at `path`, or the newest in that run or folder of checkpoints. Raises UserError if there is none,
+    or if it is of a newer version."""
+    if not CHECKPOINT_NAME.fullmatch(path.name):
+        saved = list_checkpoints(path) or list_checkpoints(path / CHECKPOINTS)
+        if not saved:
+            raise UserError(f"{path} has no complete checkpoint; wait for one, or continue the run with --resume")
+        warn(f"{path} is not a finished student; using its newest checkpoint, {saved[-1].name}")
+        path = saved[-1]
+    elif not _is_complete(path):
+        raise UserError(f"checkpoint {path} is incomplete: it has no checksums; take another checkpoint")
+    _check_version(path)
+    return path
+
+
+def step_of(checkpoint: Path) -> int:
+    """The step after which a checkpoint was written."""
+    return int(checkpoint.stem.removeprefix("step-"))
+
+
+def last_step(folder: Path) -> int:
+    """The step of the newest checkpoint; 0 if there is none."""
+    return max(map(step_of, list_checkpoints(folder)), default=0)
+
+
+def newest(folder: Path) -> Path:
+    """The newest checkpoint. Raises UserError if there is none, if it is of a newer version, or if it is damaged. In
+    the last case the message names the newest intact checkpoint."""
+    saved = list_checkpoints(folder)
+    if not saved:
+        raise UserError(f"nothing to resume: {folder} has no checkpoint")
+    path = saved[-1]
+    damaged_file = _damaged(path)
+    if damaged_file:
+        good = next((older for older in reversed(saved[:-1]) if not _damaged(older)), None)
+        advice = f"delete those after {good.name}, which is whole, and use --resume" if good else "start the run again"
+        raise UserError(f"checkpoint {damaged_file} is damaged: its checksum does not match; {advice}")
+    _check_version(path)
+    return path
+
+
+def _check_version(path: Path) -> None:
+    """Raises UserError if a checkpoint is of a version that cannot be read."""
+    compat.check_not_pickled(path)
+    try:
+        newer = json.loads((path / NOTE).read_bytes())["version"] > VERSION
+    except (OSError, ValueError, KeyError, TypeError):
+        newer = False  # the note is damaged, or of an earlier version, which wrote none
+    if newer:
+        raise UserError(f"checkpoint {path} was made by a newer pdmd; upgrade pdmd")
+
+
+def _damaged(path: Path) -> Path | None:
+    """The first file of a checkpoint that does not match its checksum; None if all match. Only rank 0 reads them."""
+    return processes.broadcast(_changed_file(path) if processes.rank() == 0 else None)
+
+
+def _changed_file(path: Path) -> Path | None:
+    if path.is_dir():
+        return changed_file(path / SUMS)
+    return None if compat.is_intact(path) else path
+
+
+def _changed_file_of(checkpoint: Path, groups: Collection[str]) -> Path | None:
+    """As `_changed_file`, but of a folder it reads only the files with these groups of tensors. The critic and the
+    optimisers are many times as large as the student. Checksums are cached, so processes on one machine share them."""
+    from safetensors import SafetensorError, safe_open
+
+    listing, prefixes = checkpoint / SUMS, tuple(f"{group}." for group in groups)
+    path = listing
+    try:
+        lines = listing.read_text(encoding="utf-8").splitlines()
+        checksums = {checkpoint / name: checksum for checksum, _, name in (line.partition("  ") for line in lines)}
+        needed = set()  # without the rank, since a damaged header may hide that a rank has a shard of a tensor
+        for path in checksums:
+            if path.suffix == ".safetensors":
+                with safe_open(path, "pt") as opened:
+                    if any(name.startswith(prefixes) for name in opened.keys()):  # noqa: SIM118
+                        needed.add(RANK_IN_NAME.sub("", path.name))
+        for path, checksum in checksums.items():
+            if RANK_IN_NAME.sub("", path.name) in needed and cached_sha256(path) != checksum:
+                return path
+    except (OSError, ValueError, SafetensorError):
+        return path
+    return None if needed else listing
+
+
+def check_intact(checkpoint: Path, groups: Collection[str] = ()) -> None:
+    """Raises UserError if a checkpoint is damaged, or has been removed. With `groups`, only these groups of tensors
+    count. Call it after reading a checkpoint of a run that may still be going: torch does not notice that the shards of
+    some ranks are missing."""
+    changed = _changed_file_of(checkpoint, groups) if groups and not checkpoint.suffix else _changed_file(checkpoint)
+    if changed and not _is_complete(checkpoint):
+        raise UserError(
+            f"checkpoint {checkpoint} was removed while it was being read; take a newer one, or raise the run's keep"
+        )
+    if changed:
+        raise UserError(f"checkpoint {changed} is damaged: its checksum does not match; take another checkpoint")
+
+
+def prune(folder: Path, keep: int) -> None:
+    """Remove all checkpoints but the newest `keep`, and what a killed process left half-written."""
+    to_keep = list_checkpoints(folder)[-keep:]
+    if processes.rank() > 0:
+        return
+    for old in {*folder.glob("step-*.pt"), *folder.glob("step-*[0-9]")}.difference(to_keep):
+        if old.is_dir():
+            (old / SUMS).unlink(missing_ok=True)
+            shutil.rmtree(old, ignore_errors=True)
+        else:
+            compat.remove(old)
+
+
+def save(trainer: RunTrainer, folder: Path, keep: int) -> Path:
+    """Write a checkpoint and return its path. Only the newest `keep` remain. Raises UserError on all ranks if any rank
+    cannot write."""
+    import torch.distributed.checkpoint as dcp  # slow to import
+
+    path = folder / f"step-{trainer.done:06d}"
+    temporary = folder / f".{path.name}.part0"
+    tensors = _savable(_tensors(trainer, optimizers=bool(trainer.student.optimizer.state)))
+    ends = accumulate(x.nbytes for x in tensors.values())
+    files = {name: 1 + end // FILE_BYTES for name, end in zip(tensors, ends, strict=True)}
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        if processes.rank() == 0:
+            shutil.rmtree(temporary, ignore_errors=True)
+        writer = dcp.HuggingFaceStorageWriter(str(temporary), files, save_distributed=True)
+        dcp.save(tensors, storage_writer=writer, no_dist=processes.world_size() == 1)
+        written = sorted(file.name for file in temporary.glob(f"shard-{processes.rank() + 1:05}-*"))
+        checksum_lines = processes.all_gather(sums(temporary, written))
+        if processes.rank() == 0:
+            (temporary / NOTE).write_text(json.dumps({"version": VERSION}) + "\n")
+            pools = {tuple(bucket): vars(pool) for bucket, pool in trainer.pools.items()}  # the same on all ranks
+            torch.save(pools, temporary / POOLS)
+            (temporary / SUMS).write_text("".join([*checksum_lines, sums(temporary, [NOTE, POOLS])]))
+            shutil.rmtree(path, ignore_errors=True)
+            temporary.rename(path)
+    except (dcp.CheckpointException, OSError) as error:
+        raise UserError(f"cannot write {path}: {_cause(error)}; make room and use --resume") from error
+    finally:
+        if processes.rank() == 0:
+            shutil.rmtree(temporary, ignore_errors=True)
+    prune(folder, keep)
+    return path
+
+
+def _savable(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
+    """The tensors as safetensors takes them: contiguous, and each with its own memory. A U-Net may have its channels
+    last, and a user's module may have tied weights."""
+    savable, storages = {}, set[int]()
+    for name, x in tensors.items():
+        storage = getattr(x, "_local_tensor", x).untyped_storage()._cdata  # of this rank's shard, if x is sharded
+        savable[name] = (x.clone() if storage in storages else x).contiguous()
+        storages.add(storage)
+    return savable
+
+
+def load(trainer: RunTrainer, checkpoint: Path) -> None:
+    """Load a checkpoint into the trainer. Raises UserError if it is damaged, or does not fit the trainer."""
+    trainer.done = step_of(checkpoint)
+    if checkpoint.is_dir():
+        _load_folder(trainer, checkpoint)
+    else:
+        _load_file(trainer, checkpoint)
+
+
+def load_network(net: nn.Module, checkpoint: Path, group: str) -> None:
+    """Load one group of a checkpoint's tensors, such as "average", into the parameters of a network that is not
+    sharded. Raises UserError if the checkpoint is damaged, has been removed, or does not fit."""
+    import torch.distributed.checkpoint as dcp
+
+    targets = {f"{group}.{name}": parameter.data for name, parameter in net.named_parameters()}
+    try:
+        if checkpoint.suffix:
+            saved = compat.tensors_in(compat.read(checkpoint), {})
+            for name, x in targets.items():
+                x.copy_(saved[name])
+        else:
+            dcp.load(targets, storage_reader=dcp.HuggingFaceStorageReader(str(checkpoint)), no_dist=True)
+    except (Exception, dcp.CheckpointException) as error:  # a damaged file may raise anything
+        check_intact(checkpoint)
+        raise UserError(f"checkpoint {checkpoint} does not fit its run's settings: {_cause(error)}") from error
+
+
+def _load_pools(trainer: RunTrainer, stored: Mapping[Any, Any]) -> None:
+    """Restore the pools, which take half an hour to sample for a large model. Missing pools are sampled again later."""
+    device = next(trainer.student.net.parameters()).device
+    trainer.pools = {}
+    for key, pool in stored.items():
+        bucket = Bucket(key) if isinstance(key, int) else Bucket(*key)  # up to 0.4.0 the key was the number of frames
+        trainer.pools[bucket] = Pool(**pool | {"x": pool["x"].to(device, copy=True)})
+
+
+def _tensors(trainer: RunTrainer, optimizers: bool) -> dict[str, Tensor]:
+    """A trainer's tensors by name, without copies: loading into them changes the trainer.
+
+    Before the first step `optimizers` must be False: torch creates the moments by a step, which would count.
+    """
+    from torch.distributed.checkpoint.state_dict import get_model_state_dict, get_optimizer_state_dict
+
+    groups: dict[str, Any] = {f"experts.{k}": get_model_state_dict(net) for k, net in enumerate(trainer.experts)}
+    groups |= {"fake": get_model_state_dict(trainer.critic.net) if trainer.critic else {}, "average": trainer.ema}
+    if optimizers:
+        for role, trainee in trainer.trainees.items():
+            moments: Any = get_optimizer_state_dict(trainee.net, trainee.optimizer)["state"]
+            groups |= {f"optimizers.{role}.{name}": tensors for name, tensors in moments.items()}
+    return {f"{group}.{name}": x for group, tensors in groups.items() for name, x in tensors.items()}
+
+
+def _load_targets(trainer: RunTrainer, saved: Collection[str]) -> dict[str, Tensor]:
+    """The trainer's tensors that a checkpoint with the names `saved` is loaded into. Parameters that no loss depends on
+    have no optimiser moments in a checkpoint, so the moments that torch has created for them are removed."""
+    tensors = _tensors(trainer, optimizers=any(name.startswith("optimizers.") for name in saved))
+    for role, trainee in trainer.trainees.items():
+        for name, p in trainee.net.named_parameters():
+            if f"optimizers.{role}.{name}.step" not in saved:
+                trainee.optimizer.state.pop(p, None)
+    return {name: x for name, x in tensors.items() if name in saved or not name.startswith("optimizers.")}
+
+
+def _load_file(trainer: RunTrainer, path: Path) -> None:
+    """Load the single-file checkpoint of an earlier version."""
+    content = compat.read(path)
+    try:
+        saved = compat.tensors_in(content, trainer.trainees)
+        targets = _load_targets(trainer, saved)
+        if targets.keys() != saved.keys() or any(x.shape != saved[name].shape for name, x in targets.items()):
+            raise ValueError("its weights have other names or shapes")
+        for name, x in targets.items():
+            sharding.copy_into(x, saved[name])
+        _load_pools(trainer, content.get("pools", {}))
+    except (KeyError, IndexError, ValueError, RuntimeError, TypeError) as error:
+        raise UserError(f"the checkpoint does not fit this teacher: {first_line(error)}") from error
+
+
+def _load_folder(trainer: RunTrainer, folder: Path) -> None:
+    import torch.distributed.checkpoint as dcp
+
+    reader = dcp.HuggingFaceStorageReader(str(folder))
+    try:
+        if (folder / POOLS).exists():
+            _load_pools(trainer, torch.load(folder / POOLS, map_location="cpu", weights_only=True))
+        saved = reader.read_metadata().state_dict_metadata
+        dcp.load(_load_targets(trainer, saved), storage_reader=reader, no_dist=processes.world_size() == 1)
+    except (Exception, dcp.CheckpointException) as error:  # a damaged file may raise anything
+        if processes.lost_peer(error):
+            raise
+        raise UserError(f"checkpoint {folder} is damaged or does not fit this teacher: {_cause(error)}") from error
+
+
+def _cause(error: BaseException) -> str:
+    """The first line of an error. For an error of torch.distributed.checkpoint, it is that of the first failed rank."""
+    failures = getattr(error, "failures", None)
+    return first_line(next(iter(failures.values()))[0] if failures else error)

@@ -1,0 +1,114 @@
+"""Whether a run's settings suit its teacher. Training checks the loaded teacher, and a dry run one without weights."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from pathlib import Path
+
+import torch
+
+from pdmd.config import Config
+from pdmd.distributed.sharding import check_heads
+from pdmd.errors import UserError
+from pdmd.prompt_files.prompt_file import Log
+from pdmd.teachers import Teacher
+from pdmd.teachers.load import check_sampling_keys
+from pdmd.teachers.sources.names import ModelSource, check_name, find_model, lora_paths, names_checkpoint
+from pdmd.train.batches import trains_on_stills
+from pdmd.train.experts import on_teachers_experts
+from pdmd.train.prompt_images import ImageFiles, check_aspect_ratio
+from pdmd.train.sizes import has_own_code, parse_sizes, size_settings
+from pdmd.train.training_prompts import prompts_of
+
+
+def fitted(config: Config, teacher: Teacher) -> Config:
+    """The configuration on the teacher's noise levels and experts. Raises UserError if the teacher cannot have this
+    student."""
+    config = on_teachers_experts(on_teachers_grid(config, teacher), teacher.bounds)
+    teacher.check_student(config.plan().grid, lora="lora" in (config.student, config.fake))
+    return config
+
+
+def on_teachers_grid(config: Config, teacher: Teacher) -> Config:
+    """The configuration with the noise levels that the teacher's pipeline can sample a student at, if they are not
+    those of the method. Raises UserError if the configuration has others."""
+    wanted = replace(config, grid=()).plan().grid
+    grid = teacher.student_grid(wanted)
+    if config.grid and not torch.allclose(torch.tensor(config.grid), torch.tensor(grid)):
+        raise UserError(f"teacher {teacher.name} cannot have a student at the noise levels of grid; leave it out")
+    return replace(config, grid=() if grid == wanted else grid)
+
+
+def check_samples(config: Config, teacher: Teacher) -> None:
+    """Raises UserError unless the teacher makes samples of the run's sizes and length, and `context` processes can
+    share their tokens."""
+    lengths = [teacher.frames, *[1] * trains_on_stills(config, teacher)]
+    for sized in [teacher.at_size(*size) for size in parse_sizes(config)] or [teacher]:
+        sized.shape(sized.frames)
+        if config.context > 1:
+            check_tokens(sized, config, lengths)
+    for net in teacher.experts if config.context > 1 else ():
+        check_heads(net, config.context)
+
+
+def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> None:
+    """Raises UserError if `context` processes cannot share the tokens of clips of these lengths, in frames."""
+    if config.compile:
+        raise UserError("context does not work with compile; leave one of them out")
+    for frames in lengths:
+        tokens = teacher.tokens(frames)
+        if tokens is None:
+            raise UserError(
+                f"context = {config.context}: teacher {teacher.name} cannot split its tokens over processes"
+            )
+        if tokens % config.context:
+            raise UserError(f"context = {config.context} does not divide the {tokens} tokens of a sample")
+
+
+def check_without_weights(source: ModelSource, config: Config, has_begun: bool, warn: Log) -> None:
+    """Raises UserError for what training would refuse, as far as a pipeline's small files show it. The prompts and
+    `start_from` of a run that `has_begun` were accepted then."""
+    from pdmd.teachers.fine_tune import check_fit  # both load diffusers
+    from pdmd.teachers.load_planned import planned_teacher
+
+    check_sampling_keys(source)
+    guidance = {} if config.guidance_weights is None else {"guidance": config.guidance_weights}
+    teacher = planned_teacher(source, size_settings(config, source)[0] | guidance)
+    check_aspect_ratio(config, teacher)
+    if has_own_code(source):
+        check_samples(config, teacher)
+        fitted(config, teacher)
+        check_fit(teacher.pipeline, teacher.experts, config.lora_files, teacher.name)
+    elif config.context > 1:  # any other pipeline shows its sizes and noise levels only when it runs
+        check_tokens(teacher, config, [teacher.frames])
+    if not has_begun:
+        _check_start(config)
+        _check_prompts(config, teacher, warn)
+
+
+def _check_start(config: Config) -> None:
+    if config.start_from.endswith(".safetensors"):
+        for file in lora_paths(config.start_from):
+            if not Path(file).is_file():
+                raise UserError(f"cannot read start_from {file}: there is no such file")
+    elif config.start_from:
+        check_name(config.start_from)
+        is_finished = Path(config.start_from).is_dir() and not names_checkpoint(config.start_from)
+        student = find_model(config.start_from).student if is_finished else None
+        if student and not student.lora and config.student == "lora":
+            problem = "has fully fine-tuned networks, which do not fit into adapters"
+            raise UserError(f"start_from {config.start_from} {problem}; add --student full")
+
+
+def _check_prompts(config: Config, teacher: Teacher, warn: Log) -> None:
+    """Missing prompts only get a warning, because people ask for the price before they collect images."""
+    if config.prompts:
+        images = prompts_of(config, teacher, [teacher.frames])[teacher.frames].images
+        if isinstance(images, ImageFiles):
+            images.check_present()
+    elif teacher.first_frames:
+        try:
+            teacher.training_prompts(1, config.seed, False)
+        except UserError as error:
+            warn(str(error))

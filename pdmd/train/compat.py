@@ -1,0 +1,106 @@
+"""Checkpoints and run folders that earlier versions wrote.
+
+A run in one process used to write each checkpoint as one file, step-N.pt, with its checksum in step-N.json.
+recipes/compat.py has the settings that the config.json of an earlier run leaves out.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import torch
+from torch import Tensor
+
+from pdmd.errors import UserError
+from pdmd.io.checksums import sha256
+from pdmd.teachers import PIPELINE
+from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.published import CLIP
+from pdmd.teachers.sources.student_header import by_transformer
+from pdmd.train.run import Run
+from pdmd.trainees import Trainee
+
+#: Only checkpoint folders of version 1 have this file. It is pickled, so it is never read.
+PICKLED_METADATA = ".metadata"
+#: The key of each optimiser in a single-file checkpoint, by its name in today's checkpoints.
+OPTIMIZER_KEYS = {"expert": "expert", "fake": "fake_optimizer"}
+
+
+def checksum_file(checkpoint: Path) -> Path:
+    """The file with the checksum of a single-file checkpoint. It was written last."""
+    return checkpoint.with_suffix(".json")
+
+
+def is_intact(checkpoint: Path) -> bool:
+    """Whether a single-file checkpoint matches its checksum."""
+    try:
+        return bool(json.loads(checksum_file(checkpoint).read_bytes())["sha256"] == sha256(checkpoint))
+    except (OSError, ValueError, KeyError, TypeError):
+        return False
+
+
+def remove(checkpoint: Path) -> None:
+    """Delete a single-file checkpoint. Its checksum goes first, so that it no longer counts as complete."""
+    checksum_file(checkpoint).unlink(missing_ok=True)
+    checkpoint.unlink(missing_ok=True)
+
+
+def read(checkpoint: Path) -> dict[str, Any]:
+    """The content of a single-file checkpoint, mapped into memory."""
+    return torch.load(checkpoint, map_location="cpu", weights_only=True, mmap=True)
+
+
+def tensors_in(content: Mapping[str, Any], trainees: Mapping[str, Trainee]) -> dict[str, Tensor]:
+    """The tensors of a single-file checkpoint under the names that they have in today's checkpoints."""
+    groups = {f"experts.{k}": tensors for k, tensors in enumerate(content["experts"])}
+    groups |= {"fake": content["fake"], "average": content["average"] or {}}
+    for role, trainee in trainees.items():
+        moments = content[OPTIMIZER_KEYS[role]]["state"]
+        names = [name for name, _ in trainee.net.named_parameters()]  # torch saves moments by a parameter's index
+        groups |= {f"optimizers.{role}.{names[i]}": x for i, x in moments.items()}
+    return {f"{group}.{name}": x for group, tensors in groups.items() for name, x in tensors.items()}
+
+
+def check_not_pickled(checkpoint: Path) -> None:
+    """Raises UserError for a checkpoint folder of version 1."""
+    if (checkpoint / PICKLED_METADATA).exists():
+        advice = "resume the run with commit 151c83d in one process, then press Ctrl-C; this pdmd continues from there"
+        raise UserError(f"checkpoint {checkpoint} was made by many processes of an older pdmd; {advice}")
+
+
+def keep_shift(teacher: Any) -> None:
+    """Give the teacher of an earlier version's run the shift that Wan had at every size."""
+    if teacher.kind == PIPELINE:
+        teacher.set_shift_for(CLIP.height, CLIP.width)
+
+
+def correction_warnings(run: Run, teacher: ModelSource | None = None) -> list[str]:
+    """Warnings for a resumed run that an earlier version began with formulas or weights that are now corrected."""
+    if not run.begun_with:
+        return []
+    config, warnings = run.config, []
+    from_first_release = "threads" not in run.begun_with
+    if from_first_release and (config.plan().target == "x0" or config.t_shift != 1):
+        warnings.append(
+            "begun with an older pdmd, whose formulas for method tdm, target x0 and t_shift were corrected: the run "
+            "continues with the new formulas; to use them from the first step, start it again with another --out"
+        )
+    merged_only_linear_layers = "started_in" not in run.content
+    if config.lora_files and merged_only_linear_layers:
+        from pdmd.teachers.fine_tune import is_plain  # loads diffusers
+
+        warnings += [
+            f"begun with an older pdmd, which left out what {file} changes besides linear layers, such as norms: the "
+            "run continues with the whole file; to use it from the first step, start it again with another --out"
+            for file in config.lora_files
+            if not is_plain(Path(file))
+        ]
+    if run.has_earlier_rules and teacher and by_transformer(teacher, config.lora_files, 1.0)[0] != config.lora_files:
+        warnings.append(
+            "begun with an older pdmd, which merged the files of teacher_lora into the wrong transformers: the run "
+            "continues with the right ones; to use them from the first step, start it again with another --out"
+        )
+    return warnings

@@ -1,0 +1,178 @@
+"""The model that a fast model was made from: a student's teacher as it was in training, or the base of a LoRA.
+
+A run's config.json says where the teacher and its fine-tune are. A student that has left its run has only names and
+checksums, so its teacher is looked for on the hub, in the working folder, and beside the student.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from itertools import chain
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import UserError
+from pdmd.io.checksums import sha256
+from pdmd.io.hub import HUB_ID
+from pdmd.teachers import EMBEDDED, PIPELINE, Guidance, Teacher
+from pdmd.teachers.sources.model_files import STUDENT_FILE, recorded_overrides
+from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource, find_model, of_module, relocated, run_of_checkpoint
+from pdmd.teachers.sources.public_students import recognised
+from pdmd.teachers.sources.sampling import EULER, Sampling
+from pdmd.train.run_config import read_config
+
+#: The settings that a base shares with a model that is built on it, so that their samples can be compared.
+SHARED_WITH_BASE = (*SIZE_KEYS, "domain", "image")
+
+
+def origin_of(source: ModelSource) -> ModelSource:
+    """A student's teacher, or the model to which a LoRA or a folder of settings adds its changes. Raises UserError if
+    a student's teacher or its fine-tune is gone."""
+    if not source.student:
+        return _base_of(source)
+    if source.module:
+        return _module_of(source)
+    try:
+        run = run_of(source)
+        teacher = _teacher_in_run(source, run) if run else _recorded_teacher(source)
+    except (AttributeError, TypeError, ValueError) as error:
+        raise UserError(f"{source.folder / STUDENT_FILE} is damaged; export or train the student again") from error
+    if teacher.kind != PIPELINE:  # it has no settings
+        return replace(teacher, sampling=Sampling(), options={}, teacher_of=None)
+    return teacher
+
+
+def _module_of(source: ModelSource) -> ModelSource:
+    """The module that a student was distilled from, with the CFG of its training."""
+    assert source.student
+    assert source.module
+    recorded = source.student.teacher
+    teacher = replace(of_module(source.module), settings=source.settings, teacher_of=source)
+    return teacher.with_options(guidance=recorded.get("guidance"), negative_prompt=recorded.get("negative_prompt"))
+
+
+def run_of(source: ModelSource) -> Path | None:
+    """The folder of the run that a student lies in, if it does."""
+    if source.checkpoint:
+        return run_of_checkpoint(source.checkpoint)
+    run = source.folder.parent
+    return run if (run / "config.json").is_file() and (run / "metrics.jsonl").is_file() else None
+
+
+def _teacher_in_run(source: ModelSource, run: Path) -> ModelSource:
+    assert source.student
+    config, _ = read_config(run)
+    teacher = _teacher(source, config.teacher, config.lora_files, config.teacher_lora_strength)
+    teacher = teacher.with_options(guidance=config.guidance_weights, negative_prompt=config.negative_prompt)
+    return teacher.with_options(guidance=_guidance(source.student.teacher.get("guidance")))
+
+
+def _recorded_teacher(source: ModelSource) -> ModelSource:
+    assert source.student
+    recorded = source.student.teacher
+    fine_tune, negative_prompt = recorded.get("fine_tune") or {}, recorded.get("negative_prompt")
+    files = [_find_lora(name, checksum, source) for name, checksum in fine_tune.get("files", {}).items()]
+    teacher = _teacher(source, _find_teacher(source), files, float(fine_tune.get("strength", 1.0)))
+    teacher = replace(teacher, overrides={**teacher.overrides, **recorded_overrides(source.student)})
+    return teacher.with_options(
+        guidance=_guidance(recorded.get("guidance")),
+        negative_prompt=None if negative_prompt is None else str(negative_prompt),
+    )
+
+
+def _teacher(source: ModelSource, name: str, lora: Sequence[str], strength: float) -> ModelSource:
+    """The teacher with this name and fine-tune, at the commit of its student `source`, with the steps of training."""
+    assert source.student
+    try:
+        teacher = find_model(name, source.student.teacher_pin)
+    except UserError as error:
+        raise type(error)(f"cannot load the teacher of {source.name}: {error}") from error
+    sampling = Sampling(lora or None, strength if lora else None, EULER)
+    return replace(teacher, sampling=sampling, teacher_of=source)
+
+
+def _base_of(source: ModelSource) -> ModelSource:
+    """The base at the size of the model that is built on it, and with the same prompts."""
+    model = source.stands_for or source
+    shared = {key: value for key, value in source.overrides.items() if key in SHARED_WITH_BASE}
+    if size := _size_in_call(source.overrides):
+        shared["call"] = {**(model.settings.get("call") or {}), **size}
+    public = recognised(model.name, model.files.class_name, source.sampling)
+    prompts = public.sampling.changed_by(source.sampling) if public else source.sampling
+    sampling = replace(model.sampling, lora=None, lora_strength=None, prompt_suffix=prompts.prompt_suffix)
+    sampling = sampling.changed_by(Sampling(noise=source.sampling.noise))
+    base = replace(model, student=None, stands_for=model, overrides=shared, sampling=sampling)
+    return replace(base, options=source.size_options)
+
+
+def _size_in_call(settings: Mapping[str, Any]) -> dict[str, Any]:
+    from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
+
+    call = settings.get("call") or {}
+    return {name: value for name, value in call.items() if name in ("height", "width", *LENGTH_ARGUMENTS)}
+
+
+def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
+    """Raises UserError if the teacher that was loaded from an `origin` has changed since its student was trained."""
+    source = origin.teacher_of
+    assert source
+    assert source.student
+    recorded, identity = source.student.teacher, teacher.identity()
+    checksum = recorded.get("sha256")
+    if all(keys.get("sha256") != checksum for keys in chain([identity], teacher.earlier_identities())):
+        changed = origin.name
+    elif not _same_adapters(recorded.get("fine_tune") or {}, identity.get("fine_tune") or {}):
+        changed = ", ".join(origin.sampling.lora_names) or "the fine-tune"
+    else:
+        return
+    raise UserError(
+        f"{changed} is not what {source.name} was distilled from (its checksum differs); restore it, or name a "
+        "teacher with --model in place of --with-teacher"
+    )
+
+
+def _same_adapters(then: dict[str, Any], now: dict[str, Any]) -> bool:
+    """Whether two fine-tunes have the same files, under any names. Earlier releases recorded no PEFT configurations."""
+    if "peft_configs" in then and then["peft_configs"] != now.get("peft_configs"):
+        return False
+    return list(then.get("files", {}).values()) == list(now.get("files", {}).values())
+
+
+def _guidance(recorded: Any) -> Guidance | None:
+    if recorded is None:
+        return None
+    return tuple(map(float, recorded)) if isinstance(recorded, list) else float(recorded)
+
+
+def _places(name: str, source: ModelSource) -> list[Path]:
+    """Where a file or folder of this name may be: in the working folder, or beside the student."""
+    return [folder / Path(name).name for folder in (Path(), source.folder.parent)]
+
+
+def _find_teacher(source: ModelSource) -> str:
+    from pdmd.teachers.students.model_card import stated_name  # loads diffusers
+
+    assert source.student
+    if source.student.lora:
+        return relocated(source.student.lora.base, source.folder)
+    name = stated_name(source.student.teacher)
+    if name in EMBEDDED or HUB_ID.fullmatch(name):
+        return name
+    for folder in _places(name, source):
+        if folder.exists() and folder.resolve() != source.folder.resolve():
+            return str(folder)
+    raise UserError(
+        f"cannot find the folder {name}, the teacher of {source.name}: give the student's run, or add --model with "
+        "that folder and leave out --with-teacher"
+    )
+
+
+def _find_lora(name: str, checksum: str, source: ModelSource) -> str:
+    for file in _places(name, source):
+        if file.is_file() and sha256(file) == checksum:
+            return str(file)
+    raise UserError(
+        f"cannot find {name}, the fine-tune that {source.name} was distilled from: give the student's run, or put "
+        "that file beside the student's folder"
+    )

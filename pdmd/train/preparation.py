@@ -1,0 +1,96 @@
+"""Loads what a run trains on: the teacher, the prompts, and the student to start from."""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import torch
+
+from pdmd.config import Config
+from pdmd.distributed import processes, sharding
+from pdmd.errors import during
+from pdmd.flow_model import FlowModel
+from pdmd.prompt_files.prompt_file import Log
+from pdmd.teachers.sources.names import ModelSource, find_model, names_checkpoint
+from pdmd.train import checkpoints
+from pdmd.train.batches import Batches
+from pdmd.train.checkpoint_student import student_of
+from pdmd.train.checks import check_samples, fitted
+from pdmd.train.experts import experts_warning
+from pdmd.train.networks import start_weights
+from pdmd.train.prompt_images import in_shape_of_images
+from pdmd.train.reporter import ignore
+from pdmd.train.task import Task, teacher_of
+
+
+def prepare(
+    config: Config,
+    warn: Log | None = None,
+    resumed_sha256: str = "",
+    checkpointed: bool = False,
+    tuning_log: Log | None = None,
+    source: ModelSource | None = None,
+) -> Task:
+    """Load the teacher and encode the prompts. Writes no run folder. Raises UserError for bad input.
+
+    `warn` gets warnings about the teacher and the prompts. For a resumed run, `resumed_sha256` is the checksum of the
+    prompts that it began with. A run that is `checkpointed` no longer loads its `start_from`. With `tuning_log`, the
+    fastest `attention` and `compile` are measured and used, and the timings are logged there. `source` is the
+    teacher, if its name is resolved already.
+    """
+    sharing = processes.check_shares(config.batch, config.context, processes.world_size())
+    if sharing and warn:
+        warn(sharing)
+    source = source or find_model(config.teacher)
+    pin = processes.broadcast(source.pin)
+    if pin != source.pin:  # the hub has changed between the requests of two ranks
+        source = find_model(config.teacher, pin)
+    start_source = None
+    if config.start_from and not checkpointed and names_checkpoint(config.start_from):
+        start_source = _start_checkpoint(config, warn or ignore, source.module)
+        config = replace(config, start_from=start_source.name)
+    elif config.start_from and not checkpointed and source.module:
+        start_source = find_model(config.start_from, module=source.module)
+    with processes.main_process_first(), during("loading the teacher"):
+        teacher = teacher_of(config, config.compute, source=source)
+    check_samples(config, teacher)
+    config = fitted(in_shape_of_images(config, teacher, bool(resumed_sha256), warn), teacher)
+    if warn:
+        for warning in filter(None, (*teacher.differences(), experts_warning(config, teacher.bounds))):
+            warn(warning)
+    with processes.main_process_first():
+        start = start_weights(teacher, config, start_source) if config.start_from and not checkpointed else []
+    if start_source and start_source.checkpoint:
+        shutil.rmtree(start_source.folder.parent)  # it is temporary, and the run may take days
+    batches = Batches(teacher, config, warn, resumed_sha256)
+    if tuning_log and teacher.tunable and config.context == 1:  # context parallelism limits both choices
+        config = _tuned(config, teacher, batches, tuning_log)
+    for net in teacher.experts:
+        sharding.shard(net, teacher.device, config.context)
+    return Task(config, teacher, batches, start, source)
+
+
+def _start_checkpoint(config: Config, warn: Log, module: FlowModel | None) -> ModelSource:
+    """The student in the checkpoint of `start_from`. Rank 0 chooses the checkpoint, since its run may be going on."""
+    checkpoint = processes.broadcast(checkpoints.named(Path(config.start_from), warn))
+    with processes.main_process_first(), during("loading the teacher"):
+        return student_of(checkpoint, config.device, warn, module)
+
+
+def _tuned(config: Config, teacher: Any, batches: Batches, log: Log) -> Config:
+    """Switch the teacher to the fastest attention backend and compile setting, and return the updated configuration."""
+    from pdmd.train import tuner
+
+    trials = []
+    if processes.rank() == 0:
+        log("timing attention backends and torch.compile on one block; --set tune=false skips this")
+        trials = tuner.trials(teacher, batches.main_prompts.read(torch.tensor([0])))
+    trials = processes.broadcast(trials)
+    for line in tuner.in_words(trials):
+        log(line)
+    fastest = tuner.fastest(trials).compute
+    teacher.run_as(fastest)
+    return replace(config, attention=fastest.attention, compile=fastest.compile)

@@ -1,0 +1,151 @@
+"""The images that come with a run's prompts: their files, and the shape that they give to the samples."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from statistics import median_low
+from typing import Any
+
+import numpy as np
+
+from pdmd.config import Config
+from pdmd.errors import UserError
+from pdmd.io.files import typed_path
+from pdmd.prompt_files.image_columns import image_columns, row_images, unused_columns
+from pdmd.prompt_files.prompt_file import Log, Row, read_rows
+from pdmd.teachers import References, Teacher
+from pdmd.teachers.interface import aspect_ratio
+from pdmd.train.sizes import parse_sizes
+
+#: An image has the shape of the samples if their aspect ratios differ by at most this factor.
+SAME_SHAPE = 1.1
+
+
+@dataclass(frozen=True)
+class ImageFiles(Sequence[References]):
+    """Each prompt's images, which are read on demand: 200 images in full HD would take 1.2 GB of memory. `files` has
+    the line of each prompt, and the paths of its images."""
+
+    files: Sequence[tuple[str, Sequence[Path]]]
+
+    def __len__(self) -> int:
+        return len(self.files)
+
+    def __getitem__(self, index: Any) -> Any:
+        from pdmd.media import read_video
+
+        where, paths = self.files[index]
+        try:
+            images: list[np.ndarray] = [read_video(path).frames[0] for path in paths]
+        except UserError as error:
+            raise UserError(f"{where}: {error}") from error
+        return images[0] if len(images) == 1 else tuple(images)
+
+    def check_present(self) -> None:
+        """Raises UserError with the line if a file is missing. It reads none of them."""
+        for where, paths in self.files:
+            for path in paths:
+                if not path.exists():
+                    raise UserError(f"{where}: there is no file {path}")
+
+
+@dataclass(frozen=True)
+class Cropped(Sequence[References]):
+    """First frames, cropped at their centre to the aspect ratio of a size. A run with `sizes` uses each first frame at
+    every size, and the pipeline would stretch a wide image to fill a tall clip."""
+
+    images: Sequence[References]
+    height: int
+    width: int
+
+    def __len__(self) -> int:
+        return len(self.images)
+
+    def __getitem__(self, index: Any) -> Any:
+        image = np.asarray(self.images[index])
+        scale = min(image.shape[0] / self.height, image.shape[1] / self.width)
+        height, width = max(1, round(scale * self.height)), max(1, round(scale * self.width))
+        top, left = (image.shape[0] - height) // 2, (image.shape[1] - width) // 2
+        return image[top : top + height, left : left + width]
+
+
+def image_files(rows: Sequence[Row], folder: Path, edits: bool = False) -> ImageFiles:
+    """The images or clips that a file's rows name, relative to `folder`. With `edits`, they are the images to edit.
+    Raises UserError with the line if a row names no file."""
+    files = []
+    for (where, row), columns in zip(rows, image_columns(rows, edits), strict=True):
+        files.append((where, [typed_path(name, folder) for name in row_images(row, columns)]))
+    return ImageFiles(files)
+
+
+def images_for(teacher: Teacher, rows: Sequence[Row], folder: Path) -> ImageFiles | None:
+    """The images that the teacher starts from; None if it takes none. Raises UserError with the line if a row has no
+    image, or more images than the teacher takes."""
+    if not teacher.first_frames:
+        return None
+    images = image_files(rows, folder, teacher.edits)
+    for where, paths in images.files:
+        if len(paths) > 1 and not teacher.several_references:
+            raise UserError(f"{where}: it names {len(paths)} images, but teacher {teacher.name} takes one; choose one")
+    return images
+
+
+def column_warning(teacher: Teacher, rows: Sequence[Row], path: Path) -> str:
+    """A warning about the columns with images that the teacher does not get; empty if there are none."""
+    used: dict[str, None] = {}
+    if teacher.first_frames:
+        for columns in image_columns(rows, teacher.edits):
+            used |= dict.fromkeys(columns)
+    unused = unused_columns(rows, used)
+    if path.is_dir() or path.suffix.lower() == ".txt" or not unused:  # captions name their files in no column
+        return ""
+    reason = f"the teacher starts from {_quoted(list(used))}" if used else "the teacher takes only prompts"
+    return f"{path}: the files in {_quoted(unused)} are not used, because {reason}"
+
+
+def _quoted(columns: Sequence[str]) -> str:
+    return " and ".join(map(repr, columns))
+
+
+def check_aspect_ratio(config: Config, teacher: Teacher) -> None:
+    """Raises UserError if `aspect_ratio` is set for a teacher that does not edit."""
+    if config.aspect_ratio and not teacher.edits:
+        raise UserError(f"teacher {teacher.name} edits no images: leave out aspect_ratio, and set a size in pdmd.json")
+
+
+def in_shape_of_images(config: Config, teacher: Teacher, resumed: bool, warn: Log | None) -> Config:
+    """Give the teacher's samples their aspect ratio, and return the configuration that records it.
+
+    A new run for editing takes the median ratio of its images, unless the teacher's size is set. A `resumed` run keeps
+    the shape that it began with. `warn` gets a warning about images of another shape. Raises UserError if
+    `aspect_ratio` is set for a teacher that does not edit.
+    """
+    check_aspect_ratio(config, teacher)
+    ratios: dict[str, float] = {}
+    if config.prompts and teacher.first_frames and not resumed:
+        path = Path(config.prompts)
+        images = image_files(read_rows(path), path.parent, teacher.edits)
+        ratios = {where: aspect_ratio(images[row]) for row, (where, _) in enumerate(images.files)}
+    if ratios and teacher.edits and not (config.aspect_ratio or teacher.size_is_set):
+        config = replace(config, aspect_ratio=median_low(ratios.values()))
+    if config.aspect_ratio:
+        teacher.set_aspect_ratio(config.aspect_ratio)
+    if ratios and warn:
+        outcome = "pdmd crops them at their centre" if config.sizes else "crop them, or the pipeline may stretch them"
+        for size in parse_sizes(config) or [teacher.size]:
+            _warn_of_other_shapes(ratios, size, outcome, warn)
+    return config
+
+
+def _warn_of_other_shapes(ratios: dict[str, float], size: tuple[int, int], outcome: str, warn: Log) -> None:
+    """`ratios` has each image's aspect ratio by its line, and `size` is the height and width of the samples."""
+    height, width = size
+    others = [where for where, ratio in ratios.items() if abs(math.log(ratio * height / width)) > math.log(SAME_SHAPE)]
+    if others:
+        warn(
+            f"{len(others):,} of {len(ratios):,} images, such as {others[0]}, have another shape than the samples, "
+            f"which are {width} wide and {height} high; {outcome}"
+        )

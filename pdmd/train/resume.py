@@ -1,0 +1,54 @@
+"""What may change when a run is resumed: where its files are, how it is computed, its learning rates, its length."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from shlex import quote
+from typing import Any
+
+from pdmd.config import RECORDED_CHANGES, Config, check_files, resolved
+from pdmd.errors import UserError
+from pdmd.teachers.sources.model_files import has_student
+from pdmd.teachers.sources.names import CHECKPOINTS, STUDENT
+from pdmd.train.checkpoints import last_step
+
+
+def amended(folder: Path, config: Config, changes: Mapping[str, Any]) -> Config:
+    """The `config` of the run in `folder`, with the `changes` from the command line. Additional updates go to the last
+    phase.
+
+    Raises UserError if a file is missing, or if the run cannot be given this length.
+    """
+    total = changes.get("generator_steps", config.generator_steps)
+    if total != config.generator_steps:
+        _check_length(folder, config, total)
+        if len(config.plan().stages) > 1 and not config.phase_steps:
+            config = replace(config, early_steps=config.stage_lengths[0])
+    config = resolved(replace(config, **changes))
+    if changes.keys() & {"prompts", "teacher_lora"}:
+        check_files(config)
+    config.plan()
+    return config
+
+
+def unused_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> list[str]:
+    """The learning rates and numbers of critic updates among the `changes` that no remaining update of the run uses.
+    `config` has the changes already."""
+    done = last_step(folder / CHECKPOINTS)
+    used = {"warm_start_lr"} if done < config.warm_start else set()
+    if done < config.generator_steps:
+        used |= {"lr", "fake_lr", "fits", "image_fits"} if config.plan().has_fake else {"lr"}
+    return [setting for setting in RECORDED_CHANGES if setting in changes and setting not in used]
+
+
+def _check_length(folder: Path, config: Config, total: int) -> None:
+    done = last_step(folder / CHECKPOINTS)
+    if has_student(folder / STUDENT) and done < config.generator_steps:
+        raise UserError(
+            f"{folder} has lost its last checkpoint; to train its student further, start a new run with "
+            f"--set {quote(f'start_from={folder}')}"
+        )
+    if total <= done:
+        raise UserError(f"{folder} has made {done} updates; generator_steps counts all of them, so set more")

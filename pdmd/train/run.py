@@ -1,0 +1,317 @@
+"""A run's folder.
+
+config.json      all settings, the folder that their paths start from, the versions of libraries, and the checksums of
+                 teacher and prompts, the teacher's commit on the hub, which learning rates changed at which step, and
+                 the values that other settings had before
+metrics.jsonl    one line per step, with validation metrics at some steps; its key `stage` is the phase's index
+tensorboard/     the same as curves
+checkpoints/     the newest few, each a folder step-N
+previews/        contact sheets of the validation samples
+best-STEP/       the best student so far by validation; kept at the end only if it is better than the last student
+student/         the finished student, with checksums; written last
+student-STEP/    the student that a run had finished before it was given more updates
+samples.png      points of a student of the teacher `mixture`
+.lock            held while a process works in the folder
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import os
+import shlex
+import shutil
+from collections.abc import Iterable, Mapping
+from importlib.metadata import version
+from itertools import chain
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import torch
+from torch.utils.tensorboard import SummaryWriter
+
+from pdmd.config import ADVISED_CHANGES, RECORDED_CHANGES, Config
+from pdmd.distributed import processes
+from pdmd.errors import UserError
+from pdmd.io.files import check_new, claim, parse_json, without_path, write_bytes
+from pdmd.media import contact_sheet, write_png
+from pdmd.teachers.interface import CONFIGURATION
+from pdmd.teachers.sources.model_files import STUDENT_FILE, Change, has_student, pin_record
+from pdmd.teachers.sources.names import CHECKPOINTS, FUNCTION_NAME, RUNS, STUDENT
+from pdmd.train.run_config import VERSION, read_config, recorded_changes, trains_module
+from pdmd.version import __version__
+
+#: Libraries whose versions a run records, because another version may round differently.
+LIBRARIES = ("torch", "diffusers", "peft", "numpy")
+#: A file in a folder best-STEP, with the gap between the student's validation metrics and the teacher's.
+PROBE_FILE = "probe.json"
+#: Marks the runs that began after version 0.5.0. They keep small updates in bfloat16, and Wan's shift follows the size.
+RULES = 2
+
+
+class Run:
+    """A run's folder, opened by `create` or `reopen`. It is locked until `close`. Only rank 0 writes."""
+
+    def __init__(self, folder: Path, config: Config, content: dict[str, Any] | None = None) -> None:
+        self.folder, self.config = folder, config
+        #: What config.json holds.
+        self.content = content or {
+            "version": VERSION,
+            "pdmd": __version__,
+            "started_in": str(Path.cwd()),
+            "config": dataclasses.asdict(config),
+        }
+        self.checkpoints = folder / CHECKPOINTS
+        self.student = folder / STUDENT
+        self.metrics = folder / "metrics.jsonl"
+        self._tensorboard: SummaryWriter | None = None
+        self._lock = claim(folder) if processes.rank() == 0 else None
+
+    @classmethod
+    def create(cls, folder: Path, config: Config) -> Run:
+        """A new folder. Raises UserError if it exists; nothing is overwritten."""
+        if processes.rank() > 0:
+            return cls(folder, config)
+        check_new(folder)
+        run = cls(folder, config)
+        check_new(folder)  # another process may have been faster
+        run._write_content()
+        return run
+
+    @classmethod
+    def reopen(cls, folder: Path, teacher: str = "") -> Run:
+        """An existing folder. Half-written files of a killed process are removed. Raises UserError if the folder holds
+        no run, or if it is damaged, in use, or of a newer version. `teacher` is where the teacher has moved to."""
+        return cls(folder, *read_config(folder, teacher=teacher))
+
+    @property
+    def resume_command(self) -> str:
+        """The command that continues this run."""
+        return self.resume_command_with()
+
+    def resume_command_with(self, **settings: float) -> str:
+        """The command that continues this run with other settings, in as many processes. On several machines, the
+        options of torchrun are left to the user."""
+        words, count = ["train", "--resume", "--out", str(self.folder)], processes.world_size()
+        if FUNCTION_NAME.fullmatch(self.config.teacher):  # a run's folder alone never runs code
+            words += ["--teacher", self.config.teacher]
+        elif trains_module(self.content):
+            keywords = "".join(f", {key}={_rounded(value)!r}" for key, value in settings.items())
+            return f"pdmd.distill(teacher, out={str(self.folder)!r}{keywords})"
+        for key, value in settings.items():
+            words += ["--set", f"{key}={value:.3g}" if isinstance(value, float) else f"{key}={str(value).lower()}"]
+        if count > int(os.environ.get("LOCAL_WORLD_SIZE", count)):
+            return f"torchrun ... -m pdmd {shlex.join(words)}"
+        return shlex.join(["pdmd", *words, *(["--processes", str(count)] if count > 1 else [])])
+
+    @property
+    def begun_with(self) -> dict[str, Any]:
+        """The teacher's identity, the prompts' checksum, the library versions and the number of threads that the run
+        began with; empty if it has not begun."""
+        return self.content.get("made_of") or {}
+
+    @property
+    def has_earlier_rules(self) -> bool:
+        """Whether version 0.5.0 or an earlier one began the run."""
+        return bool(self.begun_with) and "rules" not in self.begun_with
+
+    def note_or_compare(
+        self, teacher: dict[str, Any], prompts: str, pin: str = "", earlier: Iterable[dict[str, Any]] = ()
+    ) -> list[str]:
+        """Record in config.json what a new run begins with: the teacher's identity and commit, the prompts' checksum,
+        the library versions and the number of threads. For a resumed run, compare them with the recorded values.
+        `earlier` are the teacher's `earlier_identities`.
+
+        Returns warnings about other versions or threads. Raises UserError if the teacher or the prompts changed.
+        """
+        versions, threads = {name: version(name) for name in LIBRARIES}, torch.get_num_threads()
+        now = {
+            "teacher": without_path(teacher),
+            "prompts": prompts,
+            "versions": versions,
+            "threads": threads,
+        }
+        now = json.loads(json.dumps(now))  # tuples become lists, as in the file
+        if self.begun_with:
+            self.check_same(teacher, prompts, earlier)
+            return self._differences(now)
+        self.content["made_of"] = now | {"with_configuration": True, "rules": RULES} | pin_record(pin)
+        self._write_content()
+        return []
+
+    def check_same(self, teacher: dict[str, Any], prompts: str, earlier: Iterable[dict[str, Any]]) -> None:
+        """Raises UserError if the run was started with other prompts or another teacher."""
+        if not is_same_teacher(self.begun_with, teacher, earlier):
+            changed = _changed_keys(self.begun_with.get("teacher"), teacher)
+            difference = f"teacher (the {' and '.join(changed) or 'checksum'} in its config.json differs)"
+        elif self.begun_with.get("prompts") != prompts:
+            difference = "prompts (the checksum in its config.json differs)"
+        else:
+            return
+        raise UserError(
+            f"{self.folder} was not started with the same {difference}; restore what has changed, or start the run "
+            "again with another --out"
+        )
+
+    def _differences(self, now: dict[str, Any]) -> list[str]:
+        """Warnings about library versions and the number of threads, if they changed since the run began."""
+        begun = self.begun_with
+        before = begun.get("versions", {}) | {"threads": begun.get("threads", now["threads"])}
+        return [
+            f"begun with {name} {before.get(name)}, this is {value}: the run continues, but not bit for bit"
+            for name, value in (now["versions"] | {"threads": now["threads"]}).items()
+            if before.get(name) != value
+        ]
+
+    @property
+    def finished_at(self) -> object:
+        """The step at which the run had finished before it was given more updates; None if it never was."""
+        return self.content.get("finished_at")
+
+    @property
+    def changes(self) -> list[Change]:
+        """The learning rates and numbers of critic updates that changed during the run, oldest first."""
+        return recorded_changes(self.folder, self.content)
+
+    def adopt(self, config: Config, last_checkpoint: int) -> None:
+        """Continue with other settings, and record them in config.json. A finished student is kept as student-STEP."""
+        # If later checkpoints were deleted, the settings that changed after them now hold from this one on.
+        changes = [dataclasses.replace(change, step=min(change.step, last_checkpoint)) for change in self.changes]
+        if config == self.config and changes == self.changes:
+            return
+        for setting in RECORDED_CHANGES:
+            old, new = getattr(self.config, setting), getattr(config, setting)
+            if old != new:
+                changes.append(Change(last_checkpoint, setting, old, new))
+        for setting in ADVISED_CHANGES:
+            if getattr(self.config, setting) != getattr(config, setting):
+                self.content.setdefault("replaced", []).append([setting, getattr(self.config, setting)])
+        if changes:
+            self.content["changes"] = [dataclasses.asdict(change) for change in changes]
+        if last_checkpoint == self.config.generator_steps < config.generator_steps:
+            self.content["finished_at"] = last_checkpoint
+            if self._lock and self.student.exists():
+                self.student.rename(self.folder / f"{STUDENT}-{last_checkpoint:06d}")
+        self.config = config
+        self.content |= {"config": dataclasses.asdict(config), "started_in": str(Path.cwd())}
+        if self._lock:
+            self._write_content()
+
+    def _write_content(self) -> None:
+        write_bytes(self.folder / "config.json", (json.dumps(self.content, indent=1) + "\n").encode())
+
+    def rewind(self, step: int) -> None:
+        """Remove what was logged after a step, so that a resumed run has the log of an uninterrupted one."""
+        if self._lock is None:
+            return
+        for path in self.folder.glob("metrics*.jsonl"):  # earlier versions began a new one every 100,000 steps
+            lines = path.read_bytes().splitlines(keepends=True)
+            try:
+                earlier_lines = [line for line in lines if line.endswith(b"\n") and json.loads(line)["step"] <= step]
+            except (ValueError, KeyError, TypeError, RecursionError) as error:
+                raise UserError(f"{path} is damaged; move it out of the run to resume without its values") from error
+            write_bytes(path, b"".join(earlier_lines))
+        self._tensorboard = SummaryWriter(self.folder / "tensorboard", purge_step=step + 1)
+
+    def teacher_row(self) -> dict[str, Any]:
+        """The last row of the log that has the teacher's validation metrics; empty if none can be read."""
+        try:
+            with self.metrics.open(encoding="utf-8") as file:
+                lines = [line for line in file if '"teacher/' in line and line.endswith("\n")]
+            return dict(parse_json(lines[-1])) if lines else {}
+        except (OSError, ValueError, TypeError):
+            return {}
+
+    def log(self, step: int, **row: float) -> None:
+        """Append a row to metrics.jsonl and TensorBoard."""
+        if self._lock is None:
+            return
+        with self.metrics.open("a", encoding="utf-8") as file:
+            file.write(json.dumps({"step": step, **row}) + "\n")
+        self._plot(step, row)
+
+    def add_to_log(self, step: int, **values: float) -> None:
+        """Log further values for the step that the log was rewound to. They join its row, since a step has one line."""
+        if self._lock is None:
+            return
+        lines = self.metrics.read_bytes().splitlines(keepends=True) if self.metrics.exists() else []
+        row = {"step": step}
+        if lines and json.loads(lines[-1])["step"] == step:
+            row = json.loads(lines.pop())
+        write_bytes(self.metrics, b"".join(lines) + (json.dumps(row | values) + "\n").encode())
+        self._plot(step, values)
+
+    def _plot(self, step: int, row: Mapping[str, float]) -> None:
+        self._tensorboard = self._tensorboard or SummaryWriter(self.folder / "tensorboard")
+        for name, value in row.items():
+            self._tensorboard.add_scalar(name, value, step)
+
+    def preview(self, name: str, pixels: np.ndarray) -> None:
+        """Write a contact sheet of clips uint8 (n, frames, H, W, 3), with up to five frames of each clip in a row."""
+        if self._lock is not None:
+            sheet = contact_sheet(list(pixels), columns=min(5, pixels.shape[1]), gap=0)
+            write_png(self.folder / "previews" / f"{name}.png", sheet)
+
+    def best(self) -> tuple[Path, float] | None:
+        """The folder of the best student so far, and its gap; None if there is none."""
+        gap_files = self.folder.glob(f"best-*/{PROBE_FILE}")
+        gaps = {path.parent: float(parse_json(path.read_bytes())["gap"]) for path in gap_files}
+        return min(gaps.items(), key=lambda item: item[1], default=None)
+
+    def forget_best(self, later_than: int = -1) -> None:
+        """Remove the best students of later steps. A resumed run makes them again."""
+        for path in self.folder.glob("best-*") if self._lock else ():
+            if int(path.name.removeprefix("best-")) > later_than:
+                shutil.rmtree(path)
+
+    def close(self) -> None:
+        if self._tensorboard is not None:
+            self._tensorboard.close()
+            self._tensorboard = None
+        if self._lock is not None:
+            self._lock.close()
+
+
+def _changed_keys(recorded: object, teacher: Mapping[str, Any]) -> list[str]:
+    """The keys of a teacher's identity that have another value in the `recorded` identity."""
+    if not isinstance(recorded, dict):
+        return []
+    now = _as_recorded(teacher)
+    return [key for key in now if key in recorded and now[key] != recorded[key]]
+
+
+def _as_recorded(teacher: Mapping[str, Any]) -> dict[str, Any]:
+    """A teacher's identity as config.json holds it: without its path, and with lists for tuples."""
+    return dict(json.loads(json.dumps(without_path(teacher))))
+
+
+def _rounded(value: object) -> object:
+    return float(f"{value:.3g}") if isinstance(value, float) else value
+
+
+def is_same_teacher(
+    begun_with: Mapping[str, Any], teacher: Mapping[str, Any], earlier: Iterable[dict[str, Any]]
+) -> bool:
+    """Whether a run began with the teacher of this identity. `earlier` are the teacher's `earlier_identities`."""
+    current = _as_recorded(teacher)
+    for keys in chain([{}], earlier):
+        identity = current | keys
+        if not begun_with.get("with_configuration"):  # earlier versions did not identify a teacher's configuration
+            identity.pop(CONFIGURATION, None)
+        if identity == begun_with.get("teacher"):
+            return True
+    return False
+
+
+def new_folder(config: Config) -> Path:
+    """runs/TEACHER-METHOD, with a number if that exists."""
+    base = f"{Path(config.teacher).name.replace('.py:', '-')}-{config.method}"
+    names = [base, *(f"{base}-{i}" for i in range(2, 10000))]
+    return next(RUNS / name for name in names if not (RUNS / name).exists())
+
+
+def newest_finished() -> Path | None:
+    """The run that was finished last; None if there is none."""
+    finished = [path.parent for path in RUNS.glob(f"*/{STUDENT}") if has_student(path)]
+    return max(finished, key=lambda p: (p / STUDENT / STUDENT_FILE).stat().st_mtime, default=None)

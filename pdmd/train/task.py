@@ -1,0 +1,86 @@
+"""What a run trains on, and how its student is written."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from pdmd.config import Config
+from pdmd.distributed import processes, sharding
+from pdmd.errors import UserError
+from pdmd.io.checksums import write_sums
+from pdmd.io.files import whole_folder
+from pdmd.teachers import Compute, Teacher
+from pdmd.teachers.load import load_teacher, save_student
+from pdmd.teachers.sources.model_files import CARD, Change
+from pdmd.teachers.sources.names import ModelSource, find_model
+from pdmd.train.batches import Batches
+from pdmd.train.networks import StateDict, first_experts
+from pdmd.train.run import PROBE_FILE
+from pdmd.train.sizes import size_settings
+from pdmd.trainer import Trainer
+
+
+@dataclass(frozen=True)
+class Task:
+    """What a configuration asks for, loaded and ready to train. `start` has the weights of `start_from` until the
+    experts have taken them. `source` is the teacher's resolved name. `changes` are for the student's record. With
+    `earlier_rules`, the run goes on as version 0.5.0 or an earlier one began it."""
+
+    config: Config
+    teacher: Teacher
+    batches: Batches
+    start: list[StateDict] = field(default_factory=list)
+    source: ModelSource | None = None
+    changes: Sequence[Change] = ()
+    earlier_rules: bool = False
+
+    @property
+    def keeps_small_updates(self) -> bool:
+        """Whether the run is in bfloat16, and guards its small updates against rounding."""
+        return self.config.compute.dtype == "bfloat16" and not self.earlier_rules
+
+
+def teacher_of(config: Config, compute: Compute, prove: bool = True, source: ModelSource | None = None) -> Teacher:
+    """The configuration's teacher at the run's first size, from `source` if its name is resolved already."""
+    source = source or find_model(config.teacher)
+    return load_teacher(
+        source,
+        config.guidance_weights,
+        config.embeddings_folder,
+        compute,
+        config.negative_prompt,
+        config.lora_files,
+        config.teacher_lora_strength,
+        size_settings(config, source)[0],
+        prove=prove,
+    )
+
+
+def write_student(task: Task, trainer: Trainer, to: Path, gap: float | None = None) -> None:
+    """Write the student and its checksums atomically into the new folder `to`, with its validation `gap` if given."""
+    config, teacher, experts = task.config, task.teacher, trainer.experts
+    plan = config.plan()
+    if processes.world_size() > 1:
+        weights = [sharding.weights_of(net) for net in experts]
+        if processes.rank() > 0:
+            processes.barrier()  # writing can take longer than the timeout of a collective on GPUs
+            return
+        teacher = teacher.for_saving(
+            teacher_of(config, replace(config.compute, device="cpu"), prove=False, source=task.source)
+        )
+        experts = first_experts(teacher, config)
+        for net, trained in zip(experts, weights, strict=True):
+            net.load_state_dict(trained)
+    try:
+        with whole_folder(to) as temporary:
+            save_student(teacher, experts, plan.grid, plan.experts, temporary, task.changes)
+            if gap is not None:
+                (temporary / PROBE_FILE).write_text(json.dumps({"step": trainer.done, "gap": gap}))
+            write_sums(temporary, CARD)
+    except OSError as error:
+        advice = "move it away" if isinstance(error, FileExistsError) else "make room"
+        raise UserError(f"cannot write {to}: {error.strerror}; {advice} and use --resume") from error
+    processes.barrier()

@@ -1,0 +1,38 @@
+"""Resolves the name of a model that may be a checkpoint. Other names load no torch, so bad input is refused at once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from pathlib import Path
+
+from pdmd.errors import warn
+from pdmd.flow_model import FlowModel
+from pdmd.teachers.sources.names import CHECKPOINTS, ModelSource, find_model, find_sampled, names_checkpoint
+
+
+def find_trained(
+    name: str, device: str = "cpu", find: Callable[[str], ModelSource] = find_sampled, module: FlowModel | None = None
+) -> ModelSource:
+    """The student in a checkpoint, or in the newest checkpoint of an unfinished run. `find` resolves any other name.
+    The run's teacher is loaded on `device` for a moment. If that teacher is the user's own, it must be given as
+    `module`. Raises UserError if there is no such model."""
+    if not names_checkpoint(name):
+        return find_model(name, module=module) if module else find(name)
+    from pdmd.io.progress import announce
+    from pdmd.train.checkpoint_student import student_of
+
+    announce(f"reading {name}")
+    return student_of(Path(name), device, warn, module)
+
+
+def with_each_checkpoint(names: Iterable[str]) -> list[str]:
+    """The names of models, with a run's folder of checkpoints replaced by its checkpoints, oldest first."""
+    expanded: list[str] = []
+    for name in names:
+        saved = []
+        if Path(name).name == CHECKPOINTS and names_checkpoint(name):
+            from pdmd.train.checkpoints import list_checkpoints
+
+            saved = list_checkpoints(Path(name))
+        expanded += [str(checkpoint) for checkpoint in saved] or [name]
+    return expanded

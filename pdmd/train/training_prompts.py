@@ -1,0 +1,165 @@
+"""The prompts that a run trains on, with their images and their encoded conditions."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from torch import Tensor
+
+from pdmd.config import Config
+from pdmd.domains import domain_of
+from pdmd.domains.captions import compose
+from pdmd.domains.compat import earlier_captions
+from pdmd.errors import UserError, during
+from pdmd.io.progress import Update, add_bar, progress_bars
+from pdmd.prompt_files.compat import READINGS, with_only_image
+from pdmd.prompt_files.prompt_file import Log, Row, read_rows
+from pdmd.teachers import MIXTURE, MODULE, UNCONDITIONAL, Cond, Prompts, Teacher
+from pdmd.teachers.interface import each_image
+from pdmd.teachers.prompt_text import prompt_warnings
+from pdmd.train.prompt_images import column_warning, images_for
+
+
+class EncodedPrompts:
+    """Prompts and their conditions. If the teacher caches embeddings on disk, they are read batch by batch, because all
+    of them together may not fit into host memory."""
+
+    def __init__(self, teacher: Teacher, prompts: Prompts, progress: Update | None = None) -> None:
+        self.teacher, self.prompts = teacher, prompts
+        with during("encoding the prompts"):
+            cached = teacher.store(prompts.texts, prompts.images, progress)
+            self.conditions: Cond | None = None if cached else teacher.encode(prompts.texts, prompts.images)
+
+    def read(self, rows: Tensor) -> Cond:
+        """The conditions of these prompts, on the teacher's device."""
+        if self.conditions is not None:
+            return self.conditions[rows].to(self.teacher.device)
+        selected = self.prompts[rows.tolist()]
+        with during("encoding the prompts"):
+            cond: Cond = self.teacher.encode(selected.texts, selected.images)
+        return cond.to(self.teacher.device)
+
+
+@dataclass(frozen=True)
+class LazyConditions:
+    """The conditions of some prompts, which are read only after a rank has selected its own rows."""
+
+    prompts: EncodedPrompts
+    rows: Tensor
+
+    def __getitem__(self, index: Any) -> Cond:
+        return self.prompts.read(self.rows[index])
+
+
+def prompts_of(
+    config: Config, teacher: Teacher, lengths: Sequence[int], warn: Log | None = None, resumed_sha256: str = ""
+) -> dict[int, Prompts]:
+    """A run's prompts for each number of frames in `lengths`. `warn` reports text and images that are not trained on.
+
+    For a resumed run, `resumed_sha256` is the checksum of the prompts that it began with. The run continues with these
+    prompts, even if an earlier version made or read them differently. Raises UserError if the file cannot be used.
+    """
+    if not config.prompts:
+        return _default_prompts(config, teacher, lengths, warn, resumed_sha256)
+    no_prompts = f"teacher {teacher.name} takes no prompts: leave out --set prompts"
+    if teacher.domain == UNCONDITIONAL:
+        raise UserError(no_prompts)
+    if teacher.domain == MIXTURE and warn:  # no error, because earlier releases ran such a command
+        warn(no_prompts)
+    path = Path(config.prompts)
+    if resumed_sha256 and (begun := _as_begun(path, teacher, lengths, warn, resumed_sha256)):
+        return begun
+    rows = read_rows(path, warn)
+    prompts = _prompts_in(rows, path, teacher)
+    domain_of(teacher.domain).check_prompts(prompts.texts, f"prompts {path}")
+    if warn:
+        placed = [(where, row["text"]) for where, row in rows]
+        warnings = prompt_warnings(placed, teacher.token_limits(), teacher.no_prompt)
+        for warning in filter(None, [column_warning(teacher, rows, path), *warnings]):
+            warn(warning)
+    return dict.fromkeys(lengths, prompts)
+
+
+def _prompts_in(rows: Sequence[Row], path: Path, teacher: Teacher) -> Prompts:
+    return Prompts([row["text"] for _, row in rows], images_for(teacher, rows, path.parent))
+
+
+def _as_begun(
+    path: Path, teacher: Teacher, lengths: Sequence[int], warn: Log | None, sha256: str
+) -> dict[int, Prompts] | None:
+    """The prompts of a file as the version read them that gives this checksum; None if no version does."""
+
+    def matching(rows: Sequence[Row]) -> dict[int, Prompts] | None:
+        with contextlib.suppress(UserError):  # the caller reads the file again, and reports the error
+            prompts = dict.fromkeys(lengths, _prompts_in(rows, path, teacher))
+            if checksum(prompts.values()) == sha256:
+                return prompts
+        return None
+
+    for read_as in READINGS:
+        try:
+            rows = read_as(path)
+        except UserError:
+            continue
+        if prompts := matching(rows):
+            return prompts
+        if teacher.first_frames and (prompts := matching(with_only_image(rows))):
+            if warn:
+                warn(
+                    f"begun with an older pdmd, which took the results in {path} for the images to edit: the run "
+                    "continues with them; to train on the sources, start it again with another --out"
+                )
+            return prompts
+    return None
+
+
+def _default_prompts(
+    config: Config, teacher: Teacher, lengths: Sequence[int], warn: Log | None, resumed_sha256: str
+) -> dict[int, Prompts]:
+    """The teacher's own prompts, or those of the earlier version with which a resumed run began."""
+    count, seed = config.prompt_count, config.seed
+    built_in = {frames: teacher.training_prompts(count, seed, frames < teacher.frames) for frames in lengths}
+    if resumed_sha256 and checksum(built_in.values()) != resumed_sha256:
+        whole_captions = compose(count, seed, clips=teacher.frames > 1)  # 0.4.0 did not shorten them
+        for captions in whole_captions, earlier_captions(count, seed):
+            earlier = dict.fromkeys(lengths, Prompts(captions))
+            if checksum(earlier.values()) == resumed_sha256:
+                return earlier
+    if not warn or teacher.kind == MODULE:  # its prompts are the user's own
+        return built_in
+    texts = built_in[teacher.frames].texts
+    if teacher.domain == "open" and len(texts) < count:
+        warn(f"pdmd has only {len(texts):,} different captions, not prompt_count={count}; for more, --set prompts=FILE")
+    placed = [(f"pdmd's caption {i}", text) for i, text in enumerate(texts, start=1)]
+    for warning in prompt_warnings(placed, teacher.token_limits(), teacher.no_prompt):
+        warn(warning)
+    return built_in
+
+
+def encoded(teacher: Teacher, prompts: Prompts, show_progress: bool) -> EncodedPrompts:
+    """Encode the prompts. With `show_progress`, a bar appears if any of them are not cached."""
+    with contextlib.ExitStack() as stack:
+        bar: list[Update] = []
+
+        def progress(done: float, total: int) -> None:
+            if not bar:  # most runs find all prompts encoded
+                bar.append(add_bar(stack.enter_context(progress_bars()), "encoding prompts"))
+            bar[0](done, total)
+
+        return EncodedPrompts(teacher, prompts, progress if show_progress else None)
+
+
+def checksum(prompt_sets: Iterable[Prompts]) -> str:
+    """The sha256 of prompts and their images."""
+    digest = hashlib.sha256()
+    for prompts in prompt_sets:
+        for i, text in enumerate(prompts.texts):
+            digest.update(f"{len(text)} {text}".encode())
+            for image in each_image(prompts.images[i]) if prompts.images else ():
+                digest.update(image.tobytes())
+    return digest.hexdigest()

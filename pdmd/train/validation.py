@@ -1,0 +1,133 @@
+"""Validation during a run: when it is due, what it warns of, and which student is the best so far."""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import replace
+from functools import partial
+
+from pdmd.distributed import processes
+from pdmd.errors import during
+from pdmd.plan import WARM_START
+from pdmd.prompt_files.prompt_file import Log
+from pdmd.train.advice import HIGHER, lower_rates
+from pdmd.train.run import Run
+from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.task import write_student
+from pdmd.train.validation_metrics import MAX_SATURATION, MIN_DIVERSITY, MIN_MOTION, CriticMonitor, critic_lag
+from pdmd.train.validation_set import FIRST_CHECK, GuidanceProgress, ValidationSet
+from pdmd.trainees import finite
+
+#: An earlier student counts as better than the last student if its gap to the teacher is smaller by this much.
+GAP_MARGIN = 0.1
+#: A run whose student hardly learns stops if its remaining steps would take longer than this. Shorter runs only warn.
+STUCK_SECONDS = 30 * 60
+
+
+class StageValidator:
+    """Validates one stage of a run, and warns. `stuck` is the reason to stop the run, once there is one. A warm start
+    is not validated, because its experts get their weights only at its end."""
+
+    def __init__(self, run: Run, trainer: RunTrainer, validation_set: ValidationSet | None, warn: Log) -> None:
+        task, stage = trainer.task, trainer.stage
+        validation_set = None if stage == WARM_START else validation_set
+        self.run, self.task, self.trainer, self.stage = run, task, trainer, stage
+        self.validation_set, self.warn = validation_set, warn
+        self.start, self.end = trainer.schedule[stage].start, trainer.schedule[stage].stop
+        self.critic_monitor = CriticMonitor()
+        self.guidance_progress = None
+        if validation_set and task.teacher.experts:
+            progress = GuidanceProgress(validation_set, trainer, task.keeps_small_updates)
+            self.guidance_progress = progress if progress.has_guidance else None
+        self.stuck = ""
+
+    def after_step(self, row: dict[str, float]) -> dict[str, float]:
+        """Check the step that just ended, whose metrics are in `row`. Returns further metrics to log."""
+        step, metrics = self.trainer.done, {}
+        if "fake_loss" in row and self.critic_monitor.diverges(row["fake_loss"]):
+            growth = self.critic_monitor.growth
+            command = self.run.resume_command_with(fake_lr=lower_rates(self.task, self.stage)["fake_lr"])
+            problem = f"step {step}: the critic diverges: its loss grew {growth:.0f} times"
+            self.warn(f"{problem}; if the previews get worse, stop the run and lower fake_lr with: {command}")
+        if self.validation_set is None:
+            return {}
+        due = step % self.task.config.probe_every == 0 or step == self.end
+        first_check = step - self.start == FIRST_CHECK
+        if self.guidance_progress and (due or first_check):
+            metrics["moved"] = self.guidance_progress.measure()
+        if self.guidance_progress and first_check:
+            self._warn_or_stop(self.guidance_progress.warning(metrics["moved"], self.end - step), row["seconds"])
+        if due:
+            with during("validation"):
+                # The critic follows the latest weights, so its lag is measured before the EMA is swapped in.
+                metrics |= _critic_lag_metric(self.trainer)
+                self.trainer.swap_ema()
+                metrics |= _validate(self.run, self.trainer, self.validation_set, self.warn)
+                self.trainer.swap_ema()
+        return metrics
+
+    def _warn_or_stop(self, warning: str, step_seconds: float) -> None:
+        if not warning:
+            return
+        config = self.task.config
+        seconds_left = step_seconds * (config.generator_steps - self.trainer.done)
+        command = self.run.resume_command_with(lr=HIGHER * config.lr)
+        if config.stop_if_stuck and processes.any_rank(seconds_left > STUCK_SECONDS):
+            self.stuck = f"{warning}; --resume continues anyway, or raise lr with: {command}"
+        else:
+            self.warn(
+                f"step {self.trainer.done}: {warning}; train longer, or stop the run and raise lr with: {command}"
+            )
+
+
+def _validate(run: Run, trainer: RunTrainer, validation_set: ValidationSet, warn: Log) -> dict[str, float]:
+    """The validation metrics after a step. Warns if the student loses its diversity or its motion, over-saturates or
+    ignores its prompts, and keeps the best student of the last stage."""
+    plan = trainer.plan
+    latents = finite("the validation sample", validation_set.sample(trainer))
+    metrics = validation_set.measure(latents, partial(run.preview, f"step-{trainer.done:06d}"))
+    finished = trainer.stage == len(plan.stages) - 1
+    if finished:
+        metrics = replace(metrics, following=processes.broadcast(validation_set.wide_following(latents, trainer)))
+    if metrics.distance < MIN_DIVERSITY * validation_set.reference.distance:
+        share = metrics.distance / validation_set.reference.distance
+        warn(f"step {trainer.done}: the diversity is {share:.0%} of the teacher's; the student may be collapsing")
+    motion = metrics.motion_share(validation_set.reference)
+    if motion < MIN_MOTION:
+        warn(f"step {trainer.done}: the motion is {motion:.0%} of the teacher's; docs/symptoms.md has remedies")
+    times = metrics.saturation(validation_set.reference)
+    if times > MAX_SATURATION:
+        warn(
+            f"step {trainer.done}: colour or contrast is {times:.1f} times the teacher's; the student may over-saturate"
+        )
+    if metrics.ignores_prompts(validation_set.reference):
+        warn(f"step {trainer.done}: the student follows its prompts less than half as well as the teacher")
+    if finished:
+        _keep_best(run, trainer, metrics.gap(validation_set.reference), warn)
+    return metrics.flat("probe")
+
+
+def _critic_lag_metric(trainer: RunTrainer) -> dict[str, float]:
+    """How far the critic lags behind the student; empty if there is no critic."""
+    if not trainer.critic:
+        return {}
+    phase = trainer.plan.stages[trainer.stage][0]
+    nets, batch = trainer.validation_inputs(phase)
+    before_part = trainer.task.batches.split.before_part
+    return {"fake_lag": critic_lag(nets, trainer.plan, phase, batch, trainer.accumulate, before_part)}
+
+
+def _keep_best(run: Run, trainer: RunTrainer, gap: float, warn: Log) -> None:
+    """Save the student if it is the best so far. At the end, keep the saved student only if it is better than the last
+    student. A long run can get worse: its samples lose their diversity, or over-saturate."""
+    best, gap = processes.broadcast((run.best(), gap))  # ranks that decided differently would deadlock
+    if not trainer.finished:
+        if best and gap >= best[1]:
+            return
+        write_student(trainer.task, trainer, run.folder / f"best-{trainer.done:06d}", gap)
+        if best and processes.rank() == 0:
+            shutil.rmtree(best[0])
+    elif best and gap - best[1] > GAP_MARGIN:
+        warn(f"the student in {best[0]} may be better than the last one: its samples were closer to the teacher's")
+    else:
+        run.forget_best()

@@ -1,0 +1,266 @@
+"""The validation set: fixed prompts and noise, on which a run evaluates its student at intervals.
+
+It has 4 prompts x 4 seeds, unless a test world asks for more seeds. The student runs the phases that are trained so
+far, and the guided teacher finishes the samples. The teacher's metrics on the same prompts and seeds are the reference.
+In the last phase the student's samples are cheap, so it also samples 32 other prompts, to see whether it follows them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from itertools import groupby, pairwise
+
+import numpy as np
+import torch
+from torch import Tensor, nn
+
+from pdmd.distributed import processes
+from pdmd.distributed.processes import RowSplit
+from pdmd.domains import domain_of
+from pdmd.flow import renoise
+from pdmd.io.progress import Bars, no_bars
+from pdmd.plan import Phase, by_expert
+from pdmd.rollout import simulate
+from pdmd.solvers import guided_flow, noise
+from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher, expert_at
+from pdmd.train.validation_metrics import ValidationMetrics, colour_and_contrast, pixel_motion
+from pdmd.trainer import Trainer
+
+PROMPTS, SEEDS = 4, 4
+#: Further prompts with one sample each, which only the student generates.
+EXTRA_PROMPTS = 32
+#: Frames of each clip in a preview.
+PREVIEW_FRAMES = 5
+#: This many elements of latents are decoded at a time: one clip of 81 frames of 480 x 832.
+DECODE_ELEMENTS = 2**21
+#: About how many steps the guided teacher takes to finish a sample.
+FINISH_STEPS = 10
+#: After FIRST_CHECK updates of a stage, the run warns if the student would end below MIN_PROGRESS at its current speed.
+#: Its samples would then hardly differ from the unguided teacher's with as few steps.
+FIRST_CHECK, MIN_PROGRESS = 10, 0.1
+#: The noise level at which the teacher judges whether a sample shows its prompt.
+FOLLOWING_T = 0.6
+#: If guidance changes the velocity by less than this norm, guidance counts as turned off.
+MIN_GUIDANCE_NORM = 1e-3
+#: Samples that differ by this factor, which is a few steps of bfloat16, have independent rounding errors.
+NUDGE = 1 + 2**-6
+
+
+class ValidationSet:
+    """Fixed prompts and noise. `reference` has the teacher's metrics, which are measured unless they are passed in."""
+
+    def __init__(
+        self,
+        teacher: Teacher,
+        prompts: Prompts,
+        split: RowSplit,
+        reference: ValidationMetrics | None = None,
+        bars: Bars = no_bars,
+    ) -> None:
+        """`bars` shows the progress of the teacher's samples, which take hours for a large model."""
+        self.teacher, self.split = teacher, split
+        #: The number of samples per prompt. Without prompts, all samples form one group.
+        self.seeds = PROMPTS * SEEDS if teacher.domain == UNCONDITIONAL else SEEDS
+        self.seeds = domain_of(teacher.domain).validation_seeds or self.seeds
+        # Prompts of medium length trainer some factors and leave others open.
+        texts = prompts.texts
+        middle = sorted(len(text.split()) for text in texts)[len(texts) // 2]
+        by_length = sorted(dict.fromkeys(texts), key=lambda text: (abs(len(text.split()) - middle), text))
+        rows = [texts.index(text) for text in by_length[:PROMPTS] for _ in range(self.seeds)]
+        self.prompts = prompts[rows]
+        self.z = noise(teacher, [i % self.seeds for i in range(len(self.prompts))], teacher.frames)
+        self.cond = teacher.encode(self.prompts.texts, self.prompts.images).to(teacher.device)
+        others = by_length[PROMPTS:]
+        #: Prompts of all lengths that are not among the validation prompts.
+        self.extra_texts = others[:: max(1, len(others) // EXTRA_PROMPTS)][:EXTRA_PROMPTS]
+        self.reference = reference or self._teacher_metrics(bars)
+
+    def _teacher_metrics(self, bars: Bars) -> ValidationMetrics:
+        grid = self.teacher.grid(self.teacher.steps)
+        return self.measure(self._guided(self.teacher.from_noise(self.z, grid[0]), grid, bars))
+
+    def _guided(self, x: Tensor, grid: tuple[float, ...], bars: Bars = no_bars) -> Tensor:
+        """The samples (n, ...) that the guided teacher generates from x. All samples pass through one of its experts
+        before the next, which may be offloaded."""
+        by_expert = groupby(pairwise(grid), key=lambda step: expert_at(step[0], self.teacher.bounds))
+        expert_steps = [list(steps) for _, steps in by_expert]
+        updates = bars("the teacher's own samples", [len(steps) for steps in expert_steps])
+        for steps, update in zip(expert_steps, updates, strict=True):
+            levels = steps[0][0], *(s for _, s in steps)
+            flow = partial(guided_flow, self.teacher, grid=levels, progress=lambda *_: self.split.before_part())
+            with self.teacher.hold_at(steps[0][0]):
+                x = self.split.sample(flow, x, self.cond, update)
+        return x
+
+    @torch.no_grad()
+    def sample(self, trainer: Trainer) -> Tensor:
+        """The student's latents (n, ...), finished by the teacher if later phases are not trained yet."""
+        plan = trainer.plan
+        trained = plan.phases if plan.interleaved else plan.phases[: trainer.stage + 1]
+        x = self.run(trained, trainer)
+        if trained[-1].end > 0:
+            remaining = [t for t in self.teacher.grid(4 * FINISH_STEPS) if t < trained[-1].end]
+            grid = (trained[-1].end, *remaining[:: max(1, len(remaining) // FINISH_STEPS)], 0.0)
+            x = self._guided(x, tuple(dict.fromkeys(grid)))
+        return x
+
+    @torch.no_grad()
+    def run(self, phases: Sequence[Phase], trainer: Trainer) -> Tensor:
+        """The validation noise after these first phases of the plan (n, ...)."""
+        return self._run(phases, trainer, self.z, self.cond)
+
+    def _run(self, phases: Sequence[Phase], trainer: Trainer, z: Tensor, cond: Cond) -> Tensor:
+        x = self.teacher.from_noise(z, trainer.plan.grid[0])
+        for phase in by_expert(phases):
+            with self.teacher.hold(trainer.experts[phase.expert]):
+                x = self.split.sample(partial(simulate, self.teacher.velocity, trainer.experts, (phase,)), x, cond)
+        return x
+
+    def measure(self, x: Tensor, show: Callable[[np.ndarray], object] | None = None) -> ValidationMetrics:
+        """The metrics of the validation latents x (n, ...). `show` gets up to PREVIEW_FRAMES frames of each clip.
+
+        Only rank 0 decodes. It broadcasts its metrics, because the last digits may differ between GPUs.
+        """
+        following = self.following(x)
+        if processes.rank() == 0:
+            return processes.broadcast(replace(self._measure(x, show), following=following))
+        for _ in self._decode_batches(x):
+            pass  # only joins rank 0 in checking for signals
+        return processes.broadcast(None)
+
+    @property
+    def can_judge_prompts(self) -> bool:
+        """False if there is only one prompt, and if clips start from an image, which says more than the prompt."""
+        return bool(self.teacher.experts) and not self.teacher.first_frames and len(self.z) > self.seeds
+
+    def following(self, x: Tensor) -> float | None:
+        """How well the validation latents x (n, ...) follow their prompts, judged by the teacher itself.
+
+        The teacher denoises each sample twice, with the right prompt and with a wrong prompt. The result is how much
+        smaller its squared error is with the right prompt, relative to the squared difference of the two predictions.
+        It is 1 for the teacher's samples without guidance, more with guidance, and 0 for samples that ignore their
+        prompts.
+        """
+        if not self.can_judge_prompts:
+            return None
+        gain, difference = self._prompt_gain(x, self.cond, self.seeds)
+        return gain / max(difference, MIN_GUIDANCE_NORM**2)
+
+    @torch.no_grad()
+    def wide_following(self, x: Tensor, trainer: Trainer) -> float | None:
+        """How well a finished student follows its prompts, over its validation latents x and its samples of
+        `extra_texts`."""
+        if not self.can_judge_prompts or len(self.extra_texts) < 2:
+            return self.following(x)
+        gain, difference = self._prompt_gain(x, self.cond, self.seeds)
+        for seeds in torch.arange(len(self.extra_texts)).tensor_split(-(-len(self.extra_texts) // len(x))):
+            cond = self.teacher.encode([self.extra_texts[i] for i in seeds]).to(self.teacher.device)
+            z = noise(self.teacher, (SEEDS + 1 + seeds).tolist(), self.teacher.frames)
+            extra_gain, extra_difference = self._prompt_gain(self._run(trainer.plan.phases, trainer, z, cond), cond, 1)
+            gain, difference = gain + extra_gain, difference + extra_difference
+        return gain / max(difference, MIN_GUIDANCE_NORM**2)
+
+    @torch.no_grad()
+    def _prompt_gain(self, x: Tensor, cond: Cond, per_prompt: int) -> tuple[float, float]:
+        """The numerator and the denominator of `following`, for latents with `per_prompt` samples of each prompt."""
+        teacher = self.teacher
+        net = teacher.experts[expert_at(FOLLOWING_T, teacher.bounds)]
+        eps = torch.randn(x.shape, generator=torch.Generator().manual_seed(SEEDS)).to(x.device)  # no validation seed
+        x_t = renoise(x, eps, 0.0, FOLLOWING_T)
+
+        def velocity(rows: Tensor, cond: Cond) -> Tensor:
+            return teacher.velocity(net, rows, rows.new_full((len(rows),), FOLLOWING_T), cond)
+
+        with teacher.hold(net):
+            v_right = self.split.sample(velocity, x_t, cond)
+            v_wrong = self.split.sample(velocity, x_t, cond[torch.arange(len(x)).roll(per_prompt)])
+        gain = (v_wrong - (eps - x)).pow(2).sum() - (v_right - (eps - x)).pow(2).sum()
+        return float(gain), float((v_right - v_wrong).pow(2).sum())
+
+    def _measure(self, x: Tensor, show: Callable[[np.ndarray], object] | None) -> ValidationMetrics:
+        colours_and_contrasts, motions, fidelities, previews = [], [], [], []
+        reader = domain_of(self.teacher.domain).reader
+        for text, clip in zip(self.prompts.texts, self._decoded(x), strict=True):
+            colours_and_contrasts.append(colour_and_contrast(clip[None]))
+            motions.append(pixel_motion(clip))
+            if reader and reader.size == clip.shape[1:3]:
+                fidelities.append(reader.fidelity(reader.stated(text), reader.read(clip)))
+            previews.append(clip[np.linspace(0, len(clip) - 1, min(PREVIEW_FRAMES, len(clip))).round().astype(int)])
+        if show:
+            if self.teacher.domain != UNCONDITIONAL:
+                previews = [preview for row, preview in enumerate(previews) if row % self.seeds < SEEDS]
+            rows = PROMPTS if self.teacher.domain == UNCONDITIONAL else len(previews)
+            show(np.stack(previews).reshape(rows, -1, *previews[0].shape[1:]))
+        groups = x.flatten(1).view(-1, self.seeds, x[0].numel())
+        pairs = torch.stack([torch.pdist(g) for g in groups]) / x[0].numel() ** 0.5
+        colour, contrast = map(float, np.mean(colours_and_contrasts, axis=0))
+        fidelity = float(np.nanmean(fidelities)) if fidelities else None
+        return ValidationMetrics(float(pairs.mean()), float(np.mean(motions)), colour, contrast, fidelity)
+
+    def _decoded(self, x: Tensor) -> Iterator[np.ndarray]:
+        """The clips of latents, one at a time where they are large."""
+        for rows in self._decode_batches(x):
+            yield from self.teacher.pixels(x[rows], self.cond[rows])
+
+    def _decode_batches(self, x: Tensor) -> Iterator[slice]:
+        count = max(1, DECODE_ELEMENTS // x[0].numel())
+        for first in range(0, len(x), count):
+            self.split.before_part()
+            yield slice(first, first + count)
+
+
+class GuidanceProgress:
+    """How far the student of a stage has moved. At the stage's first noise level, the student begins with the velocity
+    of the unguided teacher. The change that guidance makes to this velocity is the least that the student has to
+    learn.
+
+    In bfloat16, two nearly equal networks differ by their rounding errors, which are larger than a slow student's
+    change. If the run is `rounded`, the change is therefore measured twice, at nearly the same samples. The errors are
+    independent, so they cancel in the inner product of the two changes, which estimates the squared distance.
+    """
+
+    @torch.no_grad()
+    def __init__(self, validation_set: ValidationSet, trainer: Trainer, rounded: bool = False) -> None:
+        self.teacher, self.split, self.cond = validation_set.teacher, validation_set.split, validation_set.cond
+        plan = trainer.plan
+        phase = plan.stages[trainer.stage][0]
+        self.net, self.t = trainer.experts[phase.expert], phase.start
+        x = validation_set.run(plan.before(phase), trainer)
+        self.samples = [x, NUDGE * x] if rounded else [x]
+        initial_net = self.teacher.experts[expert_at(plan.level(phase.expert), self.teacher.bounds)]
+        self.unguided = self._velocities(initial_net)
+        guidance = self._velocity(self.teacher.guided, x) - self.unguided[0]
+        self.guidance_norm = processes.broadcast(float(guidance.norm()))
+
+    @property
+    def has_guidance(self) -> bool:
+        """Whether guidance changes the teacher's velocity. Without it, progress has no scale."""
+        return self.guidance_norm >= MIN_GUIDANCE_NORM
+
+    def _velocities(self, net: nn.Module) -> list[Tensor]:
+        return [self._velocity(partial(self.teacher.velocity, net), x) for x in self.samples]
+
+    def _velocity(self, velocity: Callable[[Tensor, Tensor, Cond], Tensor], samples: Tensor) -> Tensor:
+        def flow(x: Tensor, cond: Cond) -> Tensor:
+            return velocity(x, x.new_full((len(x),), self.t), cond)
+
+        return self.split.sample(flow, samples, self.cond)
+
+    @torch.no_grad()
+    def measure(self) -> float:
+        """The distance that the student's velocity has moved, as a fraction of the change that guidance makes."""
+        change, *repeated = (now - then for now, then in zip(self._velocities(self.net), self.unguided, strict=True))
+        distance = (change * repeated[0]).sum().clamp(min=0).sqrt() if repeated else change.norm()
+        return processes.broadcast(float(distance) / self.guidance_norm)
+
+    def warning(self, moved: float, remaining: int) -> str:
+        """The warning after FIRST_CHECK updates, if the student is too slow for the `remaining` updates; else empty."""
+        at_end = moved * (FIRST_CHECK + remaining) / FIRST_CHECK
+        if at_end >= MIN_PROGRESS:
+            return ""
+        return (
+            f"the student has moved {moved:.2%} of the distance that guidance alone requires; at this speed it will "
+            f"reach {at_end:.0%} and hardly learn"
+        )

@@ -1,0 +1,31 @@
+"""`pdmd.train.prepare` and `pdmd.train.train`, with the arguments of every release."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from pdmd._earlier_names import also_accepts, earlier_keywords
+from pdmd.io.progress import Bars, no_bars
+from pdmd.prompt_files.prompt_file import Log
+from pdmd.train import loop, preparation
+from pdmd.train.reporter import OnStep, Reporter, ignore
+from pdmd.train.run import Run
+from pdmd.train.task import Task
+
+prepare = earlier_keywords(say="warn", begun="resumed_sha256", tune="tuning_log")(preparation.prepare)
+train = also_accepts("pdmd.train_compat:train_with_callbacks", report=Reporter)(loop.train)
+
+
+def train_with_callbacks(
+    run: Run,
+    task: Task,
+    resume: bool,
+    report: OnStep | Reporter,
+    say: Log | None = None,
+    bars: Bars | None = None,
+    tell: Log | None = None,
+) -> Path:
+    """`train` as it was called up to version 0.3.0, with the fields of a Reporter one by one."""
+    if not isinstance(report, Reporter):
+        report = Reporter(on_step=report, warn=say or ignore, log=tell or ignore, bars=bars or no_bars)
+    return loop.train(run, task, resume, report)
