@@ -81,8 +81,7 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Mea
 def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured:
     """Print the share of samples in the wrong mode for each student of the teacher mixture, and plot the weights of the
     modes. Saves a result for each model. The numbers are by model name."""
-    from pdmd import modes
-    from pdmd.sample import load_model, load_source
+    from pdmd.sample import load_model, load_source, modes
 
     from ..sets.points import measure_points
     from ..sets.saving import result_folders, save

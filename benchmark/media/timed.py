@@ -17,7 +17,7 @@ from .generate import DEFAULT_COMPUTE, Generation, Shard, generate, generate_bat
 if TYPE_CHECKING:
     import torch
 
-    from pdmd.stopwatch import Stopwatch
+    from pdmd.sample.stopwatch import Stopwatch
 
 #: If all samples are there, one batch is generated again to time it, unless that is known to take longer than this.
 LONGEST_RETIMING_SECONDS = 60
@@ -47,7 +47,7 @@ def generate_and_time(
 
     Returns None on all ranks but the first, and for a model of a class that pdmd does not know.
     """
-    from pdmd.stopwatch import hardware  # imports torch
+    from pdmd.sample.stopwatch import hardware  # imports torch
 
     model = generation.model
     if not isinstance(model, Timed) or shard.rank > 0:
@@ -68,7 +68,7 @@ def generate_and_time(
 
 def _with_unbatched(speed: Speed, generation: Generation, model: Timed) -> Speed:
     """Time a few single samples too, so that the model can be compared with one that takes no batches."""
-    from pdmd.stopwatch import DECODER, DENOISING
+    from pdmd.sample.stopwatch import DECODER, DENOISING
 
     count = UNBATCHED_SAMPLES if speed.seconds < QUICK_SECONDS or model.device.type != "cpu" else 1
     singles = [[sample] for sample in generation.samples()[:count]]
@@ -84,7 +84,7 @@ def _with_unbatched(speed: Speed, generation: Generation, model: Timed) -> Speed
 @contextmanager
 def timing(model: Timed) -> Iterator[Stopwatch]:
     """In this context, the stopwatch times everything that the model generates."""
-    from pdmd.stopwatch import Stopwatch
+    from pdmd.sample.stopwatch import Stopwatch
 
     model.stopwatch = Stopwatch(model.device)
     try:
@@ -95,7 +95,7 @@ def timing(model: Timed) -> Iterator[Stopwatch]:
 
 def speed_of(model: Timed, stopwatch: Stopwatch, batch_size: int, first_sample: str) -> Speed:
     """The speed of a model, by a stopwatch that has timed at least one batch."""
-    from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, hardware
+    from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, hardware
 
     seconds = stopwatch.seconds_a_sample()
     identity = model.identity

@@ -13,8 +13,8 @@ import numpy as np
 from matplotlib.figure import Figure
 
 from pdmd.io.files import write_whole
-from pdmd.modes import SAMPLES, measure
 from pdmd.sample import Guided, load_model
+from pdmd.sample.modes import SAMPLES, measure
 from pdmd.teachers.families.mixture import WEIGHTS, Modes
 
 from ..report.markdown import grid

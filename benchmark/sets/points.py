@@ -7,10 +7,9 @@ from dataclasses import asdict
 import numpy as np
 import torch
 
-from pdmd import modes
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import without_path
-from pdmd.sample import Model
+from pdmd.sample import Model, modes
 from pdmd.teachers.families.mixture import Modes
 
 from ..metrics.sets.jackknife import GROUPS, SMOOTH, pseudo_values

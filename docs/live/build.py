@@ -23,8 +23,8 @@ import torch
 from onnx import helper, numpy_helper
 
 from pdmd.export import onnx_graphs
-from pdmd.modes import SAMPLES, WRONG
 from pdmd.sample import Sampler, Student, expert_flow, load_model, noise
+from pdmd.sample.modes import SAMPLES, WRONG
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers.families.mixture import Mixture
 from pdmd.train import checkpoints

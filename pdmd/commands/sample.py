@@ -118,7 +118,7 @@ def sample(
     if images and isinstance(loaded, Sampler):
         _follow_shape(loaded.teacher, source, images[0])
     if source.kind == MIXTURE and not seed:
-        from pdmd.modes import plot_samples
+        from pdmd.sample.modes import plot_samples
 
         plot_samples(loaded, path)
         print(visible(path))

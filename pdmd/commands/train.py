@@ -246,7 +246,7 @@ def _print_next_steps(run: Run, task: Task, recipe: Path | None) -> None:
     """Print where the finished student is, and commands to try with it."""
     print(f"student: {visible(run.student)}")
     if task.teacher.kind == MIXTURE:
-        from pdmd import modes
+        from pdmd.sample import modes
 
         print(f"samples: {modes.plot_run(run.folder)}")
         commands = modes.next_commands(run.folder, run.config.method, recipe)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from pdmd.errors import visible, warn
-from pdmd.foreign.words import guides
 from pdmd.memory.machine import HOUR, SHORT_RUN_FLOPS, duration, speed
 from pdmd.memory.sizes import Size, read_size
+from pdmd.sample.foreign.words import guides
 
 #: Frames of a clip for each frame of its latent, after the first.
 FRAMES_PER_LATENT = 4

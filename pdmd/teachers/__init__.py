@@ -1,6 +1,6 @@
 """Loads teachers, and saves and loads their students.
 
-interface.py      what the trainer and the sampler need from a teacher
+interface.py      what a run and the sampler need from a teacher, in addition to pdmd/protocol.py
 load.py           loads a teacher or a student by name, and saves and starts students
 family.py         what load.py asks of each kind of model
 load_pipeline.py  loads diffusers pipelines, and has the table of families
@@ -8,6 +8,7 @@ load_empty.py     loads them without weights, for exports and estimates
 fine_tune.py      merges the user's own LoRA files into a teacher
 adapter_files.py  reads such a file as changes of parameters
 layer_names.py    finds the layers that it names; original_names.py has the makers' names of some networks
+solvers.py        the noise of a seed, and the Euler steps of a teacher and of a student
 prompt_text.py    warnings about prompts that are cut, or that have a web UI's weights
 compat.py         what programs and runs of earlier versions need
 families/         one file for each model family

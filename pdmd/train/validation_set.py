@@ -23,8 +23,8 @@ from pdmd.flow import renoise
 from pdmd.io.progress import Bars, no_bars
 from pdmd.plan import Phase, by_expert
 from pdmd.rollout import simulate
-from pdmd.solvers import guided_flow, noise
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher, expert_at
+from pdmd.teachers.solvers import guided_flow, noise
 from pdmd.train.validation_metrics import ValidationMetrics, colour_and_contrast, pixel_motion
 from pdmd.trainer import Trainer
 

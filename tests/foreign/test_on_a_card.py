@@ -10,8 +10,8 @@ import torch
 from torch import nn
 
 from pdmd.benchmark.media.batch_size import default_batch_size
-from pdmd.foreign.pipeline_model import PipelineModel
 from pdmd.sample import load_model
+from pdmd.sample.foreign.pipeline_model import PipelineModel
 from pdmd.teachers import compute_in
 from pdmd.teachers.runtime.lora import merge_factors
 from tests.acceptance import stand_ins

@@ -12,8 +12,8 @@ import pytest
 import torch
 
 from pdmd.errors import UserError
-from pdmd.foreign import pipeline_model
 from pdmd.sample import Guided, load_model
+from pdmd.sample.foreign import pipeline_model
 from pdmd.teachers import load_teacher
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.hub import serving

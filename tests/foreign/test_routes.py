@@ -14,9 +14,9 @@ from safetensors.torch import load_file, save_file
 
 from pdmd.errors import UserError
 from pdmd.export.formats import export
-from pdmd.foreign.pipeline_model import PipelineModel
 from pdmd.media import read_video, write_png
 from pdmd.sample import Model, load_model
+from pdmd.sample.foreign.pipeline_model import PipelineModel
 from pdmd.teachers import Compute, load_teacher
 from pdmd.teachers.runtime.lora import changed
 from tests.export.test_export import write_student

@@ -19,7 +19,7 @@ from torch import Tensor
 from pdmd.config import make_config
 from pdmd.domains import domain_of
 from pdmd.rollout import simulate
-from pdmd.solvers import noise
+from pdmd.teachers.solvers import noise
 from pdmd.train.preparation import prepare
 from pdmd.train.rounding import ROUNDED_LAYERS, dither
 from pdmd.train.run_trainer import RunTrainer

@@ -5,8 +5,8 @@ import shlex
 import numpy as np
 import pytest
 
-from pdmd import modes
 from pdmd.media import read_video
+from pdmd.sample import modes
 from pdmd.teachers.families.mixture import WEIGHTS, Modes
 
 SHORT = ("--set", "generator_steps=2", "--set", "batch=8", "--set", "pool=32", "--set", "probe_every=0")

@@ -15,7 +15,7 @@ from torch import Tensor, nn
 
 import pdmd
 from pdmd.sample import load_model
-from pdmd.solvers import noise
+from pdmd.teachers.solvers import noise
 from tests.support.own_modules import CLASSES, SHAPE, Net, images, labels_of, seeded
 
 ROOT = Path(__file__).resolve().parents[2]

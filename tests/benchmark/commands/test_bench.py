@@ -13,7 +13,6 @@ import numpy as np
 import pytest
 import torch
 
-from pdmd import stopwatch
 from pdmd.benchmark import stats
 from pdmd.benchmark.media import timed
 from pdmd.benchmark.media.generate import ALONE, Generation
@@ -21,7 +20,7 @@ from pdmd.benchmark.results.result import load
 from pdmd.benchmark.speed import Speed, read_speed, speedup
 from pdmd.benchmark.suites import MOTION, load_prompts
 from pdmd.io.progress import no_progress
-from pdmd.sample import load_model
+from pdmd.sample import load_model, stopwatch
 from tests.support import tiny_pipelines
 from tests.teachers.test_fine_tune import own as write_fine_tune
 

@@ -30,10 +30,10 @@ from pdmd.benchmark.media.batch_size import default_batch_size
 from pdmd.benchmark.studies.gpu.blank import blank_teacher
 from pdmd.benchmark.suites import get_suite
 from pdmd.config import make_config
-from pdmd.foreign.loading import convert_for_autoencoder, move_to
-from pdmd.foreign.pipeline_model import PipelineModel
 from pdmd.memory.sizes import build_encoder
 from pdmd.sample import Guided, Model, Student
+from pdmd.sample.foreign.loading import convert_for_autoencoder, move_to
+from pdmd.sample.foreign.pipeline_model import PipelineModel
 from pdmd.teachers import Compute, Lora
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT, PipelineTeacher
 from pdmd.teachers.sources.names import find_planned

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from pdmd.errors import warn
-from pdmd.foreign.choice import states
-from pdmd.foreign.words import guides
+from pdmd.sample.foreign.choice import states
+from pdmd.sample.foreign.words import guides
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.sampling import EULER, Sampling, lora_file
 from pdmd.teachers.sources.student_header import Header, by_transformer, read_header

@@ -19,7 +19,8 @@ from torch import Tensor
 
 from pdmd.errors import UserError
 from pdmd.io.files import write_whole
-from pdmd.sample import Model, Sampler, check_finite, load_model
+from pdmd.sample.load import load_model
+from pdmd.sample.samplers import Model, Sampler, check_finite
 from pdmd.teachers.families.mixture import WEIGHTS, Mixture, Modes, lattice
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.names import STUDENT

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import replace
 from typing import Any, Protocol
 
 import numpy as np
@@ -14,38 +12,22 @@ import torch
 from torch import Tensor, nn
 
 from pdmd.arguments import (
-    as_device,
-    as_float,
-    as_int,
-    as_list,
-    as_name,
     as_request,
-    as_setting,
-    as_text,
-    optional,
     ordinary_modes,
-    refusal,
 )
 from pdmd.errors import UserError, during, warn
 from pdmd.flow import euler
-from pdmd.flow_model import FlowModel
-from pdmd.foreign import function_model
-from pdmd.foreign.words import OFFLOADED, sampling_in_words
 from pdmd.io.checksums import json_sha256
 from pdmd.io.progress import Update
 from pdmd.regression import SHRINK, along_path, predict_and_correct
-from pdmd.solvers import expert_flow, guided_flow, noise
-from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
+from pdmd.sample.foreign.words import OFFLOADED, sampling_in_words
+from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, References, Teacher
 from pdmd.teachers.families.module import ModuleTeacher
 from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha256
-from pdmd.teachers.family import student_identity
-from pdmd.teachers.interface import AS_PIPELINE, CONFIGURATION, GUIDANCE_OFF, TokenLimit
-from pdmd.teachers.load import load_student, load_teacher
+from pdmd.teachers.interface import CONFIGURATION, TokenLimit
 from pdmd.teachers.prompt_text import prompt_warnings
-from pdmd.teachers.sources.names import FUNCTION, ModelSource, of_module
-from pdmd.teachers.sources.sampling import EULER, Sampling, Strength
-from pdmd.train.trained import find_trained
+from pdmd.teachers.solvers import expert_flow, guided_flow, noise
 
 #: A teacher warms up with this many steps: all of them could take minutes.
 WARM_UP_STEPS = 2
@@ -373,162 +355,3 @@ def unread_text(model: Model, prompts: Sequence[tuple[str, str]]) -> list[str]:
     such as "prompt m003"."""
     limits = model.token_limits() if hasattr(model, "token_limits") else []
     return prompt_warnings(prompts, limits, getattr(model, "negative_prompt", ""))
-
-
-@ordinary_modes()
-def load_model(
-    spec: str | os.PathLike[str] | FlowModel | Callable[..., Any],
-    steps: int | None = None,
-    guidance: float | None = None,
-    compute: Compute | None = None,
-    negative_prompt: str | None = None,
-    lora: Sequence[str] | str | None = None,
-    lora_strength: Strength | None = None,
-    scheduler: dict[str, Any] | str | None = None,
-) -> Model:
-    """A model by name: a run, a checkpoint, a student's folder, a built-in teacher, or a pipeline in a folder or on
-    the hub. `spec` may also be a FlowModel, a function `make(prompt, seed)` that returns pixels, or such a function's
-    name as FILE.py:FUNCTION.
-
-    The other arguments replace a pipeline's own settings, as the keys of a pdmd.json do. Raises UserError if there is
-    no such model, or if the device is not available.
-    """
-    steps, guidance = optional(as_int, "steps", steps), optional(_as_scales, "guidance", guidance)
-    negative_prompt, compute = (
-        optional(as_text, "negative_prompt", negative_prompt),
-        optional(_as_compute, "compute", compute),
-    )
-    sampling = Sampling(
-        optional(_as_names, "lora", lora),
-        optional(_as_scales, "lora_strength", lora_strength),
-        optional(_as_scheduler, "scheduler", scheduler),
-    )
-    if callable(spec):
-        _refuse_options("the function", steps, guidance, negative_prompt, *sampling.stated)
-        return function_model.of_function(spec, compute or Compute())
-    if isinstance(spec, FlowModel):
-        source, compute = of_module(spec), compute or Compute(spec.dtype, device=spec.device)
-    else:
-        source = find_trained(as_name("spec", spec), (compute or Compute()).device)
-    source = source.sampled_with(sampling)
-    return load_source(source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt), compute)
-
-
-def _as_scales(name: str, value: object) -> Any:
-    """One number, or a list with a number for each expert or LoRA. An int stays one, as identities record it."""
-    scales = as_setting(name, value)
-    if isinstance(scales, list):
-        return tuple(as_list(name, scales, as_float))
-    return scales if type(scales) is int else as_float(name, scales)
-
-
-def _as_names(name: str, value: object) -> str | list[str]:
-    return as_name(name, value) if isinstance(value, str | os.PathLike) else as_list(name, value, as_name)
-
-
-def _as_scheduler(name: str, value: object) -> dict[str, Any] | str:
-    if not isinstance(value, str | Mapping):
-        raise refusal(name, value, "a scheduler's name, or its configuration")
-    return as_setting(name, value)
-
-
-def _as_compute(name: str, value: object) -> Compute:
-    if not isinstance(value, Compute):
-        raise refusal(name, value, 'a pdmd.teachers.Compute, such as Compute("bfloat16", device="cuda")')
-    return replace(value, device=as_device("device", value.device))
-
-
-def load_source(source: ModelSource, compute: Compute | None = None) -> Model:
-    """The model of a source, with all its settings. Every model that is sampled is loaded here.
-
-    Raises UserError if it cannot be loaded, or cannot follow a setting.
-    """
-    if source.options.get("steps", 1) < 1:
-        raise UserError(f"{source.options['steps']} steps: sampling takes at least one")
-    compute = compute or Compute()
-    if source.kind == FUNCTION:
-        _refuse_options(source.name, *source.options, *source.sampling.stated)
-        return function_model.of_file(source.folder, source.spec, compute)
-    if source.teacher_of:
-        return _load_origin(source, compute)
-    if source.student:
-        return _load_student(source, compute)
-    if source.kind != PIPELINE:
-        if source.sampling.stated:
-            raise UserError(f"{source.name} is not a pipeline, and takes no {' or '.join(source.sampling.stated)}")
-        return _load_guided(source, compute)
-
-    from pdmd.foreign.choice import explain_guidance, takes_euler_steps, with_makers_settings  # they load diffusers
-    from pdmd.foreign.pipeline_model import load_pipeline_model
-    from pdmd.foreign.student_lora import as_trained
-
-    source, student_header = as_trained(source)
-    if not student_header:
-        source = with_makers_settings(source)
-    explain_guidance(source)
-    if not takes_euler_steps(source):
-        return load_pipeline_model(source, compute)
-    model = _load_guided(source, compute)
-    if student_header:
-        model.follow_student(student_header.grid, student_header.boundaries)
-    return model
-
-
-def _refuse_options(function: str, *options: object) -> None:
-    if any(option is not None for option in options):
-        raise UserError(f"{function} samples by its own code, so it takes no steps, guidance, size, LoRA or scheduler")
-
-
-def _load_guided(source: ModelSource, compute: Compute) -> Guided:
-    """A teacher with pdmd's Euler steps."""
-    sampling, options = source.sampling, source.options
-    if sampling.timesteps:
-        raise UserError(f"{source.name} has timesteps, which the scheduler {EULER} does not take; remove either")
-    teacher = load_teacher(
-        replace(source, sampling=Sampling()),
-        options.get("guidance"),
-        compute=compute,
-        negative_prompt=options.get("negative_prompt"),
-        lora=sampling.lora_names,
-        strength=sampling.strength,
-    )
-    if options.get("guidance") in GUIDANCE_OFF or teacher.guidance == 0:
-        teacher.turn_guidance_off()
-    if source.size_options:
-        teacher.resize(source.size_options)
-    for difference in teacher.differences():
-        warn(difference)
-    if sampling.noise and teacher.noise_order != AS_PIPELINE:
-        warn(f"{source.name} takes pdmd's Euler steps, which start from other noise than its pipeline")
-    model = Guided(teacher, options.get("steps"), compute)
-    model.prompt_suffix = sampling.prompt_suffix or ""
-    return model
-
-
-def _load_origin(source: ModelSource, compute: Compute) -> Guided:
-    """A student's teacher, as it was in training."""
-    from pdmd.train.origin import check_unchanged
-
-    assert source.teacher_of
-    try:
-        model = _load_guided(source, compute)
-    except UserError as error:
-        raise UserError(f"cannot load the teacher of {source.teacher_of.name}: {error}") from error
-    check_unchanged(model.teacher, source)
-    return model
-
-
-def _load_student(source: ModelSource, compute: Compute) -> Student:
-    student, size = source.student, source.size_options
-    assert student
-    if source.options.keys() - size.keys():
-        raise UserError(f"{source.name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
-    if source.sampling.stated:
-        raise UserError(f"{source.name} is a student, which takes no {' or '.join(source.sampling.stated)}")
-    teacher, experts, identity = load_student(source, compute)
-    if size:
-        teacher.resize(size)
-        identity = teacher.identity() | student_identity(source)
-    model = Student(teacher, source.short_name, experts, student.grid, student.experts, identity | compute.stated)
-    model.pin, model.distilled_from = source.pin, student.teacher
-    return model

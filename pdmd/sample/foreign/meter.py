@@ -8,7 +8,7 @@ from typing import Any
 
 from torch import Tensor, nn
 
-from pdmd.stopwatch import DECODER, DENOISING, TEXT_ENCODER, WHOLE_SAMPLE, Moment, Stopwatch
+from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, WHOLE_SAMPLE, Moment, Stopwatch
 
 
 class Meter:

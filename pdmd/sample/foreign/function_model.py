@@ -17,7 +17,7 @@ from pdmd.errors import UserError, explained, warn
 from pdmd.io.checksums import sha256
 from pdmd.io.python_file import function_in
 from pdmd.media.pixels import as_pixels
-from pdmd.stopwatch import WHOLE_SAMPLE, Stopwatch
+from pdmd.sample.stopwatch import WHOLE_SAMPLE, Stopwatch
 from pdmd.teachers import Compute, References
 from pdmd.teachers.sources.names import FUNCTION
 

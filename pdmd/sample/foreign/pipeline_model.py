@@ -16,16 +16,22 @@ from torch import Tensor, nn
 
 from pdmd.arguments import as_request, ordinary_modes
 from pdmd.errors import UserError, during, explained, first_line, warn, without_logged_warnings
-from pdmd.foreign import modular
-from pdmd.foreign.fastwan import FastWanPipeline, FastWanScheduler
-from pdmd.foreign.loading import convert_for_autoencoder, fill_modular_pipeline, move_to, save_memory, whole_pipeline
-from pdmd.foreign.meter import Meter
-from pdmd.foreign.noise import noise_order, starting_from
-from pdmd.foreign.schedulers import LEVELS, chosen_scheduler, fix_levels, scheduler_class
-from pdmd.foreign.words import guides, sampling_in_words
 from pdmd.io.progress import Update
 from pdmd.media.pixels import as_pixels
-from pdmd.stopwatch import Stopwatch
+from pdmd.sample.foreign import modular
+from pdmd.sample.foreign.fastwan import FastWanPipeline, FastWanScheduler
+from pdmd.sample.foreign.loading import (
+    convert_for_autoencoder,
+    fill_modular_pipeline,
+    move_to,
+    save_memory,
+    whole_pipeline,
+)
+from pdmd.sample.foreign.meter import Meter
+from pdmd.sample.foreign.noise import noise_order, starting_from
+from pdmd.sample.foreign.schedulers import LEVELS, chosen_scheduler, fix_levels, scheduler_class
+from pdmd.sample.foreign.words import guides, sampling_in_words
+from pdmd.sample.stopwatch import Stopwatch
 from pdmd.teachers import Compute, References, check_device
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT
 from pdmd.teachers.families.stock import arguments

@@ -8,7 +8,7 @@ from typing import Any
 
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, warn
-from pdmd.foreign.schedulers import LEVELS, is_plain_euler
+from pdmd.sample.foreign.schedulers import LEVELS, is_plain_euler
 from pdmd.teachers.families.stock.arguments import guidance_note
 from pdmd.teachers.sources.kinds import pipeline_class
 from pdmd.teachers.sources.names import SCHEDULER_CONFIG, ModelSource
