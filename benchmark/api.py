@@ -20,8 +20,8 @@ from functools import cache, lru_cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.arguments import as_device, as_flag, as_float, as_path, as_text, optional, ordinary_modes
 from pdmd.errors import UserError, check_number
+from pdmd.io.arguments import as_device, as_flag, as_float, as_path, as_text, optional, ordinary_modes
 
 from .settings import checked
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd._earlier_names import EarlierNames
+from pdmd._compat.earlier_names import EarlierNames
 
 if TYPE_CHECKING:
     from pdmd.sample import Model

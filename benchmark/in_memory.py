@@ -8,9 +8,9 @@ from dataclasses import fields, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.arguments import as_flag, as_list, as_name, as_path, as_text, optional
 from pdmd.errors import UserError
 from pdmd.flow_model import FlowModel
+from pdmd.io.arguments import as_flag, as_list, as_name, as_path, as_text, optional
 from pdmd.io.files import check_place
 
 from .settings import checked

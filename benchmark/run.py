@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
-from pdmd._earlier_names import also_accepts
-from pdmd.arguments import ordinary_modes
+from pdmd._compat.earlier_names import also_accepts
 from pdmd.errors import UserError
+from pdmd.io.arguments import ordinary_modes
 
 from .compare.joint_report import compare_and_report
 from .measuring import delete_reports, run_matched

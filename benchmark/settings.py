@@ -1,4 +1,4 @@
-"""The type of each setting that the benchmark's Python functions take by keyword. pdmd/arguments.py converts them."""
+"""The type of each setting that the benchmark's Python functions take by keyword. pdmd/io/arguments.py converts them."""
 
 from __future__ import annotations
 
@@ -8,8 +8,19 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-from pdmd.arguments import as_device, as_dtype, as_flag, as_float, as_int, as_list, as_name, as_path, as_text, refusal
 from pdmd.errors import check_known
+from pdmd.io.arguments import (
+    as_device,
+    as_dtype,
+    as_flag,
+    as_float,
+    as_int,
+    as_list,
+    as_name,
+    as_path,
+    as_text,
+    refusal,
+)
 from pdmd.io.files import named_files
 
 T = TypeVar("T")

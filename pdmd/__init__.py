@@ -1,17 +1,18 @@
 """Few-step distillation of diffusion models by distribution matching, and its measurement.
 
-The method, in reading order:  flow, plan, rollout, loss, step (with draw and trainees, its helpers)
-In Python:                     api, flow_model (your own module as a teacher), arguments
-A run:                         job, config, recipes/, train, training/, run, distributed/, memory/
-Using a student:               trained (its name), sample, solvers, export/, origin (its teacher), stopwatch, modes
-The models:                    teachers/, foreign/ (those of others), domains/, sprites/ and pans/ (the test worlds)
-The command line:              cli, commands/
+The core, in reading order:    trainer, plan, step, rollout, loss, flow
+Its helpers:                   draw, trainees, protocol, errors; regression has the methods without a critic
+The entrances:                 cli and commands/; api and flow_model in Python; config and recipes/ for the settings
+A run:                         train/, distributed/, memory/
+Using a student:               sample/, export/
+The models:                    teachers/; domains/, sprites/ and pans/ (the test worlds)
 Files:                         io/, media/, prompt_files/
-Earlier versions:              compat, step_compat
+Plumbing:                      _startup/, _compat/ (earlier versions)
 The benchmark:                 pdmd.benchmark, which is the folder benchmark/ of a checkout
 """
 
-from pdmd import _imports, compat
+from pdmd._compat import compat
+from pdmd._startup import _imports
 from pdmd.api import distill, load_student
 from pdmd.benchmark import compat as _benchmark_compat
 from pdmd.benchmark.api import (

@@ -3,8 +3,8 @@
 import atexit
 import gc
 
-from pdmd._allocator import reuse_freed_memory
-from pdmd._openmp import yielding_to_other_work
+from pdmd._startup._allocator import reuse_freed_memory
+from pdmd._startup._openmp import yielding_to_other_work
 from pdmd.io.command import arguments, run_command
 
 #: Python's threshold for full garbage collections, 100 times its default.

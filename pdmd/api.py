@@ -8,7 +8,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.arguments import (
+from pdmd.errors import UserError
+from pdmd.flow_model import FlowModel
+from pdmd.io.arguments import (
     as_device,
     as_dtype,
     as_flag,
@@ -20,8 +22,6 @@ from pdmd.arguments import (
     ordinary_modes,
     refusal,
 )
-from pdmd.errors import UserError
-from pdmd.flow_model import FlowModel
 
 if TYPE_CHECKING:  # `import pdmd` needs no torch
     import torch

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING, Any, Literal
 
-from pdmd.arguments import as_float, as_int, as_list, as_text, optional, refusal
 from pdmd.errors import UserError, check_known, check_number
+from pdmd.io.arguments import as_float, as_int, as_list, as_text, optional, refusal
 
 if TYPE_CHECKING:  # `import pdmd` needs no torch
     from torch import Tensor, nn

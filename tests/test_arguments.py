@@ -9,9 +9,9 @@ import pandas as pd
 import pytest
 import torch
 
-from pdmd import arguments
-from pdmd.arguments import as_device, as_dtype, as_flag, as_float, as_int, as_list, as_name, as_path, as_text
 from pdmd.errors import UserError
+from pdmd.io import arguments
+from pdmd.io.arguments import as_device, as_dtype, as_flag, as_float, as_int, as_list, as_name, as_path, as_text
 
 
 def as_ints(name, values):

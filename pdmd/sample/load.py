@@ -7,7 +7,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from pdmd.arguments import (
+from pdmd.errors import UserError, warn
+from pdmd.flow_model import FlowModel
+from pdmd.io.arguments import (
     as_device,
     as_float,
     as_int,
@@ -19,8 +21,6 @@ from pdmd.arguments import (
     ordinary_modes,
     refusal,
 )
-from pdmd.errors import UserError, warn
-from pdmd.flow_model import FlowModel
 from pdmd.sample.foreign import function_model
 from pdmd.sample.samplers import Guided, Model, Student
 from pdmd.teachers import PIPELINE, Compute

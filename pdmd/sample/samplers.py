@@ -11,12 +11,12 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from pdmd.arguments import (
+from pdmd.errors import UserError, during, warn
+from pdmd.flow import euler
+from pdmd.io.arguments import (
     as_request,
     ordinary_modes,
 )
-from pdmd.errors import UserError, during, warn
-from pdmd.flow import euler
 from pdmd.io.checksums import json_sha256
 from pdmd.io.progress import Update
 from pdmd.regression import SHRINK, along_path, predict_and_correct

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, get_args
 
 from pdmd import protocol
-from pdmd.arguments import as_device, as_dtype
 from pdmd.errors import UserError, check_choices, check_known, first_line
+from pdmd.io.arguments import as_device, as_dtype
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
     import numpy as np

@@ -16,7 +16,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from pdmd import _torchvision
+from pdmd._startup import _torchvision
 from pdmd.cli import app
 from pdmd.commands import doctor
 from pdmd.errors import Stopped

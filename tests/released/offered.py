@@ -23,8 +23,8 @@ from typing import Any, Literal, get_args, get_origin
 
 import typer
 
+from pdmd._compat.compat import MOVED_NAMES
 from pdmd.cli import app
-from pdmd.compat import MOVED_NAMES
 
 FILE = Path(__file__).with_suffix(".txt")
 RENEW = "python -m tests.released.offered"

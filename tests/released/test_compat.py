@@ -1,13 +1,16 @@
-"""The import paths, names and calls of earlier versions keep working: pdmd/compat.py and benchmark/compat.py."""
+"""The import paths, names and calls of earlier versions keep working: pdmd/_compat/ and benchmark/compat.py."""
 
 import inspect
 from importlib import import_module
+from importlib.util import find_spec
+from pathlib import Path
 from pkgutil import resolve_name
 
 import pytest
 import torch
 
-from pdmd import compat, step
+from pdmd import step
+from pdmd._compat import compat
 from pdmd.benchmark import compat as benchmark_compat
 from pdmd.benchmark.run import run_suite
 from pdmd.config import make_config
@@ -28,6 +31,13 @@ MOVED_NAMES = compat.MOVED_NAMES | benchmark_compat.MOVED_NAMES
 def test_a_moved_module_is_todays_module(earlier: str, today: str) -> None:
     """A copy would not see what a program registers or patches in the other module."""
     assert import_module(earlier) is import_module(today)
+
+
+def test_every_module_of_version_0_5_0_is_found_and_is_no_copy() -> None:
+    """Inside a moved package, Python would load a module that the table lacks a second time."""
+    for name in Path(__file__).with_name("modules.txt").read_text(encoding="utf-8").split():
+        assert find_spec(name), name
+        assert name in MOVED_MODULES or name.rpartition(".")[0] not in MOVED_MODULES, name
 
 
 @pytest.mark.parametrize("module", MOVED_NAMES)

@@ -12,8 +12,8 @@ from typing import Any
 import numpy as np
 import torch
 
-from pdmd.arguments import as_request
 from pdmd.errors import UserError, explained, warn
+from pdmd.io.arguments import as_request
 from pdmd.io.checksums import sha256
 from pdmd.io.python_file import function_in
 from pdmd.media.pixels import as_pixels

@@ -14,8 +14,8 @@ import torch
 from PIL import Image
 from torch import Tensor, nn
 
-from pdmd.arguments import as_request, ordinary_modes
 from pdmd.errors import UserError, during, explained, first_line, warn, without_logged_warnings
+from pdmd.io.arguments import as_request, ordinary_modes
 from pdmd.io.progress import Update
 from pdmd.media.pixels import as_pixels
 from pdmd.sample.foreign import modular

@@ -19,10 +19,10 @@ from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
 from torch.utils._pytree import tree_leaves, tree_map
 
-from pdmd.arguments import ordinary_modes
 from pdmd.errors import UserError, explained, warn
 from pdmd.flow import guide, time_grid, x0_from_velocity
 from pdmd.flow_model import CHANNELS, FlowModel
+from pdmd.io.arguments import ordinary_modes
 from pdmd.io.checksums import json_sha256
 from pdmd.media.pixels import as_pixels
 from pdmd.plan import expert_at

@@ -1,6 +1,6 @@
 """Keeps programs for earlier versions working: two decorators for their calls, and a finder for their import paths.
 
-The tables and the earlier forms of functions are in each package's compat.py.
+The tables are in compat.py, and in benchmark/compat.py.
 """
 
 from __future__ import annotations

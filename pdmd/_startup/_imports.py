@@ -8,9 +8,9 @@ from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 from types import ModuleType
 
-from pdmd._torchvision import DeclareOperators
+from pdmd._startup._torchvision import DeclareOperators
 
-PACKAGE = Path(__file__).parent
+PACKAGE = Path(__file__).parents[1]
 #: These are installed inside the package. In a checkout they stand beside it, at the top of the repository.
 SIBLINGS = ("pdmd.benchmark", "pdmd.prompts", "pdmd.docs")
 

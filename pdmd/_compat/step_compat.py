@@ -11,7 +11,7 @@ from torch import Generator, Tensor, nn
 
 from pdmd import draw as drawing
 from pdmd import step, trainees
-from pdmd._earlier_names import also_accepts, earlier_keywords
+from pdmd._compat.earlier_names import also_accepts, earlier_keywords
 from pdmd.draw import Batch
 from pdmd.flow import renoise
 from pdmd.loss import importance_weight
@@ -58,7 +58,7 @@ class Networks:
         return [list(zip(group.micro_batches, group.shares, strict=True)) for group in groups]
 
 
-@also_accepts("pdmd.step_compat:first_fit_fake")
+@also_accepts("pdmd._compat.step_compat:first_fit_fake")
 def fit_fake(
     nets: Nets, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: BeforePart = nothing
 ) -> Tensor:
@@ -66,18 +66,18 @@ def fit_fake(
     return step.update_critic(nets, plan, phase, step.fresh_samples(nets, plan, phase, batch, parts, before_part))
 
 
-@also_accepts("pdmd.step_compat:first_fake_error")
+@also_accepts("pdmd._compat.step_compat:first_fake_error")
 def fake_error(nets: Nets, plan: Plan, phase: Phase, batch: Batch, sample: Rollout | None = None) -> Tensor:
     """The critic's loss, a scalar, on `sample` or else on fresh samples of the student."""
     return step.critic_errors(nets, plan, phase, batch, sample or step.critic_sample(nets, plan, phase, batch))[0]
 
 
-fake_errors = also_accepts("pdmd.step_compat:losses_of_parts", sample=Rollout)(step.critic_errors)
-importance = also_accepts("pdmd.step_compat:first_importance", x0=Tensor)(importance_weight)
+fake_errors = also_accepts("pdmd._compat.step_compat:losses_of_parts", sample=Rollout)(step.critic_errors)
+importance = also_accepts("pdmd._compat.step_compat:first_importance", x0=Tensor)(importance_weight)
 
 # Version 0.1.0, whose updates took bare networks and drew their own batches
 
-draw = also_accepts("pdmd.step_compat:first_draw")(drawing.draw)
+draw = also_accepts("pdmd._compat.step_compat:first_draw")(drawing.draw)
 draw_noise = earlier_keywords(generator="rng")(drawing.draw_noise)
 draw_stop = earlier_keywords(generator="rng")(drawing.draw_stop)
 draw_t = earlier_keywords(generator="rng")(drawing.draw_t)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pdmd._earlier_names import also_accepts, earlier_keywords
+from pdmd._compat.earlier_names import also_accepts, earlier_keywords
 from pdmd.io.progress import Bars, no_bars
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.train import loop, preparation
@@ -13,7 +13,7 @@ from pdmd.train.run import Run
 from pdmd.train.task import Task
 
 prepare = earlier_keywords(say="warn", begun="resumed_sha256", tune="tuning_log")(preparation.prepare)
-train = also_accepts("pdmd.train_compat:train_with_callbacks", report=Reporter)(loop.train)
+train = also_accepts("pdmd._compat.train_compat:train_with_callbacks", report=Reporter)(loop.train)
 
 
 def train_with_callbacks(
