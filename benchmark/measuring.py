@@ -1,28 +1,25 @@
-"""The work of a benchmark run: generate samples, measure them, and write each result with its report."""
+"""The work of a benchmark run: generate samples, score them, and write each result with its report."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from contextlib import ExitStack, nullcontext
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pdmd.domains import domain_of
-from pdmd.errors import OutOfMemory, UserError, during, out_of_memory, suggest, warn
+from pdmd.errors import OutOfMemory, UserError, during, out_of_memory, warn
 from pdmd.io.files import claim, write_text
 from pdmd.io.progress import Update, add_bar, add_joint_bar, no_progress, progress_bars
 
-from .features import load, load_shipped
-from .features.dis import dis_version
-from .features.weights import SOURCES, absence, can_run, fetch_command, fetch_missing
+from .features.weights import can_run
 from .media.first_frames import unused_sources, with_first_frames
 from .media.generate import Generation
-from .media.matching.prompts import how_matched
 from .media.sample_folder import Media, read_media
 from .media.timed import generate_and_time
 from .media.unloaded import loaded, takes_no_batches, unload
-from .metrics.table import METRICS, compares_seeds, spec
+from .metrics.table import spec
 from .report.markdown import markdown
 from .report.pictures import write_picture
 from .report.results_page import results_page
@@ -31,90 +28,83 @@ from .request import Request
 from .results import embeddings, provenance, result
 from .results.result import Result
 from .results.saved import with_rows
+from .scorers import announce, check_sizes, load_networks, make_scorer
 from .scores import world
 from .scores.content import embed_middles
 from .scores.images import Images
 from .scores.items import Scored, embeddings_of, items_csv, prompts_csv
 from .scores.motion import Motion
 from .scores.ranks import score_on_all_ranks
-from .scores.scorer import GPU_BYTES, metrics_for, sample_metrics
 from .speed import SPEED, Speed
 from .suites import load_prompts
 
+if TYPE_CHECKING:
+    from rich.progress import Progress
+
 
 def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
-    """Generate the samples of the request's models, then measure them and the `matched` folders.
+    """Generate the samples of the request's models, then score them and the `matched` folders, and write the results.
 
     Returns the path of each result.json. In a distributed run all ranks share the work, but only rank 0 writes the
     results; the others return [].
     """
-    suite, out, shard = request.suite, request.out, request.shard
-    # The models need the GPU first. Until they have left it, the metrics' networks are only checked, on the CPU.
-    shares_gpu = bool(request.models) and request.device != "cpu"
-    networks = load_networks(request, matched, "cpu" if shares_gpu else None) if shard.rank == 0 else {}
-    generations = []
-    for model in request.models:
-        prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
-        generations.append(Generation(suite, prompts, model, request.batch_size, request.codec))
+    out, shard = request.out, request.shard
     folders = [media.named(name) for media, name in zip(matched, request.media_names, strict=True)]
-    if shard.rank == 0:
-        _check_sizes(request, networks)
-        _announce(request, networks, folders)
-    if suite.first_frames:
-        edits = any(model.frames == 1 for model in request.models)
-        if edits and request.prompts and shard.rank == 0 and (warning := unused_sources(request.prompts)):
-            warn(warning)
-        generations = [
-            with_first_frames(generation, request.first_frames, request.prompts, request.limit, out, shard)
-            for generation in generations
-        ]
+    generations, networks = _prepare(request, folders)
     # Several comparisons may need the same base at once, so they lock its folder only while they measure it.
     shared_folders = [] if request.reports else folders
-    with ExitStack() as stack:
-        if shard.rank == 0:
-            for name in request.names[: len(request.names) - len(shared_folders)]:
-                stack.enter_context(claim(out / name))
-        bars = stack.enter_context(progress_bars(request.quiet or shard.rank > 0))
-        rank_note = f", process 1 of {shard.count}" if shard.count > 1 else ""
-        speeds, warned = {}, set[str]()
-        for generation in generations:
-            name = generation.model.name
-            bar = add_bar(bars, f"{name}: samples{rank_note}")
-            speeds[name] = _generate(generation, request, bar, warned)
+    own_names = request.names[: len(request.names) - len(shared_folders)]
+
+    with _claimed(request, own_names), progress_bars(request.quiet or shard.rank > 0) as bars:
+        # 1. Generate.
+        speeds = generate(request, generations, bars)
         if shard.rank >= shard.count:  # it was started with the others, but is not connected to them
             return []
-        if shares_gpu:
-            unload(request.models)
-        shard.wait()  # rank 0 has written the manifests
-        if shares_gpu or shard.rank > 0:
-            networks = load_networks(request, matched, fetch=False)
-        of_first_rank = shard.gather(list(networks))[0]  # a larger card may have room for more
-        networks = {name: network for name, network in networks.items() if name in of_first_rank}
+        networks = _networks_after_generating(request, folders, networks)
+        generated = [replace(read_media(out / name, request.suite.name), speed=speed) for name, speed in speeds.items()]
+
+        # 2. Score and 3. write each folder. The base comes first, because other results refer to it.
         base = request.base or _teacher_of_a_world(request)
-        generated = [replace(read_media(out / name, suite.name), speed=speed) for name, speed in speeds.items()]
         all_media = sorted([*generated, *folders], key=lambda media: media.name != base)
-        kind, names = "images" if suite.frames == 1 else "clips", ", ".join(media.name for media in all_media)
-        sizes = [len(media.samples) for media in all_media]
-        joint_bar = add_joint_bar(bars, f"measuring {kind} of {names}{rank_note}", sizes)
-        for media, bar in zip(all_media, joint_bar, strict=True):
+        for media, bar in zip(all_media, _scoring_bar(request, all_media, bars), strict=True):
             is_shared = shard.rank == 0 and media in shared_folders
             with claim(out / media.name, log) if is_shared else nullcontext(), during("measuring"):
-                _measure_together(media, make_scorer(request, networks, media.domain), request, base, bar)
+                scorer = make_scorer(request, networks, media.domain)
+                if shard.count > 1:
+                    scorer, bar = score_on_all_ranks(media, scorer, shard, bar), no_progress
+                if shard.rank == 0:
+                    measure(media, scorer, out / media.name, out / base if base else None, bar, request.reports)
     return [out / name / "result.json" for name in request.names] if shard.rank == 0 else []
 
 
-def _measure_together(
-    media: Media, scorer: Motion | Images, request: Request, base: str | None, progress: Update
-) -> None:
-    """Measure a folder with all ranks. Rank 0 writes its result."""
-    if request.shard.count > 1:
-        scorer, progress = score_on_all_ranks(media, scorer, request.shard, progress), no_progress
-    if request.shard.rank == 0:
-        base_folder = request.out / base if base else None
-        measure(media, scorer, request.out / media.name, base_folder, progress, request.reports)
+def measure(
+    media: Media,
+    scorer: Motion | Images,
+    out: Path,
+    base: Path | None = None,
+    progress: Update = no_progress,
+    reports: bool = True,
+) -> Result:
+    """Score a folder of media and write its result into `out`, with reports if `reports` is set."""
+    measured, scored = score(media, scorer, out, base, progress)
+    write(measured, scored, reports, out)
+    return measured
 
 
-def _generate(generation: Generation, request: Request, progress: Update, warned: set[str]) -> Speed | None:
+# 1. Generate
+
+
+def generate(request: Request, generations: Sequence[Generation], bars: Progress) -> dict[str, Speed | None]:
+    """Generate the samples that are missing, one model after the other. Returns each model's speed, by its name."""
+    speeds, warned = {}, set[str]()
+    for generation in generations:
+        name = generation.model.name
+        bar = add_bar(bars, f"{name}: samples{_rank_note(request)}")
+        speeds[name] = _generate_model(generation, request, bar, warned)
+    return speeds
+
+
+def _generate_model(generation: Generation, request: Request, progress: Update, warned: set[str]) -> Speed | None:
     """Load a model, generate its missing samples, and return its speed. Warnings about the prompts are added to
     `warned`, and printed only once."""
     from pdmd.sample import unread_text  # imports torch
@@ -150,112 +140,13 @@ def _earlier_speed(folder: Path) -> Speed | None:
         return None
 
 
-def _check_sizes(request: Request, networks: Mapping[str, Any]) -> None:
-    """Raises UserError if only a test world's own metrics would measure a model, and they cannot read its size."""
-    for model in request.models:
-        reader, size = domain_of(model.domain).reader, getattr(model, "size", None)
-        if reader is None or not isinstance(size, tuple) or not all(size) or size == reader.size:
-            continue
-        samples = Media(request.out / model.name, request.suite.name, model.name, model.domain, ())
-        if all(spec(name).world for name in make_scorer(request, networks, model.domain).names(samples)):
-            raise UserError(
-                f"suite {request.suite.name} can measure {model.name} only at --height {reader.size[0]} --width "
-                f"{reader.size[1]}; sample it at that size, or add --fetch for metrics that take any size"
-            )
+# 2. Score
 
 
-def _announce(request: Request, networks: Mapping[str, Any], folders: Sequence[Media]) -> None:
-    """Log how each folder's files were matched. Raises UserError if a gate's metric cannot be measured."""
-    for media in folders:
-        names = make_scorer(request, networks, media.domain).names(media)
-        for name in request.needed:
-            if name not in names:
-                raise UserError(
-                    f"{media.folder}: there is a gate for {name!r}, but no such metric; {suggest(name, names)}"
-                )
-    if request.reports and not request.quiet:  # a comparison has logged it already
-        for media in folders:
-            log(f"{media.name}: {how_matched(media)}")
-
-
-def _teacher_of_a_world(request: Request) -> str | None:
-    """The first model that is a test world's teacher. The Fréchet distance compares the other models with it."""
-    for model in request.models:
-        if domain_of(model.domain).is_world and model.identity.get("kind") == "teacher":
-            return model.name
-    return None
-
-
-def delete_reports(folder: Path) -> None:
-    """Delete report.md and report.html, if they are there."""
-    for name in ("report.md", "report.html"):
-        (folder / name).unlink(missing_ok=True)
-
-
-def load_networks(
-    request: Request, matched: Sequence[Media], device: str | None = None, fetch: bool = True
-) -> dict[str, Any]:
-    """Load the networks that the metrics need, by name, on the `device` or else on the request's. Networks without
-    weights are left out. Without `fetch`, nothing is downloaded even if the request allows it.
-
-    The vision-language model is slow on a CPU and fills most of a small GPU, so on these devices it is loaded only if
-    `request.weights` names it. Raises UserError for bad weights, and if VBench is asked for but is not installed or has
-    no weights.
-    """
-    suite, weights, device = request.suite, request.weights, device or request.device
-    domains = {model.domain for model in request.models} | {media.domain for media in matched}
-    metrics: set[str] = set()
-    for domain in domains:
-        metrics.update(metrics_for(suite, domain), sample_metrics(suite, domain))
-        if not domain_of(domain).is_world:
-            metrics.add("content")  # a comparison needs it
-    if not request.models and not any(media.has_seeds for media in matched):
-        metrics = {name for name in metrics if not compares_seeds(name)}
-    needed = {METRICS[name].network for name in metrics} - ({"raft"} if request.flow else set())
-    if "qwen_vl" not in weights and not has_room(request.device):
-        needed.discard("qwen_vl")
-    names = [name for name in SOURCES if name in needed]
-    if fetch and request.fetch:
-        weights = {**weights, **fetch_missing(names, weights)}
-    networks = {name: load(name, weights, device) for name in names}
-    if request.dynamic_degree == "vbench" and "raft" in needed:
-        if networks["raft"] is None:
-            raise UserError(f"--dynamic-degree vbench: {absence('raft')}; get them with: {fetch_command('raft')}")
-        from .features.vbench import VBench  # torchvision is slow to import, and only needed here
-
-        networks["vbench"] = VBench(networks["raft"].path, device)
-    networks |= load_shipped(needed, device)
-    return {name: network for name, network in networks.items() if network is not None}
-
-
-def has_room(device: str) -> bool:
-    """Whether a device is a GPU of at least GPU_BYTES."""
-    if not device.startswith("cuda"):
-        return False
-    import torch
-
-    return torch.cuda.is_available() and torch.cuda.get_device_properties(device).total_memory >= GPU_BYTES
-
-
-def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> Motion | Images:
-    """The scorer for a domain's samples. Raises UserError if the suite mixes metrics that need different scorers."""
-    if not any(spec(name).of_flow for name in request.suite.metrics):
-        return Images(request.suite, networks, request.command)
-    if request.suite.compares_seeds:
-        raise UserError(f"suite {request.suite.name} has metrics of optical flow and of seeds; make two suites of it")
-    dis = dis_version(request.flow or domain_of(domain).flow)
-    return Motion(request.suite, {"dis": dis, **networks}, request.command)
-
-
-def measure(
-    media: Media,
-    scorer: Motion | Images,
-    out: Path,
-    base: Path | None = None,
-    progress: Update = no_progress,
-    reports: bool = True,
-) -> Result:
-    """Measure a folder of media and write its result into `out`, with reports if `reports` is set.
+def score(
+    media: Media, scorer: Motion | Images, out: Path, base: Path | None, progress: Update
+) -> tuple[Result, Scored]:
+    """The result of a folder of media, and the scores of its samples. `out` is the result's folder.
 
     `base` is the folder of the base model's result, which must exist already unless it is `out`. Raises UserError if
     nothing could be measured; items.csv then has the reason for each file.
@@ -294,8 +185,7 @@ def measure(
         missing=scored.missing,
         problems=scored.problems | {name: {"left out": reason} for name, reason in left_out.items()},
     )
-    write_result(measured, scored, reports, out)
-    return measured
+    return measured, scored
 
 
 def nothing_measured(scored: Scored, tried: Sequence[str], generated: bool = False) -> str:
@@ -311,7 +201,10 @@ def nothing_measured(scored: Scored, tried: Sequence[str], generated: bool = Fal
     return f"nothing could be measured: {', '.join(reasons)}; {advice}"
 
 
-def write_result(measured: Result, scored: Scored, reports: bool, folder: Path) -> None:
+# 3. Write
+
+
+def write(measured: Result, scored: Scored, reports: bool, folder: Path) -> None:
     """Write the CSV files, the embeddings and the reports. result.json comes last, so it marks a complete result."""
     write_text(folder / "items.csv", items_csv(scored.items))
     if scored.prompts:
@@ -331,3 +224,80 @@ def write_reports(measured: Result, folder: Path) -> None:
     saved = with_rows(folder / "result.json", measured)
     write_text(folder / "report.md", markdown(measured, write_picture(saved, folder)))
     write_text(folder / "report.html", results_page({measured.model: saved}, folder))
+
+
+def delete_reports(folder: Path) -> None:
+    """Delete report.md and report.html, if they are there."""
+    for name in ("report.md", "report.html"):
+        (folder / name).unlink(missing_ok=True)
+
+
+# Checks, devices, locks and progress bars
+
+
+def _prepare(request: Request, folders: Sequence[Media]) -> tuple[list[Generation], dict[str, Any]]:
+    """What each model has to generate, and the metrics' networks on rank 0. Raises UserError for bad input."""
+    suite, shard = request.suite, request.shard
+    networks = load_networks(request, folders, "cpu" if _shares_gpu(request) else None) if shard.rank == 0 else {}
+    generations = []
+    for model in request.models:
+        prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
+        generations.append(Generation(suite, prompts, model, request.batch_size, request.codec))
+    if shard.rank == 0:
+        check_sizes(request, networks)
+        announce(request, networks, folders)
+    if suite.first_frames:
+        edits = any(model.frames == 1 for model in request.models)
+        if edits and request.prompts and shard.rank == 0 and (warning := unused_sources(request.prompts)):
+            warn(warning)
+        generations = [
+            with_first_frames(generation, request.first_frames, request.prompts, request.limit, request.out, shard)
+            for generation in generations
+        ]
+    return generations, networks
+
+
+def _shares_gpu(request: Request) -> bool:
+    """Whether the models need the GPU first. Until they have left it, the metrics' networks stay on the CPU."""
+    return bool(request.models) and request.device != "cpu"
+
+
+def _networks_after_generating(request: Request, folders: Sequence[Media], networks: dict[str, Any]) -> dict[str, Any]:
+    """Wait for all ranks, and return the metrics' networks on this rank's device."""
+    shard = request.shard
+    if _shares_gpu(request):
+        unload(request.models)
+    shard.wait()  # rank 0 has written the manifests
+    if _shares_gpu(request) or shard.rank > 0:
+        networks = load_networks(request, folders, fetch=False)
+    of_first_rank = shard.gather(list(networks))[0]  # a larger GPU may have room for more
+    return {name: network for name, network in networks.items() if name in of_first_rank}
+
+
+def _teacher_of_a_world(request: Request) -> str | None:
+    """The first model that is a test world's teacher. The Fréchet distance compares the other models with it."""
+    for model in request.models:
+        if domain_of(model.domain).is_world and model.identity.get("kind") == "teacher":
+            return model.name
+    return None
+
+
+@contextmanager
+def _claimed(request: Request, names: Sequence[str]) -> Iterator[None]:
+    """Rank 0 locks the folders of these results inside this block."""
+    with ExitStack() as stack:
+        if request.shard.rank == 0:
+            for name in names:
+                stack.enter_context(claim(request.out / name))
+        yield
+
+
+def _scoring_bar(request: Request, all_media: Sequence[Media], bars: Progress) -> Sequence[Update]:
+    """One bar for all folders, with a function for each folder that updates it."""
+    kind, names = "images" if request.suite.frames == 1 else "clips", ", ".join(media.name for media in all_media)
+    sizes = [len(media.samples) for media in all_media]
+    return add_joint_bar(bars, f"measuring {kind} of {names}{_rank_note(request)}", sizes)
+
+
+def _rank_note(request: Request) -> str:
+    return f", process 1 of {request.shard.count}" if request.shard.count > 1 else ""

@@ -1,4 +1,4 @@
-"""The type of each setting that the benchmark's Python functions take by keyword. pdmd/io/arguments.py converts them."""
+"""The type of each setting that the benchmark's Python functions take by keyword. io/arguments.py converts them."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ from pdmd.sample import Guided, Sampler, load_model
 from pdmd.teachers.load import load_teacher
 
 from .. import features
-from ..measuring import load_networks, make_scorer, measure
+from ..measuring import measure
 from ..media.manifest import grouped
 from ..media.sample_folder import read_media
 from ..metrics.diversity.seeds_alike import seeds_alike
@@ -31,6 +31,7 @@ from ..results import embeddings, provenance
 from ..results.saved import read_saved
 from ..results.values import without_blank
 from ..run import run_suite
+from ..scorers import load_networks, make_scorer
 from ..suites import DIVERSITY, MOTION, Suite
 from .model_results import find_line, save_line
 from .students import ReproduceOptions, StudentRun, base_model, train_all

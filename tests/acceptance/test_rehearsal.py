@@ -21,7 +21,7 @@ from typing import Any
 
 import pytest
 
-from pdmd.benchmark import measuring
+from pdmd.benchmark import scorers
 from pdmd.benchmark.features import weights
 from pdmd.benchmark.media.manifest import read_manifest
 from pdmd.media import read_video
@@ -153,9 +153,9 @@ def machine(tmp_path, monkeypatch, cli, model_folder, judge) -> Iterator[Machine
         fetched.update({weights.SOURCES[name]: path for name, path in downloads.items()})
         return downloads
 
-    monkeypatch.setattr(measuring, "fetch_missing", fetch_missing)
+    monkeypatch.setattr(scorers, "fetch_missing", fetch_missing)
     monkeypatch.setattr(weights, "_cached", fetched.get)
-    monkeypatch.setattr(measuring, "GPU_BYTES", SCALE * measuring.GPU_BYTES)
+    monkeypatch.setattr(scorers, "GPU_BYTES", SCALE * scorers.GPU_BYTES)
     monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))  # scores of other tests would spare the card its work
     with serving(tmp_path / "hub", model_folder):
         yield machine

@@ -10,7 +10,7 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from pdmd.benchmark import measuring
+from pdmd.benchmark import scorers
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.measuring import measure
 from pdmd.benchmark.media.sample_folder import Media, read_media
@@ -147,10 +147,10 @@ def test_weights_that_are_nowhere_are_fetched_where_asked_for(renderer, tmp_path
 )
 def test_only_networks_that_a_metric_uses_are_fetched(suite, domain, seeds, expected, tmp_path, monkeypatch) -> None:
     fetched = set()
-    monkeypatch.setattr(measuring, "has_room", lambda device: True)
-    monkeypatch.setattr(measuring, "fetch_missing", lambda names, paths: fetched.update(names) or {})
+    monkeypatch.setattr(scorers, "has_room", lambda device: True)
+    monkeypatch.setattr(scorers, "fetch_missing", lambda names, paths: fetched.update(names) or {})
     media = Media(tmp_path, suite, "m", domain, (), seeds=seeds)
-    measuring.load_networks(
+    scorers.load_networks(
         Request(get_suite(suite), [], tmp_path / "out", media=[tmp_path / "clips"], fetch=True), [media]
     )
     assert fetched == expected

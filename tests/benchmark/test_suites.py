@@ -9,10 +9,10 @@ from importlib.resources import files
 import numpy as np
 import pytest
 
-from pdmd.benchmark.measuring import load_networks, make_scorer
 from pdmd.benchmark.media.sample_folder import Media
 from pdmd.benchmark.results import result
 from pdmd.benchmark.run import Request, run_suite
+from pdmd.benchmark.scorers import load_networks, make_scorer
 from pdmd.benchmark.suites import (
     NO_PROMPTS,
     PROMPT_VERSION,
@@ -130,7 +130,7 @@ def test_the_folders_of_prompts_say_which_domains_a_suite_has() -> None:
 
 @pytest.mark.parametrize("name", SUITES)
 def test_only_the_suite_text_loads_the_text_reader(name, tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr("pdmd.benchmark.measuring.load", lambda *_: None)  # the networks with cached weights
+    monkeypatch.setattr("pdmd.benchmark.scorers.load", lambda *_: None)  # the networks with cached weights
     for domain in "open", "sprites", NO_PROMPTS:
         networks = load_networks(Request(SUITES[name], [], tmp_path), [Media(tmp_path, name, "m", domain, ())])
         assert ("ocr" in networks) == (name == "text")

@@ -12,7 +12,7 @@ import pytest
 from PIL import Image
 
 import pdmd
-from pdmd.benchmark import measuring
+from pdmd.benchmark import scorers
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.compare.joint_report import differences
@@ -151,7 +151,7 @@ class Colours:
 
 def test_the_network_sees_each_picture_once(tmp_path, monkeypatch) -> None:
     rng, encoder = np.random.default_rng(0), Colours()
-    monkeypatch.setattr(measuring, "load", lambda name, *_: encoder if name == "dinov2" else None)
+    monkeypatch.setattr(scorers, "load", lambda name, *_: encoder if name == "dinov2" else None)
     colours = rng.integers(0, 256, (12, 3))
     for folder, shown in (("base", colours), ("student", np.roll(colours, 1, axis=0))):
         (tmp_path / folder).mkdir()
@@ -167,7 +167,7 @@ def test_the_network_sees_each_picture_once(tmp_path, monkeypatch) -> None:
 
 def test_coverage_falls_if_the_seeds_of_a_prompt_collapse(tmp_path, monkeypatch) -> None:
     rng = np.random.default_rng(0)
-    monkeypatch.setattr(measuring, "load", lambda name, *_: Colours() if name == "dinov2" else None)
+    monkeypatch.setattr(scorers, "load", lambda name, *_: Colours() if name == "dinov2" else None)
     centres = rng.integers(40, 216, (12, 3))
     for folder, seeds_differ in ("base", True), ("sound", True), ("collapsed", False):
         for name, centre in zip("abcdefghijkl", centres, strict=True):

@@ -12,7 +12,7 @@ import pandas as pd
 import pytest
 import torch
 
-from pdmd.benchmark import measuring
+from pdmd.benchmark import scorers
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.features import qwen_vl, weights
 from pdmd.benchmark.features.qwen_vl import QwenVL
@@ -112,14 +112,14 @@ def test_it_runs_unasked_on_a_large_gpu_only(folder, tmp_path, monkeypatch) -> N
     )
     request = Request(MOTION, [], tmp_path, media=[folder])
     media = Media(folder, "motion", "m", "open", [])
-    own = measuring.load_networks(replace(request, weights={"qwen_vl": folder}), [media])
+    own = scorers.load_networks(replace(request, weights={"qwen_vl": folder}), [media])
     assert [*Scorer(MOTION, own).sample_estimators(media)] == ["prompt_match"]
-    assert "qwen_vl" not in measuring.load_networks(request, [media])
+    assert "qwen_vl" not in scorers.load_networks(request, [media])
     missing = next(m for m in Scorer(MOTION, {}, "pdmd bench").absent(media) if m.metric == "prompt_match")
     assert "it needs a GPU of 20 GB" in missing.reason
     assert missing.command == "pdmd doctor --fetch qwen_vl && pdmd bench --device cuda"
-    monkeypatch.setattr(measuring, "has_room", lambda device: True)
-    assert "qwen_vl" in measuring.load_networks(request, [media])
+    monkeypatch.setattr(scorers, "has_room", lambda device: True)
+    assert "qwen_vl" in scorers.load_networks(request, [media])
     assert "prompt_match" not in {m.metric for m in Scorer(MOTION, {}).absent(replace(media, domain="sprites"))}
 
 
