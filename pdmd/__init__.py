@@ -1,12 +1,12 @@
 """Few-step distillation of diffusion models by distribution matching, and its measurement.
 
 The core, in reading order:    trainer, plan, step, rollout, loss, flow
-Its helpers:                   draw, trainees, protocol, errors; regression has the methods without a critic
+Its helpers:                   draw, trainees, protocol, trainer_checks, errors; regression (methods without a critic)
 The entrances:                 cli and commands/; api and flow_model in Python; config and recipes/ for the settings
-A run:                         train/, distributed/, memory/
+A run:                         train/, distributed/ (many processes), memory/ (estimates of memory and cost)
 Using a student:               sample/, export/
-The models:                    teachers/; domains/, sprites/ and pans/ (the test worlds)
-Files:                         io/, media/, prompt_files/
+The models:                    teachers/; domains/ (what prompts are about), sprites/ and pans/ (the test worlds)
+Files:                         io/, media/ (videos and images), prompt_files/
 Plumbing:                      _startup/, _compat/ (earlier versions)
 The benchmark:                 pdmd.benchmark, which is the folder benchmark/ of a checkout
 """

@@ -123,7 +123,7 @@ WEIGHTED_GRADIENTS = {"paper": _paper_gradient, "normalised": _normalised_gradie
 def student_loss(x_s: Tensor, sample: Rollout, gradient: Tensor) -> Tensor:
     """The student's loss, a scalar. x_s carries the graph, and usually has the same values as `sample.x_s`.
 
-    In `stepwise`, x_s is the result of jumping from one of the steps to the end. It is then also pulled towards the
+    With `each_step`, x_s is the result of jumping from one of the steps to the end. It is then also pulled towards the
     finished sample. Without that pull the early steps decide too little, and the last steps cannot make up for it.
     """
     pull = STRAIGHTEN * (x_s - sample.x_s).detach()

@@ -2,7 +2,7 @@
 
 A student makes a sample in N steps. A phase is a run of consecutive steps, from the noise level `start` down to s, and
 has its own network, the phase's expert. Phases are trained one after the other, or all together; the phases that are
-trained together are called a stage in the code. Most methods also train a critic, the fake score network. These methods
+trained together are called a stage in the code. Most methods train a critic, called `fake` in settings. These methods
 can begin with a warm start, in which the student learns by regression as in `path`. CausVid (arXiv 2412.07772) starts
 from regression, too. A method with one network can have two instead, which train together: see `with_two_networks`.
 
@@ -228,6 +228,7 @@ def split(
 ) -> tuple[Phase, ...]:
     """Split N steps into K phases of nearly equal length, the longer phases first. With `boundary` the first phase has
     that many steps, and the other phases share the rest. With `shared` all phases use the same expert.
+    `shift` is the steps' time shift: 5 suits large latents such as Wan's, and 1 suits small models.
 
     Raises ValueError unless 1 <= K <= N, or if the boundary leaves a phase without a step.
     """
@@ -263,7 +264,8 @@ def few_step(*, steps: int = 4, shift: float = 5.0) -> Plan:
 
 
 def stepwise(*, steps: int = 4, shift: float = 5.0) -> Plan:
-    """N steps, one phase. Every step gets a gradient, which does not flow through later steps."""
+    """N steps, one phase. Every step gets a gradient, which does not flow through later steps, and a pull towards the
+    finished sample (`loss.student_loss`)."""
     return Plan(split(steps, 1, shift, each_step=True))
 
 
@@ -313,7 +315,7 @@ METHODS: dict[str, Callable[..., Plan]] = {
     "trajectory": trajectory,
     "path": path,
 }
-#: What Phased DMD calls a method, if that is not its name here.
+#: A method's name in the Phased DMD paper -> its name here.
 PAPER_NAMES = {"dmd2": "sgts"}
 
 

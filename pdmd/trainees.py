@@ -1,7 +1,7 @@
 """The networks of an update, and how micro-batches pass through them when memory is short. step.py has the method.
 
-Usually each micro-batch goes forward and backward through all networks before the next one starts. If the teacher is
-offloaded, all micro-batches form one group, so that the teacher is moved to the device only once.
+Usually each micro-batch goes forward and backward through all networks before the next one starts. If a run offloads
+the teacher, all micro-batches form one group, so that the teacher is moved to the device only once.
 """
 
 from __future__ import annotations

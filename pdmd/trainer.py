@@ -12,6 +12,7 @@ only in their plan:
     SGTS        `sgts` stops at a random step and jumps to the clean sample. Only that jump carries gradient.
     Phased DMD  `phased` splits the steps into phases, and trains an expert for each phase in turn. A phase ends at a
                 noise level s, so the critic learns from noisy samples x_s, and t lies between s and 1.
+                Within a phase of several steps, it uses SGTS.
 
 Read on in plan.py (the methods), step.py (the two updates), rollout.py, loss.py and flow.py (the equations).
 """
@@ -27,13 +28,14 @@ import torch
 from torch import Tensor, nn
 
 from pdmd.draw import Batch, Stream, draw, random_stream
-from pdmd.errors import UserError, check_number
+from pdmd.errors import UserError
 from pdmd.plan import WARM_START, Phase, Plan, stage_at, training_schedule
 from pdmd.protocol import Cond, Teacher
 from pdmd.regression import WARM_START_BETA1, follow_teacher, share_warm_start, warm_start_plan
 from pdmd.rollout import Experts, simulate
 from pdmd.step import StudentLoss, dmd_loss, fresh_samples, reused_samples, update_critic, update_student
 from pdmd.trainees import Nets, Trainee, Update
+from pdmd.trainer_checks import check_copies, check_numbers, check_plan, check_teacher
 
 __all__ = ["Trainer"]
 
@@ -58,10 +60,9 @@ class Trainer:
         critic_lr: The critic's learning rate.
         warm_start_lr: The learning rate of the plan's warm start; by default `lr`.
         lr_decay: The student's learning rate warms up, then decays linearly to zero in each stage.
-        betas: AdamW's betas.
+        betas: AdamW's betas. Gradients are clipped to norm 1.
         loss: The student's loss, a function like `pdmd.step.dmd_loss`.
         seed: With the number of an update, it determines all random numbers of that update.
-        done: The number of updates made so far.
     """
 
     teacher: Teacher
@@ -78,7 +79,8 @@ class Trainer:
     betas: tuple[float, float] = (0.0, 0.999)
     loss: StudentLoss = dmd_loss
     seed: int = 0
-    done: int = 0
+
+    done = 0  # the number of updates made so far
 
     def __post_init__(self) -> None:
         self._check_arguments()
@@ -89,7 +91,11 @@ class Trainer:
     # Training
 
     def step(self) -> dict[str, float]:
-        """Make one update, and end the stage after its last update. Returns the metrics, named as in metrics.jsonl."""
+        """Make one update, and end the stage after its last update.
+
+        Returns `fake_loss`, the critic's lag behind the student (`critic_gap`); `gradient`, the mean square of the
+        distribution matching gradient at the samples; and `gradient_norm`, the norm of the weights' gradient.
+        """
         if self.finished:
             raise UserError(f"the trainer has made all its {self.done} updates; to train longer, give it more updates=")
         metrics = self.update()
@@ -210,7 +216,9 @@ class Trainer:
         return [self.teacher.network(self.plan.level(k)) for k in range(max(self.plan.experts) + 1)]
 
     def _new_critic(self) -> nn.Module:
-        return self.teacher.network(self.plan.fake_level(self.stage))
+        critic = self.teacher.network(self.plan.fake_level(self.stage))
+        check_copies([*self.experts, critic])
+        return critic
 
     def _trainee(self, role: Literal["student", "critic"], net: nn.Module, lr: float) -> Trainee:
         if not any(weights.requires_grad for weights in net.parameters()):
@@ -262,15 +270,12 @@ class Trainer:
         return self.teacher.training_conditions() if self.cond is None else self.cond
 
     def _check_arguments(self) -> None:
-        if not hasattr(self.teacher, "guided"):
-            raise UserError("Trainer: that is not a loaded teacher; give pdmd.teachers.load_teacher(name or FlowModel)")
-        if not isinstance(self.plan, Plan):
-            raise UserError(f"Trainer: plan is a {type(self.plan).__name__}; give a Plan, such as pdmd.plan.phased()")
-        if self.cond is not None and not (hasattr(self.cond, "to") and len(self.cond)):
-            raise UserError("Trainer: cond is empty or not encoded; give teacher.encode(prompts)")
+        check_teacher(self.teacher, self.cond)
+        check_plan(self.plan)
+        check_numbers(vars(self))
+        if not callable(self.loss):
+            raise UserError(f"Trainer: loss is {self.loss!r}; give a function like pdmd.step.dmd_loss")
         if self.loss is not dmd_loss and not self.plan.has_fake:
             raise UserError("Trainer: a plan without a critic would not use loss=; leave it out")
         if self.warm_start_lr and not self.plan.warm_start:
             raise UserError("Trainer: a plan without a warm start would not use warm_start_lr=; leave it out")
-        for name, lowest in {"batch": 1, "accumulate": 1, "lr": 0, "critic_lr": 0, "seed": 0, "done": 0}.items():
-            check_number(f"Trainer: {name}", getattr(self, name), lowest)

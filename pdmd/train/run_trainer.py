@@ -29,7 +29,7 @@ class RunTrainer(Trainer):
 
     def __init__(self, task: Task, done: int = 0) -> None:
         config = task.config
-        self.task, self.config = task, config
+        self.task, self.config, self.done = task, config, done
         super().__init__(
             task.teacher,
             config.plan(),
@@ -38,12 +38,14 @@ class RunTrainer(Trainer):
             accumulate=config.accumulate,
             lr=config.lr,
             critic_lr=config.fake_lr,
-            warm_start_lr=config.warm_start_lr if config.warm_start else None,
+            warm_start_lr=config.warm_start_lr,
             lr_decay=config.lr_decay,
             betas=(config.beta1, config.beta2),
             seed=config.seed,
-            done=done,
         )
+
+    def _check_arguments(self) -> None:
+        """A Config has its own checks, whose messages name the settings."""
 
     # Networks
 

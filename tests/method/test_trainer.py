@@ -12,7 +12,7 @@ from torch.nn.utils import parameters_to_vector
 import pdmd
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.plan import METHODS, WARM_START, WarmStart, path, phased, sgts, stage_at, training_schedule
+from pdmd.plan import METHODS, WARM_START, Phase, Plan, WarmStart, path, phased, sgts, stage_at, training_schedule
 from pdmd.protocol import Teacher
 from pdmd.step import dmd_loss
 from pdmd.teachers import load_teacher
@@ -169,7 +169,17 @@ def test_the_schedule_skips_a_stage_without_updates():
         ({"cond": ["a dog"]}, "teacher.encode"),
         ({"updates": 1}, "at least 2"),
         ({"updates": [1, 2, 3]}, "2 stage"),
-        ({"batch": 0}, "batch 0"),
+        ({"batch": 0}, "batch is 0"),
+        ({"updates": 4.0}, "updates is 4.0"),
+        ({"lr": "1e-4"}, "lr is '1e-4'"),
+        ({"plan": Plan(())}, "last phase"),
+        ({"plan": Plan((Phase((1000, 500, 0), 0, 1, 0),))}, "from at most 1"),
+        ({"plan": Plan((Phase((1, 0), 0, 1, 1),))}, "number them from 0"),
+        ({"plan": Plan((Phase((1, 0.5), 0, 1, 0), Phase((0.5, 0), 0, 1, 1)))}, "end <= low"),
+        ({"plan": Plan((Phase((1, 0.5), 0.5, 1, 0), Phase((0.4, 0), 0, 1, 1)))}, "must start at 0.5"),
+        ({"plan": replace(sgts(), ema=1)}, "plan.ema"),
+        ({"plan": replace(sgts(), fits=0)}, "plan.fits"),
+        ({"plan": replace(sgts(), warm_start=WarmStart(2, sgts()))}, "plan.warm_start"),
         ({"warm_start_lr": 0.1}, "without a warm start"),
         ({"plan": path(), "loss": lambda *_: 0}, "without a critic"),
     ],
@@ -177,6 +187,14 @@ def test_the_schedule_skips_a_stage_without_updates():
 def test_an_argument_that_cannot_be_used_is_refused(arguments, message):
     with pytest.raises(UserError, match=message):
         Trainer(**{"teacher": MIXTURE, "plan": phased()} | arguments)
+
+
+def test_a_teacher_that_does_not_copy_its_network_is_refused():
+    """The student and the critic would be the teacher, and nothing would show it."""
+    teacher = Gaussians()
+    teacher.network = lambda t: teacher.net
+    with pytest.raises(UserError, match="a new copy"):
+        Trainer(teacher, sgts())
 
 
 def test_the_file_stays_short_enough_to_read():
