@@ -7,6 +7,7 @@ theme:
   highlightjs: false  # a reader's browser would get it from a third party, and it guesses what language a line is in
 nav:
   - index.md
+  - install.md
   - Train: [train.md, python.md, pipelines.md, cifar.md, teachers.md, paper.md, settings.md, symptoms.md, export.md]
   - Measure: [measure.md, models.md, compare.md, metrics.md]
   - How it works: [method.md, findings.md, extend.md]

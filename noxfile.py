@@ -19,7 +19,7 @@ nox -s gpu              does the trainer run on this machine's GPU, and how fast
 nox -s regression       train the default students, run the suites; fails where one is worse than reports/baselines/
 
 The first run of a session installs the versions in constraints.txt, which takes some minutes; later runs take seconds.
-Without a GPU, set PIP_EXTRA_INDEX_URL as README.md says: the package index's own torch brings gigabytes of CUDA along.
+Without a GPU, set PIP_EXTRA_INDEX_URL as docs/install.md says: the package index's torch brings gigabytes of CUDA.
 """
 
 from __future__ import annotations
@@ -270,6 +270,7 @@ def torture(session: nox.Session) -> None:
 
     On Linux as root (a disk is mounted), Python 3.11 to 3.13, with Chromium. A test that is skipped fails the session,
     which says what it wants. The variables PDMD_KILLS, PDMD_EXAMPLES, PDMD_STEPS and PDMD_CLIPS choose other sizes.
+    The fuzzer is guided only by Python code, not by the decoders.
     """
     install(session)
     session.install("-c", "constraints.txt", "atheris")

@@ -15,7 +15,7 @@ from pdmd.io.strict import Count, Range, read
 SPEED = "speed"
 #: A part of sampling is named if it takes more than this share of the time. Some models have no text encoder.
 MIN_SHARE_SHOWN = 0.001
-#: A time is unsure if sampling waited for a CPU for more than this share of it, or if the standard deviation of the
+#: A time is unreliable if sampling waited for a CPU for more than this share of it, or if the standard deviation of the
 #: batches' times is more than this share of their mean.
 MAX_WAITING_SHARE, MAX_BATCH_SPREAD = 0.1, 0.2
 Seconds = Annotated[float, Range(0, 10**9)]
@@ -74,7 +74,7 @@ class Speed:
 
     @property
     def doubt(self) -> str:
-        """Why the seconds are unsure; empty if nothing suggests that they are."""
+        """Why the seconds are unreliable; empty if nothing suggests that they are."""
         if (self.waiting_share or 0) > MAX_WAITING_SHARE:
             return "the machine was busy"
         if (self.batch_spread or 0) > MAX_BATCH_SPREAD:
@@ -117,7 +117,7 @@ def read_speed(record: object) -> Speed | None:
 class Speedup:
     """The base's cost over the student's: in NFE, in the time of denoising, and in the time from prompt to
     pixels. The two times are None if the models were timed under different conditions; `problem` then names both.
-    `doubt` says why the two times are unsure, if they are. Against a function, the NFE is None, and both times are
+    `doubt` says why the two times are unreliable, if they are. Against a function, the NFE is None, and both times are
     from prompt to pixels."""
 
     network_calls: float | None
@@ -164,7 +164,7 @@ def speedup(base: Speed | None, student: Speed | None) -> Speedup | None:
 
 
 def _with_doubt(text: str, doubt: str) -> str:
-    return f"{text}, which is unsure since {doubt}" if doubt else text
+    return f"{text} (timing unreliable: {doubt})" if doubt else text
 
 
 def rounded(value: float) -> str:

@@ -1,1 +1,9 @@
-"""The tests. Their folders mirror the packages."""
+"""pdmd's tests. Most folders mirror pdmd/ and benchmark/. The others:
+
+method/      the core, against closed forms
+acceptance/  the manual's commands, typed into a terminal
+released/    what earlier releases offered and stored
+docs/        the manual's links, commands and tables, and the examples
+support/     helpers: tiny pipelines, simulated GPUs, damaged files
+scripts/     programs that make a report's figures or a generated page
+"""

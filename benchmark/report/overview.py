@@ -66,7 +66,7 @@ class Row:
         return figure(metric.value, metric.unit).replace("\xa0", " ") if metric else ABSENT
 
     def cost_cells(self) -> list[str]:
-        """The NFE, the seconds and the speed-up. A question mark follows a figure that is unsure."""
+        """The NFE, the seconds and the speed-up. A question mark follows a figure that is unreliable."""
         if self.speed is None:
             return [ABSENT] * 3
         seconds = rounded(self.speed.seconds) + "?" * bool(self.speed.doubt)
@@ -141,12 +141,12 @@ class Overview:
 
     @property
     def doubts(self) -> list[str]:
-        """Why some of the times are unsure."""
+        """Why some of the times are unreliable."""
         return list(dict.fromkeys(row.speed.doubt for row in self.rows if row.speed and row.speed.doubt))
 
     @property
     def legend(self) -> list[str]:
-        """How to read the table, and which of its times are unsure."""
+        """How to read the table, and which of its times are unreliable."""
         result = self.base.saved.result
         sentences = []
         for name in self.metrics:

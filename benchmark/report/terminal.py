@@ -107,7 +107,7 @@ def show_overview(overview: Overview, console: Console | None = None) -> None:
     parts += [Text()] * bool(parts)
     base = overview.base.saved.result
     caption = f"{base.suite}: {base.expected} {base.units}"
-    parts.append(Text.assemble((visible(caption), "bold"), " (? marks an unsure time)" if overview.doubts else ""))
+    parts.append(Text.assemble((visible(caption), "bold"), " (? marks an unreliable time)" if overview.doubts else ""))
     parts += [_overview_table(overview, console), Text()]
     one_line_each = len(overview.remarks) > MAX_WRAPPED_REMARKS
     for remark in overview.remarks:

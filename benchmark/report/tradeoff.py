@@ -46,8 +46,8 @@ def plots(overview: Overview) -> list[Plot]:
     if len(speeds) < 2:
         return []
     if len({speed.conditions for speed in speeds.values()}) == 1:
-        unsure = " (unsure)" if any(speed.doubt for speed in speeds.values()) else ""
-        cost, costs = f"seconds a sample{unsure}", {number: speed.seconds for number, speed in speeds.items()}
+        unreliable = " (unreliable)" if any(speed.doubt for speed in speeds.values()) else ""
+        cost, costs = f"seconds a sample{unreliable}", {number: speed.seconds for number, speed in speeds.items()}
     else:
         cost = NFE
         costs = {number: speed.network_calls for number, speed in speeds.items() if speed.network_calls}

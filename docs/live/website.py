@@ -1,5 +1,5 @@
 """A hook of mkdocs: README.md is the website's first page. Of what it links to outside docs/, pictures are copied, and
-links to other files lead to the repository."""
+links to other files lead to the repository. api.md also gets the docstrings that docstrings.txt lists."""
 
 from __future__ import annotations
 
@@ -32,6 +32,8 @@ def on_files(files: Files, config: Any) -> Files:
 def on_page_markdown(markdown: str, page: Any, config: Any, files: Files) -> str:
     """Turn links to other files of the repository into links to it, and copy its pictures."""
     folder = ROOT if page.file.src_uri == "index.md" else ROOT / "docs"
+    if page.file.src_uri == "api.md":
+        markdown += "\n" + Path(__file__).with_name("docstrings.txt").read_text(encoding="utf-8")
 
     def replaced(match: re.Match[str]) -> str:
         path = (folder / match[2]).resolve()

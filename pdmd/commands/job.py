@@ -231,7 +231,7 @@ def _load(
     if source.module and not source.module.has_pixels and config.probe_every:
         config = replace(config, probe_every=0)
         warn_once(
-            f"samples of the shape {source.module.shape} are no pictures, so the run has no validation and no "
+            f"samples of the shape {source.module.shape} are not images, so the run has no validation and no "
             "previews; for those, give FlowModel a to_pixels, or set probe_every=0 to hide this warning"
         )
     first_size, *other_sizes = size_settings(config, source)

@@ -153,13 +153,13 @@ def _own_module(teacher: str | None) -> FlowModel | None:
 
 
 def _write_array(model: Sampler, prompt: str, seeds: list[int], frames: int | None, path: Path) -> Path:
-    """Write samples that are no pictures as an array of numpy, with a row for each seed. Returns the path."""
+    """Write samples that are not images as an array of numpy, with a row for each seed. Returns the path."""
     import numpy as np
 
     from pdmd.sample import check_finite
 
     if path.suffix != ".npy":
-        raise UserError(f"--out {path}: the samples of {model.name} are no pictures, and need .npy")
+        raise UserError(f"--out {path}: the samples of {model.name} are not images, and need .npy")
     check_place("--out", path)
     samples, content = model.latents([prompt], seeds, frames), BytesIO()
     check_finite(samples, model.name, seeds)

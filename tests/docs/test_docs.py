@@ -2,14 +2,17 @@
 
 import dataclasses
 import importlib.util
+import inspect
 import re
 import runpy
 import shlex
 from pathlib import Path
+from pkgutil import resolve_name
 
 import pytest
 import typer
 
+import pdmd
 from pdmd.cli import app
 from pdmd.config import Config
 from tests.scripts.settings_page import page, sections
@@ -31,6 +34,19 @@ def test_every_setting_has_a_sentence():
     described = {key: sentence for section in sections().values() for key, sentence in section.items()}
     assert list(described) == [field.name for field in dataclasses.fields(Config)]
     assert all(sentence.endswith(".") for sentence in described.values())
+
+
+def test_the_reference_has_every_function_with_its_arguments_and_defaults():
+    text = (ROOT / "docs" / "api.md").read_text(encoding="utf-8")
+    documented = dict(re.findall(r"^(pdmd\.[\w.]+)\((.*?)\)$", text, re.MULTILINE | re.DOTALL))
+    assert {f"pdmd.{name}" for name in pdmd.__all__} - documented.keys() == {"pdmd.__version__"}
+    for name, arguments in documented.items():
+        actual = [p.replace(annotation=p.empty) for p in inspect.signature(resolve_name(name)).parameters.values()]
+        assert list(inspect.signature(eval(f"(lambda {arguments}: 0)")).parameters.values()) == actual, name
+
+
+def test_all_pages_together_stay_short():
+    assert sum(len(path.read_text(encoding="utf-8").split()) for path in PAGES) <= 40_000
 
 
 def anchors(page: Path) -> set[str]:

@@ -115,10 +115,9 @@ def test_the_examples_of_digits_from_an_installed_wheel(installed, tmp_path):
 
 @pytest.mark.long
 def test_the_ten_lines_of_the_manual(tmp_path, monkeypatch):
-    """README has the same lines. They run on an untrained network, shortened, and with random weights for LPIPS."""
+    """They run on an untrained network, shortened, and with random weights for LPIPS."""
     blocks = re.findall(r"```python\n(.*?)```", (EXAMPLES.parent / "docs/python.md").read_text(), re.DOTALL)
     lines, loading = blocks[0], next(block for block in blocks if "load_student" in block)
-    assert lines in (EXAMPLES.parent / "README.md").read_text()
     monkeypatch.chdir(tmp_path)
     torch.save(alexnet().state_dict(), "alexnet.pth")
     lines = lines.replace("=200", "=4").replace("fetch=True", "limit=2, weights={'lpips_trunk': 'alexnet.pth'}")

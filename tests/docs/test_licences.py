@@ -1,5 +1,6 @@
-"""reports/licences/README.md lists all that an installation of pdmd brings along, and all that nox installs."""
+"""reports/licences/packages.csv lists all that an installation of pdmd brings along, and all that nox installs."""
 
+import csv
 import re
 from fnmatch import fnmatch
 from importlib.metadata import Distribution, PackageNotFoundError, distribution
@@ -9,14 +10,13 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 ROOT = Path(__file__).resolve().parents[2]
-LONGEST = 60  # characters of a licence in the page; some packages state the whole text
+LONGEST = 60  # characters of a licence in the table; some packages state the whole text
 
 
 def listed() -> dict[str, list[str]]:
     """Package -> version, licence, and what it is for."""
-    text = (ROOT / "reports" / "licences" / "README.md").read_text(encoding="utf-8")
-    cells = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| ")]
-    return {name: rest for name, *rest in cells if name not in ("package", "---")}
+    with (ROOT / "reports" / "licences" / "packages.csv").open(encoding="utf-8", newline="") as file:
+        return {row["package"]: [row["version"], row["licence"], row["needed by"]] for row in csv.DictReader(file)}
 
 
 def is_listed(name: str) -> bool:
@@ -46,7 +46,7 @@ def test_every_package_that_pdmd_brings_along_is_listed():
             needs = map(Requirement, packages[name].requires or ())
             waiting += [need.name for need in needs if need.marker is None or need.marker.evaluate({"extra": ""})]
     missing = [name for name in packages if name != "pdmd" and not is_listed(name)]
-    assert [f"| {name} | {packages[name].version} | {licence(packages[name])} | |" for name in missing] == []
+    assert [f"{name},{packages[name].version},{licence(packages[name])}" for name in missing] == []
 
 
 def test_the_packages_of_a_cuda_build_are_listed():

@@ -12,16 +12,16 @@ def reported_peaks() -> dict[str, dict[str, float]]:
     """The table in reports/gpu/README.md: GB by teacher and column."""
     page = (ROOT / "reports/gpu/README.md").read_text(encoding="utf-8")
     table = {}
-    for teacher, card, cells in re.findall(r"^\| (\S+) \| (\d+) GB \| (.*) \|$", page, re.MULTILINE):
-        values = [int(card), *map(float, cells.split(" | "))]
-        table[teacher] = dict(zip(("card", "usable", *COLUMNS), values, strict=True))
+    for teacher, cells in re.findall(r"^\| (\S+) \| (\d.*) \|$", page, re.MULTILINE):
+        values = map(float, cells.split(" | "))
+        table[teacher] = dict(zip(("usable", *COLUMNS), values, strict=True))
     return table
 
 
 def test_the_reported_peaks_fit_the_cards_of_readme() -> None:
     """A new row or a smaller card in README needs a simulation first."""
     table = reported_peaks()
-    assert {teacher: row["card"] for teacher, row in table.items()} == readme_cards() != {}
+    assert list(table) == list(readme_cards()) != []
     for teacher, card in readme_cards().items():
         assert table[teacher]["usable"] == round(usable_bytes(card) / GB, 1)
         assert max(table[teacher][column] for column in COLUMNS) <= table[teacher]["usable"]

@@ -44,13 +44,13 @@ def usable_bytes(card: int) -> float:
 
 
 def main() -> None:
-    print(f"| teacher | card | usable | {' | '.join(COLUMNS)} |")
-    print("|---" * (3 + len(COLUMNS)) + "|")
+    print(f"| teacher | usable | {' | '.join(COLUMNS)} |")
+    print("|---" * (2 + len(COLUMNS)) + "|")
     for teacher, card in readme_cards().items():
         size = usable_bytes(card)
         peaks = [peak(teacher.lower(), size) for peak in COLUMNS.values()]
         cells = [f"{value / GB:.1f}" for value in (size, *peaks)]
-        print(f"| {teacher} | {card} GB | {' | '.join(cells)} |", flush=True)
+        print(f"| {teacher} | {' | '.join(cells)} |", flush=True)
 
 
 if __name__ == "__main__":

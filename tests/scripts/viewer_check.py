@@ -1,4 +1,4 @@
-"""How often does `pdmd compare` accuse a good student, and does it name real artefacts? See reports/viewer.
+"""How often does `pdmd compare` accuse a good student, and does it name real artefacts? See reports/artefacts.
 
     python -m tests.scripts.viewer_check FILM OUT [DRAWS]
 

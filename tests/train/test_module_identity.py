@@ -244,7 +244,7 @@ def test_a_student_that_is_changed_in_memory_has_another_identity(change, finish
     assert student.identity == student.identity
 
 
-# Samples that are no pictures, and the command line
+# Samples that are not images, and the command line
 
 
 def test_points_are_distilled_and_drawn_and_what_needs_pixels_is_named(cli, tmp_path, capsys):
@@ -252,7 +252,7 @@ def test_points_are_distilled_and_drawn_and_what_needs_pixels_is_named(cli, tmp_
     assert "no validation and no previews" in capsys.readouterr().err
     points = student.latents([""], seeds=[0, 1, 2])
     assert points.shape == (3, 2)
-    with pytest.raises(UserError, match=r"no picture; call latents"):
+    with pytest.raises(UserError, match=r"not an image; call latents"):
         student.generate([""], [0])
     command = "sample", "run", f"--teacher={own_modules.__file__}:points", "--seed=0", "--seed=1", "--seed=2"
     assert cli(*command) == 0

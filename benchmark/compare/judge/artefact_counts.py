@@ -34,7 +34,7 @@ UNPAIRED_ALPHA_SHARE = 0.8
 #: the second (three against none) if it rose by LISTED_RISE.
 LISTED_P, LISTED_P_IF_FREQUENT, LISTED_RISE = 0.07, 0.13, 1 / 6
 #: The headline also names a rise that is not significant, if the base does not have the artefact at all: from this many
-#: prompts and this share of the samples on, or from two prompts on for a rare artefact. See reports/viewer.
+#: prompts and this share of the samples on, or from two prompts on for a rare artefact. See reports/artefacts.
 HEADLINE_PROMPTS, HEADLINE_RISE, HEADLINE_PROMPTS_IF_RARE = 4, 0.25, 2
 ROUNDING = 1e-9
 

@@ -255,7 +255,7 @@ class ModuleTeacher(Teacher):
         """Without `check_range`, pixels are clamped, so that a student that overshoots does not end its run."""
         if not self.model.has_pixels:
             raise UserError(
-                f"the samples of {self.name} have the shape {self.model.shape}, which is no picture; call "
+                f"the samples of {self.name} have the shape {self.model.shape}, which is not an image; call "
                 "latents(prompts, seeds) for them, or give FlowModel a to_pixels"
             )
         to_pixels = self.model.to_pixels

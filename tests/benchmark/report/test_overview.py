@@ -1,4 +1,4 @@
-"""Several models share one table, with the verdicts of `pdmd compare`, and with times that say if they are unsure."""
+"""Several models share one table, with the verdicts of `pdmd compare`. It marks unreliable times."""
 
 from __future__ import annotations
 
@@ -166,14 +166,14 @@ def test_models_are_plotted_at_their_time_and_share(results) -> None:
     assert student.top <= student.y <= student.bottom
 
 
-def test_a_time_from_a_busy_machine_is_called_unsure(results, tmp_path) -> None:
+def test_a_time_from_a_busy_machine_is_called_unreliable(results, tmp_path) -> None:
     """Under load a student with 20 times fewer calls was once said to be 31 times as fast."""
     overview = overview_of(results["teacher"], result(tmp_path / "busy", 4, waiting=0.5))
     assert overview.cells(overview.rows[1])[2:4] == ["0.4?", "20x?"]
-    assert "unsure since the machine was busy" in overview.answers[0]
+    assert "timing unreliable: the machine was busy" in overview.answers[0]
     assert overview.legend[-1].startswith("? Unsure")
     assert "uneven" in str(speedup(replace(TEACHER, batch_spread=0.5), TEACHER))
-    assert "unsure" not in str(speedup(replace(TEACHER, waiting_share=0.02, batch_spread=0.05), TEACHER))
+    assert "unreliable" not in str(speedup(replace(TEACHER, waiting_share=0.02, batch_spread=0.05), TEACHER))
 
 
 def test_a_speed_of_an_earlier_version_is_read() -> None:
