@@ -383,7 +383,8 @@ def on_grid(plan: Plan, grid: Sequence[float]) -> Plan:
     phases = []
     for phase in plan.phases:
         times = tuple(moved[t] for t in phase.times)
-        phases.append(replace(phase, times=times, low=moved[phase.low], high=moved[phase.high]))
+        low, high = moved.get(phase.low, phase.low), moved.get(phase.high, phase.high)
+        phases.append(replace(phase, times=times, low=low, high=high))
     return replace(plan, phases=tuple(phases))
 
 

@@ -6,7 +6,7 @@ the teacher, all micro-batches form one group, so that the teacher is moved to t
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 
@@ -70,6 +70,13 @@ class Trainee:
         self.optimizer.step()
         finite(f"{name}_weights", _unsharded(torch.nn.utils.get_total_norm(weights)))
         return norm
+
+    def descend(self, losses: Iterable[Tensor], name: str, unit: bool = False) -> Tensor:
+        """Take one optimiser step on the sum of the losses. Each loss is backpropagated before the next is computed."""
+        self.clear_gradient()
+        for loss in losses:
+            self.backward(loss)
+        return self.step(name, unit)
 
 
 def _unsharded(norm: Tensor) -> Tensor:

@@ -35,7 +35,7 @@ from pdmd.regression import WARM_START_BETA1, follow_teacher, share_warm_start, 
 from pdmd.rollout import Experts, simulate
 from pdmd.step import StudentLoss, dmd_loss, fresh_samples, reused_samples, update_critic, update_student
 from pdmd.trainees import Nets, Trainee, Update
-from pdmd.trainer_checks import check_copies, check_numbers, check_plan, check_teacher
+from pdmd.trainer_checks import check_copies, check_encoded, check_numbers, check_plan, check_teacher
 
 __all__ = ["Trainer"]
 
@@ -146,6 +146,7 @@ class Trainer:
 
     def sample(self, cond: Cond, seed: int = 0) -> Tensor:
         """The student's latents (n, ...) for n conditions. A stage that has not ended uses its latest weights."""
+        check_encoded(cond)
         z = self.teacher.initial_noise(len(cond), self.plan.grid[0], random_stream(seed))
         return simulate(self.teacher.velocity, self.experts, self.plan.phases, z, cond.to(z.device))
 
@@ -223,7 +224,8 @@ class Trainer:
     def _trainee(self, role: Literal["student", "critic"], net: nn.Module, lr: float) -> Trainee:
         if not any(weights.requires_grad for weights in net.parameters()):
             raise UserError(f"the {role} has no trainable parameters; unfreeze the network that the teacher copies")
-        betas = (WARM_START_BETA1, self.betas[1]) if self.stage == WARM_START else self.betas
+        beta1, beta2 = map(float, self.betas)
+        betas = (WARM_START_BETA1 if self.stage == WARM_START else beta1, beta2)
         fused = next(net.parameters()).device.type in FUSED
         return Trainee(net, torch.optim.AdamW(net.parameters(), lr, betas, weight_decay=0.0, fused=fused))
 
@@ -270,9 +272,11 @@ class Trainer:
         return self.teacher.training_conditions() if self.cond is None else self.cond
 
     def _check_arguments(self) -> None:
-        check_teacher(self.teacher, self.cond)
         check_plan(self.plan)
+        check_teacher(self.teacher, self.plan)
         check_numbers(vars(self))
+        if self.cond is not None:
+            check_encoded(self.cond)
         if not callable(self.loss):
             raise UserError(f"Trainer: loss is {self.loss!r}; give a function like pdmd.step.dmd_loss")
         if self.loss is not dmd_loss and not self.plan.has_fake:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from numbers import Integral, Real
 from typing import Any
@@ -30,10 +30,15 @@ def _check_positive(name: str, number: Any) -> None:
     _require(isinstance(number, Real) and float(number) > 0, f"{name} is {number!r}; give a number above 0")
 
 
-def check_teacher(teacher: object, cond: Any) -> None:
+def check_teacher(teacher: Any, plan: Plan) -> None:
+    """pdmd's own teachers also know at which noise levels they can have a student."""
     _require(hasattr(teacher, "guided"), "the teacher is not loaded; give pdmd.teachers.load_teacher(teacher)")
-    if cond is not None:
-        _require(hasattr(cond, "to") and len(cond), "cond is empty or not encoded; give teacher.encode(prompts)")
+    if hasattr(teacher, "check_student"):
+        teacher.check_student(plan.grid, False)
+
+
+def check_encoded(cond: Any) -> None:
+    _require(hasattr(cond, "to") and len(cond), "cond is empty or not encoded; give teacher.encode(prompts)")
 
 
 def check_copies(nets: Sequence[nn.Module]) -> None:
@@ -43,21 +48,25 @@ def check_copies(nets: Sequence[nn.Module]) -> None:
 
 
 def check_numbers(arguments: Mapping[str, Any]) -> None:
-    """Check the counts and the learning rates among a Trainer's arguments."""
+    """Check the counts and the optimisers' settings among a Trainer's arguments."""
     for name, lowest in ("batch", 1), ("accumulate", 1), ("seed", 0):
         _check_count(name, arguments[name], lowest)
     updates = arguments["updates"]
-    for count in updates if isinstance(updates, Iterable) else [updates]:
+    for count in updates if isinstance(updates, list | tuple) else [updates]:
         _check_count("updates", count, 0)
     for name in "lr", "critic_lr":
         _check_positive(name, arguments[name])
     if arguments["warm_start_lr"] is not None:
         _check_positive("warm_start_lr", arguments["warm_start_lr"])
+    lr_decay, betas = arguments["lr_decay"], arguments["betas"]
+    _require(lr_decay in (True, False), f"lr_decay is {lr_decay!r}; give True or False")
+    _require(isinstance(betas, list | tuple) and len(betas) == 2, f"betas is {betas!r}; give two numbers")
 
 
 def check_plan(plan: Plan) -> None:
     """Check a plan, which may have been built by hand."""
     _require(isinstance(plan, Plan), f"plan is a {type(plan).__name__}; give a Plan, such as pdmd.plan.phased()")
+    _require(isinstance(plan.phases, list | tuple), "plan.phases must be a tuple of phases")
     for phase in plan.phases:
         _check_phase(phase)
     _require(plan.phases and plan.phases[-1].end == 0, "the plan needs a last phase that ends at noise level 0")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from operator import attrgetter
 
@@ -10,7 +10,7 @@ import torch
 from torch import Generator, Tensor, nn
 
 from pdmd import draw as drawing
-from pdmd import step, trainees
+from pdmd import step
 from pdmd._compat.earlier_names import also_accepts, earlier_keywords
 from pdmd.draw import Batch
 from pdmd.flow import renoise
@@ -18,20 +18,9 @@ from pdmd.loss import importance_weight
 from pdmd.plan import Phase, Plan
 from pdmd.rollout import Rollout
 from pdmd.teachers import Cond, Teacher
-from pdmd.trainees import BeforePart, Nets, in_groups, nothing
+from pdmd.trainees import BeforePart, Nets, Trainee, in_groups, nothing
 
 # Up to version 0.5.0, which called the critic `fake`
-
-
-class Trainee(trainees.Trainee):
-    """A network in training, with a whole update in one call."""
-
-    def descend(self, losses: Iterable[Tensor], name: str, unit: bool = False) -> Tensor:
-        """Take one optimiser step on the sum of the losses. Each loss is backpropagated before the next is computed."""
-        self.clear_gradient()
-        for loss in losses:
-            self.backward(loss)
-        return self.step(name, unit)
 
 
 @dataclass(frozen=True)
@@ -39,8 +28,8 @@ class Networks:
     """`Nets` with the earlier names of its fields. It has all members of `Nets`, so the updates take either."""
 
     teacher: Teacher
-    expert: trainees.Trainee
-    fake: trainees.Trainee | None
+    expert: Trainee
+    fake: Trainee | None
     level: float | None = None
 
     student = property(attrgetter("expert"))

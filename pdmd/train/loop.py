@@ -86,7 +86,7 @@ def _all_steps(run: Run, task: Task, resume: bool, report: Reporter) -> RunTrain
                 validator = None
                 trainer.end_stage()
                 if not trainer.finished:
-                    _prepare_precision(trainer)
+                    keep_small_updates(trainer)
                     if stage == WARM_START:
                         report.log(trainer.learning_rates)
 
@@ -109,12 +109,6 @@ def train_step(trainer: RunTrainer) -> dict[str, float]:
     """Make the trainer's next update. Returns its metrics, with the seconds that it took."""
     start = time.perf_counter()
     return trainer.update() | {"seconds": time.perf_counter() - start}
-
-
-def _prepare_precision(trainer: RunTrainer) -> None:
-    """Prepare the networks of a stage that has just begun for the run's precision."""
-    if trainer.task.keeps_small_updates:
-        keep_small_updates(trainer.teacher, trainer.config, trainer)
 
 
 def _let_signals_stop(run: Run, task: Task, signals: Signals) -> None:
@@ -150,7 +144,7 @@ def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[RunTrainer, 
         trainer = _resumed(run, task)
     else:
         trainer = RunTrainer(task)
-        _prepare_precision(trainer)
+        keep_small_updates(trainer)
     task.start.clear()
     return trainer, validation_set
 
@@ -161,11 +155,11 @@ def _resumed(run: Run, task: Task) -> RunTrainer:
     step = checkpoints.step_of(checkpoint)
     extended = step == run.finished_at  # a finished run's checkpoint has the stage of its last step, not of the next
     trainer = RunTrainer(task, step - 1 if extended else step)
-    _prepare_precision(trainer)
+    keep_small_updates(trainer)
     checkpoints.load(trainer, checkpoint)
     if extended and trainer.stage != stage_of(task.config, step)[0]:
         trainer.begin_stage()
-        _prepare_precision(trainer)
+        keep_small_updates(trainer)
     elif extended:  # a run ends with the EMA in place of the latest weights
         trainer.swap_ema()
     return trainer

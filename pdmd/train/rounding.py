@@ -14,11 +14,9 @@ import math
 import torch
 from torch import Tensor, nn
 
-from pdmd.config import Config
 from pdmd.distributed import sharding
 from pdmd.draw import Stream, random_stream
-from pdmd.teachers import Teacher
-from pdmd.trainer import Trainer
+from pdmd.train.run_trainer import RunTrainer
 
 #: The layers whose parameters autocast rounds. Norms and tables compute with their float32 values.
 ROUNDED_LAYERS = (nn.Linear, nn.Conv1d, nn.Conv2d, nn.Conv3d, nn.ConvTranspose2d, nn.MultiheadAttention)
@@ -28,12 +26,15 @@ STEP = 2**16
 PERIOD = 65537
 
 
-def keep_small_updates(teacher: Teacher, config: Config, trainer: Trainer) -> None:
-    """Prepare the networks of a stage that is about to begin."""
+def keep_small_updates(trainer: RunTrainer) -> None:
+    """Prepare the networks of a stage that is about to begin, if the run guards its small updates."""
+    if not trainer.task.keeps_small_updates:
+        return
+    config = trainer.config
     if "lora" in (config.student, config.fake):
         from pdmd.teachers.runtime.fused_lora import fuse_adapters  # loads PEFT
 
-        for net in teacher.experts:
+        for net in trainer.teacher.experts:
             fuse_adapters(net)
     rng = random_stream(config.seed, Stream.DITHER, trainer.done)
     if trainer.critic and config.fake == "full":

@@ -69,39 +69,35 @@ class StageValidator:
     def _warn_or_stop(self, warning: str, step_seconds: float) -> None:
         if not warning:
             return
-        config = self.task.config
-        seconds_left = step_seconds * (config.generator_steps - self.trainer.done)
+        config, step = self.task.config, self.trainer.done
+        seconds_left = step_seconds * (config.generator_steps - step)
         command = self.run.resume_command_with(lr=HIGHER * config.lr)
         if config.stop_if_stuck and processes.any_rank(seconds_left > STUCK_SECONDS):
             self.stuck = f"{warning}; --resume continues anyway, or raise lr with: {command}"
         else:
-            self.warn(
-                f"step {self.trainer.done}: {warning}; train longer, or stop the run and raise lr with: {command}"
-            )
+            self.warn(f"step {step}: {warning}; train longer, or stop the run and raise lr with: {command}")
 
 
 def _validate(run: Run, trainer: RunTrainer, validation_set: ValidationSet, warn: Log) -> dict[str, float]:
     """The validation metrics after a step. Warns if the student loses its diversity or its motion, over-saturates or
     ignores its prompts, and keeps the best student of the last stage."""
-    plan = trainer.plan
+    plan, step = trainer.plan, trainer.done
     latents = finite("the validation sample", validation_set.sample(trainer))
-    metrics = validation_set.measure(latents, partial(run.preview, f"step-{trainer.done:06d}"))
+    metrics = validation_set.measure(latents, partial(run.preview, f"step-{step:06d}"))
     finished = trainer.stage == len(plan.stages) - 1
     if finished:
         metrics = replace(metrics, following=processes.broadcast(validation_set.wide_following(latents, trainer)))
     if metrics.distance < MIN_DIVERSITY * validation_set.reference.distance:
         share = metrics.distance / validation_set.reference.distance
-        warn(f"step {trainer.done}: the diversity is {share:.0%} of the teacher's; the student may be collapsing")
+        warn(f"step {step}: the diversity is {share:.0%} of the teacher's; the student may be collapsing")
     motion = metrics.motion_share(validation_set.reference)
     if motion < MIN_MOTION:
-        warn(f"step {trainer.done}: the motion is {motion:.0%} of the teacher's; docs/symptoms.md has remedies")
+        warn(f"step {step}: the motion is {motion:.0%} of the teacher's; docs/symptoms.md has remedies")
     times = metrics.saturation(validation_set.reference)
     if times > MAX_SATURATION:
-        warn(
-            f"step {trainer.done}: colour or contrast is {times:.1f} times the teacher's; the student may over-saturate"
-        )
+        warn(f"step {step}: colour or contrast is {times:.1f} times the teacher's; the student may over-saturate")
     if metrics.ignores_prompts(validation_set.reference):
-        warn(f"step {trainer.done}: the student follows its prompts less than half as well as the teacher")
+        warn(f"step {step}: the student follows its prompts less than half as well as the teacher")
     if finished:
         _keep_best(run, trainer, metrics.gap(validation_set.reference), warn)
     return metrics.flat("probe")

@@ -64,7 +64,7 @@ class ValidationSet:
         #: The number of samples per prompt. Without prompts, all samples form one group.
         self.seeds = PROMPTS * SEEDS if teacher.domain == UNCONDITIONAL else SEEDS
         self.seeds = domain_of(teacher.domain).validation_seeds or self.seeds
-        # Prompts of medium length trainer some factors and leave others open.
+        # Prompts of medium length state some factors and leave others open.
         texts = prompts.texts
         middle = sorted(len(text.split()) for text in texts)[len(texts) // 2]
         by_length = sorted(dict.fromkeys(texts), key=lambda text: (abs(len(text.split()) - middle), text))

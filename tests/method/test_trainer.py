@@ -12,7 +12,19 @@ from torch.nn.utils import parameters_to_vector
 import pdmd
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.plan import METHODS, WARM_START, Phase, Plan, WarmStart, path, phased, sgts, stage_at, training_schedule
+from pdmd.plan import (
+    METHODS,
+    WARM_START,
+    Phase,
+    Plan,
+    WarmStart,
+    on_grid,
+    path,
+    phased,
+    sgts,
+    stage_at,
+    training_schedule,
+)
 from pdmd.protocol import Teacher
 from pdmd.step import dmd_loss
 from pdmd.teachers import load_teacher
@@ -172,6 +184,8 @@ def test_the_schedule_skips_a_stage_without_updates():
         ({"batch": 0}, "batch is 0"),
         ({"updates": 4.0}, "updates is 4.0"),
         ({"lr": "1e-4"}, "lr is '1e-4'"),
+        ({"lr_decay": 0.99}, "True or False"),
+        ({"betas": 0.9}, "two numbers"),
         ({"plan": Plan(())}, "last phase"),
         ({"plan": Plan((Phase((1000, 500, 0), 0, 1, 0),))}, "from at most 1"),
         ({"plan": Plan((Phase((1, 0), 0, 1, 1),))}, "number them from 0"),
@@ -195,6 +209,17 @@ def test_a_teacher_that_does_not_copy_its_network_is_refused():
     teacher.network = lambda t: teacher.net
     with pytest.raises(UserError, match="a new copy"):
         Trainer(teacher, sgts())
+
+
+def test_a_teacher_that_predicts_noise_needs_steps_that_it_can_tell_apart():
+    """The plan has DMD's usual range of t, whose ends are not among its steps."""
+    betas = torch.linspace(1e-4, 0.02, 100)
+    model = pdmd.FlowModel(nn.Linear(2, 2), (2,), forward=lambda net, x, t, _: net(x), predicts="epsilon", betas=betas)
+    teacher, plan = load_teacher(model), Plan((Phase((1, 0.75, 0.5, 0.25, 0), 0.02, 0.98, 0),))
+    with pytest.raises(UserError, match="cannot tell"):
+        Trainer(teacher, plan)
+    trainer = Trainer(teacher, on_grid(plan, teacher.student_grid(plan.grid)), betas=(0, 0.9))
+    assert trainer.step()["gradient_norm"] > 0
 
 
 def test_the_file_stays_short_enough_to_read():

@@ -81,8 +81,7 @@ def test_moved_is_the_same_in_bfloat16():
         settings = "frames=1", "student=lora", "student_rank=4", "prompt_count=16", f"dtype={dtype}"
         task = prepare(make_config("sgts", "sprites", None, settings))
         trainer = trainer_at(task.teacher, task.config)
-        if task.keeps_small_updates:
-            keep_small_updates(task.teacher, task.config, trainer)
+        keep_small_updates(trainer)
         reference, batches = ValidationMetrics(1, 1, 1, 1, None), task.batches
         samples = ValidationSet(task.teacher, batches.main_prompts.prompts, batches.split, reference)
         progress = GuidanceProgress(samples, trainer, task.keeps_small_updates)
