@@ -177,7 +177,7 @@ def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Ro
     steps = max(2, min(config.generator_steps, int(left / step_seconds)))
     with tempfile.TemporaryDirectory() as name:
         start, run = time.monotonic(), Run.create(Path(name) / "run", replace(config, generator_steps=steps))
-        loop.train(run, task, False, Reporter(warn=print))
+        loop.train(run, replace(task, config=run.config), False, Reporter(warn=print))
         yield {"what": f"training, {steps} steps", "seconds": time.monotonic() - start}
         start, model = time.monotonic(), load_model(str(run.folder), compute=Compute(device=device))
         limit, out = 2 if tiny else None, Path(name) / "bench"
