@@ -7,12 +7,11 @@ theme:
   highlightjs: false  # a reader's browser would get it from a third party, and it guesses what language a line is in
 nav:
   - index.md
-  - install.md
+  - Install: [install.md, upgrade.md]
   - Train: [train.md, python.md, pipelines.md, cifar.md, teachers.md, paper.md, settings.md, symptoms.md, export.md]
   - Measure: [measure.md, models.md, compare.md, metrics.md]
   - How it works: [method.md, findings.md, extend.md]
-  - api.md
-  - Upgrade: upgrade.md
+  - API: api.md
 hooks: [docs/live/website.py]
 extra_css: [website.css]
 exclude_docs: |

@@ -189,6 +189,8 @@ class Config:
             if not plan.has_fake:
                 raise UserError(f"method {self.method} is a regression already and takes no warm_start")
             plan = replace(plan, warm_start=WarmStart(self.warm_start, METHODS[self.warm_start_method]()))
+        else:  # the setting decides, because it counts towards generator_steps
+            plan = replace(plan, warm_start=None)
         self._check_lengths(len(plan.stages))
         names = "target", "weight", "fits", "ema", "t_shift", "fake_samples", "reuse_sample"
         return with_options(plan, **{name: getattr(self, name) for name in names})

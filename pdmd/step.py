@@ -47,7 +47,8 @@ def update_student(
     before_part: BeforePart = nothing,
     loss: StudentLoss = dmd_loss,
 ) -> Update:
-    """One update of the student, down the gradient of the reverse KL between its noisy samples and the teacher's."""
+    """One update of the student, down the gradient of the reverse KL between its noisy samples and the teacher's.
+    A plan without a critic learns by regression instead, and has no use for `loss`."""
     if not plan.has_fake:
         return follow_teacher(nets, plan, phase, batch, parts, before_part)
     gradients, normalisers, sampled = [], [], []

@@ -93,6 +93,16 @@ MOVED_NAMES = {
         "draw_stop": "pdmd._compat.step_compat:draw_stop",
         "predict_and_correct": "pdmd.regression:predict_and_correct",
     },
+    "pdmd.sample": {
+        "Guided": "pdmd.sample.samplers:Guided",
+        "Model": "pdmd.sample.samplers:Model",
+        "PredictorCorrector": "pdmd.sample.samplers:PredictorCorrector",
+        "Sampler": "pdmd.sample.samplers:Sampler",
+        "Student": "pdmd.sample.samplers:Student",
+        "check_finite": "pdmd.sample.samplers:check_finite",
+        "unread_text": "pdmd.sample.samplers:unread_text",
+        "load_source": "pdmd.sample.load:load_source",
+    },
     "pdmd.step": {
         "Answer": "pdmd.step:ScoreDifference",
         "Batch": "pdmd.draw:Batch",

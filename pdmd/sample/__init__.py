@@ -20,4 +20,4 @@ from pdmd.sample.samplers import (
 )
 from pdmd.teachers.solvers import expert_flow, guided_flow, noise
 
-__all__ = ["Guided", "Model", "Sampler", "Student", "guided_flow", "load_model", "noise"]
+__all__ = ["guided_flow", "load_model", "noise"]

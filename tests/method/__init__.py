@@ -1,1 +1,1 @@
-"""Tests of the five files of the method: flow, plan, rollout, loss and step."""
+"""Tests of the core: trainer.py and the files that it imports."""

@@ -29,8 +29,8 @@ from pdmd.cli import app
 FILE = Path(__file__).with_suffix(".txt")
 RENEW = "python -m tests.released.offered"
 ALL = ""
-#: The public modules. Of some only the named functions and classes are public, because docs/ or examples/ use them or
-#: need them. Of such a class only the constructor counts.
+#: The public modules. ALL means the names in the module's `__all__`, which a new public module must have. Of the others
+#: only the names that docs/ or examples/ use are public. Of such a class only the constructor counts.
 PUBLIC = {
     "pdmd": ALL,
     "pdmd.flow": ALL,
@@ -45,7 +45,7 @@ PUBLIC = {
     "pdmd.trainer": ALL,
     "pdmd.config": "Config Training make_config",
     "pdmd.errors": "UserError Interrupted",
-    "pdmd.sample": "load_model noise guided_flow",
+    "pdmd.sample": ALL,
     "pdmd.run": "Run",
     "pdmd.train": "prepare train",
     "pdmd.media": "contact_sheet write_png write_video",

@@ -177,3 +177,10 @@ def test_the_dry_run_counts_the_calls_that_a_run_makes(tmp_path, monkeypatch):
     monkeypatch.setattr(Mixture, "guided", counted_guided)
     loop.train(Run.create(tmp_path / "run", task.config), task, False, Reporter())
     assert sum(calls) == pytest.approx(network_calls(task.config), abs=4 * 2)  # the first pool has the first new batch
+
+
+def test_the_setting_decides_over_a_methods_own_warm_start(monkeypatch):
+    """Otherwise the trainer would make more updates than generator_steps."""
+    plan = make_config("sgts", "mixture", None, ["warm_start=2"]).plan()
+    monkeypatch.setitem(METHODS, "warmed", lambda: plan)
+    assert stage_of(make_config("warmed", "mixture", None, ["generator_steps=5"]), 0) == (0, 5)
