@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import UserError, first_line
+from pdmd.errors import UserError, check_known, first_line
 from pdmd.io.files import parse_toml, read_content, with_home
 from pdmd.recipes import compat
 from pdmd.recipes.micro_batch import images_at_once
@@ -84,15 +84,22 @@ def recipe_of(teacher: ModelSource) -> str:
 
 def find_recipe(recipe: Path | None, teacher: str | None, find: Callable[[str], ModelSource] = find_planned) -> Recipe:
     """The recipe that `--recipe` names: a file, or a recipe in this folder. None means the teacher's own recipe. `find`
-    resolves the teacher's name, which may stand in that file.
+    resolves the teacher's name, which may stand in that file. A file overrides the teacher's recipe, or the recipe in
+    this folder that it `extends`.
 
     Raises UserError if the file or the teacher cannot be read.
     """
-    is_shipped = str(recipe) in [file.stem for file in FOLDER.glob("*.toml")]
-    named = _shipped(str(recipe)) if is_shipped else {}
-    stated = {} if recipe is None or is_shipped else _read(recipe, str(recipe))
+    shipped = sorted(file.stem for file in FOLDER.glob("*.toml"))
+    if str(recipe) in shipped:
+        stated, parent = {}, str(recipe)
+    else:
+        stated = _read(recipe, str(recipe)) if recipe else {}
+        parent = stated.pop("extends", None)
+        if parent is not None:
+            check_known(f"{recipe} extends {parent!r}, which is not a built-in recipe", str(parent), shipped)
+    named = _shipped(parent) if parent else {}
     model = find(str(teacher or (named | stated).get("teacher") or "sprites"))
-    name = str(recipe) if is_shipped else recipe_of(model)
+    name = parent or recipe_of(model)
     base = named or _shipped(name)
     if model.module:
         base = module_defaults(model.module) | base
@@ -100,7 +107,7 @@ def find_recipe(recipe: Path | None, teacher: str | None, find: Callable[[str], 
     micro_batch = images_at_once(model) if name == "stable-diffusion" else None
     if not stated:
         return Recipe(f"the recipe {name}", model, base, {}, for_images, micro_batch)
-    if compat.is_complete(stated, base) and not model.module:
+    if compat.is_complete(stated, base) and not model.module and not parent:
         return Recipe(f"{recipe}, a complete recipe", model, compat.complete_recipe_defaults(stated), stated)
     return Recipe(f"{recipe} over the recipe {name}", model, base, stated, for_images, micro_batch)
 

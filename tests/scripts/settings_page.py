@@ -28,7 +28,8 @@ from 0 (clean) to 1 (pure noise). See [How it works](method.md).
 Image teachers default to `trajectory`. If you name no method and set anything about the phases, the pool, the warm
 start or the critic, such as `fake_rank`, they get `phased` instead. The run prints its method and the reason.
 """
-EXCEPTION = """Your file overrides these defaults. A file that sets all of {} is used alone.
+EXCEPTION = """Your file overrides these defaults, or with `extends = "paper"` that built-in recipe.
+Otherwise, a file that sets all of {} is used alone.
 Settings in a TOML table with a method's name, such as `[trajectory]`, apply only to that method."""
 FIELD = re.compile(r"    (\w+): .*  # (.+)")
 HEADING = re.compile(r"    # (.+)")

@@ -2,14 +2,17 @@
 
 import json
 import re
+import shutil
 from pathlib import Path
 
 import pytest
 
 from pdmd.config import choose, make_config
+from pdmd.errors import UserError
 from pdmd.media import write_png
 from pdmd.memory.advice import requirements
 from pdmd.memory.sizes import size_of_run
+from pdmd.recipes import FOLDER
 from pdmd.train.experts import experts_warning, on_teachers_experts
 from pdmd.train.sizes import parse_sizes
 from tests.support import stock_pipelines, tiny_pipelines
@@ -72,3 +75,17 @@ def test_a_recipe_trains_its_stand_in_and_is_benchmarked(cli, tmp_path, recipe, 
         assert (student["experts"], student["lora"]["on"]) == ([0, 0, 1, 1], [0, 1])
     assert cli("bench", "--suite", suite, "--model=run", "--with-teacher", "--limit=1", "--out=bench", *prompts) == 0
     assert len(list(tmp_path.glob("bench/**/result.json"))) == 2
+
+
+@pytest.mark.parametrize(("recipe", "method"), [*(run[:2] for run in RUNS), ("sprites-short", "phased")])
+def test_a_copy_of_a_recipe_that_extends_another_has_its_settings(tmp_path, recipe, method):
+    """People begin their own recipe with such a copy."""
+    copy = shutil.copy(FOLDER / f"{recipe}.toml", tmp_path / "mine.toml")
+    assert make_config(method, recipe=copy) == make_config(method, recipe=Path(recipe))
+
+
+@pytest.mark.parametrize("parent", ['"papr"', '"other.toml"', '["paper"]', '""', "false"])
+def test_a_file_extends_only_a_built_in_recipe(tmp_path, parent):
+    (tmp_path / "mine.toml").write_text(f"extends = {parent}")
+    with pytest.raises(UserError, match="not a built-in recipe"):
+        make_config(recipe=tmp_path / "mine.toml")
