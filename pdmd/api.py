@@ -27,6 +27,7 @@ if TYPE_CHECKING:  # `import pdmd` needs no torch
     import torch
 
     from pdmd.sample import Student
+    from pdmd.trainer import Trainer
 
 #: The settings that `as_setting` alone does not convert.
 CONVERTERS: dict[str, Callable[[str, Any], Any]] = {"device": as_device, "dtype": as_dtype}
@@ -40,6 +41,7 @@ def distill(
     recipe: str | Path | None = None,
     on_step: Callable[[dict[str, float], int], object] | None = None,
     quiet: bool = False,
+    trainer: type[Trainer] | str | None = None,
     **settings: Any,
 ) -> Student:
     """Distil a teacher, and return the student. If `out` holds a run, it is resumed, or extended to a larger
@@ -53,6 +55,7 @@ def distill(
         on_step: Is called after each update with its metrics and its number, as `wandb.log` takes them. If it
             raises an exception, the run is saved first.
         quiet: Print only warnings.
+        trainer: Your subclass of `pdmd.trainer.Trainer`, or FILE.py:CLASS. Give it again to resume.
         **settings: The keys of `pdmd train --set`, such as `generator_steps=300` or `device="cuda"`.
 
     Raises UserError for bad input, and `pdmd.errors.Interrupted` after Ctrl-C, once the state is saved.
@@ -75,6 +78,7 @@ def distill(
         optional(as_path, "out", out),
         resume=True,
         on_step=on_step,
+        trainer=trainer,
         quiet=bool(optional(as_flag, "quiet", quiet)),
     )
     with ordinary_modes():

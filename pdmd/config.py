@@ -160,6 +160,11 @@ class Config:
     @cache  # noqa: B019 - settings are few and small; the memory estimate needs the plan many times
     def plan(self) -> Plan:
         """The method's plan with this run's settings. Raises UserError for a setting that the method does not take."""
+        names = "target", "weight", "fits", "ema", "t_shift", "fake_samples", "reuse_sample"
+        return with_options(self.method_plan(), **{name: getattr(self, name) for name in names})
+
+    def method_plan(self) -> Plan:
+        """The plan with this run's steps, phases and warm start, and otherwise the method's own values."""
         if self.method not in METHODS and self.method in PAPER_NAMES:
             raise UserError(f"no method {self.method!r}: in Phased DMD that is --method {PAPER_NAMES[self.method]}")
         check_known(f"no method {self.method!r}", self.method, METHODS)
@@ -192,8 +197,7 @@ class Config:
         else:  # the setting decides, because it counts towards generator_steps
             plan = replace(plan, warm_start=None)
         self._check_lengths(len(plan.stages))
-        names = "target", "weight", "fits", "ema", "t_shift", "fake_samples", "reuse_sample"
-        return with_options(plan, **{name: getattr(self, name) for name in names})
+        return plan
 
     def _check_lengths(self, stages: int) -> None:
         """Raises UserError unless the updates can be divided among the warm start and the stages."""
@@ -305,6 +309,8 @@ def choose(
         defaults["tune"] = False
     config = resolved(Config(**defaults | user))
     check_files(config)
+    if "t_shift" not in defaults | user:
+        config = replace(config, t_shift=config.method_plan().t_shift)
     steps, warning = len(config.plan().experts), ""
     if user.get("steps", steps) != steps:
         warning = (

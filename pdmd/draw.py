@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from enum import IntEnum
 
 import numpy as np
@@ -25,7 +25,8 @@ EVERYWHERE = (0.0, 1.0)
 @dataclass(frozen=True)
 class Batch:
     """The inputs of an update: `start` (n, ...), where the rollouts begin; `cond`, a condition per sample; `stop`, the
-    number of steps before a rollout jumps to the phase's end; noise levels `t` (n,) and noise `eps` (n, ...)."""
+    number of steps before a rollout jumps to the phase's end; noise levels `t` (n,) and noise `eps` (n, ...).
+    A subclass can add tensors (n, ...) as fields, and they are split with the batch."""
 
     start: Tensor
     cond: Cond
@@ -37,7 +38,12 @@ class Batch:
         return len(self.start)
 
     def __getitem__(self, rows: slice) -> Batch:
-        return replace(self, start=self.start[rows], cond=self.cond[rows], t=self.t[rows], eps=self.eps[rows])
+        selected = {}
+        for field in fields(self):
+            value = getattr(self, field.name)
+            if field.name == "cond" or (isinstance(value, Tensor) and value.shape[:1] == self.start.shape[:1]):
+                selected[field.name] = value[rows]
+        return replace(self, **selected)
 
     def parts(self, count: int) -> Iterator[tuple[Batch, float]]:
         """At most `count` micro-batches of nearly equal size, each with its fraction of the batch."""

@@ -46,6 +46,8 @@ Along = Literal["line", "path"]
 Regression = Literal["path", "trajectory"]
 #: The number of the warm start among the stages. The plan's own stages count from 0.
 WARM_START = -1
+#: The time shift of Wan's steps. Small models need about 1.
+DEFAULT_SHIFT = 5.0
 
 
 @dataclass(frozen=True)
@@ -195,10 +197,10 @@ class Plan:
 
     def level(self, expert: int) -> float:
         """The noise level that selects the teacher's network from which an expert is initialised, if the teacher has
-        several. It is 1 if the expert starts from pure noise, and otherwise the middle of the expert's first phase, or
+        several. It is 1 if the expert takes the first step, and otherwise the middle of the expert's first phase, or
         its floor if that is higher."""
         phase = next(phase for phase in by_expert(self.phases) if phase.expert == expert)
-        return 1.0 if phase.start == 1 else max((phase.start + phase.end) / 2, phase.floor)
+        return 1.0 if expert == self.experts[0] else max((phase.start + phase.end) / 2, phase.floor)
 
     def fake_level(self, stage: int) -> float:
         """The noise level that selects the teacher's network from which the critic is initialised: the middle of the
@@ -253,23 +255,23 @@ def split(
     return tuple(split_phases)
 
 
-def dmd(*, shift: float = 5.0) -> Plan:
+def dmd(*, shift: float = DEFAULT_SHIFT) -> Plan:
     """One step, one phase."""
     return Plan(split(1, 1, shift))
 
 
-def few_step(*, steps: int = 4, shift: float = 5.0) -> Plan:
+def few_step(*, steps: int = 4, shift: float = DEFAULT_SHIFT) -> Plan:
     """N steps, one phase, gradient through the whole trajectory."""
     return Plan(split(steps, 1, shift, full_graph=True))
 
 
-def stepwise(*, steps: int = 4, shift: float = 5.0) -> Plan:
+def stepwise(*, steps: int = 4, shift: float = DEFAULT_SHIFT) -> Plan:
     """N steps, one phase. Every step gets a gradient, which does not flow through later steps, and a pull towards the
     finished sample (`loss.student_loss`)."""
     return Plan(split(steps, 1, shift, each_step=True))
 
 
-def sgts(*, steps: int = 4, shift: float = 5.0) -> Plan:
+def sgts(*, steps: int = 4, shift: float = DEFAULT_SHIFT) -> Plan:
     """N steps, one phase. A rollout stops after a random number of steps and jumps to the end; only the jump carries
     gradient."""
     return Plan(split(steps, 1, shift, random_stop=True))
@@ -279,7 +281,7 @@ def phased(
     *,
     steps: int = 4,
     phases: int = 2,
-    shift: float = 5.0,
+    shift: float = DEFAULT_SHIFT,
     interval: Interval = "nested",
     random_stop: bool = True,
     boundary: int | None = None,
@@ -288,17 +290,17 @@ def phased(
     return Plan(split(steps, phases, shift, interval=interval, random_stop=random_stop, boundary=boundary))
 
 
-def trajectory(*, steps: int = 4, phases: int = 1, shift: float = 5.0, points: int = 2) -> Plan:
+def trajectory(*, steps: int = 4, phases: int = 1, shift: float = DEFAULT_SHIFT, points: int = 2) -> Plan:
     """N steps without a critic. Each step learns the teacher's mean velocity along the student's own path."""
     return Plan(split(steps, phases, shift, each_step=True), fits=0, points=points)
 
 
-def path(*, steps: int = 4, phases: int = 1, shift: float = 5.0, points: int = 3) -> Plan:
+def path(*, steps: int = 4, phases: int = 1, shift: float = DEFAULT_SHIFT, points: int = 3) -> Plan:
     """N steps without a critic. Each step learns where the teacher's small steps lead from the same sample."""
     return Plan(split(steps, phases, shift, each_step=True), fits=0, points=points, along="path", unit_gradients=True)
 
 
-def tdm(*, steps: int = 4, shift: float = 5.0, interval: Interval = "disjoint") -> Plan:
+def tdm(*, steps: int = 4, shift: float = DEFAULT_SHIFT, interval: Interval = "disjoint") -> Plan:
     """N phases of one step each. They share one network and are trained together on disjoint intervals."""
     return Plan(split(steps, steps, shift, interval=interval, shared=True), target="x0", interleaved=True)
 

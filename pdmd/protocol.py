@@ -5,7 +5,10 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, Self
+
+from pdmd.errors import UserError
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
     import torch
@@ -44,6 +47,12 @@ class Teacher(Protocol):
     @abstractmethod
     def training_conditions(self) -> Cond:
         """The conditions to train on by default, such as encoded prompts or class labels."""
+
+    def write_student(
+        self, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], folder: str | Path
+    ) -> None:
+        """Write a student into a new folder. `grid` has its noise levels, and `steps` the expert of each step."""
+        raise UserError("pdmd could not load this teacher's student; use a pdmd.FlowModel, or save trainer.experts")
 
     # Only a teacher with a network for each range of noise levels, such as Wan2.2, overrides the rest.
 

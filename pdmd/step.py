@@ -14,6 +14,7 @@ import torch
 from torch import Tensor
 
 from pdmd.draw import Batch
+from pdmd.errors import UserError
 from pdmd.flow import renoise, x0_from_velocity
 from pdmd.loss import critic_gap, critic_loss, normaliser, student_gradient, student_loss
 from pdmd.plan import Phase, Plan
@@ -27,6 +28,8 @@ __all__ = [
 ]  # fmt: skip
 
 StudentLoss = Callable[[Phase, Batch, Tensor, Rollout, Tensor], Tensor]
+#: (phase, batch, sample, x_t, the teacher's velocity, the critic's velocity) -> the gradient at the samples.
+StudentGradient = Callable[[Phase, Batch, Rollout, Tensor, Tensor, Tensor], Tensor]
 
 
 # The student
@@ -46,9 +49,10 @@ def update_student(
     parts: int = 1,
     before_part: BeforePart = nothing,
     loss: StudentLoss = dmd_loss,
+    gradient_of: StudentGradient | None = None,
 ) -> Update:
     """One update of the student, down the gradient of the reverse KL between its noisy samples and the teacher's.
-    A plan without a critic learns by regression instead, and has no use for `loss`."""
+    A plan without a critic learns by regression instead, and has no use for `loss` and `gradient_of`."""
     if not plan.has_fake:
         return follow_teacher(nets, plan, phase, batch, parts, before_part)
     gradients, normalisers, sampled = [], [], []
@@ -60,7 +64,7 @@ def update_student(
         # 2. Add noise, and 3. evaluate the critic and the teacher.
         with torch.no_grad(), nets.teacher_on_device():
             differences = [
-                score_difference(nets, plan, phase, micro_batch, sample)
+                score_difference(nets, plan, phase, micro_batch, sample, gradient_of)
                 for micro_batch, sample in zip(group.micro_batches, samples, strict=True)
             ]
         # 4. Backpropagate the loss.
@@ -89,12 +93,21 @@ class ScoreDifference:
     normaliser: Tensor
 
 
-def score_difference(nets: Nets, plan: Plan, phase: Phase, batch: Batch, sample: Rollout) -> ScoreDifference:
-    """Add noise to the samples, and compare the velocities of the guided teacher and of the critic at x_t."""
+def score_difference(
+    nets: Nets, plan: Plan, phase: Phase, batch: Batch, sample: Rollout, gradient_of: StudentGradient | None = None
+) -> ScoreDifference:
+    """Add noise to the samples, and compare the velocities of the guided teacher and of the critic at x_t.
+    `gradient_of` replaces the plan's gradient."""
     x_t = renoise(finite("sample", sample.x_s), batch.eps, phase.end, batch.t)
     teacher_v = finite("teacher", nets.teacher.guided(x_t, batch.t, batch.cond))
     critic_v = nets.critic_velocity(x_t, batch.t, batch.cond)
-    gradient = finite("gradient", student_gradient(plan, phase, sample, x_t, batch.t, teacher_v, critic_v))
+    if gradient_of:
+        gradient = gradient_of(phase, batch, sample, x_t, teacher_v, critic_v)
+    else:
+        gradient = student_gradient(plan, phase, sample, x_t, batch.t, teacher_v, critic_v)
+    if getattr(gradient, "shape", None) != x_t.shape:  # it might broadcast in silence
+        raise UserError(f"student_gradient must return a tensor in the samples' shape, {tuple(x_t.shape)}")
+    finite("gradient", gradient)
     return ScoreDifference(gradient, normaliser(sample, x0_from_velocity(x_t, teacher_v, batch.t)))
 
 

@@ -19,23 +19,26 @@ Read on in plan.py (the methods), step.py (the two updates), rollout.py, loss.py
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from copy import deepcopy
 from dataclasses import KW_ONLY, dataclass
 from functools import cached_property
-from typing import Literal
+from pathlib import Path
+from typing import Any, Literal
 
 import torch
 from torch import Tensor, nn
 
+from pdmd import trainer_checks as checks
 from pdmd.draw import Batch, Stream, draw, random_stream
-from pdmd.errors import UserError
+from pdmd.errors import UserError, explained
+from pdmd.loss import student_gradient
 from pdmd.plan import WARM_START, Phase, Plan, stage_at, training_schedule
 from pdmd.protocol import Cond, Teacher
 from pdmd.regression import WARM_START_BETA1, follow_teacher, share_warm_start, warm_start_plan
-from pdmd.rollout import Experts, simulate
+from pdmd.rollout import Experts, Rollout, simulate
 from pdmd.step import StudentLoss, dmd_loss, fresh_samples, reused_samples, update_critic, update_student
 from pdmd.trainees import Nets, Trainee, Update
-from pdmd.trainer_checks import check_copies, check_encoded, check_numbers, check_plan, check_teacher
 
 __all__ = ["Trainer"]
 
@@ -61,7 +64,7 @@ class Trainer:
         warm_start_lr: The learning rate of the plan's warm start; by default `lr`.
         lr_decay: The student's learning rate warms up, then decays linearly to zero in each stage.
         betas: AdamW's betas. Gradients are clipped to norm 1.
-        loss: The student's loss, a function like `pdmd.step.dmd_loss`.
+        loss: The student's loss, a function like `pdmd.step.dmd_loss`. A subclass can define it as a method.
         seed: With the number of an update, it determines all random numbers of that update.
     """
 
@@ -77,12 +80,14 @@ class Trainer:
     warm_start_lr: float | None = None
     lr_decay: bool = False
     betas: tuple[float, float] = (0.0, 0.999)
-    loss: StudentLoss = dmd_loss
+    loss: StudentLoss = staticmethod(dmd_loss)  # noqa: RUF009 - so that super().loss takes five arguments
     seed: int = 0
 
     done = 0  # the number of updates made so far
 
     def __post_init__(self) -> None:
+        if vars(self).get("loss") is dmd_loss and checks.defines_loss(type(self)):
+            del self.loss  # the argument's default would hide the subclass's method
         self._check_arguments()
         self.schedule = training_schedule(self.plan, self.updates)
         self.experts = self._new_experts()
@@ -106,6 +111,8 @@ class Trainer:
     @torch.enable_grad()
     def update(self) -> dict[str, float]:
         """The first half of `step`. `pdmd train` validates between it and `end_stage`."""
+        if self.done == self.schedule[self.stage].start:
+            self.update_ema(0.0)  # the EMA starts here, since weights may have been loaded after the stage began
         self._set_learning_rate()
         metrics = self._warm_start_update() if self.stage == WARM_START else self._phase_update()
         self.done += 1
@@ -122,13 +129,15 @@ class Trainer:
         # 1. The critic learns the student's current distribution.
         gaps = []
         for _ in range(critic_updates - 1 if reuse else critic_updates):
-            batch = self._draw_batch(plan, phase, rng)
+            batch = self._next_batch(plan, phase, rng)
             samples = fresh_samples(nets, plan, phase, batch, self.accumulate, self._before_micro_batch)
             gaps.append(update_critic(nets, plan, phase, samples))
 
         # 2. The student descends the difference between the teacher and the critic.
-        batch = self._draw_batch(plan, phase, rng)
-        update = update_student(nets, plan, phase, batch, self.accumulate, self._before_micro_batch, self.loss)
+        batch = self._next_batch(plan, phase, rng)
+        update = update_student(
+            nets, plan, phase, batch, self.accumulate, self._before_micro_batch, self.loss, self.student_gradient
+        )
         if reuse:  # as in DMD2, the last critic update saves a rollout
             gaps.append(update_critic(nets, plan, phase, reused_samples(update)))
 
@@ -137,7 +146,7 @@ class Trainer:
         return self._metrics([update], gaps)
 
     def _draw_batch(self, plan: Plan, phase: Phase, rng: torch.Generator) -> Batch:
-        """The inputs of an update. The experts of the earlier phases lead from noise to this phase's start."""
+        """The experts of the earlier phases lead from noise to this phase's start."""
         z = self.teacher.initial_noise(self.batch, plan.grid[0], rng)
         rows = torch.randint(len(self._conditions), (self.batch,), generator=rng)
         cond = self._conditions[rows].to(z.device)
@@ -146,9 +155,29 @@ class Trainer:
 
     def sample(self, cond: Cond, seed: int = 0) -> Tensor:
         """The student's latents (n, ...) for n conditions. A stage that has not ended uses its latest weights."""
-        check_encoded(cond)
+        checks.check_encoded(cond)
         z = self.teacher.initial_noise(len(cond), self.plan.grid[0], random_stream(seed))
         return simulate(self.teacher.velocity, self.experts, self.plan.phases, z, cond.to(z.device))
+
+    # To change the method, override `loss` or one of these. `pdmd train --trainer` takes the subclass (docs/extend.md).
+
+    def student_gradient(
+        self, phase: Phase, batch: Batch, sample: Rollout, x_t: Tensor, teacher_v: Tensor, critic_v: Tensor
+    ) -> Tensor:
+        """The gradient (n, ...) that `loss` gets for a micro-batch. x_t is `sample.x_s` with noise up to `batch.t`, and
+        the velocities of the guided teacher and of the critic are at x_t. It runs without autograd."""
+        return student_gradient(self.plan, phase, sample, x_t, batch.t, teacher_v, critic_v)
+
+    def draw_batch(self, plan: Plan, phase: Phase, rng: torch.Generator) -> Batch:
+        """The whole batch of a critic or student update, the same in all processes. `rng` is on the CPU."""
+        return self._draw_batch(plan, phase, rng)
+
+    def make_optimizer(self, role: Literal["student", "critic"], net: nn.Module, lr: float) -> torch.optim.Optimizer:
+        """A network's optimiser. Each stage makes new optimisers."""
+        beta1, beta2 = map(float, self.betas)
+        betas = (WARM_START_BETA1 if self.stage == WARM_START else beta1, beta2)
+        fused = next(net.parameters()).device.type in FUSED
+        return torch.optim.AdamW(net.parameters(), lr, betas, weight_decay=0.0, fused=fused)
 
     # Stages. Each phase of Phased DMD is a stage. DMD and SGTS have a single stage.
 
@@ -156,13 +185,11 @@ class Trainer:
         """Begin the stage of the next update. Only its experts train, and the critic restarts from the teacher."""
         self.stage = stage_at(self.schedule, self.done)
         student, critic = self._stage_networks()
-        is_warm_start = self.stage == WARM_START
-        lr = self.warm_start_lr if is_warm_start and self.warm_start_lr else self.lr
+        lr = self.warm_start_lr if self.stage == WARM_START and self.warm_start_lr else self.lr
         self.student = self._trainee("student", student, lr)
         self.critic = None if critic is None else self._trainee("critic", critic, self.critic_lr)
-        self.ema: dict[str, Tensor] = {}
-        if self.plan.ema and not is_warm_start:
-            self.ema = {name: weights.detach().clone() for name, weights in student.named_parameters()}
+        averaged = student.named_parameters() if self.plan.ema and self.stage != WARM_START else ()
+        self.ema = {name: weights.detach().clone() for name, weights in averaged}
 
     def end_stage(self) -> None:
         """Replace the weights of the stage's experts by their EMA, and begin the next stage if there is one."""
@@ -211,23 +238,54 @@ class Trainer:
             weights.copy_(average)
             average.copy_(latest)
 
-    # Networks and optimisers. `pdmd train` overrides some of these for LoRA and sharding, and `_draw_batch` for pools.
+    # Saving and resuming
+
+    def save(self, folder: str | Path) -> None:
+        """Write the student that `sample` uses into a new folder, for pdmd's sample, bench and export."""
+        self.teacher.write_student(self.experts, self.plan.grid, self.plan.experts, folder)
+
+    def state_dict(self) -> dict[str, Any]:
+        """A copy of everything that training has changed, for `torch.save`."""
+        state = {name: part.state_dict() for name, part in self._stateful_parts().items()}
+        progress = {"done": self.done, "stage": self.stage, "arguments": checks.fixed_arguments(self)}
+        return deepcopy({**state, **progress, "ema": self.ema})
+
+    def load_state_dict(self, state: Mapping[str, Any]) -> None:
+        """Resume exactly. Raises UserError if the state is of a trainer with other arguments or networks."""
+        checks.check_state(state, self)
+        with explained("Trainer: the state does not fit"):
+            self.done = self.schedule[state["stage"]].start
+            self.begin_stage()
+            self.done = state["done"]
+            for name, part in self._stateful_parts().items():
+                part.load_state_dict(deepcopy(state[name]))  # an optimiser would keep the caller's tensors
+            for name, average in self.ema.items():
+                average.copy_(state["ema"][name])
+
+    def _stateful_parts(self) -> dict[str, Any]:
+        critic = {"critic": self.critic.net, "critic_optimizer": self.critic.optimizer} if self.critic else {}
+        return {"experts": nn.ModuleList(self.experts), "student_optimizer": self.student.optimizer, **critic}
+
+    # Networks and batches. `pdmd train` overrides some of these for LoRA and sharding, and `_draw_batch` for pools.
 
     def _new_experts(self) -> list[nn.Module]:
         return [self.teacher.network(self.plan.level(k)) for k in range(max(self.plan.experts) + 1)]
 
     def _new_critic(self) -> nn.Module:
         critic = self.teacher.network(self.plan.fake_level(self.stage))
-        check_copies([*self.experts, critic])
+        checks.check_copies([*self.experts, critic])
         return critic
 
     def _trainee(self, role: Literal["student", "critic"], net: nn.Module, lr: float) -> Trainee:
         if not any(weights.requires_grad for weights in net.parameters()):
             raise UserError(f"the {role} has no trainable parameters; unfreeze the network that the teacher copies")
-        beta1, beta2 = map(float, self.betas)
-        betas = (WARM_START_BETA1 if self.stage == WARM_START else beta1, beta2)
-        fused = next(net.parameters()).device.type in FUSED
-        return Trainee(net, torch.optim.AdamW(net.parameters(), lr, betas, weight_decay=0.0, fused=fused))
+        return Trainee(net, self.make_optimizer(role, net, lr))
+
+    def _next_batch(self, plan: Plan, phase: Phase, rng: torch.Generator) -> Batch:
+        batch = self.draw_batch(plan, phase, rng)
+        if type(self).draw_batch is not Trainer.draw_batch:
+            checks.check_batch(batch, self.batch, phase.end, 1.0)
+        return batch
 
     def _nets(self, phase: Phase) -> Nets:
         return Nets(self.teacher, self.student, self.critic)
@@ -244,7 +302,7 @@ class Trainer:
             done = self.done - updates.start
             factor = min(1.0, (done + 1) / WARM_UP) * (1 - done / len(updates))
             for group in self.student.optimizer.param_groups:
-                group["lr"] = factor * self.student.optimizer.defaults["lr"]
+                group["lr"] = factor * group.setdefault("initial_lr", group["lr"])
 
     # What the paper does not have: an optional warm start, the metrics, and the arguments
 
@@ -254,7 +312,7 @@ class Trainer:
         rng, updates = random_stream(self.seed, Stream.WARM_START, self.done), []
         for phase in plan.phases:
             nets = self._nets(phase).with_student(self.experts[phase.expert])
-            batch = self._draw_batch(plan, phase, rng)
+            batch = self._next_batch(plan, phase, rng)
             with self.teacher.hold(nets.student.net):
                 updates.append(follow_teacher(nets, plan, phase, batch, self.accumulate, self._before_micro_batch))
         return self._metrics(updates, [])
@@ -272,14 +330,5 @@ class Trainer:
         return self.teacher.training_conditions() if self.cond is None else self.cond
 
     def _check_arguments(self) -> None:
-        check_plan(self.plan)
-        check_teacher(self.teacher, self.plan)
-        check_numbers(vars(self))
-        if self.cond is not None:
-            check_encoded(self.cond)
-        if not callable(self.loss):
-            raise UserError(f"Trainer: loss is {self.loss!r}; give a function like pdmd.step.dmd_loss")
-        if self.loss is not dmd_loss and not self.plan.has_fake:
-            raise UserError("Trainer: a plan without a critic would not use loss=; leave it out")
-        if self.warm_start_lr and not self.plan.warm_start:
-            raise UserError("Trainer: a plan without a warm start would not use warm_start_lr=; leave it out")
+        checks.check_arguments(self)
+        checks.check_overrides(type(self), Trainer, self.plan)

@@ -1,19 +1,29 @@
-"""Refuses what a Trainer would accept and then train wrongly. Every function raises UserError or returns None."""
+"""Refuses what a Trainer would accept and then train wrongly. Every `check_` raises UserError, warns, or passes."""
 
 from __future__ import annotations
 
+import inspect
+import math
 from collections.abc import Mapping, Sequence
+from dataclasses import fields
 from itertools import pairwise
 from numbers import Integral, Real
 from typing import Any
 
 from torch import nn
 
-from pdmd.errors import UserError
-from pdmd.plan import Phase, Plan, WarmStart
+from pdmd.draw import Batch
+from pdmd.errors import UserError, warn
+from pdmd.flow import shift_of
+from pdmd.plan import DEFAULT_SHIFT, Phase, Plan, WarmStart
+from pdmd.step import dmd_loss
 
 #: A time shift in float32 can round the first noise level to a little above 1.
 HIGHEST_T = 1.001
+#: A plan's default shift gets a warning if it differs from the teacher's by more than this factor.
+MAX_SHIFT_RATIO = 3.0
+#: The methods that a subclass is meant to override, and whether only a plan with a critic calls them.
+NEEDS_CRITIC = {"loss": True, "student_gradient": True, "draw_batch": False, "make_optimizer": False}
 
 
 def _require(holds: object, problem: str) -> None:
@@ -28,6 +38,99 @@ def _check_count(name: str, count: Any, lowest: int) -> None:
 
 def _check_positive(name: str, number: Any) -> None:
     _require(isinstance(number, Real) and float(number) > 0, f"{name} is {number!r}; give a number above 0")
+
+
+def check_arguments(trainer: Any) -> None:
+    """Check all arguments of a new Trainer."""
+    plan, loss = trainer.plan, vars(trainer).get("loss", dmd_loss)
+    check_plan(plan)
+    check_teacher(trainer.teacher, plan)
+    check_numbers(vars(trainer))
+    if trainer.cond is not None:
+        check_encoded(trainer.cond)
+    _require(callable(loss), f"loss is {loss!r}; give a function like pdmd.step.dmd_loss")
+    _require(loss is dmd_loss or plan.has_fake, "a plan without a critic would not use loss=; leave it out")
+    if trainer.warm_start_lr:
+        _require(plan.warm_start, "a plan without a warm start would not use warm_start_lr=; leave it out")
+    _check_shift(trainer.teacher, plan)
+    for name in hidden_by_arguments(type(trainer)):
+        value = getattr(trainer, name)
+        if getattr(value, "__func__", value) is not getattr(type(trainer), name):
+            warn(f"{type(trainer).__name__}.{name} has no effect, because the argument {name}= replaces it")
+
+
+def _check_shift(teacher: Any, plan: Plan) -> None:
+    """The default shift is Wan's. With it, the student of a small model hardly beats the undistilled baseline."""
+    shift = getattr(teacher, "shift", None)
+    has_default = plan.grid[1] < 1 and math.isclose(shift_of(plan.grid), DEFAULT_SHIFT, rel_tol=1e-3)
+    if not (has_default and isinstance(shift, int | float)):
+        return
+    if not 1 / MAX_SHIFT_RATIO <= shift / DEFAULT_SHIFT <= MAX_SHIFT_RATIO:
+        warn(
+            f"the plan has the default shift of {DEFAULT_SHIFT:g}, and the teacher has {shift:g}, so the student may "
+            f"be poor; pass the teacher's shift, as in phased(shift={shift:g})"
+        )
+
+
+def hidden_by_arguments(subclass: Any) -> list[str]:
+    """The attributes and methods of a Trainer's subclass that have an argument's name without being its default."""
+    hidden = []
+    for field in fields(subclass):
+        attribute = getattr(subclass, field.name, field.default)
+        if attribute is not field.default and not inspect.isdatadescriptor(attribute):  # a property gets the argument
+            hidden.append(field.name)
+    return hidden
+
+
+def defines_loss(subclass: type) -> bool:
+    """Whether a Trainer's subclass has a method `loss`, and not a field with another default."""
+    return "loss" in hidden_by_arguments(subclass) and callable(getattr(subclass, "loss", None))
+
+
+def check_overrides(subclass: type, base: type, plan: Plan) -> None:
+    """Each method that the subclass overrides must take the arguments of the `base`, and be called by this plan."""
+    for name, needs_critic in NEEDS_CRITIC.items():
+        method, original = getattr(subclass, name, None), getattr(base, name)
+        if method is original or (name == "loss" and not defines_loss(subclass)):
+            continue
+        where = f"{subclass.__name__}.{name}"
+        if needs_critic and not plan.has_fake:
+            raise UserError(f"a method without a critic would not use {where}; choose another method, such as phased")
+        arguments = ["self", *(key for key in inspect.signature(original).parameters if key != "self")]
+        unbound = inspect.getattr_static(subclass, name)
+        try:
+            if inspect.isfunction(unbound):
+                inspect.signature(unbound).bind(*arguments)
+        except TypeError as error:
+            raise UserError(f"{where} must take the arguments ({', '.join(arguments)})") from error
+
+
+def check_batch(batch: Any, size: int, low: float, high: float, advice: str = "") -> None:
+    """A subclass's batch must have `size` rows, and t from `low` to `high`. Below the phase's end, t adds no noise."""
+    _require(isinstance(batch, Batch), f"draw_batch returned a {type(batch).__name__}; return a pdmd.draw.Batch")
+    has_all_rows = len(batch) == len(batch.cond) == len(batch.eps) == size and batch.t.shape == (size,)
+    _require(has_all_rows, f"draw_batch must return {size} rows, and t in the shape ({size},)")
+    _require(batch.t.device == batch.start.device, "draw_batch must return t on the device of batch.start")
+    lowest, highest = float(batch.t.min()), float(batch.t.max())
+    problem = f"draw_batch returned t from {lowest:.3g} to {highest:.3g}; keep it between {low:.3g} and {high:.3g}"
+    _require(low / HIGHEST_T <= lowest and highest <= high * HIGHEST_T, problem + advice)
+
+
+def fixed_arguments(trainer: Any) -> dict[str, str]:
+    """The arguments that a Trainer must share with the state that it loads, as text."""
+    plan = trainer.plan
+    arguments = {name: getattr(trainer, name) for name in ("batch", "lr", "critic_lr", "lr_decay", "seed")}
+    arguments["betas"] = tuple(map(float, trainer.betas))
+    arguments["updates"] = [len(updates) for updates in trainer.schedule.values() if updates]
+    arguments |= {f"plan.{name}": getattr(plan, name) for name in ("grid", "experts", "has_fake", "ema")}
+    return {name: str(value) for name, value in arguments.items()}
+
+
+def check_state(state: Any, trainer: Any) -> None:
+    _require(isinstance(state, Mapping) and "arguments" in state, "give load_state_dict the result of state_dict()")
+    for name, value in fixed_arguments(trainer).items():
+        saved = state["arguments"].get(name, value)
+        _require(saved == value, f"the state has {name} = {saved}, not {value}; give the trainer the same arguments")
 
 
 def check_teacher(teacher: Any, plan: Plan) -> None:

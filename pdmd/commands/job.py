@@ -24,6 +24,7 @@ from pdmd.teachers.sources.names import RUNS, ModelSource, check_name, find_mode
 
 if TYPE_CHECKING:
     from pdmd.config import Choice, Config, Overrides
+    from pdmd.train.own_trainer import OwnTrainer
     from pdmd.train.run import Run
     from pdmd.train.task import Task
 
@@ -39,6 +40,7 @@ class Job:
     resume    whether to continue the run in `out`, if there is one
     on_step   is called after each update with its metrics and its number
     quiet     prints only warnings
+    trainer   a subclass of Trainer, or FILE.py:CLASS
     """
 
     method: str | None
@@ -49,6 +51,7 @@ class Job:
     resume: bool
     on_step: Callable[[dict[str, float], int], object] | None = None
     quiet: bool = False
+    trainer: str | type | None = None
 
     @property
     def continues(self) -> bool:
@@ -63,6 +66,13 @@ class Job:
     def module(self) -> ModelSource | None:
         """The teacher, if it is the user's own module. Its file runs only once."""
         return find_module(self.teacher)
+
+    @cached_property
+    def own_trainer(self) -> OwnTrainer:
+        """The class that trains. Its file runs only once."""
+        from pdmd.train.own_trainer import find_trainer
+
+        return find_trainer(self.trainer)
 
     def choose(self, find: Callable[[str], ModelSource] = find_model) -> Choice:
         """The settings of a new run. `find` resolves any teacher but a module."""
@@ -119,7 +129,7 @@ def _begin(job: Job) -> tuple[Run, Task]:
     from pdmd.train.run import Run, new_folder
 
     task = _load(job, choice.config, choice.recipe.teacher)  # first, so that bad input leaves no folder
-    run = Run.create(processes.broadcast(job.out or new_folder(choice.config)), task.config)
+    run = Run.create(processes.broadcast(job.out or new_folder(choice.config)), task.config, job.own_trainer.record)
     _train(job, run, task, False, choice.recipe.name)
     return run, task
 
@@ -130,10 +140,12 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
     folder, changes = job.out, job.changes()
     job.log(f"loading {folder}")
     from pdmd.train.checkpoints import last_step
+    from pdmd.train.compat import first_expert_warning
     from pdmd.train.resume import amended, unused_changes
     from pdmd.train.run import Run
 
     with contextlib.closing(Run.reopen(folder, changes.get("teacher", ""))) as run:
+        job.own_trainer.check_same_as_in(run, warn_once)
         config = amended(folder, run.config, changes)
         step = last_step(run.checkpoints)
         is_finished = has_student(run.student) and config.generator_steps == run.config.generator_steps
@@ -154,6 +166,8 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
         task = _load(job, config, _teacher_of_run(job, run, config), run, checkpointed=step > 0)
         if task.teacher.kind == MODULE:
             _check_same_teacher(run, task)
+        if step and (warning := first_expert_warning(run, task.teacher.bounds)):
+            warn_once(warning)
         origin = f"its own settings, resuming after step {step}" if step else "its own settings"
         _train(job, run, task, True, origin)
         return run, task
@@ -227,6 +241,7 @@ def _load(
         torch.set_num_threads(1)
     folder = None if resumed else job.out or RUNS
     resumed_sha256 = str(resumed.begun_with.get("prompts", "")) if resumed else ""
+    job.own_trainer.check(config.plan())
     _check_settings(config, source, has_begun=bool(resumed_sha256))
     if source.module and not source.module.has_pixels and config.probe_every:
         config = replace(config, probe_every=0)
@@ -271,7 +286,7 @@ def _load(
         job.log(f"the teacher's scheduler puts the student's steps at t = {levels}, whatever shift says")
     if size:
         task.teacher.roomy = advice.fits_all_experts(size, config)
-    return task
+    return replace(task, trainer=job.own_trainer.cls)
 
 
 def _check_same_weights(task: Task, name: str) -> None:
@@ -333,7 +348,8 @@ def _train(job: Job, run: Run, task: Task, resume: bool, origin: str) -> None:
 
     config = task.config
     _record_fingerprint(run, task)
-    job.log(f"training {config.method} from {config.teacher} into {run.folder}, by {origin}")
+    method = f"{config.method} with {task.trainer.__name__}" if job.trainer else config.method
+    job.log(f"training {method} from {config.teacher} into {run.folder}, by {origin}")
     if config.fake == "full" and config.plan().has_fake:
         job.log(f"the critic is fully fine-tuned, at a learning rate of {config.fake_lr:g}")
     with progress_bars(job.quiet or processes.rank() > 0) as progress:
@@ -356,7 +372,8 @@ def _train(job: Job, run: Run, task: Task, resume: bool, origin: str) -> None:
 
         report = Reporter(on_step, warn_once, log=partial(log_line, progress), bars=partial(add_joint_bar, progress))
         try:
-            train(run, task, resume, report)
+            with job.own_trainer.errors_explained():
+                train(run, task, resume, report)
         except (Interrupted, Stopped) as stop:
             progress.stop()
             if processes.rank() == 0:

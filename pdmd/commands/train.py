@@ -89,6 +89,10 @@ def train(
     json: Annotated[
         Path | None, typer.Option(help="With --dry-run: write its numbers as JSON to this file; - is standard output.")
     ] = None,
+    trainer: Annotated[
+        str | None,
+        typer.Option(metavar="FILE.py:CLASS", help="Train with your subclass of Trainer (docs/extend.md)."),
+    ] = None,
 ) -> None:
     """Distil a teacher into a few-step student.
 
@@ -109,7 +113,7 @@ def train(
             raise typer.Exit(launch(sys.argv[1:], processes))
     if dry_run and FUNCTION_NAME.fullmatch(teacher or ""):
         raise UserError("--dry-run cannot estimate your own module; time a short run with --set generator_steps=10")
-    job = Job(method, teacher, recipe, overrides, out, resume)
+    job = Job(method, teacher, recipe, overrides, out, resume, trainer=trainer)
     with warnings_as_sigterm(), _processes(out, dry_run):
         if resume and out is None:
             raise UserError("--resume needs --out, the folder of the run to resume")
@@ -117,6 +121,8 @@ def train(
             check_no_checkpoint(out)
         if resume and not (job.continues or method or teacher or recipe):  # no new run, so --out is probably mistyped
             raise UserError(f"{out} is not a run folder: it has no config.json")
+        if dry_run and trainer is not None:
+            warn_once(f"--dry-run leaves out the memory and time that {job.own_trainer.cls.__name__} adds")
         if not dry_run:
             _train(job, gpus)
         elif out and job.continues:

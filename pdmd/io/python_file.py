@@ -11,8 +11,9 @@ from typing import Any
 from pdmd.errors import UserError, explained, suggest
 
 
-def function_in(file: Path, name: str) -> Callable[..., Any]:
-    """Run a Python file, and return one of its functions. Raises UserError if it fails, or has no such function."""
+def function_in(file: Path, name: str, kind: str = "function") -> Callable[..., Any]:
+    """Run a Python file, and return one of its functions, or another `kind` of callable. Raises UserError if it fails,
+    or does not have that name."""
     if not file.is_file():
         raise UserError(f"there is no file {file}")
     module = ModuleType(f"pdmd_model_{file.stem}")
@@ -29,6 +30,6 @@ def function_in(file: Path, name: str) -> Callable[..., Any]:
         del sys.modules[module.__name__]  # so that its networks are freed with the model
     functions = [key for key, value in vars(module).items() if callable(value) and not key.startswith("_")]
     if not callable(getattr(module, name, None)):
-        raise UserError(f"{file} has no function {name!r}; {suggest(name, functions)}")
+        raise UserError(f"{file} has no {kind} {name!r}; {suggest(name, functions)}")
     function: Callable[..., Any] = getattr(module, name)
     return function

@@ -6,6 +6,8 @@ from abc import abstractmethod
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
+from pathlib import Path
+from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, get_args
 
 from pdmd import protocol
@@ -361,6 +363,12 @@ class Teacher(protocol.Teacher, Protocol):
     def set_aspect_ratio(self, ratio: float) -> None:
         """Make samples of about this width / height and of the present area, if the teacher `edits` at any size."""
         return
+
+    def write_student(
+        self, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], folder: str | Path
+    ) -> None:
+        # Found by name, as the families are, because the code that saves depends on this interface.
+        resolve_name("pdmd.teachers.load:save_new_student")(self, experts, grid, steps, folder)
 
     def for_saving(self, on_cpu: Teacher) -> Teacher:
         """The teacher that saves the student of a sharded run. `on_cpu` is this teacher loaded again, without proof."""

@@ -10,9 +10,12 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, explained, warn
 from pdmd.flow_model import FlowModel
+from pdmd.io.arguments import as_path
+from pdmd.io.checksums import write_sums
+from pdmd.io.files import whole_folder
 from pdmd.teachers.family import Family, TeacherOptions
 from pdmd.teachers.interface import MIXTURE, MODULE, PIPELINE, UNCONDITIONAL, Compute, Guidance, Teacher
-from pdmd.teachers.sources.model_files import Change, read_student
+from pdmd.teachers.sources.model_files import CARD, Change, read_student
 from pdmd.teachers.sources.names import ModelSource, find_model, lora_paths, of_module
 from pdmd.teachers.sources.sampling import EULER, Strength, lora_file
 from pdmd.teachers.sources.student_header import by_steps, by_transformer
@@ -109,6 +112,18 @@ def save_student(
     _family(teacher.kind).save_student(teacher, experts, grid, steps, to)
     if changes:
         replace(read_student(to), changes=list(changes)).write(to)
+
+
+def save_new_student(
+    teacher: Teacher, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], folder: str | Path
+) -> None:
+    """`save_student` with checksums, whole or not at all. Raises UserError if the folder exists or is not writable."""
+    to = as_path("folder", folder).expanduser()
+    if to.exists():
+        raise UserError(f"{to} already exists; save the student in a new folder")
+    with explained(f"cannot write {to}"), whole_folder(to) as temporary:
+        save_student(teacher, experts, grid, steps, temporary)
+        write_sums(temporary, CARD)
 
 
 def start_student(

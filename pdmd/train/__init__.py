@@ -8,6 +8,8 @@ checks.py              whether the settings suit the teacher, in training and in
 reporter.py            the callbacks for progress and warnings
 schedule.py            which phase a step belongs to
 run_trainer.py         the Trainer with a run's networks and batches
+own_trainer.py         the user's subclass of Trainer: loading it, and its record in a run
+subclass_checks.py     refuses what a run would not use or save of that subclass
 networks.py            the student's and the critic's networks: full copies or LoRA
 experts.py             a network of the student for each of the teacher's experts
 rounding.py            keeps small updates from being rounded away in bfloat16

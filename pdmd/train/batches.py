@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import partial
 from itertools import product
 
@@ -85,11 +84,9 @@ class Batches:
         rng = random_stream(self.config.seed, Stream.TEACHER_EXPERT, *step)
         return max(float(draw_t(self.plan, phase, torch.empty(1), rng)), phase.floor)  # float32 rounds 0.9 down
 
-    def own_rows(self, batch: Batch, rows: Tensor, bucket: Bucket) -> Batch:
-        """This rank's rows of a batch, with the conditions of their prompts."""
-        local = self.split.own(len(rows))
-        cond = self.encoded_prompts[bucket].read(rows[local])  # only this rank's: each has 8 to 13 MB for FLUX.2-klein
-        return replace(batch[local], cond=cond)
+    def own_rows(self, batch: Batch) -> Batch:
+        """This rank's rows of a batch. If its conditions are lazy, those of these rows are read now."""
+        return batch[self.split.own(len(batch))]
 
     def fresh_starts(
         self, experts: Sequence[nn.Module], before: tuple[Phase, ...], bucket: Bucket, rng: torch.Generator

@@ -172,7 +172,8 @@ def save(trainer: RunTrainer, folder: Path, keep: int) -> Path:
 
     path = folder / f"step-{trainer.done:06d}"
     temporary = folder / f".{path.name}.part0"
-    tensors = _savable(_tensors(trainer, optimizers=bool(trainer.student.optimizer.state)))
+    has_moments = any(trainee.optimizer.state for trainee in trainer.trainees.values())
+    tensors = _savable(_tensors(trainer, optimizers=has_moments))
     ends = accumulate(x.nbytes for x in tensors.values())
     files = {name: 1 + end // FILE_BYTES for name, end in zip(tensors, ends, strict=True)}
     try:
@@ -268,7 +269,7 @@ def _load_targets(trainer: RunTrainer, saved: Collection[str]) -> dict[str, Tens
     tensors = _tensors(trainer, optimizers=any(name.startswith("optimizers.") for name in saved))
     for role, trainee in trainer.trainees.items():
         for name, p in trainee.net.named_parameters():
-            if f"optimizers.{role}.{name}.step" not in saved:
+            if not any(f"optimizers.{role}.{name}.{key}" in saved for key in trainee.optimizer.state.get(p, ())):
                 trainee.optimizer.state.pop(p, None)
     return {name: x for name, x in tensors.items() if name in saved or not name.startswith("optimizers.")}
 

@@ -7,7 +7,8 @@ recipes/compat.py has the settings that the config.json of an earlier run leaves
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+import re
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from torch import Tensor
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
+from pdmd.plan import by_expert, expert_at
 from pdmd.teachers import PIPELINE
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.published import CLIP
@@ -75,6 +77,19 @@ def keep_shift(teacher: Any) -> None:
     """Give the teacher of an earlier version's run the shift that Wan had at every size."""
     if teacher.kind == PIPELINE:
         teacher.set_shift_for(CLIP.height, CLIP.width)
+
+
+def first_expert_warning(run: Run, bounds: Sequence[float]) -> str:
+    """Up to version 0.6, a first step that began just beside t = 1 could get the teacher's low-noise expert. Returns a
+    warning if that happened to this run, and otherwise ""."""
+    first = by_expert(run.config.plan().phases)[0]
+    took_low_noise = first.start != 1 and expert_at(max((first.start + first.end) / 2, first.floor), bounds) > 0
+    if not (took_low_noise and re.match(r"0\.[1-6]\.", str(run.content.get("pdmd")))):
+        return ""
+    return (
+        "begun with an older pdmd, which started the student from the teacher's low-noise expert, where the high-noise "
+        "expert is now used; start the run again with another --out"
+    )
 
 
 def correction_warnings(run: Run, teacher: ModelSource | None = None) -> list[str]:

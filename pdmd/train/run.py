@@ -2,7 +2,7 @@
 
 config.json      all settings, the folder that their paths start from, the versions of libraries, and the checksums of
                  teacher and prompts, the teacher's commit on the hub, which learning rates changed at which step, and
-                 the values that other settings had before
+                 the values that other settings had before; with --trainer, the name and checksum of that class
 metrics.jsonl    one line per step, with validation metrics at some steps; its key `stage` is the phase's index
 tensorboard/     the same as curves
 checkpoints/     the newest few, each a folder step-N
@@ -39,7 +39,7 @@ from pdmd.media import contact_sheet, write_png
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_files import STUDENT_FILE, Change, has_student, pin_record
 from pdmd.teachers.sources.names import CHECKPOINTS, FUNCTION_NAME, RUNS, STUDENT
-from pdmd.train.run_config import VERSION, read_config, recorded_changes, trains_module
+from pdmd.train.run_config import VERSION, TrainerRecord, read_config, recorded_changes, recorded_trainer, trains_module
 from pdmd.version import __version__
 
 #: Libraries whose versions a run records, because another version may round differently.
@@ -69,13 +69,15 @@ class Run:
         self._lock = claim(folder) if processes.rank() == 0 else None
 
     @classmethod
-    def create(cls, folder: Path, config: Config) -> Run:
+    def create(cls, folder: Path, config: Config, trainer: TrainerRecord | None = None) -> Run:
         """A new folder. Raises UserError if it exists; nothing is overwritten."""
         if processes.rank() > 0:
             return cls(folder, config)
         check_new(folder)
         run = cls(folder, config)
         check_new(folder)  # another process may have been faster
+        if trainer:
+            run.content["trainer"] = dataclasses.asdict(trainer)
         run._write_content()
         return run
 
@@ -94,16 +96,27 @@ class Run:
         """The command that continues this run with other settings, in as many processes. On several machines, the
         options of torchrun are left to the user."""
         words, count = ["train", "--resume", "--out", str(self.folder)], processes.world_size()
-        if FUNCTION_NAME.fullmatch(self.config.teacher):  # a run's folder alone never runs code
-            words += ["--teacher", self.config.teacher]
-        elif trains_module(self.content):
+        trainer, names_file = self.trainer, FUNCTION_NAME.fullmatch(self.config.teacher)
+        is_in_memory = trains_module(self.content) and not names_file
+        if is_in_memory or (trainer and not trainer.file):
+            teacher = "teacher" if is_in_memory else repr(self.config.teacher)
             keywords = "".join(f", {key}={_rounded(value)!r}" for key, value in settings.items())
-            return f"pdmd.distill(teacher, out={str(self.folder)!r}{keywords})"
+            keywords += f", trainer={trainer.name}" if trainer else ""
+            return f"pdmd.distill({teacher}, out={str(self.folder)!r}{keywords})"
+        if names_file:  # a run's folder alone never runs code
+            words += ["--teacher", self.config.teacher]
+        if trainer:
+            words += shlex.split(trainer.option)
         for key, value in settings.items():
             words += ["--set", f"{key}={value:.3g}" if isinstance(value, float) else f"{key}={str(value).lower()}"]
         if count > int(os.environ.get("LOCAL_WORLD_SIZE", count)):
             return f"torchrun ... -m pdmd {shlex.join(words)}"
         return shlex.join(["pdmd", *words, *(["--processes", str(count)] if count > 1 else [])])
+
+    @property
+    def trainer(self) -> TrainerRecord | None:
+        """The user's subclass of Trainer that the run began with, if any."""
+        return recorded_trainer(self.folder, self.content)
 
     @property
     def begun_with(self) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from pdmd.config import ON_RESUME, RECORDED_CHANGES, Config, Stated, from_dict
 from pdmd.errors import UserError, warn
 from pdmd.io.files import parse_json
 from pdmd.io.hub import HUB_ID
-from pdmd.io.strict import check
+from pdmd.io.strict import check, read
 from pdmd.recipes.compat import with_missing_settings
 from pdmd.teachers import EMBEDDED, MODULE
 from pdmd.teachers.compat import earlier_settings
@@ -85,6 +85,24 @@ def trains_module(content: Mapping[str, Any]) -> bool:
     return isinstance(teacher, dict) and teacher.get("family") == MODULE and "domain" not in teacher
 
 
+@dataclasses.dataclass(frozen=True)
+class TrainerRecord:
+    """The user's subclass of Trainer: its `name`, the checksum of its code, and its `file` if the user named one."""
+
+    name: str
+    sha256: str
+    file: str = ""
+
+    @property
+    def option(self) -> str:
+        return f"--trainer {quote(self.file or 'FILE.py')}:{self.name}"
+
+
+def recorded_trainer(folder: Path, content: Mapping[str, Any]) -> TrainerRecord | None:
+    """The subclass in the `content` of a run's config.json, if it has one. Raises UserError if it is damaged."""
+    return read(TrainerRecord, content["trainer"], str(folder / "config.json")) if "trainer" in content else None
+
+
 def recorded_changes(folder: Path, content: Mapping[str, Any]) -> list[Change]:
     """The changes of settings in the `content` of a run's config.json, oldest first. Raises UserError if they are
     damaged."""
@@ -116,6 +134,8 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
             del changes[key]
             teacher = f" --teacher {quote(config.teacher)}" if FUNCTION_NAME.fullmatch(config.teacher) else ""
             command = f"pdmd train --resume --out {quote(str(folder))}{teacher} --set {key}={str(value).lower()}"
+            if trainer := recorded_trainer(folder, content):
+                command += f" {trainer.option}"
             _warn_once(f"{folder} keeps {key}={now}, which replaced this command's {value}; to go back: {command}")
         elif key in RECORDED_CHANGES:
             _warn_once(f"{folder} goes back to {key}={value}, which it had replaced with {now}")

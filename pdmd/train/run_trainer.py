@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Literal
+from typing import Any, Literal
 
 import torch
 from torch import Tensor, nn
@@ -16,23 +16,32 @@ from pdmd.train.batches import answered
 from pdmd.train.networks import first_critic, first_experts, learning_rate_of
 from pdmd.train.pool import Pool, has_pool
 from pdmd.train.sizes import Bucket
+from pdmd.train.subclass_checks import check_unchanged, watch_optimizer
 from pdmd.train.task import Task
+from pdmd.train.training_prompts import LazyConditions
 from pdmd.trainees import Nets, Trainee, Update
 from pdmd.trainer import Trainer
+from pdmd.trainer_checks import check_batch
 
 
 class RunTrainer(Trainer):
     """A Trainer with a task's settings: LoRA, sharding, offloading, several sizes, and pools. `pools` has the samples
-    that the stage starts from, for each bucket."""
+    that the stage starts from, for each bucket.
+
+    If the task has the user's subclass, that class comes between this one and Trainer. So the methods that users
+    override must not be defined here.
+    """
 
     teacher: Teacher
+
+    def __new__(cls, task: Task, done: int = 0) -> RunTrainer:
+        combined: Any = cls if task.trainer is Trainer else type(task.trainer.__name__, (cls, task.trainer), {})
+        return object.__new__(combined)
 
     def __init__(self, task: Task, done: int = 0) -> None:
         config = task.config
         self.task, self.config, self.done = task, config, done
-        super().__init__(
-            task.teacher,
-            config.plan(),
+        arguments: dict[str, Any] = dict(
             updates=config.stage_lengths,
             batch=config.batch,
             accumulate=config.accumulate,
@@ -43,6 +52,9 @@ class RunTrainer(Trainer):
             betas=(config.beta1, config.beta2),
             seed=config.seed,
         )
+        super().__init__(task.teacher, config.plan(), **arguments)
+        of_the_run = {"task": task, "config": config, "teacher": task.teacher, "plan": config.plan(), "cond": None}
+        check_unchanged(self, arguments | of_the_run)
 
     def _check_arguments(self) -> None:
         """A Config has its own checks, whose messages name the settings."""
@@ -98,9 +110,25 @@ class RunTrainer(Trainer):
     def begin_stage(self) -> None:
         self.pools: dict[Bucket, Pool] = {}
         super().begin_stage()
+        if self.task.trainer is not Trainer:
+            for trainee in self.trainees.values():
+                watch_optimizer(trainee)
+
+    def _next_batch(self, plan: Plan, phase: Phase, rng: torch.Generator) -> Batch:
+        """This rank's rows of the batch."""
+        batch = super()._next_batch(plan, phase, rng)
+        if self._user_draws and self.teacher.bounds:
+            low, high = answered(self.teacher.bounds, self._level(phase))
+            check_batch(batch, self.batch, low, high, ", the range of this update's critic, or set fake_experts=false")
+        return self.task.batches.own_rows(batch)
+
+    @property
+    def _user_draws(self) -> bool:
+        return self.task.trainer.draw_batch is not Trainer.draw_batch
 
     def _draw_batch(self, plan: Plan, phase: Phase, rng: torch.Generator, bucket: Bucket | None = None) -> Batch:
-        """This rank's rows of a batch, by default at the size of the next update."""
+        """The whole batch, by default at the size of the next update. Its conditions are lazy unless the user's code
+        gets them, because each has 8 to 13 MB for FLUX.2-klein, and a rank needs only its own."""
         batches, before = self.task.batches, plan.before(phase)
         bucket = bucket or batches.bucket(self.done)
         if self.stage != WARM_START and has_pool(self.config, phase):
@@ -108,8 +136,9 @@ class RunTrainer(Trainer):
             start, rows = self.pools[bucket].draw(self.batch, rng)
         else:
             start, rows = batches.fresh_starts(self.experts, before, bucket, rng)
-        batch = draw(plan, phase, start, rows, rng, answered(self.teacher.bounds, self._level(phase)))
-        return batches.own_rows(batch, rows, bucket)
+        prompts = batches.encoded_prompts[bucket]
+        cond: Any = prompts.read(rows) if self._user_draws else LazyConditions(prompts, rows)
+        return draw(plan, phase, start, cond, rng, answered(self.teacher.bounds, self._level(phase)))
 
     def _critic_updates(self) -> int:
         on_stills = self.task.batches.bucket(self.done).frames != self.teacher.frames
@@ -142,7 +171,8 @@ class RunTrainer(Trainer):
     def validation_inputs(self, phase: Phase) -> tuple[Nets, Batch]:
         """The networks of an update, and a batch at the teacher's own size with the random numbers of validation."""
         rng = random_stream(self.seed, Stream.VALIDATION, self.stage, self.done)
-        return self._nets(phase), self._draw_batch(self.plan, phase, rng, Bucket(self.teacher.frames))
+        batch = self._draw_batch(self.plan, phase, rng, Bucket(self.teacher.frames))
+        return self._nets(phase), self.task.batches.own_rows(batch)
 
     @property
     def trainees(self) -> dict[str, Trainee]:

@@ -27,7 +27,8 @@ from pdmd.trainer import Trainer
 class Task:
     """What a configuration asks for, loaded and ready to train. `start` has the weights of `start_from` until the
     experts have taken them. `source` is the teacher's resolved name. `changes` are for the student's record. With
-    `earlier_rules`, the run goes on as version 0.5.0 or an earlier one began it."""
+    `earlier_rules`, the run goes on as version 0.5.0 or an earlier one began it. `trainer` may be the user's
+    subclass."""
 
     config: Config
     teacher: Teacher
@@ -36,6 +37,7 @@ class Task:
     source: ModelSource | None = None
     changes: Sequence[Change] = ()
     earlier_rules: bool = False
+    trainer: type[Trainer] = Trainer
 
     @property
     def keeps_small_updates(self) -> bool:

@@ -123,6 +123,7 @@ def offers_of(name: str, value: Any, with_members: bool) -> Offers:
     if inspect.isclass(value) and with_members:
         for member in members(value):
             attribute = inspect.getattr_static(value, member, None)
+            attribute = attribute.__func__ if isinstance(attribute, staticmethod) else attribute
             offers[f"{name}.{member}"] = signatures(attribute) if inspect.isfunction(attribute) else []
     return offers
 

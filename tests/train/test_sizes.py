@@ -38,7 +38,7 @@ def test_each_size_has_its_own_latents_pool_and_first_frames(tiny, family):
     trainer = trainer_at(teacher, task.config, 1, batches)
     shapes = []
     for step in 0, 1:
-        batch = trainer._draw_batch(trainer.plan, phase, rng(), batches.bucket(step))
+        batch = batches.own_rows(trainer._draw_batch(trainer.plan, phase, rng(), batches.bucket(step)))
         assert teacher.guided(batch.start, batch.t, batch.cond).shape == batch.start.shape
         shapes.append(batch.start.shape[-2:])
     (height, width), turned = shapes

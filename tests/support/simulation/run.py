@@ -87,8 +87,8 @@ class _Batches(Batches):
     def level(self, phase: Phase, *step: int) -> float | None:
         return (phase.low + phase.high) / 2 if self.config.fake_experts and self.teacher.bounds else None
 
-    def own_rows(self, batch: Batch, rows: Tensor, bucket: Bucket) -> Batch:
-        batch = super().own_rows(batch, rows, bucket)
+    def own_rows(self, batch: Batch) -> Batch:
+        batch = super().own_rows(batch)
         return _FirstMicroBatch(batch.start, batch.cond, self.plan.phases[-1].steps, batch.t, batch.eps)
 
     def _simulate(

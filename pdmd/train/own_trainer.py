@@ -1,0 +1,109 @@
+"""The user's subclass of Trainer: loading it, and its record in a run. That record never causes code to run."""
+
+from __future__ import annotations
+
+import inspect
+import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from types import CodeType
+
+from pdmd.distributed import processes
+from pdmd.errors import Interrupted, UserError, first_line
+from pdmd.io.arguments import refusal
+from pdmd.io.checksums import json_sha256, sha256
+from pdmd.io.python_file import function_in
+from pdmd.plan import Plan
+from pdmd.prompt_files.prompt_file import Log
+from pdmd.teachers.sources.names import FUNCTION_NAME
+from pdmd.train.run import Run
+from pdmd.train.run_config import TrainerRecord
+from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.subclass_checks import check_all_used
+from pdmd.trainer import Trainer
+from pdmd.trainer_checks import check_overrides
+
+
+@dataclass(frozen=True)
+class OwnTrainer:
+    """The class that a job trains with, and what a run records of it. Trainer itself has no record."""
+
+    cls: type[Trainer] = Trainer
+    record: TrainerRecord | None = None
+
+    def check(self, plan: Plan) -> None:
+        """Raises UserError unless everything that the class overrides acts in a run with this plan."""
+        check_overrides(self.cls, Trainer, plan)
+        check_all_used(self.cls, RunTrainer)
+
+    def check_same_as_in(self, run: Run, warn: Log) -> None:
+        """Raises UserError if the run began with another class. Warns if the class's code has changed."""
+        begun, now = run.trainer, self.record
+        if begun is None:
+            if now:
+                raise UserError(f"{run.folder} began without {now.name}; leave out --trainer, or choose another --out")
+        elif now is None or now.name != begun.name:
+            raise UserError(
+                f"{run.folder} trains with {begun.name}, and a run's folder alone never runs code; choose another "
+                f"--out, or name that trainer again: {run.resume_command}"
+            )
+        elif now.sha256 != begun.sha256:
+            warn(
+                f"the code of {now.name} has changed since {run.folder} began; to use it from the first update, "
+                "choose another --out"
+            )
+
+    @contextmanager
+    def errors_explained(self) -> Iterator[None]:
+        """Turn an error in the file that the user named into a UserError with its line, since it is no defect of pdmd.
+        A class that was passed in Python keeps its traceback."""
+        try:
+            yield
+        except (UserError, Interrupted):
+            raise
+        except Exception as error:
+            file = self.record and self.record.file
+            frames = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename == file]
+            if not frames or processes.lost_peer(error):
+                raise
+            cause = f"{type(error).__name__}: {first_line(error)}"
+            raise UserError(f"{file}, line {frames[-1].lineno}: {cause}; --debug shows the traceback") from error
+
+
+def find_trainer(trainer: object) -> OwnTrainer:
+    """Resolve a subclass of Trainer, FILE.py:CLASS, or None. Such a name runs code, so it must come from the user.
+    Raises UserError for anything else."""
+    if trainer is None or trainer is Trainer:
+        return OwnTrainer()
+    match = FUNCTION_NAME.fullmatch(trainer) if isinstance(trainer, str) else None
+    cls = function_in(Path(match[1]), match[2], "class") if match else trainer
+    if not (isinstance(cls, type) and issubclass(cls, Trainer)):
+        raise refusal("trainer", trainer, "a subclass of pdmd.trainer.Trainer, as FILE.py:CLASS or the class itself")
+    name, file = (match[2], str(Path(match[1]))) if match else (cls.__name__, "")
+    return OwnTrainer(cls, TrainerRecord(name, code_sha256(cls), file))
+
+
+def code_sha256(subclass: type[Trainer]) -> str:
+    """A checksum of the plain attributes of a subclass and its bases, and of the files that define their methods. In a
+    notebook there is no such file, so a method's bytecode counts."""
+    parts = []
+    for cls in subclass.__mro__:
+        if cls in Trainer.__mro__:
+            continue
+        for name, value in vars(cls).items():
+            function = inspect.unwrap(value)
+            if inspect.isfunction(function):
+                file = Path(function.__code__.co_filename)
+                parts.append([name, sha256(file) if file.is_file() else _without_location(function.__code__)])
+            elif isinstance(value, int | float | str | tuple) and not name.startswith("__"):
+                parts.append([name, repr(value)])
+    return json_sha256(parts)
+
+
+def _without_location(code: object) -> object:
+    """Bytecode or one of its constants, in a form that is the same in any cell and any process."""
+    if isinstance(code, CodeType):
+        return [code.co_code.hex(), code.co_names, *map(_without_location, code.co_consts)]
+    return sorted(map(repr, code)) if isinstance(code, frozenset) else repr(code)
