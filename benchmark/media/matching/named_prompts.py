@@ -117,13 +117,18 @@ def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[s
 
 def prompts_by_line(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> tuple[int, dict[str, Prompt]]:
     """The number of a list's first prompt, and the prompt at the place that each of the `texts` states, by the text's
-    key. The count begins at 0 if that number occurs, and otherwise at 1. No prompts unless all texts are numbers."""
+    key. The count begins at 0 if that number occurs, and otherwise at 1. No prompts unless all texts are numbers,
+    and none if as many of them are the text of a prompt, as in a list of classes."""
     if not all(map(is_number, texts.values())):
         return 1, {}
     numbers = {key: int(text) for key, text in texts.items()}
     first = 0 if 0 in numbers.values() else 1
     by_number = dict(enumerate(prompts, first))
-    return first, _named_once({key: by_number[number] for key, number in numbers.items() if number in by_number})
+    by_line = {key: by_number[number] for key, number in numbers.items() if number in by_number}
+    classes = {int(prompt.text) for prompt in prompts if is_number(prompt.text)}
+    if sum(number in classes for number in numbers.values()) >= len(by_line):
+        return first, {}
+    return first, _named_once(by_line)
 
 
 def states_ids(prompts: Sequence[Prompt]) -> bool:

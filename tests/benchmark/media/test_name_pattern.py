@@ -183,3 +183,14 @@ def test_clips_may_be_numbered_by_the_line_of_their_prompt(tmp_path, ids, first,
     media = match(folder, MOTION, tmp_path / "list.jsonl", pattern=parse_pattern(pattern))
     assert [sample.prompt for sample in media.samples] == ["a cat", "a dog", "a fox"]
     assert not any(sample.prompt for sample in match(folder, MOTION, pattern=parse_pattern(pattern)).samples)
+
+
+@pytest.mark.parametrize(
+    ("lines", "expected"), [("1 2 0", "0 1 2"), ("2 7 1 0", "0 1 2"), ("1 2 3", "1 2 3"), ("cat 2 fox", "cat 2 fox")]
+)
+def test_a_number_is_a_prompts_text_unless_lines_explain_more_files(tmp_path, lines, expected):
+    """Classes were taken for line numbers."""
+    (tmp_path / "list.txt").write_text("\n".join(lines.split()))
+    folder = clips(tmp_path / "clips", 1, ["video_0", "video_1", "video_2"])
+    media = match(folder, MOTION, tmp_path / "list.txt", pattern=parse_pattern("video_{prompt}"))
+    assert [sample.prompt for sample in media.samples] == expected.split()
