@@ -126,11 +126,14 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
             f"settings, start a new run with another --out{start} (docs/train.md)"
         )
     earlier = _earlier_values(folder, content)
+    has_new_length = "generator_steps" in changes and ["generator_steps", changes["generator_steps"]] not in earlier
     for key, value in list(changes.items()):
         if [key, value] not in earlier:
             continue
         now = getattr(config, key)
-        if _is_from_first_command(key, stated, config, content):
+        # No requeued job has a new length. But a length among the options does not revive the recipe's values.
+        is_restated = key in RECORDED_CHANGES and (key in stated.options or "generator_steps" not in stated.options)
+        if not (has_new_length and is_restated) and _is_from_first_command(key, stated, config, content):
             del changes[key]
             teacher = f" --teacher {quote(config.teacher)}" if FUNCTION_NAME.fullmatch(config.teacher) else ""
             command = f"pdmd train --resume --out {quote(str(folder))}{teacher} --set {key}={str(value).lower()}"
@@ -154,7 +157,7 @@ def _is_from_first_command(key: str, stated: Stated, config: Config, content: Ma
     """Whether a setting with an earlier value only repeats the command that began the run, as a requeued job does.
 
     A command that could begin a run names a teacher, a method or a recipe. The user's own module must always be named,
-    so its name does not count. In Python, a call's settings are taken as deliberate.
+    so its name does not count. The settings of a call with a FlowModel are taken as deliberate.
     """
     if key not in stated.options:
         return True

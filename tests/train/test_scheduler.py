@@ -62,8 +62,22 @@ def test_the_same_command_keeps_the_lowered_learning_rate_of_a_module(cli, tmp_p
     resume = *RESUME, "--teacher=mine.py:make"
     job = *resume, "--method=sgts", "--set=lr=1e-3", *(f"--set={x}" for x in SHORT)
     assert cli(*job, "--set=generator_steps=2") == cli(*resume, "--set=lr=1e-4", "--set=generator_steps=3") == 0
-    assert cli(*job, "--set=generator_steps=4") == 0
+    stop_after(tmp_path / "run", 2)
+    assert cli(*job, "--set=generator_steps=2") == 0
     assert settings_of(tmp_path / "run")["lr"] == 1e-4
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [(["--set=generator_steps=4", "--set=lr=1e-3"], 1e-3), ([], 1e-3), (["--set=generator_steps=5"], 1e-4)],
+)
+def test_a_learning_rate_that_is_stated_with_a_new_length_is_used(cli, tmp_path, options, expected):
+    """Such a command is no requeued job."""
+    (tmp_path / "job.toml").write_text("generator_steps = 4\nlr = 1e-3")
+    job = *JOB, "--recipe=job.toml"
+    assert cli(*job, "--set=generator_steps=2") == cli(*RESUME, "--set=lr=1e-4", "--set=generator_steps=3") == 0
+    assert cli(*job, *options) == 0
+    assert settings_of(tmp_path / "run")["lr"] == expected
 
 
 def test_a_recipe_undoes_no_advice_but_may_be_edited(cli, tmp_path):
