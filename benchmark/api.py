@@ -21,7 +21,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, check_number
-from pdmd.io.arguments import as_device, as_flag, as_float, as_path, as_text, optional, ordinary_modes
+from pdmd.io.arguments import as_device, as_flag, as_float, as_path, as_text, optional
+from pdmd.io.modes import ordinary_modes, restoring_bars
 
 from .settings import checked
 
@@ -60,7 +61,7 @@ def compare(
 
     sides, gates_file = (as_path("base", base), as_path("student", student)), optional(as_path, "gates", gates)
     same_noise, settings = as_flag("same_noise", same_noise), _settings("pdmd.compare", settings, COMPARISON_SETTINGS)
-    with ordinary_modes():
+    with restoring_bars(), ordinary_modes():
         comparison = as_pairs_or_sets(*sides, gates_file if gates else None, same_noise, **settings)
         return shown(comparison) if isinstance(comparison, Comparison) else comparison
 
@@ -83,7 +84,7 @@ def results(folder: Folder, **settings: Any) -> DataFrame:
         from .compare.measure import measure
         from .compare.pair.sides import pair
 
-        with ordinary_modes():
+        with restoring_bars(), ordinary_modes():
             saved = measure(pair([path], **settings))
     return sample_frame(saved, path)
 
@@ -236,7 +237,7 @@ def _network(name: str, device: object, weights: object, fetch: object) -> Calla
     """Convert the arguments that choose a network, and return a function that loads it. Loading takes seconds, so it
     waits until the samples have been read."""
     path = None if isinstance(weights, str) and not weights else optional(as_path, "weights", weights)
-    return partial(_cached_loader(name), as_device("device", device), path, bool(optional(as_flag, "fetch", fetch)))
+    return partial(_cached_loader(name), as_device("device", device), path, as_flag("fetch", fetch))
 
 
 @contextmanager
@@ -244,7 +245,7 @@ def _measuring(metric: str) -> Iterator[None]:
     """Turn a ValueError in this block into a UserError that names the metric. The caller's modes of torch, such as
     autocast, are switched off, because they would change the value."""
     try:
-        with ordinary_modes():
+        with restoring_bars(), ordinary_modes():
             yield
     except ValueError as error:
         raise UserError(f"{metric}: {error}") from error

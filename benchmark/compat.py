@@ -51,6 +51,10 @@ FORMULAS = {
 }
 MOVED_NAMES = {
     "pdmd.benchmark.compare": {"compare": "pdmd.benchmark.compat:compare"},
+    "pdmd.benchmark.measuring": {
+        "has_room": "pdmd.benchmark.scorers:has_room",
+        "write_result": "pdmd.benchmark.measuring:write",
+    },
     "pdmd.benchmark.metrics": {name: f"pdmd.benchmark.metrics.{file}:{name}" for name, file in FORMULAS.items()},
     "pdmd.benchmark.metrics.table": {
         "Kind": "pdmd.benchmark.metrics.common.spec:MetricSpec",
@@ -58,6 +62,7 @@ MOVED_NAMES = {
         "share": "pdmd.benchmark.metrics.common.spec:share",
         "yes_or_no": "pdmd.benchmark.metrics.common.spec:yes_or_no",
     },
+    "pdmd.benchmark.run": {"sampling_modes": "pdmd.io.modes:sampling_modes"},
 }
 
 

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError
 from pdmd.flow_model import FlowModel
-from pdmd.io.arguments import as_flag, as_list, as_name, as_path, as_text, optional
+from pdmd.io.arguments import as_flag, as_items, as_list, as_name, as_path, as_text, optional, unchanged
 from pdmd.io.files import check_place
+from pdmd.io.modes import restoring_bars
 
 from .settings import checked
 
@@ -48,7 +49,6 @@ def bench(
     from .commands.bench import Call, run_bench
     from .commands.bench_options import Options
     from .media.generate import ALONE
-    from .run import sampling_modes
 
     of_command = [field.name for field in fields(Options) if field.name != "model"]
     values = checked("pdmd.bench", settings, [*of_command, *REQUEST_SETTINGS])
@@ -64,14 +64,14 @@ def bench(
     suite, folder = optional(as_text, "suite", suite), optional(as_path, "out", out)
     options = Options(suite=suite, model=names, out=folder if out else None, clips=as_flag("clips", clips), **values)
     options = replace(options, prompts=_prompt_file(prompts, options.out or Path("bench", suite or "")))
-    with sampling_modes():
+    with restoring_bars():
         return run_bench(options, Call(in_memory, module, request, shows_results=not options.quiet))
 
 
 def _named(models: Any) -> tuple[list[str], dict[str, ModelSource]]:
     """A name for each model, and by these names the sources of the models that are objects."""
     try:
-        listed = as_list("models", models, lambda _, model: model)
+        listed = as_list("models", models, unchanged)
     except UserError as error:
         raise UserError(f"pdmd.bench takes a list of models, such as [teacher, student]; {error}") from error
     names, in_memory = [], {}
@@ -108,8 +108,10 @@ def _prompt_file(prompts: Any, out: Path) -> Path | None:
 
     if prompts is None or isinstance(prompts, str | os.PathLike):
         return optional(as_path, "prompts", prompts)
-    texts = as_list("prompts", prompts, lambda _, text: text)
+    texts = as_items("prompts", prompts, unchanged)
     if not texts or not all(isinstance(text, str) and text.strip() for text in texts):
         raise UserError("pdmd.bench: prompts must be a file, or a list of strings that are not empty")
+    if isinstance(prompts, set | frozenset):  # its order changes between runs, and a prompt's place gives its seeds
+        texts.sort()
     check_place("out", out, folder=True)
     return prompt_file(texts, out)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from pdmd.domains import domain_of
 from pdmd.errors import OutOfMemory, UserError, during, out_of_memory, warn
 from pdmd.io.files import claim, write_text
+from pdmd.io.modes import ordinary_modes
 from pdmd.io.progress import Update, add_bar, add_joint_bar, no_progress, progress_bars
 
 from .features.weights import can_run
@@ -68,7 +69,7 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
         all_media = sorted([*generated, *folders], key=lambda media: media.name != base)
         for media, bar in zip(all_media, _scoring_bar(request, all_media, bars), strict=True):
             is_shared = shard.rank == 0 and media in shared_folders
-            with claim(out / media.name, log) if is_shared else nullcontext(), during("measuring"):
+            with claim(out / media.name, log) if is_shared else nullcontext(), during("measuring"), ordinary_modes():
                 scorer = make_scorer(request, networks, media.domain)
                 if shard.count > 1:
                     scorer, bar = score_on_all_ranks(media, scorer, shard, bar), no_progress

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import without_path
+from pdmd.io.modes import sampling_modes
 from pdmd.memory.machine import duration
 from pdmd.teachers import MODULE, PIPELINE, Compute, compute_in
 from pdmd.teachers.sources.names import FUNCTION, ModelSource
@@ -48,7 +49,8 @@ class InMemory(ModelSource):
 @dataclass(frozen=True)
 class Overrides:
     """What the command line changes in the models. Several `steps` or `strengths` make a sweep. `dtype` is the
-    precision if the user has stated one. The modules `in_place` are a program's own, and run where they are."""
+    precision if the user has stated one. The modules `in_place` are a program's own, and run where they are.
+    `is_program` says that `pdmd.bench` was called, and not the command."""
 
     compute: Compute
     steps: Sequence[int] = ()
@@ -61,6 +63,7 @@ class Overrides:
     width: int | None = None
     dtype: str | None = None
     in_place: Sequence[FlowModel] = ()
+    is_program: bool = False
 
     def compute_of(self, source: ModelSource) -> Compute:
         """A module and its students run in the module's precision by default, as in training."""
@@ -148,7 +151,7 @@ def _rows(sources: Sequence[ModelSource], overrides: Overrides, teacher_takes_ov
         if _is_pipeline(source) and source.kind == MODULE:
             rows += [replace(row, name="") for row in _rows_of_pipeline(source, overrides)]  # it has its own name
         elif _is_pipeline(source):
-            rows += _rows_of_pipeline(_fitted_to_others(source, sources), overrides)
+            rows += _rows_of_pipeline(_fitted_to_others(source, sources, overrides.is_program), overrides)
         elif pipelines or teacher_takes_overrides:
             rows.append(Row(source))
         else:
@@ -174,14 +177,16 @@ def _rows_of_pipeline(source: ModelSource, overrides: Overrides) -> list[Row]:
     return rows
 
 
-def _fitted_to_others(pipeline: ModelSource, sources: Sequence[ModelSource]) -> ModelSource:
+def _fitted_to_others(pipeline: ModelSource, sources: Sequence[ModelSource], is_program: bool) -> ModelSource:
     """A pipeline whose samples pair with those of the other models.
 
-    A function probably calls a pipeline itself, so beside it a pipeline keeps its own noise. A student that edits has
-    the shape of its training images, which its base takes too unless it states a size.
+    A function on the command line probably calls a pipeline itself, so beside it a pipeline keeps its own noise. In a
+    program, the noise never depends on the other models. A student that edits has the shape of its training images,
+    which its base takes too unless it states a size.
     """
     students = [source.pipeline for source in sources if source.student]
-    if pipeline.kind == PIPELINE and not students and any(source.kind == FUNCTION for source in sources):
+    has_function = any(source.kind == FUNCTION for source in sources)
+    if pipeline.kind == PIPELINE and has_function and not students and not is_program:
         return pipeline.sampled_with(Sampling(noise="pipeline"))
     settings = pipeline.pipeline.settings
     if {"height", "width"} & {*settings, *(settings.get("call") or {}), *pipeline.options}:
@@ -274,8 +279,9 @@ def _load(row: Row, compute: Compute, untrained: Untrained | None) -> list[Model
     source = row.source
     model = _load_in_memory(source, compute) if isinstance(source, InMemory) else load_source(source, compute)
     model.name = row.name or model.name
-    models = _sweep(model, row.sweep)
-    return _with_untrained(models, untrained) if untrained else models
+    with sampling_modes():
+        models = _sweep(model, row.sweep)
+        return _with_untrained(models, untrained) if untrained else models
 
 
 def _sweep(model: Any, all_steps: Sequence[int]) -> list[Model]:

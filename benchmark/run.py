@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 from pdmd._compat.earlier_names import also_accepts
 from pdmd.errors import UserError
-from pdmd.io.arguments import ordinary_modes
+from pdmd.io.modes import ordinary_modes, restoring_bars
 
 from .compare.joint_report import compare_and_report
 from .measuring import delete_reports, run_matched
@@ -29,18 +26,9 @@ def run_suite(request: Request) -> list[Path]:
 
     Raises UserError for bad input, before any sample is generated, and if another process works in one of the folders.
     """
-    with sampling_modes():
+    with restoring_bars():
         paths, _ = run_and_compare(request)
     return paths
-
-
-@contextmanager
-def sampling_modes() -> Iterator[None]:
-    """torch's ordinary modes, but without gradients if the caller has none. Its own function may rely on that."""
-    torch = sys.modules.get("torch")
-    without_gradients = torch.no_grad if torch and not torch.is_grad_enabled() else nullcontext
-    with ordinary_modes(), without_gradients():
-        yield
 
 
 def run_and_compare(request: Request) -> tuple[list[Path], Overview | None]:
@@ -58,7 +46,8 @@ def run_and_compare(request: Request) -> tuple[list[Path], Overview | None]:
         return paths, None
     delete_reports(request.out)  # they may describe other results
     try:
-        _, overview = compare_and_report(rows, request.out, str(base) if base else None)
+        with ordinary_modes():
+            _, overview = compare_and_report(rows, request.out, str(base) if base else None)
     except UserError as error:
         log(f"no joint report: {error}")
         return paths, None

@@ -7,6 +7,7 @@ from typing import Any
 
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, suggest
+from pdmd.io.modes import ordinary_modes
 
 from .features import load, load_shipped
 from .features.dis import dis_version
@@ -21,6 +22,7 @@ from .scores.motion import Motion
 from .scores.scorer import GPU_BYTES, metrics_for, sample_metrics
 
 
+@ordinary_modes()
 def load_networks(
     request: Request, matched: Sequence[Media], device: str | None = None, fetch: bool = True
 ) -> dict[str, Any]:

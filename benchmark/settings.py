@@ -28,6 +28,8 @@ T = TypeVar("T")
 
 def _one_or_more(name: str, values: Any, convert: Callable[[str, Any], T]) -> list[T]:
     """The values of a setting that the command line may repeat. A single value needs no list."""
+    if isinstance(values, set | frozenset):  # its order changes between runs
+        values = sorted(values, key=str)
     is_one = (
         isinstance(values, str | os.PathLike) or not isinstance(values, Iterable) or getattr(values, "ndim", 1) == 0
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import os
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -19,9 +20,9 @@ from pdmd.io.arguments import (
     as_setting,
     as_text,
     optional,
-    ordinary_modes,
     refusal,
 )
+from pdmd.io.modes import ordinary_modes, restoring_bars
 
 if TYPE_CHECKING:  # `import pdmd` needs no torch
     import torch
@@ -79,9 +80,12 @@ def distill(
         resume=True,
         on_step=on_step,
         trainer=trainer,
-        quiet=bool(optional(as_flag, "quiet", quiet)),
+        quiet=as_flag("quiet", quiet),
     )
-    with ordinary_modes():
+    # While a module trains, only the user's code draws from the global generators.
+    with restoring_bars(), ordinary_modes(undo_draws=not isinstance(teacher, FlowModel)) as caller:
+        if on_step is not None:
+            job = replace(job, on_step=caller.resumed()(on_step))
         run = run_job(job)[0]
     gc.collect()  # pipelines have reference cycles, and the student needs the GPU now
     if job.module:
@@ -104,7 +108,7 @@ def load_student(
     from pdmd.train.trained import find_trained
 
     name, device = as_name("run", run), optional(as_device, "device", device)
-    with ordinary_modes():
+    with restoring_bars():
         own = None if teacher is None else find_module(_checked(teacher))
         if teacher is not None and own is None:
             raise UserError(f"only the student of a FlowModel needs its teacher; leave out {teacher!r}")

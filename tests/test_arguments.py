@@ -10,7 +10,7 @@ import pytest
 import torch
 
 from pdmd.errors import UserError
-from pdmd.io import arguments
+from pdmd.io import arguments, modes
 from pdmd.io.arguments import as_device, as_dtype, as_flag, as_float, as_int, as_list, as_name, as_path, as_text
 
 
@@ -65,7 +65,7 @@ def test_ordinary_modes_hold_inside_and_the_callers_outside():
     torch.set_default_dtype(torch.float64)
     try:
         with torch.inference_mode(), torch.autocast("cpu"), torch.device("meta"):
-            with arguments.ordinary_modes():
+            with modes.ordinary_modes():
                 layer = torch.nn.Linear(2, 2)
                 y = layer(torch.ones(2))
                 y.sum().backward()
@@ -88,7 +88,8 @@ def test_generators_threads_and_bars_are_restored_also_after_an_error():
         bars = diffusers_logging.is_progress_bar_enabled(), transformers_logging.is_progress_bar_enabled()
         return generators, bars, torch.get_num_threads()
 
-    @arguments.ordinary_modes()
+    @modes.restoring_bars()
+    @modes.ordinary_modes()
     def disturb():
         random.random(), np.random.seed(1), torch.rand(1)
         torch.set_num_threads(torch.get_num_threads() + 1)

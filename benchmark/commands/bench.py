@@ -102,7 +102,7 @@ def _bench(options: Options, call: Call | None) -> Measured:
     requests = _requests(options, suites, command, call)  # refuses bad input before a model is loaded
     if names and not options.quiet:
         print(f"loading {visible(', '.join(names))}")  # it can take minutes
-    models = _plan(options, sources, call) if sources else []
+    models = _plan(options, sources, call, is_program) if sources else []
     if options.batch_size is None:
         requests = [_with_default_batch_size(request, models) for request in requests]
     if options.action:
@@ -226,7 +226,7 @@ def _table_name(source: ModelSource) -> str:
     return f"{source.folder.stem}-{source.spec}" if source.kind == FUNCTION else source.short_name
 
 
-def _plan(options: Options, sources: Sequence[ModelSource], call: Call) -> list[Unloaded]:
+def _plan(options: Options, sources: Sequence[ModelSource], call: Call, is_program: bool) -> list[Unloaded]:
     """The models to measure. Prints how each is sampled."""
     from pdmd.teachers import compute_in
 
@@ -244,6 +244,7 @@ def _plan(options: Options, sources: Sequence[ModelSource], call: Call) -> list[
         options.width,
         options.dtype,
         call.modules,
+        is_program,
     )
     untrained = Untrained(options.untrained_calls or (), options.untrained_solver or ())
     models = plan_models(sources, overrides, options.with_teacher, untrained if options.wants_untrained else None)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from pdmd import teachers
 from pdmd.errors import UserError, check_number, visible
 from pdmd.io.files import named_files
+from pdmd.io.modes import ordinary_modes
 
 from ..suites import MIXTURE, UNCONDITIONAL
 from .bench_options import Options
@@ -45,6 +46,7 @@ class Measured(NamedTuple):
     results: list[Path]
 
 
+@ordinary_modes()
 def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Measured:
     """Compare unconditional models with their teacher, print the answer and write the reports."""
     from pdmd.io.files import check_place
@@ -78,6 +80,7 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Mea
     return Measured(report.record(comparison), [Path(folder, "result.json") for folder in folders])
 
 
+@ordinary_modes()
 def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured:
     """Print the share of samples in the wrong mode for each student of the teacher mixture, and plot the weights of the
     modes. Saves a result for each model. The numbers are by model name."""

@@ -30,9 +30,10 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn
 from pdmd.io.checksums import digest, json_sha256, sha256
 from pdmd.io.files import PART, parse_json, without_path, write_text
+from pdmd.io.modes import autocast_dtypes
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import CODEC, Codec, as_fraction, codec_record, read_video, write_png, write_video
 from pdmd.teachers import Pictured, References
@@ -71,17 +72,28 @@ ALONE = Shard()
 
 
 def own_shard(generates: bool = True, device: str = "cpu") -> Shard:
-    """This process's shard under torchrun, or all the work without torchrun. If nothing is generated, it also works
-    alone in a cluster's shell that has only some of torchrun's environment variables. `device` is that of the metrics.
-    Raises UserError if the ranks cannot connect."""
+    """This process's shard under torchrun, or all the work without torchrun. If nothing is generated, rank 0 works
+    alone unless all ranks call this: a cluster's shell or a training may have handed down torchrun's environment
+    variables. `device` is that of the metrics. Raises UserError if the ranks cannot connect."""
     if os.environ.get("WORLD_SIZE", "1") == "1":
         return ALONE
-    if not generates and "LOCAL_RANK" not in os.environ:
+    if generates:
+        return _connected_shard()
+    if "LOCAL_RANK" not in os.environ:
         return ALONE
-    if not generates and "MASTER_ADDR" not in os.environ:  # the ranks cannot meet, so only rank 0 works
-        return Shard(int(os.environ["RANK"]))
-    if not generates and device == "cpu":  # a machine may then have more processes than GPUs
-        os.environ["CUDA_VISIBLE_DEVICES"] = ""
+    if "MASTER_ADDR" in os.environ and "MASTER_PORT" in os.environ:
+        from pdmd.distributed.roll_call import roll_call  # imports torch
+
+        with roll_call() as failure:
+            if not failure:
+                if device == "cpu":  # a machine may then have more processes than GPUs
+                    os.environ["CUDA_VISIBLE_DEVICES"] = ""
+                return _connected_shard()
+        warn(f"{failure}, so only rank 0 measures; to measure alone at once, unset WORLD_SIZE")
+    return Shard(int(os.environ["RANK"]))
+
+
+def _connected_shard() -> Shard:
     from pdmd.distributed import processes  # imports torch
 
     if processes.world_size() == 1:
@@ -127,6 +139,8 @@ class Generation:
         content = [model, float(self.model.fps), *inputs]
         if prompt.first_frame:
             content.append(prompt.first_frame.sha256)
+        if autocast := autocast_dtypes():  # the caller's, under which the model is sampled
+            content.append(autocast)
         return json_sha256(content, sort_keys=True)
 
     def record(self) -> dict[str, Any]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from pdmd._compat.earlier_names import EarlierNames
+from pdmd._compat.earlier_names import EarlierNames, serve
 
 MOVED_MODULES = {
     "pdmd._allocator": "pdmd._startup._allocator",
@@ -75,7 +75,9 @@ MOVED_MODULES = {
     "pdmd.training.validation_set": "pdmd.train.validation_set",
 }
 MOVED_NAMES = {
+    "pdmd._compat.compat": {"train_with_callbacks": "pdmd._compat.train_compat:train_with_callbacks"},
     "pdmd.flow": {"generator_weight": "pdmd.flow:student_weight"},
+    "pdmd.io.arguments": {"ordinary_modes": "pdmd.io.modes:ordinary_modes"},
     "pdmd.loss": {
         "FAKE_LOSSES": "pdmd.loss:CRITIC_LOSSES",
         "fake_gap": "pdmd.loss:critic_gap",
@@ -139,21 +141,36 @@ MOVED_NAMES = {
         "LONGEST_PROMPT": "pdmd.teachers.families.pipeline:LONGEST_PROMPT",
         "Text": "pdmd.teachers.runtime.embeddings:Text",
     },
-    "pdmd.teachers.interface": {"Pictured": "pdmd.teachers.compat:Pictured"},
+    "pdmd.teachers.interface": {
+        "Cond": "pdmd.protocol:Cond",
+        "Pictured": "pdmd.teachers.compat:Pictured",
+        "expert_at": "pdmd.plan:expert_at",
+    },
     "pdmd.teachers.sources.published": {
         "MADE": "pdmd.teachers.sources.published:PUBLISHED",
         "scheduler_shift": "pdmd.teachers.families.wan:scheduler_shift",
         "settings_of": "pdmd.teachers.families.wan:settings_of",
     },
     "pdmd.train": {
+        "CHECKPOINT_SECONDS": "pdmd.train.loop:CHECKPOINT_SECONDS",
         "Diverged": "pdmd.train.loop:Diverged",
+        "GRACE": "pdmd.train.loop:GRACE",
         "Interrupted": "pdmd.errors:Interrupted",
         "Report": "pdmd.train.reporter:OnStep",
         "Reporter": "pdmd.train.reporter:Reporter",
         "Task": "pdmd.train.task:Task",
+        "check_tokens": "pdmd.train.checks:check_tokens",
+        "on_teachers_grid": "pdmd.train.checks:on_teachers_grid",
         "prepare": "pdmd._compat.train_compat:prepare",
         "train": "pdmd._compat.train_compat:train",
+        "train_step": "pdmd.train.loop:train_step",
+    },
+    "pdmd.train.networks": {
+        "FUSED": "pdmd.trainer:FUSED",
+        "WARM_START_BETA1": "pdmd.regression:WARM_START_BETA1",
+        "WARM_UP": "pdmd.trainer:WARM_UP",
     },
     "pdmd.trainees": {"Networks": "pdmd._compat.step_compat:Networks"},
 }
 sys.meta_path.insert(0, EarlierNames(MOVED_MODULES, MOVED_NAMES))
+serve(sys.modules[__name__], MOVED_NAMES[__name__])  # the finder comes too late for its own module

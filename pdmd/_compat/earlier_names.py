@@ -106,13 +106,17 @@ class _WithEarlierNames(SourceFileLoader):
 
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
-        moved_names = self.tables.moved_names[self.name]
+        serve(module, self.tables.moved_names[self.name])
 
-        def earlier_name(name: str) -> Any:
-            if name not in moved_names:
-                raise AttributeError(f"module {self.name!r} has no attribute {name!r}")
-            return resolve_name(moved_names[name])
 
-        vars(module)["__getattr__"] = earlier_name
-        if "__all__" in vars(module):  # `from module import *` used to give these names too
-            vars(module)["__all__"] += moved_names
+def serve(module: ModuleType, moved_names: Mapping[str, str]) -> None:
+    """Let a loaded module find the names that have moved out of it."""
+
+    def earlier_name(name: str) -> Any:
+        if name not in moved_names:
+            raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+        return resolve_name(moved_names[name])
+
+    vars(module)["__getattr__"] = earlier_name
+    if "__all__" in vars(module):  # `from module import *` used to give these names too
+        vars(module)["__all__"] += moved_names

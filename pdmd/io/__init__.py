@@ -2,7 +2,8 @@
 
 files.py        atomic writes, locked folders, the cache folder, decoding of text
 strict.py       JSON and TOML into dataclasses, with one-line errors
-arguments.py    converts the arguments of public functions, and sets torch's modes
+arguments.py    converts the arguments of public functions
+modes.py        torch's modes and the global random generators
 checksums.py    hashes of files and folders
 hub.py          the Hugging Face hub: commits, downloads, and what its errors mean
 python_file.py  runs a file that the user names as FILE.py:FUNCTION

@@ -1,5 +1,4 @@
-"""Where pdmd meets the caller's program. Each public function converts its arguments with the functions here, and
-works inside `ordinary_modes`.
+"""Where pdmd meets the caller's program. Each public function converts its arguments with the functions here.
 
 A converter takes the argument's name, such as "seeds", and its value. It returns a value of Python's own types, or
 raises UserError with one line that names the argument. Nothing here imports torch, numpy or pandas.
@@ -8,10 +7,8 @@ raises UserError with one line that names the argument. Nothing here imports tor
 from __future__ import annotations
 
 import os
-import random
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -64,9 +61,9 @@ def as_text(name: str, value: object) -> str:
 
 
 def as_flag(name: str, value: object) -> bool:
-    """True or False, also from 0 and 1."""
+    """True or False, also from 0, 1 and None."""
     flag = _scalar(value)
-    if isinstance(flag, int) and flag in (0, 1):
+    if flag is None or (isinstance(flag, int) and flag in (0, 1)):
         return bool(flag)
     raise refusal(name, value, "True or False")
 
@@ -98,14 +95,26 @@ def as_list(name: str, values: object, convert: Callable[[str, Any], T]) -> list
     return [convert(f"{name}[{i}]", item) for i, item in enumerate(items)]
 
 
+def as_items(name: str, values: object, convert: Callable[[str, Any], T]) -> list[T]:
+    """Like `as_list`, but also from a set or the keys of a dict, in the order in which the caller's loop gets them."""
+    return as_list(name, list(values) if isinstance(values, dict | set | frozenset) else values, convert)
+
+
+def unchanged(name: str, value: T) -> T:
+    """The converter for a value of any type."""
+    return value
+
+
 def as_request(
-    prompts: object, seeds: object, frames: object, images: Sequence[T] | None
+    prompts: object, seeds: object, frames: object, images: Sequence[T] | None, only_text: bool = True
 ) -> tuple[list[str], list[int], int | None, Sequence[T] | None]:
-    """The arguments of a model's `generate`. A single prompt, with its image, is repeated for each seed."""
+    """The arguments of a model's `generate`. A single prompt, with its image, is repeated for each seed.
+    Without `only_text`, a prompt is whatever the user's own code takes, such as the number of a class."""
     usage = 'give a list of prompts and a list with a seed for each, as in generate(["a", "b"], [0, 1])'
     if isinstance(prompts, str) or isinstance(_scalar(seeds), int):
         raise UserError(usage)
-    texts, numbers = as_list("prompts", prompts, as_text), as_list("seeds", seeds, as_int)
+    texts = as_items("prompts", prompts, as_text) if only_text else as_items("prompts", prompts, unchanged)
+    numbers = as_items("seeds", seeds, as_int)
     if not numbers or len(texts) not in (1, len(numbers)):
         raise UserError(usage)
     if len(texts) == 1:
@@ -154,76 +163,3 @@ def _is_torch(value: object, kind: str) -> bool:
     """Whether `value` is an instance of torch's class with this name. Then the caller has imported torch."""
     torch = sys.modules.get("torch")
     return torch is not None and isinstance(value, getattr(torch, kind))
-
-
-@contextmanager
-def ordinary_modes() -> Iterator[None]:
-    """Run this block, or a decorated function, as a new process would: with gradients, without inference mode or
-    autocast, and with float32 on the CPU as torch's default. Afterwards the caller has its own modes again, and its
-    random generators, threads and progress bars are as they were.
-
-    It leaves torch alone if the caller has not imported it.
-    """
-    with ExitStack() as stack:
-        stack.callback(random.setstate, random.getstate())
-        if numpy := sys.modules.get("numpy"):
-            stack.callback(numpy.random.set_state, numpy.random.get_state())
-        stack.callback(_show_bars, _hidden_bars())
-        if torch := sys.modules.get("torch"):
-            _keep_generators(torch, stack)
-            _enter_default_modes(torch, stack)
-        yield
-
-
-def _keep_generators(torch: Any, stack: ExitStack) -> None:
-    stack.callback(torch.set_rng_state, torch.get_rng_state())
-    if torch.cuda.is_initialized():  # asking for the state would initialise CUDA
-        stack.callback(torch.cuda.set_rng_state_all, torch.cuda.get_rng_state_all())
-
-
-def _enter_default_modes(torch: Any, stack: ExitStack) -> None:
-    stack.callback(_set_threads, torch, torch.get_num_threads())
-    stack.callback(torch.set_default_dtype, torch.get_default_dtype())
-    torch.set_default_dtype(torch.float32)
-    if torch.get_default_device().type != "cpu":
-        stack.enter_context(torch.device("cpu"))
-    if torch.is_inference_mode_enabled():
-        stack.enter_context(torch.inference_mode(False))
-    stack.enter_context(torch.enable_grad())
-    for device_type in "cpu", "cuda", "mps", "xpu":
-        if torch.is_autocast_enabled(device_type):
-            stack.enter_context(torch.autocast(device_type, enabled=False))
-
-
-def _set_threads(torch: Any, count: int) -> None:
-    if torch.get_num_threads() != count:
-        torch.set_num_threads(count)
-
-
-def _hidden_bars() -> Set[str]:
-    """The names of the Hugging Face libraries whose progress bars are turned off."""
-    hidden = set()
-    hub = sys.modules.get("huggingface_hub.utils")
-    if hub and hub.are_progress_bars_disabled():
-        hidden.add("huggingface_hub")
-    for library in "diffusers", "transformers":
-        logging = sys.modules.get(f"{library}.utils.logging")
-        if logging and not logging.is_progress_bar_enabled():
-            hidden.add(library)
-    return hidden
-
-
-def _show_bars(hidden_before: Set[str]) -> None:
-    """Turn the progress bars on again that pdmd has turned off to load a model."""
-    turned_off = _hidden_bars() - hidden_before
-    if not turned_off:
-        return
-    if "diffusers" in turned_off:
-        sys.modules["diffusers.utils.logging"].enable_progress_bar()
-    # The bars of transformers follow those of the hub, which an environment variable can turn off for good.
-    if "huggingface_hub" in hidden_before or sys.modules["huggingface_hub.constants"].HF_HUB_DISABLE_PROGRESS_BARS:
-        return
-    if "transformers" in turned_off:
-        sys.modules["transformers.utils.logging"].enable_progress_bar()
-    if "huggingface_hub" in turned_off:
-        sys.modules["huggingface_hub.utils"].enable_progress_bars()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pdmd.errors import visible, warn
+from pdmd.io.modes import ordinary_modes
 from pdmd.memory.machine import HOUR, SHORT_RUN_FLOPS, duration, speed
 from pdmd.memory.sizes import Size, read_size
 from pdmd.sample.foreign.words import guides
@@ -13,6 +14,7 @@ from pdmd.sample.foreign.words import guides
 FRAMES_PER_LATENT = 4
 
 
+@ordinary_modes()
 def outlook(model: Any, samples: int, frames: int | None) -> str:
     """A line with the estimated time, if sampling takes more than an hour. It is empty for shorter work, and for models
     that pdmd did not load. `frames` is the length of each clip; None stands for the model's default."""

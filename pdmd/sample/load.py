@@ -18,9 +18,9 @@ from pdmd.io.arguments import (
     as_setting,
     as_text,
     optional,
-    ordinary_modes,
     refusal,
 )
+from pdmd.io.modes import ordinary_modes, restoring_bars, sampling_modes
 from pdmd.sample.foreign import function_model
 from pdmd.sample.samplers import Guided, Model, Student
 from pdmd.teachers import PIPELINE, Compute
@@ -32,7 +32,7 @@ from pdmd.teachers.sources.sampling import EULER, Sampling, Strength
 from pdmd.train.trained import find_trained
 
 
-@ordinary_modes()
+@restoring_bars()
 def load_model(
     spec: str | os.PathLike[str] | FlowModel | Callable[..., Any],
     steps: int | None = None,
@@ -106,6 +106,12 @@ def load_source(source: ModelSource, compute: Compute | None = None) -> Model:
     if source.kind == FUNCTION:
         _refuse_options(source.name, *source.options, *source.sampling.stated)
         return function_model.of_file(source.folder, source.spec, compute)
+    # A module is tried out as it will be sampled, because its functions may need the caller's autocast.
+    with sampling_modes() if source.module else ordinary_modes():
+        return _load_networks(source, compute)
+
+
+def _load_networks(source: ModelSource, compute: Compute) -> Model:
     if source.teacher_of:
         return _load_origin(source, compute)
     if source.student:

@@ -13,11 +13,9 @@ from torch import Tensor, nn
 
 from pdmd.errors import UserError, during, warn
 from pdmd.flow import euler
-from pdmd.io.arguments import (
-    as_request,
-    ordinary_modes,
-)
+from pdmd.io.arguments import as_request
 from pdmd.io.checksums import json_sha256
+from pdmd.io.modes import ordinary_modes, sampling_modes
 from pdmd.io.progress import Update
 from pdmd.regression import SHRINK, along_path, predict_and_correct
 from pdmd.sample.foreign.words import OFFLOADED, sampling_in_words
@@ -122,6 +120,8 @@ class Sampler(ABC):
         """Latents (n, ...) from noise x (n, ...), with no more steps than a warm-up needs."""
         return self.flow(x, cond)
 
+    @sampling_modes()
+    @torch.no_grad()
     def warm_up(
         self,
         prompts: Sequence[str],
@@ -139,11 +139,14 @@ class Sampler(ABC):
     def _timing(self, part: str, samples: int) -> AbstractContextManager[None]:
         return self.stopwatch.timing(part, samples) if self.stopwatch else nullcontext()
 
-    def _if_read(self, prompts: Sequence[str]) -> Sequence[str]:
-        """The prompts, or an empty one for a model that ignores whatever it gets."""
-        return prompts if self.teacher.kind in (PIPELINE, MODULE) else [""]
+    def _request(
+        self, prompts: object, seeds: object, frames: object, images: Sequence[References] | None
+    ) -> tuple[list[str], list[int], int | None, Sequence[References] | None]:
+        """The converted arguments of `generate`. A model that ignores its prompts gets an empty one."""
+        kind = self.teacher.kind
+        return as_request(prompts if kind in (PIPELINE, MODULE) else [""], seeds, frames, images, kind != MODULE)
 
-    @ordinary_modes()
+    @sampling_modes()
     @torch.no_grad()
     def latents(
         self,
@@ -153,7 +156,7 @@ class Sampler(ABC):
         images: Sequence[References] | None = None,
     ) -> Tensor:
         """The samples before they are decoded, float32 (n, ...)."""
-        return self._denoise(self.flow, *as_request(self._if_read(prompts), seeds, frames, images))[0]
+        return self._denoise(self.flow, *self._request(prompts, seeds, frames, images))[0]
 
     def _denoise(
         self,
@@ -181,6 +184,8 @@ class Sampler(ABC):
         warn(OFFLOADED.format(name=self.name, device=self.device))
         return flow(x, cond)
 
+    @sampling_modes()
+    @torch.no_grad()
     def encode_ahead(self, batches: Sequence[Sequence[str]]) -> None:
         """Encode the prompts of several calls of `generate` together, and drop those that were encoded before. A text
         encoder can fill a GPU, so it should not be loaded for each call."""
@@ -190,7 +195,7 @@ class Sampler(ABC):
     def _with_suffix(self, prompts: Sequence[str]) -> Sequence[str]:
         return [prompt + self.prompt_suffix for prompt in prompts] if self.prompt_suffix else prompts
 
-    @ordinary_modes()
+    @sampling_modes()
     @torch.no_grad()
     def generate(
         self,
@@ -200,7 +205,7 @@ class Sampler(ABC):
         images: Sequence[References] | None = None,
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if a sample is not finite."""
-        prompts, seeds, frames, images = as_request(self._if_read(prompts), seeds, frames, images)
+        prompts, seeds, frames, images = self._request(prompts, seeds, frames, images)
         return self._decode(*self._denoise(self.flow, prompts, seeds, frames, images), seeds)
 
     def _decode(self, x: Tensor, cond: Cond, seeds: Sequence[int]) -> np.ndarray:
@@ -264,7 +269,8 @@ class Guided(Sampler):
 
     @property
     def network_calls(self) -> int:
-        return self.teacher.network_calls(self.steps)
+        with sampling_modes():  # a scheduler computes the noise levels with torch's default dtype and device
+            return self.teacher.network_calls(self.steps)
 
 
 class PredictorCorrector(Guided):
@@ -327,6 +333,7 @@ class Student(Sampler):
         """A checksum of the experts' layers and weights. For a user's module, it also covers what they compute."""
         states = [[repr(net), weights_sha256(net)] for net in self._experts]
         if isinstance(self.teacher, ModuleTeacher):
+            torch.default_generator.manual_seed(0)  # a condition that draws is no change of the experts
             states.append([coarse_sha256(map(self.teacher.projected_velocity, self._experts))])
         return json_sha256(states)
 

@@ -7,9 +7,11 @@ from pathlib import Path
 
 from pdmd.errors import warn
 from pdmd.flow_model import FlowModel
+from pdmd.io.modes import ordinary_modes
 from pdmd.teachers.sources.names import CHECKPOINTS, ModelSource, find_model, find_sampled, names_checkpoint
 
 
+@ordinary_modes()
 def find_trained(
     name: str, device: str = "cpu", find: Callable[[str], ModelSource] = find_sampled, module: FlowModel | None = None
 ) -> ModelSource:

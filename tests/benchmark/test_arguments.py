@@ -168,6 +168,33 @@ def test_each_usual_type_and_mode_gives_the_same_value(function, random_weights)
         assert os.linesep not in str(refusal.value)
 
 
+def test_a_function_runs_in_the_callers_modes_and_its_draws_count() -> None:
+    """People measure what autocast does to their model."""
+    modes, draws = set(), []
+
+    def make(prompt: str, seed: int) -> np.ndarray:
+        modes.add((torch.is_autocast_enabled("cpu"), torch.is_inference_mode_enabled(), torch.get_default_dtype()))
+        draws.append(torch.rand(1, dtype=torch.float64).item())
+        return np.roll(CLIP[0], seed, 0)
+
+    def manifest() -> str:
+        (result,) = pdmd.bench("diversity", [make], prompts=["a cat"], quiet=True, reports=False)
+        return result.with_name("manifest.jsonl").read_text()
+
+    with torch.autocast("cpu"), torch.inference_mode(), default_dtype(torch.float64):
+        under_autocast = manifest()
+    assert modes == {(True, True, torch.float64)}
+    assert manifest() != under_autocast  # its samples are not reused
+    assert len(set(draws)) == len(draws)
+
+
+@pytest.mark.parametrize("collection", [set, dict.fromkeys])
+def test_prompts_may_be_a_set_or_a_dict_and_a_flag_none(collection) -> None:
+    prompts = ["a blue circle", "a red circle"]
+    (result,) = pdmd.bench("motion", [Renderer(frames=2)], prompts=collection(prompts), clips=None, reports=False)
+    assert list(pdmd.results(result).prompt) == prompts
+
+
 def test_every_setting_has_a_type() -> None:
     """A new option would otherwise reach the benchmark as the caller has given it."""
     names = {field.name for field in (*fields(Options), *fields(Request))}

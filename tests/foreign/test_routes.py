@@ -12,6 +12,7 @@ import torch
 from safetensors import safe_open
 from safetensors.torch import load_file, save_file
 
+import pdmd
 from pdmd.errors import UserError
 from pdmd.export.formats import export
 from pdmd.media import read_video, write_png
@@ -183,6 +184,17 @@ def test_a_pipeline_starts_from_the_noise_of_its_students(name, tiny, tmp_path) 
 def test_a_pipeline_that_first_draws_for_its_image_is_known_to_have_other_noise(tmp_path) -> None:
     folder = str(stock_pipelines.save(stock_pipelines.cogvideox_i2v, tmp_path / "cog"))
     assert load_model(folder).noise_order != load_model(folder, scheduler="euler").noise_order
+
+
+def test_in_python_a_function_does_not_change_the_noise_of_a_pipeline(tiny, tmp_path) -> None:
+    """Its samples would no longer pair with its baseline."""
+
+    def make(prompt: str, seed: int) -> torch.Tensor:
+        return torch.rand(3, 32, 32, generator=torch.Generator().manual_seed(seed))
+
+    klein = tiny("flux2-klein")
+    result, _ = pdmd.bench("diversity", [klein, make], tmp_path, limit=1, steps=1, quiet=True, reports=False)
+    assert json.loads(result.read_text())["generation"]["noise"] == load_model(klein).noise_order
 
 
 def test_the_answer_says_that_the_samplers_and_the_noises_differ(tiny, bench, cli, tmp_path, capfd) -> None:

@@ -54,6 +54,11 @@ def test_an_unknown_name_is_still_an_attribute_error(module: str) -> None:
         _ = import_module(module).no_such_name
 
 
+def test_names_of_version_0_5_0_that_only_moved_are_found() -> None:
+    for name in "teachers.interface:Cond", "train:train_step", "training.state:WARM_UP", "compat:train_with_callbacks":
+        assert resolve_name(f"pdmd.{name}")
+
+
 def test_a_star_import_still_gives_the_earlier_names() -> None:
     """These modules had no `__all__`."""
     names: dict[str, object] = {}

@@ -67,7 +67,6 @@ class NoBackward(torch.autograd.Function):
     ("make", "message"),
     [
         (calling_the_original, "still calls the original's layers"),
-        (calling_it_in_part, "still calls the original's layers"),
         (calling_another_network, "calls a network that is not part of it"),
         (lambda: images(forward=lambda net, *inputs: NoBackward.apply(net(*inputs))), "fails in the backward pass"),
     ],
@@ -82,6 +81,15 @@ def test_a_copy_that_cannot_learn_is_refused(make, message, tmp_path):
         distill(teacher, tmp_path / "run")
     assert not (tmp_path / "run").exists()
     assert all(parameter.grad is gradient and gradient.eq(1).all() for parameter, gradient in gradients.items())
+
+
+def test_a_copy_that_shares_some_layers_learns_and_resumes_with_a_warning(tmp_path, capsys):
+    teacher = calling_it_in_part()
+    before = weights_sha256(teacher.net)
+    distill(teacher, tmp_path, method="sgts")
+    student = distill(teacher, tmp_path, generator_steps=3)
+    assert "stages.0.0.weight" in capsys.readouterr().err
+    assert weights_sha256(teacher.net) == before != weights_sha256(student.experts[0])
 
 
 def test_a_second_network_that_is_not_trained_is_named(tmp_path, capsys):

@@ -110,7 +110,8 @@ def test_any_other_type_gets_one_line_that_names_the_argument(function, run):
     call, arguments = calls(run)[function]
     plain = {name: types[0](value) for name, (value, types) in arguments.items()}
     for name in arguments:
-        for odd in ODD:
+        is_collection = "seeds" in arguments and name != "frames"  # `generate` takes any collection
+        for odd in ODD[:1] if is_collection else ODD:
             with pytest.raises(UserError, match=rf"\A[^\n]*\b{name}\b[^\n]*\Z"):
                 call(**plain | {name: odd})
 
@@ -156,6 +157,58 @@ def test_the_callers_modes_change_no_result_and_its_generator_is_untouched(mode,
     with MODES[mode]():
         assert results(teacher, tmp_path) == expected
     assert torch.equal(torch.get_rng_state(), state)
+
+
+def test_the_users_code_gets_prompts_of_any_type_from_any_collection():
+    def classes(prompts: list) -> torch.Tensor:
+        return torch.tensor([int(prompt or 3) for prompt in prompts])
+
+    model = load_model(images(prompts=["0", "1"], condition=classes))
+    expected = model.latents(["0", "2"], [0, 1])
+    for prompts in [0, 2], torch.tensor([0, 2]), {0, 2}, {"0": "zero", "2": "two"}:
+        assert torch.equal(model.latents(prompts, {0, 1}), expected)
+    by_index = load_model(lambda index, seed: paint(CLASSES[index], seed))
+    assert np.array_equal(by_index.generate([1], [0]), load_model(paint).generate(["b"], [0]))
+
+
+def test_a_decoder_may_need_the_callers_autocast():
+    decoder = torch.nn.Conv2d(1, 3, 1).bfloat16()
+    with torch.autocast("cpu"):
+        model = load_model(images(to_pixels=lambda x: decoder(x).sigmoid()))
+        assert model.generate(["a"], [0]).shape == (1, 1, 4, 4, 3)
+
+
+def test_the_callers_autocast_keeps_no_stale_weights_in_training(tmp_path):
+    """Its cache outlived the updates of a module in bfloat16."""
+    settings = {"generator_steps": 4, "lr": 0.1, "dtype": "bfloat16", "quiet": True} | SHORT
+    teacher = images(torch.nn.Linear(4, 4), forward=lambda net, x, t, cond: net(x))
+    expected = pdmd.distill(teacher, out=tmp_path / "plain", **settings)
+    with torch.autocast("cpu"):
+        student = pdmd.distill(teacher, out=tmp_path / "autocast", **settings)
+    assert torch.equal(student.latents(["a"], [0]), expected.latents(["a"], [0]))
+
+
+def test_a_condition_draws_anew_in_each_call(tmp_path):
+    teacher = images(condition=lambda prompts: torch.randint(3, (len(prompts),)))
+    student = pdmd.distill(teacher, out=tmp_path, generator_steps=2, quiet=True, **SHORT)
+    assert student.experts  # from now on, its identity looks for changes
+    for sample in student.generate, student.latents:
+        assert sample(["a"], range(32)).tolist() != sample(["a"], range(32)).tolist()
+        assert "changed_in_memory" not in student.identity
+
+
+@pytest.mark.parametrize("make", [images, lambda: "mixture"], ids=["module", "name"])
+def test_on_step_has_the_callers_modes_and_its_draws_count(make, tmp_path):
+    seen = []
+
+    def note(*_) -> None:
+        seen.append((torch.rand(1).item(), torch.is_grad_enabled(), torch.is_autocast_enabled("cpu")))
+
+    rng = torch.Generator().set_state(torch.get_rng_state())
+    with torch.no_grad(), torch.autocast("cpu"):
+        pdmd.distill(make(), out=tmp_path, generator_steps=2, on_step=note, quiet=True, **SHORT)
+        note()
+    assert seen == [(torch.rand(1, generator=rng).item(), False, True) for _ in range(3)]
 
 
 def test_loading_a_pipeline_leaves_the_generator_and_the_progress_bars():

@@ -81,7 +81,7 @@ class FunctionModel:
         images: Sequence[References] | None = None,
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if the function fails, or returns anything else."""
-        prompts, seeds, frames, images = as_request(prompts, seeds, frames, images)
+        prompts, seeds, frames, images = as_request(prompts, seeds, frames, images, only_text=False)
         samples = []
         for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
             with self.stopwatch.timing(WHOLE_SAMPLE, 1) if self.stopwatch else nullcontext():

@@ -15,7 +15,8 @@ from PIL import Image
 from torch import Tensor, nn
 
 from pdmd.errors import UserError, during, explained, first_line, warn, without_logged_warnings
-from pdmd.io.arguments import as_request, ordinary_modes
+from pdmd.io.arguments import as_request
+from pdmd.io.modes import sampling_modes
 from pdmd.io.progress import Update
 from pdmd.media.pixels import as_pixels
 from pdmd.sample.foreign import modular
@@ -130,6 +131,8 @@ class PipelineModel:
     def token_limits(self) -> list[TokenLimit]:
         return pipeline_limits(self.pipeline, self._arguments(None))
 
+    @sampling_modes()
+    @torch.no_grad()
     def warm_up(
         self,
         prompts: Sequence[str],
@@ -140,7 +143,7 @@ class PipelineModel:
         """Make the first sample without timing it. Not every pipeline can take fewer steps."""
         self._sample(prompts[0], seeds[0], frames, images[0] if images else None, stopwatch=None)
 
-    @ordinary_modes()
+    @sampling_modes()
     @torch.no_grad()
     def generate(
         self,
@@ -156,7 +159,7 @@ class PipelineModel:
             samples.append(self._sample(prompt, seed, frames, images[i] if images else None, self.stopwatch))
         return np.stack(samples)
 
-    @ordinary_modes()
+    @sampling_modes()
     @torch.no_grad()
     def latents(
         self,

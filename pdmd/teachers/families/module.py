@@ -22,8 +22,8 @@ from torch.utils._pytree import tree_leaves, tree_map
 from pdmd.errors import UserError, explained, warn
 from pdmd.flow import guide, time_grid, x0_from_velocity
 from pdmd.flow_model import CHANNELS, FlowModel
-from pdmd.io.arguments import ordinary_modes
 from pdmd.io.checksums import json_sha256
+from pdmd.io.modes import ordinary_modes
 from pdmd.media.pixels import as_pixels
 from pdmd.plan import expert_at
 from pdmd.teachers.families.module_calls import Caller, described
@@ -88,8 +88,8 @@ class ModuleTeacher(Teacher):
         }
         self.experts = [self.network().requires_grad_(False)]
         self.sha256 = weights_sha256(self.experts[0])
-        #: How many parameters outside the module its gradient reaches, once `check_student` has looked.
-        self.outside_parameters = 0
+        #: Warnings about parameters that a student would not train, once `check_student` has looked.
+        self.gradient_warnings: list[str] = []
         self.set_negative_prompt(model.negative_prompt)
         x0 = self._try_out()
         self.frames, self.pixels_sha256 = 1, ""
@@ -125,12 +125,7 @@ class ModuleTeacher(Teacher):
         """Warnings about a module that may give a poor student. A built-in module is known to be right."""
         if self.domain != OPEN:
             return []
-        warnings = [self._convention_warning()]
-        if self.outside_parameters:
-            warnings.append(
-                f"{self.name} uses {self.outside_parameters} trainable parameter(s) that are not part of it, so its "
-                "student does not train them; store their network in the module, or freeze it"
-            )
+        warnings = [self._convention_warning(), *self.gradient_warnings]
         return [warning for warning in warnings if warning]
 
     def _convention_warning(self) -> str:
@@ -146,7 +141,7 @@ class ModuleTeacher(Teacher):
         x, cond = self._two_samples()
         return projections([self.velocity(net, x, x.new_tensor(FINGERPRINT_LEVELS), cond)])
 
-    @ordinary_modes()
+    @ordinary_modes(keep_autocast=True)
     def take_fingerprint(self) -> Fingerprint:
         """What the module and its condition compute now."""
         all_prompts = self.model.prompts
@@ -194,7 +189,7 @@ class ModuleTeacher(Teacher):
             with explained(f"{self.name}: {self.caller.in_words} fails with gradients"):
                 return self.velocity(net, x[:1], x.new_full((1,), 0.5), cond[:1])
 
-        self.outside_parameters = check_gradient(self.name, self.net, self.network(), velocity_of)
+        self.gradient_warnings = check_gradient(self.name, self.net, self.network(), velocity_of)
         self.fingerprint = self.take_fingerprint()  # now, because a run is about to shard the teacher
 
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:
@@ -236,6 +231,7 @@ class ModuleTeacher(Teacher):
     def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> Tensor | Conditions:
         if not self.model.condition:
             return torch.zeros(len(prompts))
+        prompts = [self._as_trained(prompt) for prompt in prompts]
         which = f"prompts such as {prompts[0]!r}"
         if list(prompts) == [self.negative_prompt]:
             which = f"CFG's negative prompt {prompts[0]!r} (handle it there, or set negative_prompt)"
@@ -249,6 +245,10 @@ class ModuleTeacher(Teacher):
                 raise UserError(f"{self.name}: its condition returned {described(x)}, not {wanted}")
         cond = tree_map(_for_training, cond)
         return cond if isinstance(cond, Tensor) else Conditions(cond)
+
+    def _as_trained(self, prompt: Any) -> Any:
+        """The module's own prompt "0" for the class 0, which a condition could take for the empty prompt."""
+        return str(prompt) if isinstance(prompt, int) and str(prompt) in self.model.prompts else prompt
 
     @torch.no_grad()
     def decode(self, x: Tensor, check_range: bool = False) -> np.ndarray:

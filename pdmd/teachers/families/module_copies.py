@@ -1,4 +1,4 @@
-"""Copies of a user's module, and the proof that training a copy changes that copy and nothing else."""
+"""Copies of a user's module, and the proof that training a copy changes what it computes."""
 
 from __future__ import annotations
 
@@ -30,11 +30,13 @@ def copy_of(net: nn.Module) -> nn.Module:
     return copied
 
 
-def check_gradient(name: str, original: nn.Module, copied: nn.Module, output_of: Callable[[nn.Module], Tensor]) -> int:
-    """Run one backward pass through `output_of(copied)`. Returns how many trainable parameters of other networks it
-    reaches, and leaves their gradients as they were.
+def check_gradient(
+    name: str, original: nn.Module, copied: nn.Module, output_of: Callable[[nn.Module], Tensor]
+) -> list[str]:
+    """Run one backward pass through `output_of(copied)`. Returns warnings about the trainable parameters that it
+    reaches in the `original` or in other networks, and leaves their gradients as they were.
 
-    Raises UserError if the pass fails, if it reaches the `original`, or if it does not reach the copy.
+    Raises UserError if the pass fails, or if it does not reach the copy.
     """
     output = output_of(copied)
     of_copy, of_original = set(copied.parameters()), set(original.parameters())
@@ -52,11 +54,10 @@ def check_gradient(name: str, original: nn.Module, copied: nn.Module, output_of:
         for parameter, gradient in gradients.items():
             parameter.grad = gradient
 
-    if reached & of_original:
-        raise UserError(
-            f"a copy of {name} still calls the original's layers, so the student would not learn; let forward use "
-            "self or the net that it is given, and no global variable, closure or replaced method"
-        )
+    shared = [key for key, parameter in original.named_parameters() if parameter in reached]
+    advice = "let forward use self or the net that it is given, and no global variable, closure or replaced method"
+    if shared and reached <= outside:
+        raise UserError(f"a copy of {name} still calls the original's layers, so the student would not learn; {advice}")
     if reached and not reached & of_copy:
         raise UserError(
             f"{name} calls a network that is not part of it, so pdmd cannot copy and train it; give that network to "
@@ -67,7 +68,18 @@ def check_gradient(name: str, original: nn.Module, copied: nn.Module, output_of:
             f"{name} has nothing to train, because frozen parameters stay frozen; call net.requires_grad_(), "
             "and remove any torch.no_grad from its forward"
         )
-    return len(reached - of_copy)
+    warnings = []
+    if shared:
+        warnings.append(
+            f"a copy of {name} still uses {len(shared)} parameter(s) of the original, such as {shared[0]}, so its "
+            f"student does not train them there; {advice}"
+        )
+    if foreign := reached - of_copy - of_original:
+        warnings.append(
+            f"{name} uses {len(foreign)} trainable parameter(s) that are not part of it, so its student does not "
+            "train them; store their network in the module, or freeze it"
+        )
+    return warnings
 
 
 def _parameters_behind(output: Tensor) -> set[nn.Parameter]:

@@ -22,6 +22,7 @@ from pdmd.benchmark.scores.motion import Motion
 from pdmd.benchmark.scores.workers import in_parallel
 from pdmd.benchmark.suites import DIVERSITY, MOTION
 from pdmd.cli import app
+from pdmd.distributed import roll_call
 from pdmd.media import write_png, write_video
 from tests.support.forks import DONE, Process, train_together
 
@@ -80,6 +81,28 @@ def test_each_rank_measures_half_of_a_folder_of_clips() -> None:
     on_two_ranks(lambda shard: run_suite(replace(request, shard=shard)))
     assert (measured_by(0), measured_by(1)) == (["m001", "m003"], ["m002", "m004"])
     assert_as_one_process(request)
+
+
+def test_ranks_that_all_come_share_a_folder() -> None:
+    def join(shard: Shard) -> None:
+        os.environ["LOCAL_RANK"] = str(shard.rank)
+        assert own_shard(generates=False).gather(shard.rank) == [0, 1]
+
+    on_two_ranks(join)
+
+
+def test_rank_0_measures_alone_if_another_rank_stays_away_or_is_late(monkeypatch) -> None:
+    """A training calls `pdmd bench --media` on rank 0, which waited for the others."""
+    monkeypatch.setattr(roll_call, "WAIT_SECONDS", 0.5)
+
+    def in_turn(shard: Shard) -> None:
+        os.environ["LOCAL_RANK"] = str(shard.rank)
+        for rank in 0, 1:
+            if rank == shard.rank:
+                assert own_shard(generates=False) == Shard(rank)
+            shard.wait()
+
+    on_two_ranks(in_turn)
 
 
 def test_the_images_of_a_prompt_stay_together_and_rank_0_judges_damaged_files() -> None:

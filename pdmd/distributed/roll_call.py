@@ -1,0 +1,48 @@
+"""Finds out whether all ranks of a job run this command, or only some that a training has started."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import timedelta
+
+import torch.distributed as dist
+
+from pdmd.errors import first_line
+
+#: How long a rank waits for the others, and how often it looks for them.
+WAIT_SECONDS, POLL_SECONDS = 20.0, 0.05
+
+
+@contextmanager
+def roll_call() -> Iterator[str]:
+    """Yields why the ranks cannot work together, or an empty string if all are present. They should then join their
+    process group inside the block, which keeps rank 0's store open for the others."""
+    try:
+        rank, count = int(os.environ["RANK"]), int(os.environ["WORLD_SIZE"])
+        store = dist.TCPStore(
+            os.environ["MASTER_ADDR"],
+            int(os.environ["MASTER_PORT"]),
+            is_master=rank == 0 and os.environ.get("TORCHELASTIC_USE_AGENT_STORE") != "True",
+            timeout=timedelta(seconds=WAIT_SECONDS),
+            wait_for_workers=False,
+            multi_tenant=True,
+        )
+        absent = f"not all {count} ranks have started this command within {WAIT_SECONDS:g} s"
+        failure = "" if all_present(store, rank, count) else absent
+    except (ValueError, RuntimeError) as error:
+        failure = f"the ranks cannot connect ({first_line(error)})"
+    yield failure
+
+
+def all_present(store: dist.Store, rank: int, count: int) -> bool:
+    """Whether all `count` ranks call this in time. The first to stop waiting decides, also for ranks that come late."""
+    number = store.add(f"pdmd/roll_calls_of/{rank}", 1)  # torchrun's store outlives a command
+    keys = [f"pdmd/roll_call/{number}/{other}" for other in range(count)]
+    store.set(keys[rank], "present")
+    deadline = time.monotonic() + WAIT_SECONDS
+    while not store.check(keys) and time.monotonic() < deadline:
+        time.sleep(POLL_SECONDS)
+    return store.compare_set(f"pdmd/roll_call/{number}", "", "all" if store.check(keys) else "some") == b"all"
