@@ -25,6 +25,7 @@ checkpoint_student.py  the student in a checkpoint
 trained.py, origin.py  finds the student that a name means, and the teacher that it was trained from
 resume.py              the settings that a resumed run may change
 advice.py              what to change after a NaN or a lack of memory
+saving.py              saves the finished updates, wherever a run stops
 signals.py             Ctrl-C, SIGTERM, a scheduler's warning and a closed terminal
 tuner.py               choosing the fastest attention backend and whether to compile
 compat.py              checkpoints and run folders of earlier versions

@@ -33,6 +33,8 @@ from pdmd.train.sizes import Bucket
 VERSION = 2
 #: The files with a checkpoint's version and with its pools.
 NOTE, POOLS = "checkpoint.json", "pools.pt"
+#: A key in the note of a checkpoint that was written in the middle of an update.
+CRITIC_STEPS = "critic_steps"
 #: The approximate size of a file, which is assembled in host memory before it is written.
 FILE_BYTES = 2**30
 #: The start of such a file's name. The files that differ only in it have the shards of the same tensors.
@@ -158,14 +160,25 @@ def prune(folder: Path, keep: int) -> None:
     if processes.rank() > 0:
         return
     for old in {*folder.glob("step-*.pt"), *folder.glob("step-*[0-9]")}.difference(to_keep):
-        if old.is_dir():
-            (old / SUMS).unlink(missing_ok=True)
-            shutil.rmtree(old, ignore_errors=True)
-        else:
-            compat.remove(old)
+        remove(old)
 
 
-def save(trainer: RunTrainer, folder: Path, keep: int) -> Path:
+def remove(checkpoint: Path) -> None:
+    """Remove a checkpoint, its checksums first."""
+    if checkpoint.suffix:
+        compat.remove(checkpoint)
+    else:
+        (checkpoint / SUMS).unlink(missing_ok=True)
+        shutil.rmtree(checkpoint, ignore_errors=True)
+
+
+def critic_steps_in(checkpoint: Path) -> int:
+    """How many steps of the next update the critic in an intact checkpoint has taken (saving.py)."""
+    note = checkpoint / NOTE
+    return int(json.loads(note.read_bytes()).get(CRITIC_STEPS, 0)) if note.is_file() else 0
+
+
+def save(trainer: RunTrainer, folder: Path, keep: int, critic_steps: int = 0) -> Path:
     """Write a checkpoint and return its path. Only the newest `keep` remain. Raises UserError on all ranks if any rank
     cannot write."""
     import torch.distributed.checkpoint as dcp  # slow to import
@@ -185,7 +198,8 @@ def save(trainer: RunTrainer, folder: Path, keep: int) -> Path:
         written = sorted(file.name for file in temporary.glob(f"shard-{processes.rank() + 1:05}-*"))
         checksum_lines = processes.all_gather(sums(temporary, written))
         if processes.rank() == 0:
-            (temporary / NOTE).write_text(json.dumps({"version": VERSION}) + "\n")
+            note = {"version": VERSION, CRITIC_STEPS: critic_steps} if critic_steps else {"version": VERSION}
+            (temporary / NOTE).write_text(json.dumps(note) + "\n")
             pools = {tuple(bucket): vars(pool) for bucket, pool in trainer.pools.items()}  # the same on all ranks
             torch.save(pools, temporary / POOLS)
             (temporary / SUMS).write_text("".join([*checksum_lines, sums(temporary, [NOTE, POOLS])]))

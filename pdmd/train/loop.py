@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,20 +16,22 @@ from pdmd.train.reporter import Reporter
 from pdmd.train.rounding import keep_small_updates
 from pdmd.train.run import Run
 from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.saving import Saver
 from pdmd.train.schedule import stage_name, stage_of
 from pdmd.train.signals import Signals
 from pdmd.train.task import Task, write_student
-from pdmd.train.validation import StageValidator
+from pdmd.train.validation import StageMonitor, validate
 from pdmd.train.validation_metrics import MOTION_IN, ValidationMetrics
 from pdmd.train.validation_set import ValidationSet
 from pdmd.trainees import NotFinite
 
 #: A checkpoint is written at least this often, however long a step takes.
 CHECKPOINT_SECONDS = 30 * 60
-#: After a signal, a run has this many seconds to finish its step. Then it stops before the next micro-batch, and will
-#: resume from the last checkpoint. A step of a large model takes an hour, and clusters kill a process soon after the
-#: signal.
+#: After a signal, a run has this many seconds to finish its step. Then it stops before the next micro-batch, and saves
+#: the finished updates. A step of a large model takes an hour, and clusters kill a process soon after the signal.
 GRACE = 15.0
+#: Without a critic, each step longer than GRACE is saved, if that takes at most this share of its time.
+SAVING_SHARE = 0.05
 
 
 class Diverged(UserError):  # noqa: N818 - says what happened
@@ -48,61 +50,111 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
             differences = run.note_or_compare(teacher.identity(), prompts, teacher.pin, teacher.earlier_identities())
             for warning in differences + corrections:
                 report.warn(warning)
-        run.adopt(task.config, processes.broadcast(checkpoints.last_step(run.checkpoints)))
+        saver = Saver(run, task.config.keep)
+        run.adopt(task.config, saver.step)
         task = replace(task, changes=run.changes, earlier_rules=run.has_earlier_rules)
         if task.earlier_rules:
             compat.keep_shift(task.teacher)
         task.batches.bars = report.bars
-        write_student(task, _all_steps(run, task, resume, report), run.student)
+        write_student(task, _Loop(run, task, saver, resume, report).all_steps(), run.student)
         return run.student
 
 
-def _all_steps(run: Run, task: Task, resume: bool, report: Reporter) -> RunTrainer:
-    """Train from the newest checkpoint, or from the start, to the last step. Returns the finished trainer."""
-    config, signals = task.config, Signals()
-    _let_signals_stop(run, task, signals)
-    trainer, validation_set = _start(run, task, resume, report.bars)
-    report.log(trainer.learning_rates)
-    validator, saved_at = None, time.monotonic()
-    with signals:
-        while not trainer.finished:
-            stage, step = trainer.stage, trainer.done + 1
-            validator = validator or StageValidator(run, trainer, validation_set, report.warn)
+class _Loop:
+    """A run in training, from its newest checkpoint or from the start."""
 
-            # Train and validate.
+    def __init__(self, run: Run, task: Task, saver: Saver, resume: bool, report: Reporter) -> None:
+        self.run, self.task, self.config, self.report = run, task, task.config, report
+        self.saver, self.signals = saver, Signals()
+        _let_signals_stop(task, self.signals, saver)
+        step = saver.step if resume else 0  # a run may end before its first checkpoint
+        #: The row of the checkpoint's step, if the run stopped while it validated that step.
+        self.pending_row = processes.broadcast(run.pending_row(step))
+        self.validation_set = _rewind(run, task, step - 1 if self.pending_row else step, report.bars)
+        self.trainer = _resumed(run, task, saver) if step else _new_trainer(task)
+        self.saved_at = time.monotonic()
+        task.start.clear()
+
+    def all_steps(self) -> RunTrainer:
+        """Train to the last step. Returns the finished trainer."""
+        trainer = self.trainer
+        self.report.log(trainer.learning_rates)
+        with self.signals:
             try:
-                with during("a training step"):
-                    row = train_step(trainer)
-                row |= validator.after_step(row)
-            except NotFinite as name:
-                problem = f"{name} is not finite at step {step}, {stage_name(stage)}"
-                raise Diverged(f"{problem}; {advice.after_nan(run, task, stage)}") from None
-            run.log(step, stage=stage, **row)
-            report.on_step(step, config.generator_steps, stage, row)
-            stuck, ends_stage = validator.stuck, trainer.stage_is_over
+                if self.pending_row:
+                    stage = int(self.pending_row.pop("stage"))
+                    self._log(stage, self.pending_row | self._validate(stage))
+                while not trainer.finished:
+                    monitor = StageMonitor(self.run, trainer, self.validation_set, self.report.warn)
+                    while trainer.done < monitor.end:
+                        self._step(monitor)
+            except Interrupted:
+                self.saver.save(trainer)
+                raise Interrupted(trainer.done) from None
+            finally:
+                self.saver.keep_spare()
+        checkpoints.prune(self.run.checkpoints, self.config.keep)  # the run may have been killed before it pruned
+        return trainer
 
-            # At the end of a stage, begin the next stage that has any steps.
-            if ends_stage:
-                validator = None
-                trainer.end_stage()
-                if not trainer.finished:
-                    keep_small_updates(trainer)
-                    if stage == WARM_START:
-                        report.log(trainer.learning_rates)
+    def _step(self, monitor: StageMonitor) -> None:
+        trainer = self.trainer
+        stage, step = trainer.stage, trainer.done + 1
 
-            # Save, and stop if there is a reason.
-            stop = signals.waiting()
-            overdue = processes.any_rank(time.monotonic() - saved_at > CHECKPOINT_SECONDS)
-            if step % config.checkpoint_every == 0 or ends_stage or stop or overdue or stuck:
-                with during("saving"):
-                    checkpoints.save(trainer, run.checkpoints, config.keep)
-                saved_at = time.monotonic()
-            if stop and not trainer.finished:
-                raise Interrupted(step)
-            if stuck:
-                raise UserError(f"stopped and saved at step {step}: {stuck}")
-    checkpoints.prune(run.checkpoints, config.keep)  # the run may have been killed before it pruned for the last time
-    return trainer
+        # Train.
+        try:
+            with during("a training step"), self.saver.watching(trainer):
+                row = train_step(trainer)
+            with suppress(Interrupted):  # the update is finished, so the run logs it before it stops
+                row |= monitor.after_step(row)
+        except NotFinite as error:
+            raise self._diverged(error, step, stage) from None
+
+        # At the end of a stage, begin the next stage that has any steps.
+        ends_stage = trainer.stage_is_over
+        if ends_stage:
+            trainer.end_stage()
+            if not trainer.finished:
+                keep_small_updates(trainer)
+
+        # Validate, once the step is saved.
+        if monitor.validation_is_due:
+            self.run.log_later(step, stage=stage, **row)
+            self.saver.save(trainer, spare=True)
+            row |= self._validate(stage)
+        self._log(stage, row)
+        if stage == WARM_START and trainer.stage != WARM_START:
+            self.report.log(trainer.learning_rates)
+
+        # Save, and stop if there is a reason.
+        if self.signals.waiting() and not trainer.finished:
+            raise Interrupted
+        overdue = processes.any_rank(time.monotonic() - self.saved_at > CHECKPOINT_SECONDS)
+        if step % self.config.checkpoint_every == 0 or ends_stage or overdue or monitor.stuck:
+            self.saver.save(trainer)
+            self.saved_at = time.monotonic()
+        elif not trainer.critic and processes.broadcast(row["seconds"] > max(GRACE, self.saver.seconds / SAVING_SHARE)):
+            self.saver.save(trainer, spare=True)
+        if monitor.stuck:
+            raise UserError(f"stopped and saved at step {step}: {monitor.stuck}")
+
+    def _validate(self, stage: int) -> dict[str, float]:
+        """The validation metrics of the step that was just saved."""
+        if self.validation_set is None:
+            return {}
+        try:
+            with during("validation"):
+                return validate(self.run, self.trainer, stage, self.validation_set, self.report.warn)
+        except NotFinite as error:
+            raise self._diverged(error, self.trainer.done, stage) from None
+
+    def _log(self, stage: int, row: dict[str, float]) -> None:
+        self.run.log(self.trainer.done, stage=stage, **row)
+        self.report.on_step(self.trainer.done, self.config.generator_steps, stage, row)
+
+    def _diverged(self, error: NotFinite, step: int, stage: int) -> Diverged:
+        self.saver.remove_spare()  # it is so recent that it has probably diverged too
+        problem = f"{error} is not finite at step {step}, {stage_name(stage)}"
+        return Diverged(f"{problem}; {advice.after_nan(self.run, self.task, stage)}")
 
 
 def train_step(trainer: RunTrainer) -> dict[str, float]:
@@ -111,45 +163,38 @@ def train_step(trainer: RunTrainer) -> dict[str, float]:
     return trainer.update() | {"seconds": time.perf_counter() - start}
 
 
-def _let_signals_stop(run: Run, task: Task, signals: Signals) -> None:
+def _let_signals_stop(task: Task, signals: Signals, saver: Saver) -> None:
     """Make the run stop before the next micro-batch once a signal has been pending for GRACE seconds."""
 
     def check_signals() -> None:
-        if signals.waiting(GRACE):
-            raise Interrupted(checkpoints.last_step(run.checkpoints))
+        if signals.waiting(GRACE) and not saver.must_finish_update:
+            raise Interrupted
 
     task.batches.split = replace(task.batches.split, before_part=check_signals)
 
 
-def _start(run: Run, task: Task, resume: bool, bars: Bars) -> tuple[RunTrainer, ValidationSet | None]:
-    """The trainer, and the validation set unless validation is off. Rows that were logged after the last
-    checkpoint are dropped."""
-    config, teacher, batches = task.config, task.teacher, task.batches
-    reference = processes.broadcast(ValidationMetrics.read(run.teacher_row(), "teacher")) if resume else None
-    saved = checkpoints.list_checkpoints(run.checkpoints) if resume else []  # a run may end before its first one
-    if saved:
-        last_saved_step = checkpoints.step_of(saved[-1])
-    else:
-        last_saved_step = 0 if reference else -1  # the row of step 0 has the teacher's metrics
-    run.rewind(last_saved_step)
-    run.forget_best(later_than=last_saved_step)
-    validation_set = None
-    if config.probe_every:
-        with during("validation"):
-            prompts = batches.main_prompts.prompts
-            validation_set = ValidationSet(teacher, prompts, batches.split, reference, bars)
-        if not reference:  # log the teacher's metrics now: for a large teacher they took hours
-            run.add_to_log(max(last_saved_step, 0), **validation_set.reference.flat("teacher"), **MOTION_IN)
-    if saved:
-        trainer = _resumed(run, task)
-    else:
-        trainer = RunTrainer(task)
-        keep_small_updates(trainer)
-    task.start.clear()
-    return trainer, validation_set
+def _rewind(run: Run, task: Task, step: int, bars: Bars) -> ValidationSet | None:
+    """Drop what the run logged after a step. Returns its validation set, unless validation is off."""
+    reference = processes.broadcast(ValidationMetrics.read(run.teacher_row(), "teacher"))
+    run.rewind(step if step or reference else -1)  # the row of step 0 has the teacher's metrics
+    run.forget_best(later_than=step)
+    if not task.config.probe_every:
+        return None
+    with during("validation"):
+        prompts = task.batches.main_prompts.prompts
+        validation_set = ValidationSet(task.teacher, prompts, task.batches.split, reference, bars)
+    if not reference:  # log the teacher's metrics now: for a large teacher they took hours
+        run.add_to_log(step, **validation_set.reference.flat("teacher"), **MOTION_IN)
+    return validation_set
 
 
-def _resumed(run: Run, task: Task) -> RunTrainer:
+def _new_trainer(task: Task) -> RunTrainer:
+    trainer = RunTrainer(task)
+    keep_small_updates(trainer)
+    return trainer
+
+
+def _resumed(run: Run, task: Task, saver: Saver) -> RunTrainer:
     """The trainer in the newest checkpoint."""
     checkpoint = checkpoints.newest(run.checkpoints)
     step = checkpoints.step_of(checkpoint)
@@ -157,6 +202,7 @@ def _resumed(run: Run, task: Task) -> RunTrainer:
     trainer = RunTrainer(task, step - 1 if extended else step)
     keep_small_updates(trainer)
     checkpoints.load(trainer, checkpoint)
+    saver.saved_critic_steps = checkpoints.critic_steps_in(checkpoint)
     if extended and trainer.stage != stage_of(task.config, step)[0]:
         trainer.begin_stage()
         keep_small_updates(trainer)

@@ -4,6 +4,7 @@ config.json      all settings, the folder that their paths start from, the versi
                  teacher and prompts, the teacher's commit on the hub, which learning rates changed at which step, and
                  the values that other settings had before; with --trainer, the name and checksum of that class
 metrics.jsonl    one line per step, with validation metrics at some steps; its key `stage` is the phase's index
+pending.json     the line of a step that is saved, until its validation has ended
 tensorboard/     the same as curves
 checkpoints/     the newest few, each a folder step-N
 previews/        contact sheets of the validation samples
@@ -65,6 +66,7 @@ class Run:
         self.checkpoints = folder / CHECKPOINTS
         self.student = folder / STUDENT
         self.metrics = folder / "metrics.jsonl"
+        self._pending = folder / "pending.json"
         self._tensorboard: SummaryWriter | None = None
         self._lock = claim(folder) if processes.rank() == 0 else None
 
@@ -242,7 +244,23 @@ class Run:
             return
         with self.metrics.open("a", encoding="utf-8") as file:
             file.write(json.dumps({"step": step, **row}) + "\n")
+        self._pending.unlink(missing_ok=True)
         self._plot(step, row)
+
+    def log_later(self, step: int, **row: float) -> None:
+        """Store a step's row until it is logged, so that a resumed run can make up for the step's validation."""
+        if self._lock is not None:
+            write_bytes(self._pending, json.dumps({"step": step, **row}).encode())
+
+    def pending_row(self, step: int) -> dict[str, float]:
+        """The row that `log_later` has stored for this step; empty if there is none."""
+        if not self._pending.exists():
+            return {}
+        try:
+            row = dict(parse_json(self._pending.read_bytes()))
+            return row if row.pop("step") == step else {}
+        except (ValueError, KeyError, TypeError) as error:
+            raise UserError(f"{self._pending} is damaged; delete it to resume without its values") from error
 
     def add_to_log(self, step: int, **values: float) -> None:
         """Log further values for the step that the log was rewound to. They join its row, since a step has one line."""

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from pdmd.distributed import processes
-from pdmd.errors import during
+from pdmd.errors import OutOfMemory, UserError, during
 from pdmd.plan import WARM_START
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.train.advice import HIGHER, lower_rates
@@ -24,9 +24,9 @@ GAP_MARGIN = 0.1
 STUCK_SECONDS = 30 * 60
 
 
-class StageValidator:
-    """Validates one stage of a run, and warns. `stuck` is the reason to stop the run, once there is one. A warm start
-    is not validated, because its experts get their weights only at its end."""
+class StageMonitor:
+    """Watches the critic and the student's progress in one stage, and warns. `stuck` is the reason to stop the run,
+    once there is one. A warm start is not validated, because its experts get their weights only at its end."""
 
     def __init__(self, run: Run, trainer: RunTrainer, validation_set: ValidationSet | None, warn: Log) -> None:
         task, stage = trainer.task, trainer.stage
@@ -41,6 +41,12 @@ class StageValidator:
             self.guidance_progress = progress if progress.has_guidance else None
         self.stuck = ""
 
+    @property
+    def validation_is_due(self) -> bool:
+        """Whether the step that just ended is to be validated."""
+        step = self.trainer.done
+        return self.validation_set is not None and (step % self.task.config.probe_every == 0 or step == self.end)
+
     def after_step(self, row: dict[str, float]) -> dict[str, float]:
         """Check the step that just ended, whose metrics are in `row`. Returns further metrics to log."""
         step, metrics = self.trainer.done, {}
@@ -49,9 +55,7 @@ class StageValidator:
             command = self.run.resume_command_with(fake_lr=lower_rates(self.task, self.stage)["fake_lr"])
             problem = f"step {step}: the critic diverges: its loss grew {growth:.0f} times"
             self.warn(f"{problem}; if the previews get worse, stop the run and lower fake_lr with: {command}")
-        if self.validation_set is None:
-            return {}
-        due = step % self.task.config.probe_every == 0 or step == self.end
+        due = self.validation_is_due
         first_check = step - self.start == FIRST_CHECK
         if self.guidance_progress and (due or first_check):
             metrics["moved"] = self.guidance_progress.measure()
@@ -59,11 +63,7 @@ class StageValidator:
             self._warn_or_stop(self.guidance_progress.warning(metrics["moved"], self.end - step), row["seconds"])
         if due:
             with during("validation"):
-                # The critic follows the latest weights, so its lag is measured before the EMA is swapped in.
                 metrics |= _critic_lag_metric(self.trainer)
-                self.trainer.swap_ema()
-                metrics |= _validate(self.run, self.trainer, self.validation_set, self.warn)
-                self.trainer.swap_ema()
         return metrics
 
     def _warn_or_stop(self, warning: str, step_seconds: float) -> None:
@@ -78,13 +78,29 @@ class StageValidator:
             self.warn(f"step {step}: {warning}; train longer, or stop the run and raise lr with: {command}")
 
 
-def _validate(run: Run, trainer: RunTrainer, validation_set: ValidationSet, warn: Log) -> dict[str, float]:
+def validate(run: Run, trainer: RunTrainer, stage: int, validation_set: ValidationSet, warn: Log) -> dict[str, float]:
+    """The validation metrics of the student's EMA, after a step of this stage that has been saved."""
+    if trainer.finished or trainer.stage != stage:  # a stage ends with the EMA in place of the latest weights
+        return _validate(run, trainer, stage, validation_set, warn)
+    trainer.swap_ema()
+    metrics = _validate(run, trainer, stage, validation_set, warn)
+    trainer.swap_ema()
+    return metrics
+
+
+def _validate(run: Run, trainer: RunTrainer, stage: int, validation_set: ValidationSet, warn: Log) -> dict[str, float]:
     """The validation metrics after a step. Warns if the student loses its diversity or its motion, over-saturates or
     ignores its prompts, and keeps the best student of the last stage."""
     plan, step = trainer.plan, trainer.done
-    latents = finite("the validation sample", validation_set.sample(trainer))
-    metrics = validation_set.measure(latents, partial(run.preview, f"step-{step:06d}"))
-    finished = trainer.stage == len(plan.stages) - 1
+    latents = finite("the validation sample", validation_set.sample(trainer, stage))
+    try:
+        metrics = validation_set.measure(latents, partial(run.preview, f"step-{step:06d}"))
+    except OutOfMemory:
+        raise
+    except UserError as error:
+        advice = f"step {step} is saved; to continue without validation: {run.resume_command_with(probe_every=0)}"
+        raise UserError(f"{error}; {advice}") from error
+    finished = stage == len(plan.stages) - 1
     if finished:
         metrics = replace(metrics, following=processes.broadcast(validation_set.wide_following(latents, trainer)))
     if metrics.distance < MIN_DIVERSITY * validation_set.reference.distance:

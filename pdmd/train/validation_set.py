@@ -95,10 +95,10 @@ class ValidationSet:
         return x
 
     @torch.no_grad()
-    def sample(self, trainer: Trainer) -> Tensor:
-        """The student's latents (n, ...), finished by the teacher if later phases are not trained yet."""
+    def sample(self, trainer: Trainer, stage: int) -> Tensor:
+        """The student's latents (n, ...), finished by the teacher if there are phases after this stage."""
         plan = trainer.plan
-        trained = plan.phases if plan.interleaved else plan.phases[: trainer.stage + 1]
+        trained = plan.phases if plan.interleaved else plan.phases[: stage + 1]
         x = self.run(trained, trainer)
         if trained[-1].end > 0:
             remaining = [t for t in self.teacher.grid(4 * FINISH_STEPS) if t < trained[-1].end]

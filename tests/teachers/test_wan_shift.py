@@ -3,6 +3,7 @@
 import json
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -52,7 +53,7 @@ def test_a_released_run_keeps_its_shift(like_14b, tmp_path, monkeypatch):
         loop.train(run, task, True, Reporter())
         return task.teacher.shift
 
-    monkeypatch.setattr(loop, "_all_steps", lambda *_: None)
+    monkeypatch.setattr(loop, "_Loop", Mock())
     monkeypatch.setattr(loop, "write_student", lambda *_: None)
     config = make_config("sgts", str(like_14b), None, [*TINY.split(), "sizes=[720x1280]"])
     assert shift_in_training(Run.create(tmp_path / "run", config)) == 5

@@ -128,6 +128,13 @@ def test_the_manuals_script_saves_requeues_itself_and_finishes(tmp_path):
     assert job.returncode == 0
     assert 0 < last_step(run / "checkpoints") == log.read_text().count("\n") < 24
 
+    saved = last_step(run / "checkpoints")
+    with subprocess.Popen(["bash", "job.sh"], cwd=tmp_path, env=env, start_new_session=True) as job:
+        while job.poll() is None and log.read_text().count("\n") == saved:
+            time.sleep(0.02)
+        os.killpg(job.pid, signal.SIGTERM)  # as scancel does, which kills the rest once the shell has ended
+    assert saved < last_step(run / "checkpoints") == log.read_text().count("\n")
+
     subprocess.run(["bash", "job.sh"], cwd=tmp_path, env=env, check=True)
     assert (run / "student/student.json").is_file()
     assert (tmp_path / "requeued").read_text() == "requeue 17\n"

@@ -1,0 +1,88 @@
+"""Saves a run's finished updates, whenever it stops, so that it resumes to the same weights.
+
+Most of an update goes to the critic's optimiser steps. A checkpoint from the middle of an update records how many the
+critic has taken. The resumed run repeats that update with the same random numbers, and skips those steps.
+
+Saving afterwards is impossible if validation kills the process, and in an update without a critic, which changes the
+student several times. So a spare checkpoint comes first. It joins the others only if the run stops, since it would
+displace those that `keep` asks for.
+"""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+from torch.optim import Optimizer
+
+from pdmd.distributed import processes
+from pdmd.errors import during
+from pdmd.train import checkpoints
+from pdmd.train.run import Run
+from pdmd.train.run_trainer import RunTrainer
+
+
+class Saver:
+    """Writes a run's checkpoints. It first recovers the spare checkpoint of a process that was killed."""
+
+    def __init__(self, run: Run, keep: int) -> None:
+        self.folder, self.spare_folder, self.keep = run.checkpoints, run.checkpoints / ".spare", keep
+        self.keep_spare()
+        #: The step of the newest checkpoint, spare or not, and how long it took to write.
+        self.step: int = processes.broadcast(checkpoints.last_step(self.folder))
+        self.seconds = 0.0
+        #: The critic's steps in the current update, and how many of them came with the checkpoint.
+        self.critic_steps = self.saved_critic_steps = 0
+        #: Whether stopping now would lose finished updates.
+        self.must_finish_update = False
+
+    @contextmanager
+    def watching(self, trainer: RunTrainer) -> Iterator[None]:
+        """Follow the optimiser steps of the update in this block."""
+
+        def before_student_step(*_: object) -> None:
+            self.must_finish_update = trainer.done > self.step
+
+        def before_critic_step(optimizer: Optimizer, *_: object) -> None:
+            self.critic_steps += 1
+            if self.critic_steps <= self.saved_critic_steps:
+                optimizer.zero_grad(set_to_none=True)  # it skips parameters without a gradient
+
+        with ExitStack() as hooks:
+            hooks.enter_context(trainer.student.optimizer.register_step_pre_hook(before_student_step))
+            if trainer.critic:
+                hooks.enter_context(trainer.critic.optimizer.register_step_pre_hook(before_critic_step))
+            yield
+        self.critic_steps = self.saved_critic_steps = 0
+        self.must_finish_update = False
+
+    def save(self, trainer: RunTrainer, spare: bool = False) -> None:
+        """Save the finished updates, unless they are saved already. All ranks must call this."""
+        if trainer.done > self.step:
+            start = time.monotonic()
+            self.remove_spare()
+            processes.barrier()
+            with during("saving"):
+                checkpoints.save(trainer, self.spare_folder if spare else self.folder, self.keep, self.critic_steps)
+            self.step, self.seconds = trainer.done, time.monotonic() - start
+        elif not spare:
+            self.keep_spare()
+
+    def keep_spare(self) -> None:
+        """Make the spare checkpoint, if there is one, the run's newest checkpoint."""
+        if processes.rank() > 0:
+            return
+        for checkpoint in checkpoints.list_checkpoints(self.spare_folder):
+            shutil.rmtree(self.folder / checkpoint.name, ignore_errors=True)
+            checkpoint.rename(self.folder / checkpoint.name)
+            checkpoints.prune(self.folder, self.keep)
+        self.remove_spare()
+
+    def remove_spare(self) -> None:
+        if processes.rank() > 0:
+            return
+        for checkpoint in checkpoints.list_checkpoints(self.spare_folder):
+            checkpoints.remove(checkpoint)
+        shutil.rmtree(self.spare_folder, ignore_errors=True)
