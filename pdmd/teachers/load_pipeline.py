@@ -30,6 +30,7 @@ from pdmd.teachers.runtime.embeddings import (
     load_encoder,
     precision,
 )
+from pdmd.teachers.runtime.fused_lora import fuse_adapters
 from pdmd.teachers.runtime.lora import Adapted, merged_in_place, plain
 from pdmd.teachers.runtime.reading import read_pipeline
 from pdmd.teachers.runtime.stored_weights import load_network, round_stochastically
@@ -103,11 +104,14 @@ def load_teacher(source: ModelSource, options: TeacherOptions) -> PipelineTeache
 
 def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
     """A student's proven teacher, its experts and its identity. Adapters that have a transformer to themselves are
-    merged into it, as in an export, because adapters slow sampling down."""
+    merged into it, as in an export, because adapters slow sampling down. The others are fused, as in training."""
     teacher, experts = _load_experts(source, TeacherOptions(compute))
     adapters = [net for net in experts if isinstance(net, Adapted)]
     if adapters and len({id(net.base) for net in adapters}) == len(adapters):
         experts = [merged_in_place(net) for net in adapters]
+    elif compute.dtype == "bfloat16":
+        for net in adapters:
+            fuse_adapters(net.base)
     teacher.prove()
     return teacher, experts, teacher.identity() | student_identity(source)
 

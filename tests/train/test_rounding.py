@@ -10,8 +10,9 @@ from safetensors.torch import load_file
 from torch import nn
 
 from pdmd.config import make_config
+from pdmd.sample import load_model
 from pdmd.teachers import Compute, Lora
-from pdmd.teachers.load import load_teacher
+from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.runtime.fused_lora import fuse_adapters
 from pdmd.teachers.runtime.lora import adapt
 from pdmd.train.preparation import prepare
@@ -71,6 +72,23 @@ def test_a_fused_adapter_adds_a_small_output_and_has_the_same_gradient():
     assert share < 0.2
     assert fused_share == pytest.approx(1, abs=0.2)
     assert (fused_gradient - gradient).norm() < 0.01 * gradient.norm()
+
+
+@torch.no_grad()
+def test_experts_on_one_base_are_sampled_as_they_were_trained(tmp_path, wan_folder):
+    """They cannot be merged, and PEFT would round most of a young adapter's output away."""
+    settings = *TINY.split(), "student=lora", "dtype=bfloat16", "student_rank=2", "student_alpha=2"
+    task = prepare(make_config("phased", str(wan_folder), None, settings))
+    teacher, trainer = task.teacher, trainer_at(task.teacher, task.config)
+    keep_small_updates(trainer)
+    for _, up in trainer.experts[0].parts().values():
+        up.weight.data = 1e-3 * torch.randn(up.weight.shape, generator=rng())
+    save_student(teacher, trainer.experts, trainer.plan.grid, trainer.plan.experts, tmp_path)
+    student = load_model(str(tmp_path), compute=Compute("bfloat16"))
+    inputs = torch.randn(1, *teacher.shape(1), generator=rng()), torch.ones(1), teacher.encode(["a cross"])
+    trained = teacher.velocity(trainer.experts[0], *inputs)
+    assert torch.equal(student.teacher.velocity(student.experts[0], *inputs), trained)
+    assert not torch.equal(teacher.velocity(teacher.experts[0], *inputs), trained)
 
 
 @pytest.mark.long

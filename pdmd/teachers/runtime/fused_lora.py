@@ -2,7 +2,8 @@
 
 PEFT adds the adapter's output to that of the base layer, which is rounded already. The sum is rounded back to the same
 number unless the adapter adds half a step of bfloat16. Here the adapter's output enters the base layer's matrix
-product, which sums in float32 and rounds once (reports/lora).
+product, which sums in float32 and rounds once (reports/lora). An output far below the layer's bias is still partly
+lost, and convolutions are not fused.
 """
 
 from __future__ import annotations
