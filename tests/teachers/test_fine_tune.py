@@ -232,6 +232,15 @@ def test_a_file_that_does_not_fit_is_one_line(tiny, tmp_path, refused):
     assert "takes no LoRA files" in refused("train", "--teacher", "mixture", "--set", f"teacher_lora={file}")
 
 
+def test_a_student_of_pdmd_gets_a_warning_as_a_teacher(wan_folder, tmp_path, cli, capsys, monkeypatch):
+    teacher, plan = load_teacher(str(wan_folder)), make_config("sgts", str(wan_folder), None, ()).plan()
+    (tmp_path / "mine").mkdir()
+    save_student(teacher, teacher.experts, plan.grid, plan.experts, tmp_path / "mine")
+    monkeypatch.setattr("pdmd.train.preparation.prepare", lambda *_: sys.exit(3))
+    assert cli("train", "--teacher", "mine") == 3
+    assert "mine is distilled already" in capsys.readouterr().err
+
+
 def test_a_distilled_teacher_gets_a_warning(wan_folder, tmp_path, cli, capsys, monkeypatch):
     """By its name, by its model_index.json, or by the name of the LoRA that makes it one."""
     for name, distilled in {"FLUX.2-klein-4B": True, "FLUX.2-klein-base-4B": False, "Z-Image-Turbo": True}.items():

@@ -183,8 +183,9 @@ class ModelSource:
 
     @property
     def is_distilled(self) -> bool:
-        """Whether it says that it needs few steps already: by its name, or in its model_index.json."""
-        return bool(self.files.index.get("is_distilled")) or needs_few_steps((self.stands_for or self).name)
+        """Whether it needs few steps already: it is a student of pdmd, or its name or model_index.json says so."""
+        model = self.stands_for or self
+        return bool(model.student or self.files.index.get("is_distilled")) or needs_few_steps(model.name)
 
     @cached_property
     def blueprint(self) -> Blueprint:
