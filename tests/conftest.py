@@ -4,6 +4,7 @@ import functools
 import gc
 import os
 import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -11,6 +12,8 @@ import pytest
 
 import pdmd  # noqa: F401
 from tests.support import installation, sandbox
+
+collect_ignore = ["acceptance"] if sys.platform == "win32" else []  # they need a pseudo-terminal
 
 
 def pytest_configure():

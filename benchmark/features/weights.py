@@ -46,6 +46,7 @@ class WeightsSource:
     url            the address of weights that come from another server
     repositories   the Hugging Face repositories that have the weights; only the first is ever downloaded
     whole          whether the network needs all files of its repository
+    licence        the licence that a download accepts, if it restricts the use
     """
 
     name: str
@@ -58,6 +59,7 @@ class WeightsSource:
     whole: bool = False
     size: str = "size unknown"
     required: bool = False
+    licence: str = ""
 
 
 #: By the name that `--weights` uses.
@@ -78,6 +80,7 @@ SOURCES = {
         accepted="a ViT-S, B or L of DINOv3 as timm, transformers or Meta save it, file or folder",
         repositories=("timm/vit_large_patch16_dinov3.lvd1689m", "facebook/dinov3-vitl16-pretrain-lvd1689m"),
         size="1.2 GB",
+        licence="Meta's DINOv3 License",
         required=True,
     ),
     "dinov2": WeightsSource(
@@ -180,6 +183,8 @@ def with_size(name: str) -> str:
 def _announce(names: Collection[str]) -> None:
     for name in names:
         print(f"downloading {with_size(name)}, for {_metrics_of(name)}", file=sys.stderr, flush=True)
+        if licence := SOURCES[name].licence:
+            print(f"  by fetching it you accept {licence}", file=sys.stderr, flush=True)
 
 
 def _metrics_of(name: str) -> str:

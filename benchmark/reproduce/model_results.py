@@ -8,7 +8,6 @@ settings. Each line ends with the sha256 of its content.
 from __future__ import annotations
 
 import dataclasses
-import fcntl
 import json
 from collections.abc import Mapping, Sequence
 from importlib.resources import files
@@ -20,7 +19,7 @@ import pandas as pd
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
-from pdmd.io.files import claim, parse_json, without_path, write_text
+from pdmd.io.files import claim, parse_json, wait_for_lock, without_path, write_text
 from pdmd.sample import Guided, load_model
 from pdmd.teachers.load import load_teacher
 
@@ -157,7 +156,7 @@ def write_line(options: ReproduceOptions, samples: str, name: str, content: Mapp
     line = json.dumps(row | {"sha256": json_sha256(row)}) + "\n"
     options.runs.mkdir(parents=True, exist_ok=True)
     with (options.runs / "results.lock").open("ab") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # another process may be saving a result
+        wait_for_lock(lock)  # another process may be saving a result
         others = [text for text in _lines(options, samples) if _name(text) != name]
         write_text(lines_file(options, samples), "".join(sorted([*others, line], key=_name)))
 

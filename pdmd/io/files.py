@@ -49,14 +49,19 @@ def claim(folder: Path, log: Callable[[str], object] | None = None) -> IO[bytes]
             lock.close()
             raise UserError(f"another process is using {folder}; wait until it ends, or choose another --out") from None
         log(f"waiting for another process that is using {folder}")
-        while not _try_lock(lock):
-            time.sleep(LOCK_RETRY_SECONDS)
+        wait_for_lock(lock)
     for part in list(folder.rglob(PART)):
         if part.is_dir():
             shutil.rmtree(part, ignore_errors=True)
         else:
             part.unlink(missing_ok=True)
     return lock
+
+
+def wait_for_lock(file: IO[bytes]) -> None:
+    """Lock an open file until it is closed, once no other process holds the lock."""
+    while not _try_lock(file):
+        time.sleep(LOCK_RETRY_SECONDS)
 
 
 def _try_lock(file: IO[bytes]) -> bool:

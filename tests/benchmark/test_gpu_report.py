@@ -19,6 +19,7 @@ from pdmd.memory.machine import read_gpus
 from pdmd.memory.sizes import find_size
 from pdmd.plan import METHODS
 from tests.support.simulation.card import card
+from tests.support.systems import needs_linux, needs_posix
 
 ROOT = Path(__file__).resolve().parents[2]
 ROW = "import json, os, subprocess, time; print(json.dumps({'what': 'a'}), flush=True);"
@@ -32,6 +33,7 @@ ROW = "import json, os, subprocess, time; print(json.dumps({'what': 'a'}), flush
         ("os.abort()", "ended by signal 6", ""),
     ],
 )
+@needs_posix
 def test_a_part_that_crashes_keeps_its_rows(code, error, log):
     part = run_part([sys.executable, "-c", ROW + code], 30)
     assert (part["rows"], part["error"]) == ([{"what": "a"}], error)
@@ -39,6 +41,7 @@ def test_a_part_that_crashes_keeps_its_rows(code, error, log):
     assert bool(part["log"]) == bool(log)
 
 
+@needs_linux
 def test_a_part_that_hangs_is_killed_with_its_children():
     child = "p = subprocess.Popen(['sleep', '60']); print(p.pid, flush=True); time.sleep(60)"
     hung = run_part([sys.executable, "-c", ROW + child], 3)

@@ -22,6 +22,7 @@ from pdmd.commands import doctor
 from pdmd.errors import Stopped
 from pdmd.io import command
 from pdmd.io.command import run_command
+from tests.support.systems import needs_posix
 from tests.support.two_folders import write_clips
 
 #: Libraries that take long to import.
@@ -239,11 +240,13 @@ def test_every_command_starts_and_folders_are_locked_without_fcntl_as_on_windows
 
 
 @pytest.mark.parametrize("module", ["typer", "torch"])
+@needs_posix
 def test_ctrl_c_during_an_import_ends_in_one_line(module: str) -> None:
     done = python(INTERRUPTED_IMPORT, module)
     assert (done.returncode, done.stderr) == (130, "pdmd: interrupted\n")
 
 
+@needs_posix
 def test_ctrl_c_that_a_library_turns_into_its_own_error(capsys) -> None:
     def half_imported() -> None:
         try:

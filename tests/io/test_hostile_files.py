@@ -5,7 +5,6 @@ PDMD_EXAMPLES is the number of inputs per format; `nox -s torture` uses 10,000.
 
 import json
 import pickle
-import resource
 import struct
 import tempfile
 import time
@@ -47,8 +46,15 @@ from tests.support.hostile_inputs import (
     twisted_lines,
 )
 from tests.support.sandbox import refused_or_read
+from tests.support.systems import needs_linux
 
-pytestmark = [pytest.mark.fault("a hostile file, by hypothesis"), pytest.mark.usefixtures("nothing_outside")]
+resource = pytest.importorskip("resource")  # Windows has none
+
+pytestmark = [
+    needs_linux,
+    pytest.mark.fault("a hostile file, by hypothesis"),
+    pytest.mark.usefixtures("nothing_outside"),
+]
 
 
 @pytest.fixture(autouse=True, scope="module")

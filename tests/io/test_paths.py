@@ -2,7 +2,6 @@
 
 import errno
 import os
-import pwd
 from pathlib import Path
 
 import pytest
@@ -14,6 +13,7 @@ from pdmd.io.checksums import check_student, write_sums
 from pdmd.io.files import cache_folder, check_new, check_place, typed_path, whole_folder, write_text
 from pdmd.recipes import find_recipe
 from pdmd.teachers.sources.names import find_model
+from tests.support.systems import needs_posix
 
 
 def test_a_tilde_is_the_home_wherever_a_path_begins(tmp_path, cli, monkeypatch) -> None:
@@ -43,6 +43,7 @@ def test_a_name_may_be_as_long_as_the_system_allows(tmp_path) -> None:
 
 
 @pytest.mark.parametrize("home", [None, "/proc/none"])
+@needs_posix
 def test_without_a_home_the_cache_is_temporary_and_the_users_own(tmp_path, monkeypatch, home: str | None) -> None:
     monkeypatch.delenv("PDMD_CACHE")
     monkeypatch.setattr(files.tempfile, "gettempdir", lambda: str(tmp_path))
@@ -51,7 +52,7 @@ def test_without_a_home_the_cache_is_temporary_and_the_users_own(tmp_path, monke
         monkeypatch.setattr(os, "access", lambda path, mode: False)  # root may write anywhere
     else:
         monkeypatch.delenv("HOME")
-        monkeypatch.setattr(pwd, "getpwuid", {}.__getitem__)  # the system does not know the user
+        monkeypatch.setattr("pwd.getpwuid", {}.__getitem__)  # the system does not know the user
     own = tmp_path / f"pdmd-{os.getuid()}"
     assert cache_folder("scores") == own / "scores"
     assert own.stat().st_mode & 0o77 == 0
@@ -61,6 +62,7 @@ def test_without_a_home_the_cache_is_temporary_and_the_users_own(tmp_path, monke
         cache_folder("scores")
 
 
+@needs_posix
 def test_a_pipe_gets_the_content_and_stays_a_pipe(tmp_path) -> None:
     """As in `--json >(jq .verdict)`. A file in its place, such as that of /dev/null, would harm the whole system."""
     os.mkfifo(pipe := tmp_path / "pipe")

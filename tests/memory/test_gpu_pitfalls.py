@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import signal
 from pathlib import Path
 
@@ -42,7 +41,7 @@ def test_a_signal_stops_a_long_step_and_the_run_resumes_from_its_checkpoint(tmp_
     def interrupted(self, *args):
         calls.append(1)
         if len(calls) == 20:  # in the middle of the second step
-            os.kill(os.getpid(), signal.SIGTERM)
+            signal.raise_signal(signal.SIGTERM)
         return velocity(self, *args)
 
     with monkeypatch.context() as patch:

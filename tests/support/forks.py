@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import NoReturn
 
 import cv2
+import pytest
 import torch
 
 from pdmd.benchmark.media.generate import Shard
@@ -31,6 +32,8 @@ class Process:
     """
 
     def __init__(self, work: Callable[[], object], fatal: int | None = None, alone: bool = False) -> None:
+        if not hasattr(os, "fork"):
+            pytest.skip("needs fork")
         self.alive, write_end = os.pipe()  # each process of the group keeps the write end open until it ends
         self.shared = memoryview(mmap.mmap(-1, 8)).cast("Q")  # the number of changes
         threads = cv2.getNumThreads()

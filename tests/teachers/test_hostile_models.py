@@ -26,10 +26,12 @@ from pdmd.train.run import Run
 from pdmd.train.run_trainer import RunTrainer
 from tests.support.hostile_inputs import EXAMPLES, Payload, fuzz, mangled, twisted
 from tests.support.sandbox import refused_or_read
+from tests.support.systems import needs_linux
 from tests.support.tiny_pipelines import wan
 from tests.support.trainers import trainer_at
 
 pytestmark = [
+    needs_linux,
     pytest.mark.fault("a hostile model's folder or checkpoint, by hypothesis"),
     pytest.mark.usefixtures("nothing_outside"),
 ]

@@ -29,8 +29,9 @@ from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
 from tests.support.forks import DONE, Process
+from tests.support.systems import needs_linux
 
-pytestmark = pytest.mark.fault("a long run: memory, open files, logs")
+pytestmark = [needs_linux, pytest.mark.fault("a long run: memory, open files, logs")]
 STEPS = int(os.environ.get("PDMD_STEPS", "100"))
 CLIPS = int(os.environ.get("PDMD_CLIPS", "40"))
 GROWTH = 0.02  # of the memory, at most

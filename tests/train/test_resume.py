@@ -2,7 +2,6 @@
 
 import json
 import os
-import pty
 import shutil
 import subprocess
 import sys
@@ -17,6 +16,7 @@ from pdmd.teachers import load_teacher
 from pdmd.train.checkpoints import last_step
 from pdmd.train.validation_metrics import ValidationMetrics
 from pdmd.train.validation_set import GuidanceProgress, ValidationSet
+from tests.support.systems import needs_posix
 
 MIXTURE = "train --teacher mixture --set batch=16 --set pool=32 --set probe_every=3 --set ema=0.9".split()
 TINY = "batch=1 fits=1 pool=1 prompt_count=2 probe_every=0 dtype=float32 ema=0 student_rank=2 generator_steps=2"
@@ -124,9 +124,10 @@ def test_several_tasks_of_srun_are_sent_to_torchrun(refused, monkeypatch):
 
 
 @pytest.mark.long
+@needs_posix
 def test_a_run_saves_when_its_terminal_is_closed(tmp_path):
     """A real terminal: once it is closed, writing to it fails."""
-    terminal, device = pty.openpty()
+    terminal, device = os.openpty()
     take_terminal = "import fcntl, termios; fcntl.ioctl(0, termios.TIOCSCTTY); from pdmd.__main__ import main; main()"
     command = [sys.executable, "-c", take_terminal, *MIXTURE, "--set=generator_steps=99999", "--set=probe_every=0"]
     run = subprocess.Popen(

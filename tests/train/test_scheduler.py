@@ -14,6 +14,7 @@ import pytest
 
 from pdmd.train.checkpoints import last_step
 from pdmd.train.signals import Signals
+from tests.support.systems import needs_posix
 
 MANUAL = Path(__file__).parents[2] / "docs/teachers.md"
 SHORT = "batch=8 fits=1 probe_every=0 ema=0 checkpoint_every=1 keep=9".split()
@@ -91,6 +92,7 @@ def test_a_recipe_undoes_no_advice_but_may_be_edited(cli, tmp_path):
     assert [settings_of(run)[key] for key in ("accumulate", "generator_steps", "lr")] == [2, 4, 2e-3]
 
 
+@needs_posix
 def test_a_program_keeps_its_own_handler_of_a_warning():
     """submitit requeues a job in its handler of USR2."""
     caught = []
@@ -108,6 +110,7 @@ def test_a_program_keeps_its_own_handler_of_a_warning():
 
 
 @pytest.mark.long
+@needs_posix
 def test_the_manuals_script_saves_requeues_itself_and_finishes(tmp_path):
     """The test stands in for SLURM, which sends USR1 to the script's shell alone."""
     script = re.search(r"```bash\n(#!/bin/bash\n#SBATCH.*?)```", MANUAL.read_text(encoding="utf-8"), re.DOTALL)[1]

@@ -20,6 +20,7 @@ from pdmd.draw import random_stream
 from pdmd.errors import Interrupted, UserError
 from pdmd.io.checksums import SUMS, sha256
 from pdmd.io.files import PART
+from pdmd.io.warning_signals import WARNINGS
 from pdmd.sample import load_model
 from pdmd.train import checkpoints, loop
 from pdmd.train.batches import Batches
@@ -42,7 +43,7 @@ def run_once(folder: Path, *overrides: str, method: str = "phased", stop_at: int
 
     def report(step: int, total: int, stage: int, row: dict) -> None:
         if step == stop_at:
-            os.kill(os.getpid(), signal.SIGTERM)
+            signal.raise_signal(signal.SIGTERM)
 
     if stop_at is None:
         train(run, prepare(run.config), False, Reporter(report))
@@ -233,13 +234,13 @@ def test_a_changed_file_of_a_student_is_named(whole, tmp_path):
     load_model(str(student))  # other tools write none
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2])
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, *WARNINGS])
 def test_interrupt_saves_and_exits_130(tmp_path, number, monkeypatch, cli, capsys):
     run, step = tmp_path / "run", loop.train_step
 
     def interrupted(trainer):
         if trainer.done == 5:
-            os.kill(os.getpid(), number)
+            signal.raise_signal(number)
         return step(trainer)
 
     monkeypatch.setattr(loop, "train_step", interrupted)
@@ -265,7 +266,7 @@ def test_samples_for_the_next_phase_and_validation_are_given_up(tmp_path, monkey
 
     def interrupted(*args, **options):
         calls.append(name)
-        os.kill(os.getpid(), signal.SIGTERM)
+        signal.raise_signal(signal.SIGTERM)
         return compute(*args, **options)
 
     monkeypatch.setattr(loop, "GRACE", 0.0)
@@ -298,7 +299,7 @@ def test_a_run_that_is_short_for_its_ema_gets_a_warning(tmp_path, monkeypatch, c
 
 def test_a_signal_while_a_run_starts_or_its_student_is_written_is_one_line(tmp_path, monkeypatch, cli, capsys):
     def killed(*_: object, **__: object) -> None:
-        os.kill(os.getpid(), signal.SIGTERM)
+        signal.raise_signal(signal.SIGTERM)
         time.sleep(10)
 
     settings = [part for text in (*SHORT, "probe_every=0") for part in ("--set", text)]

@@ -22,6 +22,7 @@ from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
 from pdmd.train.schedule import stage_of
 from tests.support import tiny_pipelines
+from tests.support.systems import needs_posix
 from tests.train.test_resume import weights
 
 MIXTURE = "train --teacher mixture --set batch=16 --set pool=32 --set probe_every=3 --set ema=0.9".split()
@@ -137,6 +138,7 @@ def test_experts_share_it_if_they_start_as_the_same_network_of_the_teacher(tiny,
         assert not torch.allclose(velocity, base.velocity(net, x, t, base.encode(["a cat"])), atol=1e-4)
 
 
+@needs_posix
 @pytest.mark.parametrize("killed_in_step", [4, 5])
 @pytest.mark.long
 def test_a_run_that_is_killed_in_it_or_just_after_it_resumes_to_the_same_weights(cli, tmp_path, killed_in_step):

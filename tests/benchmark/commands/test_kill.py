@@ -3,7 +3,6 @@ again each time: in the end the same bytes as without."""
 
 import json
 import os
-import resource
 from contextlib import nullcontext
 from pathlib import Path
 
@@ -21,6 +20,8 @@ from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
 from tests.support.forks import DONE, Process, share_out, train_together
 from tests.support.interruptions import fill_disk_at_random, kill_at_random
+
+resource = pytest.importorskip("resource")  # Windows has none
 
 EVERY = 2  # steps a checkpoint
 CONFIG = make_config(

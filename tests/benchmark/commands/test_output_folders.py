@@ -1,7 +1,6 @@
 """Output folders that may not be written or lie on another device, clocks that are set back, too little memory."""
 
 import os
-import resource
 import subprocess
 import tempfile
 from pathlib import Path
@@ -20,6 +19,9 @@ from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
+from tests.support.systems import needs_linux
+
+resource = pytest.importorskip("resource")  # Windows has none
 
 SHORT = "generator_steps=6 batch=4 pool=8 checkpoint_every=2 probe_every=3 prompt_count=8".split()
 CONFIG = make_config("phased", "mixture", None, SHORT)
@@ -103,6 +105,7 @@ def test_a_device_that_is_not_there_is_refused_before_anything_is_measured(clips
         Request(get_suite("motion"), [], tmp_path / "out", media=[clips], device="tpu")
 
 
+@needs_linux
 def test_more_than_the_memory_holds_is_one_line(task, tmp_path, cli, capsys):
     settings = [part for text in (*SHORT, "batch=1000000000") for part in ("--set", text)]
     limits = resource.getrlimit(resource.RLIMIT_AS)

@@ -26,6 +26,7 @@ from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import SUITES, get_suite, load_prompts
 from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
+from tests.support.systems import needs_linux
 
 TEXTURE = np.random.default_rng(0).integers(0, 256, (24, 24, 3), np.uint8)
 
@@ -276,6 +277,7 @@ def test_results_of_folders_of_one_name_are_both_kept(tmp_path, monkeypatch, mak
     assert distinct_names([tmp_path / "student/my:videos"], out) == ["my-videos"]
 
 
+@needs_linux
 def test_a_report_has_pictures_of_a_folder_whose_name_is_not_utf_8(tmp_path) -> None:
     folder = tmp_path / os.fsdecode(b"caf\xe9")
     for i in range(4):

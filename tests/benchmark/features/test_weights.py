@@ -206,6 +206,13 @@ def test_a_bad_file_is_one_clear_line(load, network: str, file: str, random_weig
     assert "is damaged" in says("vit-00000000.pth", whole)
 
 
+def test_fetch_names_the_licence_before_the_download(monkeypatch, capsys) -> None:
+    announced = []
+    monkeypatch.setattr(weights, "download", lambda _: announced.append(capsys.readouterr().err))
+    weights.find("dinov3", {}, fetch=True)
+    assert "DINOv3 License" in announced[0]
+
+
 def test_fetch_names_all_sizes_first_and_only_needs_the_papers_networks(released, monkeypatch, capsys) -> None:
     announced, download = [], weights.download
 

@@ -17,6 +17,7 @@ from pdmd.benchmark.media.manifest import Sample, relative
 from pdmd.benchmark.suites import get_suite
 from pdmd.errors import UserError
 from pdmd.media import frame_files, path_inside, read_through, read_video, write_png, write_video
+from tests.support.systems import needs_linux, needs_posix
 
 MOTION = get_suite("motion")
 POINTER = b"version https://git-lfs.github.com/spec/v1\noid sha256:00\nsize 12345\n"
@@ -46,6 +47,7 @@ def test_links_to_files_and_folders_are_followed(tmp_path) -> None:
     assert path_inside(snapshot, "more/c2.mp4").read_bytes() == b"x"
 
 
+@needs_posix
 def test_what_only_looks_like_a_clip_is_named_and_never_opened(tmp_path) -> None:
     touch(tmp_path, "a.mp4", "a-audio.mp4", "a.gif", "b-audio.mp4", ".c.mp4", "notes.txt")
     touch(tmp_path, "d.mp4", content=POINTER)
@@ -74,6 +76,7 @@ def test_a_folder_without_a_clip_says_what_it_has(tmp_path) -> None:
             media_files(tmp_path / folder, images=False)
 
 
+@needs_linux
 def test_names_that_are_not_utf_8_are_read_as_latin_1(tmp_path) -> None:
     touch(tmp_path, b"caf\xe9.mp4")
     assert names(tmp_path) == ["café.mp4"]

@@ -1,0 +1,32 @@
+"""What a clone needs in order to work on Windows and macOS, as far as Linux can check it."""
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[1]
+POSIX_IMPORT = re.compile(r"^(import|from) (fcntl|grp|pty|pwd|resource|termios)\b", re.MULTILINE)
+
+
+@pytest.mark.skipif(not shutil.which("git"), reason="needs git")
+def test_git_for_windows_keeps_the_bytes_that_have_checksums(tmp_path):
+    shutil.copy(ROOT / ".gitattributes", tmp_path)
+    (tmp_path / "config.json").write_bytes(b"{}\n")
+    for command in "init", "add .", "checkout-index --all --prefix=clone/":
+        subprocess.run(["git", "-c", "core.autocrlf=true", *command.split()], cwd=tmp_path, check=True)
+    assert (tmp_path / "clone/config.json").read_bytes() == b"{}\n"
+
+
+@pytest.mark.parametrize("pattern", ["pdmd/**/*.py", "benchmark/**/*.py", "tests/**/test_*.py", "tests/support/*.py"])
+def test_no_module_begins_with_an_import_that_windows_lacks(pattern):
+    assert [file for file in ROOT.glob(pattern) if POSIX_IMPORT.search(file.read_text(encoding="utf-8"))] == []
+
+
+def test_the_stated_python_versions_are_those_that_ci_installs():
+    workflow = (ROOT / ".github/workflows/versions.yml").read_text(encoding="utf-8")
+    versions = re.findall(r'python: "(3\.\d+)"', workflow)
+    for page in "README.md", "docs/install.md":
+        assert f"Python {min(versions)} to {max(versions)}" in (ROOT / page).read_text(encoding="utf-8")
