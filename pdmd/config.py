@@ -293,7 +293,7 @@ def choose(
 ) -> Choice:
     """The work of `make_config`. `find` resolves the teacher's name."""
     options, reason = _options(method, teacher, overrides), ""
-    layers = find_recipe(recipe, options.get("teacher"), find)
+    layers = find_recipe(recipe, options.get("teacher"), find, options)
     if "method" not in options:
         options["method"], reason = layers.default_method(options)
     user = for_method(layers.stated, options["method"], str(recipe)) | options

@@ -16,7 +16,7 @@ from pdmd.errors import UserError, check_known, first_line
 from pdmd.io.files import parse_toml, read_content, with_home
 from pdmd.recipes import compat
 from pdmd.recipes.micro_batch import images_at_once
-from pdmd.recipes.module import module_defaults
+from pdmd.recipes.module import FOR_SCALARS, has_scalars, module_defaults, suits_vector_recipe
 from pdmd.teachers import EMBEDDED
 from pdmd.teachers.sources.names import ModelSource, find_planned
 
@@ -71,21 +71,30 @@ class Recipe:
         return FOR_IMAGES, f"the method is {FOR_IMAGES}, the default for image teachers{note}"
 
 
-def recipe_of(teacher: ModelSource) -> str:
-    """The name of a teacher's own recipe."""
+def recipe_of(teacher: ModelSource, user_keys: Collection[str] = ()) -> str:
+    """The name of a teacher's own recipe. The learning rates of `vectors` work only together, so it is no default if
+    the user sets any of them."""
     if teacher.name in EMBEDDED and not teacher.module:
         return teacher.name
     if teacher.module and "domain" in teacher.settings:
         return str(teacher.settings["domain"])
+    sets_learning_rates = any(key in user_keys for key in ("lr", "fake_lr", "lr_decay"))
+    if teacher.module and suits_vector_recipe(teacher.module) and not sets_learning_rates:
+        return "vectors"
     if not teacher.takes_prompts:
         return teacher.kind
     return "stable-diffusion" if teacher.pipeline.predicts_noise else "default"
 
 
-def find_recipe(recipe: Path | None, teacher: str | None, find: Callable[[str], ModelSource] = find_planned) -> Recipe:
+def find_recipe(
+    recipe: Path | None,
+    teacher: str | None,
+    find: Callable[[str], ModelSource] = find_planned,
+    overridden: Collection[str] = (),
+) -> Recipe:
     """The recipe that `--recipe` names: a file, or a recipe in this folder. None means the teacher's own recipe. `find`
     resolves the teacher's name, which may stand in that file. A file overrides the teacher's recipe, or the recipe in
-    this folder that it `extends`.
+    this folder that it `extends`. `overridden` are the keys that the command sets.
 
     Raises UserError if the file or the teacher cannot be read.
     """
@@ -99,10 +108,12 @@ def find_recipe(recipe: Path | None, teacher: str | None, find: Callable[[str], 
             check_known(f"{recipe} extends {parent!r}, which is not a built-in recipe", str(parent), shipped)
     named = _shipped(parent) if parent else {}
     model = find(str(teacher or (named | stated).get("teacher") or "sprites"))
-    name = parent or recipe_of(model)
+    name = parent or recipe_of(model, [*stated, *overridden])
     base = named or _shipped(name)
     if model.module:
         base = module_defaults(model.module) | base
+        if has_scalars(model.module) and not parent:
+            base |= FOR_SCALARS
     for_images = name in ("default", "stable-diffusion") and compat.has_default_for_images(model)
     micro_batch = images_at_once(model) if name == "stable-diffusion" else None
     if not stated:

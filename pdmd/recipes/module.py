@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from typing import Any
 
@@ -17,6 +18,22 @@ NOT_FOR_MODULES = (
 )
 #: Half of the updates of a network that was trained as in DDPM are a warm start (docs/python.md has the reason).
 FOR_DDPM = {"phased": {"warm_start": 100, "warm_start_lr": 2e-4}}
+#: The normaliser of a sample with one number can nearly vanish. Such samples then dominate, and the student collapses.
+FOR_SCALARS = {"weight": "paper"}
+#: The high learning rates of vectors.toml are only for networks with at most this many parameters.
+SMALL_NETWORK = 10**6
+
+
+def suits_vector_recipe(module: FlowModel) -> bool:
+    """Whether the module is a small flow model of vectors, or of sequences of vectors. High learning rates made the
+    students of a DDPM and of scalars worse."""
+    has_vectors = not module.has_pixels and len(module.shape) <= 2 and not has_scalars(module)
+    is_small = sum(weights.numel() for weights in module.net.parameters()) <= SMALL_NETWORK
+    return has_vectors and is_small and module.betas is None
+
+
+def has_scalars(module: FlowModel) -> bool:
+    return not module.has_pixels and math.prod(module.shape) == 1
 
 
 def module_defaults(module: FlowModel) -> dict[str, Any]:

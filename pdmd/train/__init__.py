@@ -20,6 +20,7 @@ prompt_images.py       the images that come with the prompts, and the shape of t
 validation.py          when to validate, the warnings, and the best student so far
 validation_set.py      the fixed prompts and noise for validation
 validation_metrics.py  the metrics of validation
+spread.py              the student's spread against the teacher's, for samples that are no images
 checkpoints.py         saving and loading the state
 checkpoint_student.py  the student in a checkpoint
 trained.py, origin.py  finds the student that a name means, and the teacher that it was trained from

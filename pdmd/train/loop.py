@@ -19,6 +19,7 @@ from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.saving import Saver
 from pdmd.train.schedule import stage_name, stage_of
 from pdmd.train.signals import Signals
+from pdmd.train.spread import report_spread
 from pdmd.train.task import Task, write_student
 from pdmd.train.validation import StageMonitor, validate
 from pdmd.train.validation_metrics import MOTION_IN, ValidationMetrics
@@ -56,7 +57,9 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
         if task.earlier_rules:
             compat.keep_shift(task.teacher)
         task.batches.bars = report.bars
-        write_student(task, _Loop(run, task, saver, resume, report).all_steps(), run.student)
+        trainer = _Loop(run, task, saver, resume, report).all_steps()
+        write_student(task, trainer, run.student)
+        report_spread(trainer, report)
         return run.student
 
 
