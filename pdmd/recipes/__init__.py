@@ -73,12 +73,12 @@ class Recipe:
 
 def recipe_of(teacher: ModelSource, user_keys: Collection[str] = ()) -> str:
     """The name of a teacher's own recipe. The learning rates of `vectors` work only together, so it is no default if
-    the user sets any of them."""
+    the user sets either."""
     if teacher.name in EMBEDDED and not teacher.module:
         return teacher.name
     if teacher.module and "domain" in teacher.settings:
         return str(teacher.settings["domain"])
-    sets_learning_rates = any(key in user_keys for key in ("lr", "fake_lr", "lr_decay"))
+    sets_learning_rates = "lr" in user_keys or "fake_lr" in user_keys
     if teacher.module and suits_vector_recipe(teacher.module) and not sets_learning_rates:
         return "vectors"
     if not teacher.takes_prompts:

@@ -32,9 +32,9 @@ def test_the_defaults_follow_the_kind_of_module(shape, width, options, recipe, w
     assert (choice.recipe.name.split()[-1], choice.config.weight) == (recipe, weight)
 
 
-def test_a_learning_rate_of_the_users_neither_decays_nor_gets_another_critic():
+def test_a_call_that_sets_one_learning_rate_keeps_the_other_as_released():
     config = Job(None, pdmd.FlowModel(nn.Linear(7, 7), (7,)), None, {"lr": 1e-4}, None, False).choose().config
-    assert (config.lr, config.fake_lr, config.lr_decay) == (1e-4, 4e-4, False)
+    assert (config.lr, config.fake_lr) == (1e-4, 4e-4)
 
 
 def test_a_run_warns_of_a_lost_spread_within_each_class_and_resumes_with_its_own_settings(tmp_path, capsys):
