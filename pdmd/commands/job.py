@@ -389,7 +389,7 @@ def _metric_lines(row: Mapping[str, float]) -> list[str]:
     """A line with the losses in a row of metrics.jsonl, and a line with its validation metrics if it has any."""
     name, loss = ("critic", row["fake_loss"]) if "fake_loss" in row else ("error", row["gradient"])
     losses = f"{name} {loss:.3f}  |g| {row['gradient_norm']:.3f}"
-    if "moved" in row:
+    if "moved" in row and row["moved"] < 1:  # it only shows whether the student has begun to learn
         losses += f"  moved {row['moved']:.0%}"
     if "probe/fidelity" not in row:
         return [losses]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-from dataclasses import replace
 from functools import partial
 
 from pdmd.distributed import processes
@@ -14,9 +13,8 @@ from pdmd.train.advice import HIGHER, lower_rates
 from pdmd.train.run import Run
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.task import write_student
-from pdmd.train.validation_metrics import MAX_SATURATION, MIN_DIVERSITY, MIN_MOTION, CriticMonitor, critic_lag
+from pdmd.train.validation_metrics import CriticMonitor, ValidationMetrics, critic_lag
 from pdmd.train.validation_set import FIRST_CHECK, GuidanceProgress, ValidationSet
-from pdmd.trainees import finite
 
 #: An earlier student counts as better than the last student if its gap to the teacher is smaller by this much.
 GAP_MARGIN = 0.1
@@ -89,33 +87,19 @@ def validate(run: Run, trainer: RunTrainer, stage: int, validation_set: Validati
 
 
 def _validate(run: Run, trainer: RunTrainer, stage: int, validation_set: ValidationSet, warn: Log) -> dict[str, float]:
-    """The validation metrics after a step. Warns if the student loses its diversity or its motion, over-saturates or
-    ignores its prompts, and keeps the best student of the last stage."""
-    plan, step = trainer.plan, trainer.done
-    latents = finite("the validation sample", validation_set.sample(trainer, stage))
+    """Also warns of metrics outside their limits, and keeps the best student of the last stage."""
+    step = trainer.done
     try:
-        metrics = validation_set.measure(latents, partial(run.preview, f"step-{step:06d}"))
+        metrics = validation_set.student_metrics(trainer, stage, partial(run.preview, f"step-{step:06d}"))
     except OutOfMemory:
         raise
     except UserError as error:
         advice = f"step {step} is saved; to continue without validation: {run.resume_command_with(probe_every=0)}"
         raise UserError(f"{error}; {advice}") from error
-    finished = stage == len(plan.stages) - 1
-    if finished:
-        metrics = replace(metrics, following=processes.broadcast(validation_set.wide_following(latents, trainer)))
-    if metrics.distance < MIN_DIVERSITY * validation_set.reference.distance:
-        share = metrics.distance / validation_set.reference.distance
-        warn(f"step {step}: the diversity is {share:.0%} of the teacher's; the student may be collapsing")
-    motion = metrics.motion_share(validation_set.reference)
-    if motion < MIN_MOTION:
-        warn(f"step {step}: the motion is {motion:.0%} of the teacher's; docs/symptoms.md has remedies")
-    times = metrics.saturation(validation_set.reference)
-    if times > MAX_SATURATION:
-        warn(f"step {step}: colour or contrast is {times:.1f} times the teacher's; the student may over-saturate")
-    if metrics.ignores_prompts(validation_set.reference):
-        warn(f"step {step}: the student follows its prompts less than half as well as the teacher")
-    if finished:
-        _keep_best(run, trainer, metrics.gap(validation_set.reference), warn)
+    for warning in metrics.warnings(validation_set.reference).values():
+        warn(f"step {step}: {warning} (docs/symptoms.md)")
+    if stage == len(trainer.plan.stages) - 1:
+        _keep_best(run, trainer, metrics, validation_set.reference, warn)
     return metrics.flat("probe")
 
 
@@ -129,17 +113,24 @@ def _critic_lag_metric(trainer: RunTrainer) -> dict[str, float]:
     return {"fake_lag": critic_lag(nets, trainer.plan, phase, batch, trainer.accumulate, before_part)}
 
 
-def _keep_best(run: Run, trainer: RunTrainer, gap: float, warn: Log) -> None:
+def has_declined(metrics: ValidationMetrics, reference: ValidationMetrics, best_gap: float) -> bool:
+    """Whether a student is clearly farther from the teacher than the best earlier student."""
+    return metrics.gap(reference, clear_only=True) - best_gap > GAP_MARGIN
+
+
+def _keep_best(
+    run: Run, trainer: RunTrainer, metrics: ValidationMetrics, reference: ValidationMetrics, warn: Log
+) -> None:
     """Save the student if it is the best so far. At the end, keep the saved student only if it is better than the last
     student. A long run can get worse: its samples lose their diversity, or over-saturate."""
-    best, gap = processes.broadcast((run.best(), gap))  # ranks that decided differently would deadlock
+    best, gap = processes.broadcast((run.best(), metrics.gap(reference)))  # ranks that disagreed would deadlock
     if not trainer.finished:
         if best and gap >= best[1]:
             return
         write_student(trainer.task, trainer, run.folder / f"best-{trainer.done:06d}", gap)
         if best and processes.rank() == 0:
             shutil.rmtree(best[0])
-    elif best and gap - best[1] > GAP_MARGIN:
+    elif best and has_declined(metrics, reference, best[1]):
         warn(f"the student in {best[0]} may be better than the last one: its samples were closer to the teacher's")
     else:
         run.forget_best()

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, field
 from itertools import pairwise
 
 import numpy as np
@@ -21,28 +21,48 @@ from pdmd.plan import Phase, Plan
 from pdmd.step import critic_errors, fresh_samples
 from pdmd.trainees import Nets, nothing
 
-#: Below this share of the teacher's diversity the run prints a warning.
-MIN_DIVERSITY = 0.5
-#: The run warns of over-saturation above this many times the teacher's colour or contrast. Good students of `sprites`
-#: reach 1.44 times, because they choose other scenes (the pictures in reports/paper).
-MAX_SATURATION = 1.5
 #: One of the 255 steps between black and white. It keeps ratios finite for grey and uniform frames.
 GREY_LEVEL = 1 / 255
 #: A change of a pixel by up to this many grey levels is no motion: an autoencoder makes a still clip flicker that much.
 FLICKER = 16
-#: The run warns if `motion` falls below MIN_MOTION times the teacher's, provided that the teacher's reaches
-#: CLEAR_MOTION. SGTS keeps less than half of it, on `pans` and in Phased DMD's paper.
-MIN_MOTION, CLEAR_MOTION = 0.6, 0.1 * GREY_LEVEL
+#: Below these values of the teacher, a loss of `motion` or of `following` cannot be judged.
+CLEAR_MOTION, CLEAR_FOLLOWING = 0.1 * GREY_LEVEL, 0.3
+#: A difference from the teacher counts only if it exceeds this many standard errors (reports/gates/validation.md).
+STANDARD_ERRORS = 1.5
 #: Marks the row of the teacher's metrics. Up to version 0.4.0, `motion` was measured in latents, and it had no mark.
 #: The mark is a number, like every value in the log. Version 0.5.0 wrote MOTION_IN_AS_TEXT.
 MOTION_IN, MOTION_IN_AS_TEXT = {"teacher/motion_in_pixels": 1}, {"teacher/motion_in": "pixels"}
 #: The run warns if the critic's mean loss over LOSS_WINDOW steps grows to MAX_LOSS_GROWTH times its lowest value.
 LOSS_WINDOW, MAX_LOSS_GROWTH = 8, 20.0
-#: The run warns if `following` falls below MIN_FOLLOWING times the teacher's, provided that the teacher's reaches
-#: CLEAR_FOLLOWING.
-MIN_FOLLOWING, CLEAR_FOLLOWING = 0.5, 0.3
 #: The metrics that every validation has.
 REQUIRED_METRICS = ("distance", "motion", "colour", "contrast")
+
+
+@dataclass(frozen=True)
+class Limits:
+    """The range of a metric's ratio to the teacher's, and what a ratio below or above it suggests. A teacher's value
+    under `floor` is too small to divide by."""
+
+    label: str
+    low: float
+    below: str
+    high: float = math.inf
+    above: str = ""
+    floor: float = GREY_LEVEL
+
+
+#: SGTS keeps about half of the motion, on `pans` and in Phased DMD's paper. Good students of `sprites` reach 1.44 times
+#: the colour, because they choose other scenes (the pictures in reports/paper).
+LIMITS = {
+    "distance": Limits("diversity", 0.6, "collapsing", 1.75, "adding grain"),
+    "motion": Limits("motion", 0.6, "slowing down", 3.0, "flickering or adding grain", CLEAR_MOTION),
+    "colour": Limits("colour", 1 / 1.5, "too dark or too pale", 1.5, "over-saturating or adding grain"),
+    "contrast": Limits("contrast", 1 / 1.5, "too dark, too bright or foggy", 1.5, "over-saturating or adding grain"),
+    "fidelity": Limits("prompt accuracy", 0.75, "ignoring its prompts"),
+    "following": Limits("prompt following", 0.5, "ignoring its prompts", 1.5, "exaggerating CFG", CLEAR_FOLLOWING),
+}
+#: Within their limits, more of these than the teacher has does not make a student worse.
+WELCOME_GAINS = ("distance", "motion", "fidelity")
 
 
 @dataclass(frozen=True)
@@ -55,6 +75,7 @@ class ValidationMetrics:
     contrast   the mean standard deviation of a frame's grey values, from 0 to 1
     fidelity   the share of the prompts' attributes that the samples show; None outside the built-in world
     following  how well the samples follow their prompts by the teacher's judgement; 0 if they ignore them
+    errors     the standard errors of these metrics, by name; runs that began before version 0.7.0 have none
     """
 
     distance: float
@@ -63,10 +84,17 @@ class ValidationMetrics:
     contrast: float
     fidelity: float | None
     following: float | None = None
+    errors: Mapping[str, float] = field(default_factory=dict)
+
+    @property
+    def values(self) -> dict[str, float]:
+        """The metrics that were measured, by name."""
+        return {name: getattr(self, name) for name in LIMITS if getattr(self, name) is not None}
 
     def flat(self, prefix: str) -> dict[str, float]:
         """The metrics as a run logs them, with names such as "teacher/motion"."""
-        return {f"{prefix}/{k}": v for k, v in asdict(self).items() if v is not None}
+        errors = {f"{name}_error": error for name, error in self.errors.items()}
+        return {f"{prefix}/{name}": value for name, value in (self.values | errors).items()}
 
     @staticmethod
     def read(row: Mapping[str, float], prefix: str) -> ValidationMetrics | None:
@@ -79,42 +107,55 @@ class ValidationMetrics:
         if motion and not in_pixels:
             return None
         optional = row.get(f"{prefix}/fidelity"), row.get(f"{prefix}/following")
-        return ValidationMetrics(distance, motion, colour, contrast, *optional)
+        errors = {name: row[f"{prefix}/{name}_error"] for name in LIMITS if f"{prefix}/{name}_error" in row}
+        return ValidationMetrics(distance, motion, colour, contrast, *optional, errors)
 
-    def times(self, reference: ValidationMetrics) -> dict[str, float]:
-        """The ratio of each metric to the reference's, by name. `following` can be negative and is left out."""
-        values, reference_values = asdict(replace(self, following=None)), asdict(reference)
-        return {
-            name: (x + GREY_LEVEL) / (reference_values[name] + GREY_LEVEL)
-            for name, x in values.items()
-            if x is not None
-        }
+    def ratios(self, reference: ValidationMetrics, clear_only: bool = False) -> dict[str, float]:
+        """The ratio of each metric to the reference's, by name. `clear_only` leaves out differences that the choice of
+        noise can explain."""
+        ratios = {}
+        for name, value in self.values.items():
+            if name not in reference.values:
+                continue
+            expected, floor = reference.values[name], LIMITS[name].floor
+            error = self.errors.get(name, 0.0)
+            error = math.hypot(error, reference.errors.get(name, error))
+            if clear_only and abs(value - expected) <= STANDARD_ERRORS * error:
+                continue
+            if expected < floor:
+                value, expected = max(value, floor), floor
+            if name == "following":  # anything between the teacher without CFG, which has 1, and with CFG is sound
+                expected = float(np.clip(value, min(expected, 1.0), max(expected, 1.0)))
+            ratios[name] = value / expected
+        return ratios
 
-    def following_share(self, reference: ValidationMetrics) -> float:
-        """`following` as a share of the reference's; 1 if either is unknown, or if the reference's is too low to judge
-        by."""
-        if self.following is None or reference.following is None or reference.following < CLEAR_FOLLOWING:
-            return 1.0
-        return self.following / reference.following
+    def warnings(self, reference: ValidationMetrics) -> dict[str, str]:
+        """A warning for each metric that clearly differs from the reference's and is outside its limits, by name."""
+        warnings = {}
+        for name, ratio in self.ratios(reference, clear_only=True).items():
+            limits = LIMITS[name]
+            if limits.low <= ratio <= limits.high:
+                continue
+            share = max(self.values[name], 0.0) / max(reference.values[name], limits.floor)
+            amount, cause = (f"{share:.0%} of", limits.below) if ratio < 1 else (f"{share:.1f} times", limits.above)
+            warnings[name] = f"the {limits.label} is {amount} the teacher's; the student may be {cause}"
+        return warnings
 
-    def motion_share(self, reference: ValidationMetrics) -> float:
-        """`motion` as a share of the reference's; 1 if the reference hardly moves."""
-        return self.motion / reference.motion if reference.motion >= CLEAR_MOTION else 1.0
+    def gap(self, reference: ValidationMetrics, clear_only: bool = False) -> float:
+        """How far these metrics are from the reference's: |log| of the ratio that is farthest from 1."""
+        gap = 0.0
+        for name, ratio in self.ratios(reference, clear_only).items():
+            if not (name in WELCOME_GAINS and 1 <= ratio <= LIMITS[name].high):
+                gap = max(gap, abs(math.log(max(ratio, GREY_LEVEL))))
+        return gap
 
-    def ignores_prompts(self, reference: ValidationMetrics) -> bool:
-        """Whether these samples follow their prompts far less than the reference's do."""
-        return self.following_share(reference) < MIN_FOLLOWING
 
-    def saturation(self, reference: ValidationMetrics) -> float:
-        """The ratio to the reference's colour or to its contrast, whichever is larger."""
-        times = self.times(reference)
-        return max(times["colour"], times["contrast"])
-
-    def gap(self, reference: ValidationMetrics) -> float:
-        """How far these metrics are from the reference's: |log| of the ratio that is farthest from 1. `following`
-        counts only if it is lower than the reference's."""
-        gaps = [abs(math.log(ratio)) for ratio in self.times(reference).values()]
-        return max(*gaps, -math.log(max(self.following_share(reference), GREY_LEVEL)))
+def standard_error(values: np.ndarray) -> float:
+    """The standard error of the mean of values (prompts, seeds), for fixed prompts. A prompt with NaN is left out."""
+    values = values[np.isfinite(values).all(axis=1)]
+    if values.size <= len(values):
+        return 0.0
+    return math.sqrt(values.var(axis=1, ddof=1).mean() / values.size)
 
 
 def colour_and_contrast(pixels: np.ndarray) -> tuple[float, float]:
@@ -124,9 +165,12 @@ def colour_and_contrast(pixels: np.ndarray) -> tuple[float, float]:
     deviation of a frame's grey values. Frames are converted one at a time, because all clips in floating point would
     fill the memory.
     """
-    frames = pixels.reshape(-1, *pixels.shape[-3:])
-    colour = np.mean([np.ptp(frame, axis=-1).mean() for frame in frames])
-    return float(colour / 255), float(np.mean([frame.mean(-1).std() for frame in frames]) / 255)
+    colours, contrasts = [], []
+    for frame in pixels.reshape(-1, *pixels.shape[-3:]):
+        channels = np.ascontiguousarray(frame.transpose(2, 0, 1))  # numpy is slow along a short last axis
+        colours.append(np.ptp(channels, axis=0).mean())
+        contrasts.append(channels.mean(axis=0).std())
+    return float(np.mean(colours) / 255), float(np.mean(contrasts) / 255)
 
 
 def pixel_motion(clip: np.ndarray) -> float:

@@ -25,10 +25,13 @@ from pdmd.plan import Phase, by_expert
 from pdmd.rollout import simulate
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher, expert_at
 from pdmd.teachers.solvers import guided_flow, noise
-from pdmd.train.validation_metrics import ValidationMetrics, colour_and_contrast, pixel_motion
+from pdmd.train.validation_metrics import ValidationMetrics, colour_and_contrast, pixel_motion, standard_error
+from pdmd.trainees import finite
 from pdmd.trainer import Trainer
 
 PROMPTS, SEEDS = 4, 4
+#: Each sample has its own noise, from this seed on. The lower seeds serve `following`.
+FIRST_SEED = 1000
 #: Further prompts with one sample each, which only the student generates.
 EXTRA_PROMPTS = 32
 #: Frames of each clip in a preview.
@@ -70,7 +73,10 @@ class ValidationSet:
         by_length = sorted(dict.fromkeys(texts), key=lambda text: (abs(len(text.split()) - middle), text))
         rows = [texts.index(text) for text in by_length[:PROMPTS] for _ in range(self.seeds)]
         self.prompts = prompts[rows]
-        self.z = noise(teacher, [i % self.seeds for i in range(len(self.prompts))], teacher.frames)
+        seeds = [FIRST_SEED + i for i in range(len(rows))]
+        if reference and not reference.errors:  # it is from before version 0.7.0, when all prompts shared their noise
+            seeds = [i % self.seeds for i in range(len(rows))]
+        self.z = noise(teacher, seeds, teacher.frames)
         self.cond = teacher.encode(self.prompts.texts, self.prompts.images).to(teacher.device)
         others = by_length[PROMPTS:]
         #: Prompts of all lengths that are not among the validation prompts.
@@ -117,6 +123,16 @@ class ValidationSet:
             with self.teacher.hold(trainer.experts[phase.expert]):
                 x = self.split.sample(partial(simulate, self.teacher.velocity, trainer.experts, (phase,)), x, cond)
         return x
+
+    def student_metrics(
+        self, trainer: Trainer, stage: int, show: Callable[[np.ndarray], object] | None = None
+    ) -> ValidationMetrics:
+        """Sample and measure the student after a step of this stage. Raises NotFinite if it has diverged."""
+        latents = finite("the validation sample", self.sample(trainer, stage))
+        metrics = self.measure(latents, show)
+        if stage < len(trainer.plan.stages) - 1:
+            return metrics
+        return replace(metrics, following=processes.broadcast(self.wide_following(latents, trainer)))
 
     def measure(self, x: Tensor, show: Callable[[np.ndarray], object] | None = None) -> ValidationMetrics:
         """The metrics of the validation latents x (n, ...). `show` gets up to PREVIEW_FRAMES frames of each clip.
@@ -193,11 +209,23 @@ class ValidationSet:
                 previews = [preview for row, preview in enumerate(previews) if row % self.seeds < SEEDS]
             rows = PROMPTS if self.teacher.domain == UNCONDITIONAL else len(previews)
             show(np.stack(previews).reshape(rows, -1, *previews[0].shape[1:]))
-        groups = x.flatten(1).view(-1, self.seeds, x[0].numel())
-        pairs = torch.stack([torch.pdist(g) for g in groups]) / x[0].numel() ** 0.5
-        colour, contrast = map(float, np.mean(colours_and_contrasts, axis=0))
-        fidelity = float(np.nanmean(fidelities)) if fidelities else None
-        return ValidationMetrics(float(pairs.mean()), float(np.mean(motions)), colour, contrast, fidelity)
+        colours, contrasts = np.transpose(colours_and_contrasts)
+        by_sample = {"distance": self._distances(x), "motion": motions, "colour": colours, "contrast": contrasts}
+        distance, motion, colour, contrast = (float(np.mean(values)) for values in by_sample.values())
+        fidelity = None
+        if np.isfinite(fidelities).any():
+            by_sample["fidelity"], fidelity = fidelities, float(np.nanmean(fidelities))
+        errors = {name: standard_error(np.reshape(values, (-1, self.seeds))) for name, values in by_sample.items()}
+        errors["distance"] *= 2  # each pair counts for both of its samples
+        return ValidationMetrics(distance, motion, colour, contrast, fidelity, errors=errors)
+
+    def _distances(self, x: Tensor) -> list[float]:
+        """The mean RMS distance of each latent from the other latents of its prompt."""
+        distances = []
+        for group in x.flatten(1).split(self.seeds):
+            for latent in group:
+                distances.append(float((group - latent).square().mean(1).sqrt().sum() / (self.seeds - 1)))
+        return distances
 
     def _decoded(self, x: Tensor) -> Iterator[np.ndarray]:
         """The clips of latents, one at a time where they are large."""

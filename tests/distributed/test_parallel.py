@@ -108,7 +108,9 @@ def disagree(folder: Path) -> None:
     """Finish a run whose processes see its samples get better and worse. If each decided by itself whether to keep a
     student, which all of them write together, they would wait for each other."""
     seen = itertools.count(1)
-    validation_metrics.ValidationMetrics.gap = lambda *_: 1 / next(seen) if processes.rank() else float(next(seen))
+    validation_metrics.ValidationMetrics.gap = lambda *_, **__: (
+        1 / next(seen) if processes.rank() else float(next(seen))
+    )
     signal.alarm(300)  # instead of half a day
     finish(start(folder, "judged", "judged"))
     signal.alarm(0)

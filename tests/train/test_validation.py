@@ -9,11 +9,13 @@ import numpy as np
 import pytest
 import torch
 
+from pdmd.commands.job import _metric_lines
 from pdmd.config import make_config
 from pdmd.distributed.processes import RowSplit
 from pdmd.errors import UserError
 from pdmd.sample import guided_flow, load_model
 from pdmd.teachers import load_teacher
+from pdmd.teachers.solvers import noise
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
@@ -22,11 +24,11 @@ from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.validation_metrics import (
     CLEAR_MOTION,
     FLICKER,
-    MAX_SATURATION,
     MOTION_IN,
     ValidationMetrics,
     colour_and_contrast,
     pixel_motion,
+    standard_error,
 )
 from pdmd.train.validation_set import EXTRA_PROMPTS, FIRST_CHECK, GuidanceProgress, ValidationSet
 from tests.train.test_train import weights
@@ -67,10 +69,10 @@ def test_only_the_last_student_is_kept_where_it_is_as_good(tmp_path, monkeypatch
 
 
 def test_the_gap_is_that_of_the_metric_which_differs_most():
-    assert TEACHER.gap(TEACHER) == 0
+    assert TEACHER.gap(TEACHER) == replace(TEACHER, motion=0.8).gap(TEACHER) == 0
     fewer, more = ValidationMetrics(0.5, 0.5, 0.3, 0.2, None), ValidationMetrics(1.0, 0.5, 0.3, 0.4, None)
     assert fewer.gap(TEACHER) == pytest.approx(0.69, abs=0.01)  # log 2
-    assert more.gap(TEACHER) == pytest.approx(0.68, abs=0.01)
+    assert more.gap(TEACHER) == pytest.approx(0.69, abs=0.01)
 
 
 def figures(pixels: np.ndarray) -> ValidationMetrics:
@@ -89,11 +91,63 @@ def test_colour_and_contrast_of_two_halves() -> None:
 def test_stretched_colours_are_seen_and_other_samples_are_not() -> None:
     rng = np.random.default_rng(0)
     teacher, student = (rng.integers(90, 166, (4, 2, 16, 16, 3)).astype(np.uint8) for _ in range(2))
-    assert figures(student).saturation(figures(teacher)) < 1.05
+    assert not figures(student).warnings(figures(teacher))
     stretched = (128 + 1.7 * (student - 128.0)).astype(np.uint8)
-    assert figures(stretched).saturation(figures(teacher)) > MAX_SATURATION
+    assert set(figures(stretched).warnings(figures(teacher))) == {"colour", "contrast"}
     grey = student.mean(-1, keepdims=True).astype(np.uint8).repeat(3, axis=-1)
-    assert figures(grey).saturation(figures(grey)) == 1
+    assert figures(grey).gap(figures(grey)) == 0
+
+
+DAMAGES = {
+    "dark": (lambda clip: clip / 4, "contrast"),
+    "bright": (lambda clip: clip + 140, "contrast"),
+    "flicker": (lambda clip: clip + np.reshape([15, -15, 15], (3, 1, 1, 1)), "motion"),
+    "grain": (lambda clip: clip + np.random.default_rng(1).normal(0, 12, clip.shape), "motion"),
+}
+
+
+@pytest.mark.parametrize("name", DAMAGES)
+def test_damage_in_either_direction_gets_a_warning(name):
+    still = np.random.default_rng(0).uniform(90, 166, (1, 16, 16, 3)).repeat(3, axis=0)
+    damage, metric = DAMAGES[name]
+
+    def measured(clip: np.ndarray) -> ValidationMetrics:
+        pixels = clip.clip(0, 255).astype(np.uint8)
+        return replace(figures(pixels), motion=pixel_motion(pixels))
+
+    assert metric in measured(damage(still)).warnings(measured(still))
+
+
+def test_a_difference_that_the_noise_explains_gets_no_warning():
+    slower = replace(TEACHER, motion=0.25, errors={"motion": 0.05})
+    assert list(slower.warnings(replace(TEACHER, errors={"motion": 0.05}))) == ["motion"]
+    assert not slower.warnings(replace(TEACHER, errors={"motion": 0.2}))
+
+
+def test_differences_between_prompts_are_no_sampling_error():
+    assert standard_error(np.array([[0, 2], [100, 102], [np.nan, np.nan]])) == pytest.approx((2 / 4) ** 0.5)
+
+
+def test_a_student_that_has_not_learned_cfg_yet_is_better_than_one_that_exaggerates_it():
+    teacher, young, burnt = (replace(TEACHER, following=x) for x in (3.0, 1.1, 6.0))
+    assert young.gap(teacher) == 0
+    assert list(burnt.warnings(teacher)) == ["following"]
+
+
+def test_each_sample_has_its_own_noise_unless_the_reference_is_a_released_one():
+    teacher = load_teacher("pans")
+    prompts = teacher.training_prompts(8, 0, False)
+    logged = replace(TEACHER, errors={"motion": 0.1}).flat("teacher") | MOTION_IN
+    new = ValidationSet(teacher, prompts, RowSplit(), ValidationMetrics.read(logged, "teacher"))
+    assert len(new.z.unique(dim=0)) == len(new.z)
+    released = ValidationSet(teacher, prompts, RowSplit(), TEACHER)
+    assert torch.equal(released.z, noise(teacher, [*range(released.seeds)] * 4, teacher.frames))
+
+
+@pytest.mark.parametrize(("moved", "is_shown"), [(0.4, True), (10.62, False)])
+def test_moved_leaves_the_screen_once_it_says_nothing(moved, is_shown):
+    (line,) = _metric_lines({"gradient": 1.0, "gradient_norm": 1.0, "moved": moved})
+    assert ("moved" in line) == is_shown
 
 
 def test_metrics_come_back_from_the_log_and_those_of_an_older_run_are_measured_again() -> None:
@@ -140,7 +194,7 @@ def test_frozen_clips_have_under_a_tenth_of_the_teachers_motion(name):
     pixels = torch.from_numpy(teacher.pixels(moving, probe.cond)).permute(0, 4, 1, 2, 3) / 127.5 - 1
     mean, std = (torch.tensor(x).view(-1, 1, 1, 1) for x in (vae.config.latents_mean, vae.config.latents_std))
     frozen = (vae.encode(pixels[:, :, :1].expand_as(pixels)).latent_dist.mode() - mean) / std
-    assert probe.measure(frozen).motion_share(probe.measure(moving)) < 0.1
+    assert probe.measure(frozen).ratios(probe.measure(moving))["motion"] < 0.1
 
 
 @pytest.mark.parametrize(("teacher_motion", "warnings"), [(0.5, 1), (CLEAR_MOTION / 2, 0)])
@@ -170,8 +224,8 @@ def test_samples_that_ignore_their_prompts_are_seen_without_a_judge():
         for cond in (probe.cond, unrelated)
     )
     assert sound.following > 0.8
-    assert ignoring.ignores_prompts(sound)
-    assert not sound.ignores_prompts(sound)
+    assert "following" in ignoring.warnings(sound)
+    assert not sound.warnings(sound)
 
 
 @pytest.mark.long
