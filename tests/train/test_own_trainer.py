@@ -124,6 +124,11 @@ def test_the_example_removes_only_the_component_along_the_residual():
     assert ((projected - plain) * across).sum(1).abs().max() < 1e-4
 
 
+def test_the_manual_shows_the_class_of_the_example():
+    page = (EXAMPLE.parents[1] / "docs/extend.md").read_text(encoding="utf-8")
+    assert EXAMPLE.read_text().partition("class Projected")[2] in page
+
+
 def test_a_run_needs_its_class_again_and_its_student_does_not(cli, capsys):
     file = Path("my idea.py")
     file.write_text(EXAMPLE.read_text() + "class Other(Trainer): ...\n")
@@ -246,7 +251,6 @@ def test_a_lora_of_two_processes_that_stop_and_resume_is_that_of_one_and_loads_i
     train(trainer, "sprites", out="one", **settings)
     train(None, "sprites", out="plain", **settings)
     rounding, effect = ((learned(run) - learned("one")).norm() / learned("one").norm() for run in ("two", "plain"))
-    print(rounding, effect)
     assert rounding < 0.01 * effect
 
     assert cli("export", "two", "exported") == 0

@@ -12,7 +12,7 @@ from safetensors.numpy import save_file
 
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.train.compat import correction_warnings
+from pdmd.train.compat import correction_warnings, first_expert_warning
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
@@ -141,3 +141,12 @@ def test_a_run_whose_critic_began_as_one_network_continues_with_it(tmp_path) -> 
     run = Run.reopen(tmp_path / "run")
     assert not run.config.fake_experts
     run.close()
+
+
+@pytest.mark.parametrize(
+    ("made_by", "shift", "warns"), [("0.6.0", 0.4, True), ("0.6.0", 5, False), ("0.7.0", 0.4, False)]
+)
+def test_a_run_that_began_on_the_low_noise_expert_is_warned(tmp_path, made_by, shift, warns):
+    run = Run(tmp_path, make_config("sgts", "mixture", None, [f"shift={shift}"]), {"pdmd": made_by})
+    run.close()
+    assert bool(first_expert_warning(run, [0.875])) == warns
