@@ -7,11 +7,13 @@ import torch
 from torch import nn
 
 import pdmd
-from pdmd.commands.job import Job
+from pdmd.commands.job import Job, run_job
 from pdmd.sample import load_model
 from pdmd.train.run_config import read_config
 from tests.method.test_trainer import GaussianVelocity
 from tests.scripts.vector_recipe import BETAS, samples_of, trained_teacher
+from tests.support import own_modules
+from tests.support.forks import DONE, Process, train_together
 
 
 @pytest.mark.parametrize(
@@ -58,3 +60,9 @@ def test_the_default_student_of_a_policy_keeps_its_spread(tmp_path):
         samples_of(model).std(0).mean() for model in (pdmd.distill(teacher, out=tmp_path), load_model(teacher))
     )
     assert 0.8 < kept / whole < 1.2
+
+
+@pytest.mark.long
+def test_two_processes_measure_the_spread_together(tmp_path):
+    job = Job(None, own_modules.points(), None, {"generator_steps": 2}, tmp_path / "run", False)
+    assert Process(lambda: train_together(2, lambda: run_job(job))).end() == DONE
