@@ -41,7 +41,7 @@ def bench(
         out: The folder for the results; by default bench/SUITE.
         prompts: A list or a file of prompts, in place of the suite's.
         clips: For the diversity of clips, and not of images.
-        **settings: The options of `pdmd bench`, such as `limit=20`, `with_teacher=True` or `steps=[4, 8]`, and the
+        **settings: The options of `pdmd bench`, such as `seeds=4`, `with_teacher=True` or `steps=[4, 8]`, and the
             fields of `pdmd.benchmark.run.Request`. `teacher` may be a FlowModel.
 
     Raises UserError for bad input.

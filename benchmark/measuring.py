@@ -152,7 +152,7 @@ def score(
     `base` is the folder of the base model's result, which must exist already unless it is `out`. Raises UserError if
     nothing could be measured; items.csv then has the reason for each file.
     """
-    dinov2 = scorer.content_encoder(media)
+    dinov2 = scorer.content_encoder()
 
     def half(number: int) -> Update:
         """The progress of one of two steps that share a bar."""
@@ -161,7 +161,7 @@ def score(
     scored = scorer.score(media, half(0) if dinov2 else progress)
     for item in scored.items:
         item.sha256 = media.checksum(item.file)
-    if not scored.metrics:
+    if all(spec(metric.name).key_frames for metric in scored.metrics):  # any readable file has a sharpness
         if not (out / "result.json").exists():  # else items.csv belongs to it
             write_text(out / "items.csv", items_csv(scored.items))
         raise UserError(f"{media.folder}: {nothing_measured(scored, scorer.names(media), media.folder == out)}")

@@ -11,12 +11,15 @@ import numpy as np
 from scipy import special
 
 from . import stats
-from .metrics.table import spec
+from .metrics.optical_flow import MAX_CREEP
+from .metrics.table import DIS, FLOW, spec
 from .stats import Cells, Interval, PValue
 
 #: Pixels a frame. A clip with less flow stands still. Of the built-in world's 440 rendered clips, the still ones are
 #: below it by a factor of 1000, and the moving ones are all above it.
 FLOW_FLOOR = 0.01
+#: Flow below this share of the base's mean flow is invisible beside the other clips, unless it exceeds MAX_CREEP.
+VISIBLE_SHARE = 0.1
 #: The fewest prompts that can prove a loss. With fewer, all prompts lose too often by chance.
 MIN_PROMPTS = 4
 MAX_LOG_GAIN = float(np.log(1e6))  # keeps the bounds of two or three very different prompts finite
@@ -102,8 +105,8 @@ class Difference:
 
 
 class Ratio(Difference):
-    """The scale of optical flow: differences of logarithms, in which a still clip counts as FLOW_FLOOR. Users state a
-    drop as the share of the flow that is lost."""
+    """The scale of optical flow and sharpness: differences of logarithms, in which a still clip counts as FLOW_FLOOR.
+    Users state a drop as the share that is lost."""
 
     name = "ratio"
 
@@ -193,6 +196,29 @@ class StoppedPrompts:
         return float(special.bdtr(self.count, self.n, margin)) if self.count > 0 else 0.0
 
 
+@dataclass(frozen=True)
+class MeanFlow:
+    """The share of the mean flow that is lost, from the flows (n,) of both sides. Fast clips dominate it, whereas every
+    prompt has the same weight on the scale `Ratio`."""
+
+    base: np.ndarray
+    student: np.ndarray
+
+    @property
+    def loss(self) -> float:
+        return float(1 - self.student.mean() / self.base.mean())
+
+    def highest_loss(self, level: float) -> float:
+        """The upper end of the two-sided interval of the loss."""
+        return 1 - stats.ratio_interval(self.student, self.base, level).low
+
+    def losses(self, margin: float) -> Difference:
+        """Drops whose mean is the loss, and whose t test at this margin is Fieller's test of a ratio. It raises fewer
+        false alarms than the interval would if a few clips have most of the flow."""
+        mean = self.base.mean()
+        return Difference(margin + (1 - margin) * self.base / mean, self.student / mean)
+
+
 SCALES = {"difference": Difference, "ratio": Ratio, "share": Share}
 
 
@@ -225,6 +251,8 @@ class PairedValues:
     problem              why the other prompts have no pair of values
     left_out             the damaged samples, which do not count as a problem
     base_against_itself  whether the base's values come from comparing each of its samples with itself
+    other_scenes         whether most pairs show different scenes
+    creeping             the prompts whose clips at most creep on both sides (artefacts/creep.py)
     """
 
     metric: str
@@ -237,6 +265,12 @@ class PairedValues:
     problem: str | None = None
     left_out: tuple[str, ...] = ()
     base_against_itself: bool = False
+    other_scenes: bool = False
+    creeping: frozenset[str] = frozenset()
+
+    @property
+    def is_flow(self) -> bool:
+        return self.metric.removesuffix(DIS) == FLOW
 
     @cached_property
     def scale(self) -> type[Difference]:
@@ -255,24 +289,57 @@ class PairedValues:
         return self.scale(self.losses.second, self.losses.first)
 
     @cached_property
-    def moving(self) -> tuple[np.ndarray, np.ndarray]:
-        """Which prompts move in the base, and which in the student. For metrics other than optical flow, all do."""
-        floor = FLOW_FLOOR if self.scale is Ratio else -math.inf
-        return self.base > floor, self.student > floor
+    def visible_flow(self) -> float:
+        """The least flow that counts as visible motion, in pixels a frame."""
+        mean = self.base.mean() if len(self.base) else 0.0
+        return float(np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_CREEP))
+
+    @cached_property
+    def creeps(self) -> np.ndarray:
+        """Which prompts are `creeping`, bool (n,)."""
+        return np.array([key in self.creeping for key in self.ids]) if self.ids else np.zeros(len(self.base), bool)
+
+    @cached_property
+    def is_visible(self) -> np.ndarray:
+        """For optical flow: which prompts move visibly on at least one side, bool (n,)."""
+        return (np.maximum(self.base, self.student) > self.visible_flow) & ~self.creeps
+
+    @cached_property
+    def without_creep(self) -> PairedValues:
+        """The values, changed so that invisible motion is neither a loss nor a gain."""
+        student = np.where(self.creeps, self.base, self.student)
+        floor = self.visible_flow if self.is_flow else -math.inf
+        return replace(self, base=np.maximum(self.base, floor), student=np.maximum(student, floor))
 
     @cached_property
     def judged(self) -> PairedValues:
-        """The pairs whose mean change is judged: the prompts that move on both sides. A still clip has no ratio to a
-        moving one, so stopped prompts are counted and tested separately."""
-        both = self.moving[0] & self.moving[1]
-        if self.same or both.all():
-            return self
-        return replace(self, base=self.base[both], student=self.student[both], ids=tuple(compress(self.ids, both)))
+        """The pairs whose mean change is judged. For flow, these are the prompts with visible motion that stand still
+        on neither side. A still clip has no ratio to a moving one, so stopped prompts are tested separately."""
+        if self.same or not self.is_flow:
+            return self.without_creep
+        return self.without_creep._only(self.is_visible & (np.minimum(self.base, self.student) > FLOW_FLOOR))
 
     @cached_property
     def stopped(self) -> StoppedPrompts:
-        base, student = self.moving
-        return StoppedPrompts(int(base.sum()) - int(student.sum()), int((base != student).sum()), len(base))
+        if not self.is_flow:
+            return StoppedPrompts(0, 0, len(self.base))
+        stops = int((self.is_visible & (self.student <= FLOW_FLOOR)).sum())
+        starts = int((self.is_visible & (self.base <= FLOW_FLOOR)).sum())
+        return StoppedPrompts(stops - starts, stops + starts, len(self.base))
+
+    @cached_property
+    def mean_flow(self) -> MeanFlow | None:
+        """None for other metrics than optical flow, and if too few prompts move visibly."""
+        if not self.is_flow:
+            return None
+        visible = self._only(self.is_visible)
+        if len(visible.base) < MIN_PROMPTS or visible.base.mean() <= FLOW_FLOOR:
+            return None
+        return MeanFlow(visible.base, visible.student)
+
+    def _only(self, chosen: np.ndarray) -> PairedValues:
+        ids = tuple(compress(self.ids, chosen))
+        return replace(self, base=self.base[chosen], student=self.student[chosen], ids=ids)
 
 
 def verdict(gain: Interval | None, margin: float | None) -> str:

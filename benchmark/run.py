@@ -47,7 +47,7 @@ def run_and_compare(request: Request) -> tuple[list[Path], Overview | None]:
     delete_reports(request.out)  # they may describe other results
     try:
         with ordinary_modes():
-            _, overview = compare_and_report(rows, request.out, str(base) if base else None)
+            _, overview = compare_and_report(rows, request.out, str(base) if base else None, request.command)
     except UserError as error:
         log(f"no joint report: {error}")
         return paths, None

@@ -38,8 +38,9 @@ def load_networks(
     metrics: set[str] = set()
     for domain in domains:
         metrics.update(metrics_for(suite, domain), sample_metrics(suite, domain))
-        if not domain_of(domain).is_world:
-            metrics.add("content")  # a comparison needs it
+        # A comparison needs DINOv2. A test world's benchmark would take several times as long, so it has to ask.
+        if not domain_of(domain).is_world or request.fetch or "dinov2" in weights:
+            metrics.add("content")
     if not request.models and not any(media.has_seeds for media in matched):
         metrics = {name for name in metrics if not compares_seeds(name)}
     needed = {METRICS[name].network for name in metrics} - ({"raft"} if request.flow else set())
@@ -85,7 +86,8 @@ def check_sizes(request: Request, networks: Mapping[str, Any]) -> None:
         if reader is None or not isinstance(size, tuple) or not all(size) or size == reader.size:
             continue
         samples = Media(request.out / model.name, request.suite.name, model.name, model.domain, ())
-        if all(spec(name).world for name in make_scorer(request, networks, model.domain).names(samples)):
+        names = make_scorer(request, networks, model.domain).names(samples)
+        if all(spec(name).world or spec(name).key_frames for name in names):
             raise UserError(
                 f"suite {request.suite.name} can measure {model.name} only at --height {reader.size[0]} --width "
                 f"{reader.size[1]}; sample it at that size, or add --fetch for metrics that take any size"

@@ -57,7 +57,7 @@ _SETTINGS_BY_CONVERTER: dict[Callable[[str, Any], Any], str] = {
     as_path: "first_frames json out prompts",
     as_flag: "as_sets clips fetch lossless media_first most_must_pair needs_pairs quiet reports with_teacher "
     "with_untrained",
-    as_int: "batch_size height limit width",
+    as_int: "batch_size height limit seeds width",
     as_float: "guidance",
     as_device: "device",
     as_dtype: "dtype",

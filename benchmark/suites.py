@@ -10,10 +10,13 @@ from importlib.resources import files
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pdmd.errors import UserError, suggest
+from pdmd.errors import UserError, check_number, suggest
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import decode
 from pdmd.prompt_files.prompt_file import parse_rows, prompt_content
+
+#: Further seeds repeat a suite's own seeds, each time this much higher. Up to MAX_SEEDS, they all fit into 31 bits.
+SEED_BLOCK, MAX_SEEDS = 10_000_000, 200
 
 
 @dataclass(frozen=True)
@@ -63,6 +66,7 @@ class Suite:
     seeds          the seeds of each prompt's samples
     frames         the length of each sample; None for the model's own length
     first_frames   whether each prompt has an image: the first frame of its clip, or the image to edit
+    seed_stride    how far the seeds of consecutive prompts lie apart; 0 for the number of `seeds`
     """
 
     name: str
@@ -72,6 +76,7 @@ class Suite:
     frames: int | None = None
     first_frames: bool = False
     version: int = 1
+    seed_stride: int = 0
 
     @property
     def compares_seeds(self) -> bool:
@@ -83,7 +88,18 @@ class Suite:
     def seeds_of(self, prompt: Prompt) -> tuple[int, ...]:
         """The seeds of one prompt's samples. No two prompts share their noise, so an interval over prompts covers the
         noise too."""
-        return tuple(len(self.seeds) * prompt.number + seed for seed in self.seeds)
+        stride = self.seed_stride or len(self.seeds)
+        return tuple(stride * prompt.number + seed for seed in self.seeds)
+
+    def with_seeds(self, count: int) -> Suite:
+        """The suite with `count` seeds for each prompt. A smaller count has the first seeds of a larger count, so their
+        samples are reused. Raises UserError for a count that the suite cannot take."""
+        check_number("--seeds", count, 2 if self.compares_seeds else 1, MAX_SEEDS)
+        seeds = []
+        for index in range(count):
+            repeat, position = divmod(index, len(self.seeds))
+            seeds.append(repeat * SEED_BLOCK + self.seeds[position])
+        return replace(self, seeds=tuple(seeds), seed_stride=len(self.seeds))
 
 
 ALL = "all"  # instead of a suite's name

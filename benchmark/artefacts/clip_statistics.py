@@ -51,7 +51,8 @@ class ClipStatistics:
         self.frames, length = frames, len(frames)
         self.span = min(max(1, round(SPAN_SECONDS * (fps or DEFAULT_FPS))), length - 1)
         self.span_starts = np.linspace(0, length - 1 - self.span, CHECKED_FRAMES).round().astype(int).tolist()
-        self.checked_frames = np.linspace(0, length - 1, CHECKED_FRAMES).round().astype(int).tolist()
+        self.checked_frames = key_frame_indices(length)
+        self.key_frames: list[np.ndarray] = []
         self.count, self.last_change = 0, 0
         self.steps, self.jumps, self.flashes = list[float](), list[float](), list[float]()
         self.tiny: list[np.ndarray] = []  # the last three pictures
@@ -89,6 +90,7 @@ class ClipStatistics:
         if self.count in self.span_starts or self.count - self.span in self.span_starts:
             self.span_pictures[self.count] = picture
         if self.count in self.checked_frames:
+            self.key_frames.append(frame)
             self.frame_values.append(frame_statistics(frame))
         if self.count % max(1, len(self) // COLOUR_FRAMES) == 0:
             self.colours.append(tiny_colours(frame))
@@ -119,6 +121,11 @@ class ClipStatistics:
             }
         rounded = {name: round(float(value), 4) for name, value in values.items()}
         return rounded | {"look": look(self.span_pictures[self.span_starts[1]])}
+
+
+def key_frame_indices(length: int) -> list[int]:
+    """The first, the middle and the last frame of a clip, each once."""
+    return sorted(set(np.linspace(0, length - 1, CHECKED_FRAMES).round().astype(int).tolist()))
 
 
 def picture_of(frame: np.ndarray) -> np.ndarray:

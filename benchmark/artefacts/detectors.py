@@ -19,6 +19,7 @@ import numpy as np
 from ..metrics.common.similarity import by_cosines
 from ..metrics.table import DIS
 from .clip_statistics import thumbnails
+from .creep import only_creep
 
 SAME_LOOK = 0.97  # correlation of thumbnails that show the same
 OTHER_LOOK = 0.9  # correlation of thumbnails below which they may show different things
@@ -26,6 +27,8 @@ VIVID = 55  # `hues` of a film with very strong colours
 STANDS_STILL, STOPS_EARLY = 0.9, 0.2  # shares of a clip after its last change
 #: An artefact that rises by more than this share of the samples needs no statistical test, from this many samples on.
 NEARLY_ALL, MIN_SAMPLES = 0.8, 4
+#: Nobody can see these artefacts in a clip that only creeps.
+OF_MOTION = "still", "halted", "dead", "again", "jerky"
 THUMBNAIL = re.compile("[0-9a-f]{64}")
 NUMBER = re.compile(r"-?\d+(\.\d+)?(e[-+]\d+)?")
 
@@ -59,6 +62,11 @@ class Samples:
     @cached_property
     def looks(self) -> np.ndarray:
         return looks(self.rows)
+
+    @cached_property
+    def creeping(self) -> np.ndarray:
+        """Which samples at most creep, like their partners (n,)."""
+        return np.array(list(map(only_creep, self.rows, self.partners)), bool)
 
     def _column(self, column: str, of_partners: bool) -> np.ndarray:
         if (of_partners, column) not in self._columns:
@@ -279,6 +287,9 @@ def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarr
         detected[name] = artefact.find(samples) if student else (artefact.in_base or artefact.find)(samples)
     if student:
         detected["stranger"] &= ~detected["twin"]
+    both_still = detected["still"] & (samples.partner("stopped") > STANDS_STILL)
+    for name in OF_MOTION:
+        detected[name] &= ~samples.creeping | both_still
     shows_nothing = detected["blank"] | detected["static"]
     return {
         name: detected[name] if artefact.sure else detected[name] & ~shows_nothing

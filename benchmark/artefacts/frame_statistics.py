@@ -11,6 +11,8 @@ from collections.abc import Sequence
 import cv2
 import numpy as np
 
+from ..metrics.common.arithmetic import squared_difference
+
 CROP = 320  # pixels: the largest side of the middle of a frame, where texture is measured
 BLOCK, CLIPPED = 16, (12, 243)  # pixels a side; a darker or lighter block hides its noise
 EPSILON = 1e-3  # squared grey levels: keeps logarithms finite
@@ -62,7 +64,7 @@ def texture(grey: np.ndarray) -> dict[str, float]:
     """
     edges = [max((side - CROP) // 2, side // 8) for side in grey.shape]
     grey = grey[edges[0] : -edges[0] or None, edges[1] : -edges[1] or None].astype(np.float32)
-    sizes = [np.log2(_difference(grey, pixels) + EPSILON) for pixels in (1, 2, 4)]
+    sizes = [np.log2(squared_difference(grey, pixels) + EPSILON) for pixels in (1, 2, 4)]
     light = _blocks(grey)
     level = np.sqrt(_blocks(cv2.filter2D(grey, -1, NOISE_KERNEL) ** 2))[(light > CLIPPED[0]) & (light < CLIPPED[1])]
     slope = cv2.magnitude(*(cv2.Sobel(grey, -1, x, 1 - x, scale=1 / 8) for x in (1, 0)))
@@ -72,12 +74,6 @@ def texture(grey: np.ndarray) -> dict[str, float]:
     noise = float(np.percentile(level, 10)) if level.size else 0.0
     fineness, softness = np.diff(sizes).tolist()
     return {"noise": noise, "fineness": fineness, "softness": softness, "sudden": sudden}
-
-
-def _difference(picture: np.ndarray, distance: int) -> float:
-    """The mean squared difference between pixels at this distance."""
-    pairs = (picture[:, distance:], picture[:, :-distance]), (picture[distance:], picture[:-distance])
-    return sum(cv2.norm(*pair, cv2.NORM_L2SQR) / pair[0].size for pair in pairs)
 
 
 def _blocks(picture: np.ndarray) -> np.ndarray:

@@ -111,7 +111,8 @@ def _bench(options: Options, call: Call | None) -> Measured:
     if options.suite == ALL:
         clips = all(model.frames != 1 for model in models)
         fitting = suites_for([model.domain for model in models], models[0].first_frames, clips)
-        requests = [request for request in requests if request.suite in fitting]
+        suite_names = {suite.name for suite in fitting}
+        requests = [request for request in requests if request.suite.name in suite_names]
     if any(model.first_frames and model.frames == 1 for model in models):
         requests = [replace(request, suite=for_editing(request.suite)) for request in requests]
     checked = [replace(request, models=models) for request in requests]  # validates all before the first runs

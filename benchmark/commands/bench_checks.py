@@ -40,6 +40,8 @@ def checked_suites(options: Options, in_memory: Sequence[str] = ()) -> list[Suit
         raise UserError("--lora, --lora-strength and --scheduler change a pipeline; name it with --model")
     if media and not models and (options.height or options.width):
         raise UserError("--height and --width are for sampling a model; --media is already there")
+    if options.seeds is not None and (options.action or (media and not models)):
+        raise UserError("--seeds is for benchmarking a --model, not for --media or prepare-i2v; leave it out")
     check_sides(options.height, options.width)
     for strength in options.lora_strength or ():
         check_number("--lora-strength", strength, STRENGTHS.low, STRENGTHS.high)
@@ -51,6 +53,8 @@ def checked_suites(options: Options, in_memory: Sequence[str] = ()) -> list[Suit
         check_number("--untrained-calls", calls)
     names = SUITES if options.suite == ALL else [options.suite or MOTION.name]
     suites = [get_suite(name, options.clips) for name in names]
+    if options.seeds is not None:
+        suites = [suite.with_seeds(options.seeds) for suite in suites]
     for folder in media:
         if not folder.is_dir():
             hint = nearest(folder.name, [path.name for path in folder.parent.glob("[!.]*") if path.is_dir()])

@@ -125,6 +125,12 @@ class Options:
         int | None,
         typer.Option(metavar="N", help="Use only the first N prompts; without prompts, N images.  [all; 256]"),
     ] = None
+    seeds: Annotated[
+        int | None,
+        typer.Option(
+            metavar="N", help="Samples for each prompt. Existing samples are reused.  [motion 1; diversity 8]"
+        ),
+    ] = None
     dynamic_degree: Annotated[
         str, typer.Option(help="pdmd, or vbench: VBench's own code, slower, installed separately.")
     ] = "pdmd"

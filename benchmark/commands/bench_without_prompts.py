@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 #: The options that only make sense for models with prompts.
 PROMPT_OPTIONS = (
-    *("action", "suite", "media", "names", "prompts"),
+    *("action", "suite", "media", "names", "prompts", "seeds"),
     *("lora", "lora_strength", "scheduler", "height", "width"),
 )
 #: The options that students of the teacher mixture use.

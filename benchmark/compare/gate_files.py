@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from importlib.resources import files
 from pathlib import Path
 from typing import Annotated, Final, Literal
@@ -14,7 +14,8 @@ from pdmd.io.files import parse_toml
 from pdmd.io.strict import Positive, Range, read
 
 from .. import stats
-from ..metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, spec
+from ..metrics.quality.sharpness import sharpness
+from ..metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, SHARPNESS, spec
 
 #: The margin of the gates on fidelity to the prompt, unless a gates file sets it. Every gates file gets these gates,
 #: because artefacts also raise motion and diversity.
@@ -72,7 +73,11 @@ def default_gates(suite: str) -> Gates:
     names = sorted(f.name.removesuffix(".toml") for f in folder.iterdir() if f.name.endswith(".toml"))
     if suite not in names:
         raise UserError(f"no default gates for the suite {suite!r} (only for {', '.join(names)}); use --gates FILE")
-    return parse_gates(folder.joinpath(f"{suite}.toml").read_bytes(), f"default ({suite}.toml)")
+    gates = parse_gates(folder.joinpath(f"{suite}.toml").read_bytes(), f"default ({suite}.toml)")
+    if spec(SHARPNESS).of_sample is sharpness:
+        return gates
+    # A program has its own metric of this name, for which the margin was not chosen.
+    return replace(gates, gates=tuple(gate for gate in gates.gates if gate.metric != SHARPNESS))
 
 
 @dataclass(frozen=True)

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError, suggest, warn
 from pdmd.io.files import write_text
 
-from ..metrics.table import LIKENESS, title
+from ..metrics.table import LIKENESS, SHARPNESS, spec, title
 from ..report.markdown import is_teacher, is_untrained, joint
 from ..report.overview import ABSENT, BASE, Overview, Row
 from ..report.results_page import labelled, results_page
@@ -20,10 +21,12 @@ from ..speed import rounded, speedup
 from .align.values import align_saved
 from .gate_files import Gates
 from .judge.comparison import Comparison
-from .judge.gates import FAILED
+from .judge.gates import ARTEFACT_CAVEAT, FAILED, UNDECIDED
 from .judge.verdict import judge
 from .render import words
-from .render.answer import beside_the_shares, gained_and_kept, shares_kept
+from .render.answer import beside_the_shares, gained_and_kept, shares_kept, verdict_sentence
+from .render.more_seeds import how_to_add_seeds, next_seeds, recorded_command
+from .render.next_step import next_step
 from .render.sampling import other_sampling
 
 NAMED_PROMPTS = 3  # in one line
@@ -34,10 +37,13 @@ SHARE_TOLERANCE = 0.03
 CLEARLY_SLOWER = 1.5
 
 
-def compare_and_report(paths: Sequence[Path], out: Path, base: str | None = None) -> tuple[list[Path], Overview | None]:
+def compare_and_report(
+    paths: Sequence[Path], out: Path, base: str | None = None, command: str = ""
+) -> tuple[list[Path], Overview | None]:
     """Write one report.md and report.html of several results on the same prompts into `out`.
 
     `base` is the name or the path of the result that the others are judged against; by default `base_first` chooses.
+    `command` is the benchmark that has just made the results.
 
     Returns the paths of both, and the table that they open with; a single file has no table. Raises UserError if `out`
     is a file, if a result is named twice, if `base` is none of them, or if the results cannot be compared.
@@ -46,7 +52,7 @@ def compare_and_report(paths: Sequence[Path], out: Path, base: str | None = None
         raise UserError(f"--out {out} is a file; reports need a folder")
     by_label = labelled(base_first(paths, base))
     one_file = len(paths) == 1  # if it has several results, it is an earlier sets.json, which has no samples to pair
-    overview = None if one_file else against_base(by_label)
+    overview = None if one_file else against_base(by_label, command)
     if overview and base is None:
         _warn_of_fast_base(overview)
     reports = {
@@ -143,21 +149,44 @@ def _calls_of(result: Result) -> int:
     return (result.speed and result.speed.network_calls) or 0
 
 
-def against_base(by_label: Mapping[str, SavedResult]) -> Overview:
+def against_base(by_label: Mapping[str, SavedResult], command: str = "") -> Overview:
     """How each further result differs from the first one. Raises UserError if the results cannot be compared."""
     (base_label, base), *others = by_label.items()
-    rows, sentences = [], {}
+    rows, comparisons = [], {}
     for label, entry in others:
-        row, comparison = _judged_row(label, base, entry)
+        row, comparisons[label] = _judged_row(label, base, entry)
         rows.append(row)
-        sentences[label] = f"{label} against {base_label}: {gained_and_kept(comparison)}"
     untrained = [row for row in rows if is_untrained(row.saved.result)]
     models = [row for row in rows if not is_untrained(row.saved.result)]
-    subjects = models or untrained
-    answers = [sentences[subjects[0].label]] if len(subjects) == 1 else []
+    subjects = rows if len(rows) == 1 else models
+    answers, notes = [], []
+    for row in subjects:
+        if row.verdict == ABSENT:
+            answers.append(f"{row.label} against {base_label}: {gained_and_kept(comparisons[row.label])}")
+        else:
+            answers.append(verdict_sentence(row.label, comparisons[row.label]))
+    if len(subjects) == 1 and subjects[0].speedup:  # scripts read this line
+        notes.append(f"{subjects[0].label} against {base_label}: {subjects[0].speedup}")
     if untrained:
-        answers += against_untrained(models, untrained)
-    return Overview([Row(base_label, base, BASE), *rows], answers)
+        notes += against_untrained(models, untrained)
+    advice = _advice({row.label: comparisons[row.label] for row in subjects or rows if row.verdict != ABSENT}, command)
+    return Overview([Row(base_label, base, BASE), *rows], answers, notes, advice)
+
+
+def _advice(comparisons: Mapping[str, Comparison], command: str) -> list[str]:
+    """What to try for the models that failed, and how more seeds can decide the undecided ones. Each advice comes once,
+    with all models that it is for."""
+    labels_by_advice: dict[str, list[str]] = {}
+    seeds = {}
+    for label, comparison in comparisons.items():
+        if comparison.verdict == FAILED:
+            labels_by_advice.setdefault(next_step(comparison), []).append(label)
+        elif comparison.verdict == UNDECIDED and next_seeds(comparison):
+            seeds[label], command = next_seeds(comparison), command or recorded_command(comparison)
+    lines = [f"What to do for {', '.join(labels)}: {advice}" for advice, labels in labels_by_advice.items()]
+    if seeds:
+        lines.append(f"To decide {', '.join(seeds)}, {how_to_add_seeds(max(seeds.values()), command)}")
+    return lines
 
 
 def _judged_row(label: str, base: SavedResult, entry: SavedResult) -> tuple[Row, Comparison]:
@@ -171,14 +200,20 @@ def _judged_row(label: str, base: SavedResult, entry: SavedResult) -> tuple[Row,
     else:
         verdict, with_reason = words.word(comparison.verdict), words.verdict_words(comparison)
         remarks = [with_reason] if with_reason != verdict else []
-    remarks += beside_the_shares(comparison)
+    verdict_remarks = [f"{label}: {remark}" for remark in remarks if verdict != ABSENT]
+    remarks += [*beside_the_shares(comparison), *aligned.noise_notes]
     if not is_untrained(entry.result):  # its name has its solver
         remarks += other_sampling(base.result, entry.result)
     if comparison.speedup and comparison.speedup.problem:
         remarks.append(comparison.speedup.problem)
     line = [f"{label}: {'; '.join(remarks)}"] if remarks else []
     row = Row(label, entry, verdict, comparison.speedup, shares_kept(comparison), line, differences(comparison))
-    return row, comparison
+    return replace(
+        row,
+        only_repeats_verdict=line == verdict_remarks,
+        distance=comparison.distance,
+        fails_on_quality=comparison.fails_on_quality,
+    ), comparison
 
 
 def against_untrained(models: Sequence[Row], untrained: Sequence[Row]) -> list[str]:
@@ -191,6 +226,7 @@ def against_untrained(models: Sequence[Row], untrained: Sequence[Row]) -> list[s
             cheapest = min(equals, key=_calls)
             gain = speedup(cheapest.speed, model.speed) or "not timed"
             rival = f"{cheapest.label}, the cheapest undistilled baseline that keeps as much"
+            rival += "" if SHARPNESS in model.kept else " (but sharpness was not measured)"
             sentences.append(f"{model.label} against {rival}: {gain}")
         else:
             unmatched.append(model.label)
@@ -201,8 +237,8 @@ def against_untrained(models: Sequence[Row], untrained: Sequence[Row]) -> list[s
 
 
 def keeps_as_much(row: Row, model: Row) -> bool:
-    """Whether a row has each of a model's shares, up to SHARE_TOLERANCE, and fails no gate unless the model fails too.
-    What a model has beyond the base's 100 % does not count."""
+    """Whether a row has each of a model's shares, including sharpness, up to SHARE_TOLERANCE, and fails no gate unless
+    the model fails too. What a model has beyond the base's 100 % does not count."""
     if row.verdict == words.word(FAILED) != model.verdict:
         return False
     for topic, kept in model.kept.items():
@@ -219,9 +255,11 @@ def differences(comparison: Comparison) -> list[str]:
     """How each metric differs between two results, a line each."""
     lines = []
     for change in comparison.changes:
-        if not (change.judged.interval or change.judged.stopped > 0):
+        if not (change.of_means.judged.interval or change.judged.stopped > 0):
             continue
         line = f"{title(change.metric)}: {words.change_words(change)}"
+        if comparison.fails_on_quality and change.of_means.losses[1] < 0 and not spec(change.metric).is_guard:
+            line += f", but {ARTEFACT_CAVEAT}"
         lost = [prompt.id for prompt in change.prompts[:NAMED_PROMPTS] if prompt.loss > 0]
         if change.metric == LIKENESS and lost:  # the page has no values of this metric, since it belongs to two results
             line += f"; least in {', '.join(lost)}"

@@ -97,7 +97,7 @@ def prepare(
         raise UserError(f"model {model.name} needs first frames itself; use a text-to-image or text-to-video model")
     images = replace(
         generation,
-        suite=replace(generation.suite, frames=1, seeds=generation.suite.seeds[:1]),
+        suite=replace(generation.suite, frames=1, seeds=generation.suite.seeds[:1], seed_stride=0),
         prompts=descriptions,
         model=model,
     )

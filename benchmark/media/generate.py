@@ -41,7 +41,7 @@ from pdmd.teachers.interface import CONFIGURATION, only_image
 from pdmd.teachers.sources.model_files import pin_record
 from pdmd.teachers.sources.names import FUNCTION
 
-from ..suites import FirstFrame, Prompt, PromptSet, Suite, first_frames_record, prompts_record
+from ..suites import SEED_BLOCK, FirstFrame, Prompt, PromptSet, Suite, first_frames_record, prompts_record
 from .earlier import make_room
 from .manifest import Sample, is_file, line, read_manifest
 
@@ -126,11 +126,11 @@ class Generation:
     codec: Codec = CODEC
 
     def samples(self) -> list[tuple[Prompt, int]]:
-        """The prompt and the seed of each sample, in order."""
+        """The prompt and the seed of each sample, in order. Further seeds come last, so earlier batches stay whole."""
         samples = []
         for prompt in self.prompts.prompts:
             samples += [(prompt, seed) for seed in self.suite.seeds_of(prompt)]
-        return samples
+        return sorted(samples, key=lambda sample: sample[1] // SEED_BLOCK) if self.suite.seed_stride else samples
 
     def identity(self, prompt: Prompt, seed: int, earlier: Mapping[str, Any] | None = None) -> str:
         """The hash of everything that determines a sample. `earlier` is the model's identity in an earlier version."""

@@ -8,7 +8,7 @@ from . import dinov3_similarity, dynamic_degree, lpips, optical_flow
 from .common.spec import MetricSpec, bounded
 from .diversity import pictures_alike, prompts_alike, seeds_alike
 from .motion import camera_followed, steadiness
-from .quality import content, dinov3_likeness, imaging_quality, prompt_match, words_right
+from .quality import content, dinov3_likeness, imaging_quality, prompt_match, sharpness, words_right
 from .sets import coverage, frechet_distance, kernel_distance, modes, precision
 from .world import factor_diversity, fidelity, frechet_sprites, sprites_distance, sprites_similarity
 
@@ -23,6 +23,7 @@ METRICS = {
     "steadiness": steadiness.SPEC,
     "prompt_match": prompt_match.SPEC,
     "imaging_quality": imaging_quality.SPEC,
+    "sharpness": sharpness.SPEC,
     "dinov3_likeness": dinov3_likeness.SPEC,
     "content": content.SPEC,
     "prompts_alike": prompts_alike.SPEC,
@@ -47,6 +48,7 @@ METRICS = {
 UNKNOWN_METRIC = MetricSpec("", "higher", "better", "worse", bounded(-math.inf, math.inf))
 
 PICTURES_ALIKE = "pictures_alike"  # comes from the images of all prompts together
+FLOW, SHARPNESS = "optical_flow", "sharpness"
 DIS = "_dis"  # ends the name of a metric that OpenCV's DIS has measured instead of RAFT
 #: Whether samples show their prompts: `fidelity` is for the built-in world, `prompt_match` for all others.
 PROMPT_FIDELITY_METRICS = "fidelity", "prompt_match"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ..metrics.table import DIS, title
+from ..metrics.table import DIS, SHARPNESS, title
 from ..results.result import Metric, Result
 from .charts import figure
 
@@ -14,6 +14,7 @@ TOPICS = {
     "text": ("words_right",),
     "camera": ("camera_followed", f"camera_followed{DIS}"),
     "prompt accuracy": ("fidelity", "prompt_match"),
+    "sharpness": (SHARPNESS,),
 }
 
 
@@ -22,7 +23,7 @@ def summary(result: Result) -> str:
     values = []
     for names in TOPICS.values():
         metric = next(filter(None, map(result.metric, names)), None)
-        if metric:
+        if metric and metric.name != SHARPNESS:  # it means nothing without a base
             values.append(_in_words(metric))
     values = values or [_in_words(metric) for metric in result.metrics[:1]]
     return "; ".join(filter(None, [str(result.speed or ""), ", ".join(values)]))

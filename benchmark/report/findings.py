@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from rich import box
-from rich.console import Group
+from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
@@ -19,13 +19,14 @@ from .markdown import escape, grid
 COUNTS = "tests", "failures", "errors", "skipped"  # of a suite in JUnit XML
 NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")  # characters that XML 1.0 forbids
 #: A suggested command: from a colon to the end of its clause.
-COMMAND = re.compile(r": ((?:pdmd|hf) [^;]+)(?:; )?")
+COMMAND = re.compile(r": ((?:pdmd|python -m pdmd|hf) [^;]+)(?:; )?")
 
 
 @dataclass(frozen=True)
 class Findings:
     """What every format says, in this order. `failures` are those of the `answers` that failed. The table of metrics
-    has a `head` and `rows`; a terminal puts its intervals below their values if it is `stacked`."""
+    has a `head` and `rows`; a terminal puts its intervals below their values if it is `stacked`. The `lead` is one
+    sentence right below the headline."""
 
     headline: str
     answers: Sequence[str]
@@ -36,17 +37,19 @@ class Findings:
     notes: Sequence[str]
     next_step: str = ""
     stacked: bool = False
+    lead: str = ""
 
 
 def terminal(findings: Findings) -> Group:
     """For rich: the answers in words, the table, the notes."""
     answers = [_plain(answer, "red" if answer in findings.failures else "") for answer in findings.answers]
-    parts: list[Text | Table] = [_plain(findings.headline, "bold"), Text(), _bullets(answers), Text()]
+    lead = [_plain(findings.lead)] if findings.lead else []
+    parts: list[RenderableType] = [_plain(findings.headline, "bold"), *lead, Text(), _bullets(answers), Text()]
     if findings.next_step:
-        parts += [_with_commands(f"What to do: {findings.next_step}"), Text()]
+        parts += [with_commands(f"What to do: {findings.next_step}"), Text()]
     parts += [_terminal_table(findings), Text(), _plain(findings.legend, "dim")]
     if findings.notes:
-        parts.append(_bullets([_with_commands(note) for note in findings.notes]))
+        parts.append(_bullets([with_commands(note, wrap=True) for note in findings.notes]))
     return Group(*parts)
 
 
@@ -65,12 +68,17 @@ def _plain(text: str, style: str = "") -> Text:
     return Text(visible(text), style)
 
 
-def _with_commands(text: str) -> Text:
-    """Plain text with each command on a line of its own. A command that is wrapped cannot be pasted."""
-    return Text(COMMAND.sub(r":\n  \1\n", visible(text)).rstrip())
+def with_commands(text: str, wrap: bool = False) -> Group:
+    """Plain text with each command on a line of its own. A wrapped command cannot be pasted, so only the cell of a
+    table should `wrap` it."""
+    *parts, rest = COMMAND.split(visible(text))
+    lines = []
+    for words, command in zip(parts[::2], parts[1::2], strict=True):
+        lines += [Text(f"{words}:"), Text(f"  {command}", no_wrap=not wrap, overflow=None if wrap else "ignore")]
+    return Group(*lines, *([Text(rest)] if rest else []))
 
 
-def _bullets(lines: Sequence[Text]) -> Table:
+def _bullets(lines: Sequence[RenderableType]) -> Table:
     """A list whose long lines are indented."""
     table = Table.grid(padding=(0, 1, 0, 0))
     for line in lines:
@@ -79,7 +87,7 @@ def _bullets(lines: Sequence[Text]) -> Table:
 
 
 def markdown(findings: Findings) -> str:
-    paragraphs = [f"## {escape(findings.headline)}", markdown_list(findings.answers)]
+    paragraphs = [f"## {escape(findings.headline)}", escape(findings.lead), markdown_list(findings.answers)]
     if findings.next_step:
         paragraphs.append(f"**What to do:** {escape(findings.next_step)}")
     paragraphs += [markdown_table(findings.head, findings.rows), escape(findings.legend), markdown_list(findings.notes)]

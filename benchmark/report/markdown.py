@@ -142,7 +142,7 @@ def _overview(overview: Overview) -> list[str]:
         lines += [f"**{escape(answer)}**", ""]
     rows = [list(map(escape, overview.cells(row))) for row in overview.rows]
     lines += [grid(overview.head, rows), ""]
-    for text in *overview.legend, *overview.remarks:
+    for text in *overview.legend, *overview.advice, *overview.notes, *overview.remarks:
         lines += [escape(text), ""]
     for row in overview.rows:
         if row.changes:

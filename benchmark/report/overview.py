@@ -10,6 +10,7 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from ..metrics.sets.jackknife import Estimate
 from ..metrics.table import DIS, spec, title
 from ..results.saved import SavedResult
 from ..speed import Speed, Speedup, rounded
@@ -22,6 +23,16 @@ ABSENT = "–"
 NFE, SECONDS, SPEEDUP = "NFE", "seconds", "speed-up"
 #: The topics whose metrics follow the paper's in the table.
 FURTHER_TOPICS = "text", "camera", "prompt accuracy"
+#: More of these is no merit in a model that fails on quality.
+RAISED_BY_ARTEFACTS = "motion", "diversity"
+FALSE_GAIN_LEGEND = "* Not a gain: the model fails on quality, and artefacts raise this value too."
+DISTANCE = "distance to the base"
+DISTANCE_LEGEND = "0 means that DINOv2 cannot tell the two models apart, and no gate judges it"
+
+
+def distance_text(distance: Estimate, interval: str = " ({})") -> str:
+    """Such as "37 (18 to 56)". `interval` is the format of the interval."""
+    return f"{distance.value:z.0f}" + interval.format(f"{distance.low:z.0f} to {distance.high:z.0f}")
 
 
 @dataclass(frozen=True)
@@ -55,6 +66,14 @@ class Row:
     kept: Mapping[str, Kept] = field(default_factory=dict)
     remarks: Sequence[str] = ()
     changes: Sequence[str] = ()
+    distance: Estimate | None = None
+    fails_on_quality: bool = False
+    only_repeats_verdict: bool = False  # whether the `remarks` say no more than a student's opening sentence
+
+    def has_false_gain(self, topic: str) -> bool:
+        """Whether the model has more than its base of something that artefacts raise, and fails on quality."""
+        is_higher = topic in self.kept and round(self.kept[topic].share, 2) > 1
+        return self.fails_on_quality and topic in RAISED_BY_ARTEFACTS and is_higher
 
     @property
     def speed(self) -> Speed | None:
@@ -78,10 +97,13 @@ class Row:
 
 @dataclass(frozen=True)
 class Overview:
-    """A row for each model, the base first. Reports begin with the `answers`, which are sentences."""
+    """A row for each model, the base first. Reports begin with the `answers`, a sentence for each student. The
+    `notes` on timing and on undistilled baselines follow the table, and so does the `advice`."""
 
     rows: Sequence[Row]
     answers: Sequence[str]
+    notes: Sequence[str] = ()
+    advice: Sequence[str] = ()
 
     @property
     def base(self) -> Row:
@@ -120,8 +142,12 @@ class Overview:
         return [f"{topic} kept" for topic in self.topics]
 
     @property
+    def distance_head(self) -> list[str]:
+        return [DISTANCE] if any(row.distance for row in self.rows) else []
+
+    @property
     def head(self) -> list[str]:
-        return ["model", *self.cost_head, *self.metrics.values(), *self.shares_head, "verdict"]
+        return ["model", *self.cost_head, *self.metrics.values(), *self.shares_head, *self.distance_head, "verdict"]
 
     def cells(self, row: Row, interval: str = " ({})") -> list[str]:
         """A row's text under `head`. `interval` is the format of an interval after its share."""
@@ -130,14 +156,25 @@ class Overview:
         for topic in self.topics:
             kept = row.kept.get(topic)
             if kept:
-                shares.append(kept.percent + interval.format(kept.interval("all alike")))
+                shares.append(
+                    kept.percent + "*" * row.has_false_gain(topic) + interval.format(kept.interval("all alike"))
+                )
             else:
                 shares.append("100 %" if row is self.base else ABSENT)
+        if self.distance_head:
+            shares.append(distance_text(row.distance, interval) if row.distance else ABSENT)
         return [row.label, *(row.cost_cells() if self.cost_head else []), *values, *shares, row.verdict]
 
     @property
     def remarks(self) -> list[str]:
         return [remark for row in self.rows for remark in row.remarks]
+
+    @property
+    def footnotes(self) -> list[str]:
+        for row in self.rows:
+            if any(map(row.has_false_gain, row.kept)):
+                return [FALSE_GAIN_LEGEND]
+        return []
 
     @property
     def doubts(self) -> list[str]:
@@ -156,13 +193,15 @@ class Overview:
             sentences.append("Prompt accuracy is called fidelity in result.json and in gates.")
         if self.topics:
             sentences.append(f"What a model keeps is a share of the base, with a 95 % interval over {result.units}.")
+        if self.distance_head:
+            sentences.append(f"In the {DISTANCE}, {DISTANCE_LEGEND}.")
         sentences.append("Verdicts are those of the default gates.")
         conditions = dict.fromkeys(row.speed.conditions for row in self.rows if row.speed)
         if len(conditions) == 1:
             sentences.append(f"Seconds are for one sample, from prompt to pixels, on {next(iter(conditions))}.")
         elif conditions:
             sentences.append("Seconds are for one sample, from prompt to pixels.")
-        lines = [" ".join(sentences)]
+        lines = [*self.footnotes, " ".join(sentences)]
         if self.doubts:
             reasons = " and ".join(self.doubts)
             lines.append(f"? Unsure: {reasons}. Repeat the benchmark on an idle machine to time it again.")

@@ -21,6 +21,7 @@ from . import charts, markup
 from .answer import blank_note, summary
 from .charts import answer
 from .exhibits import page_media, wheel
+from .flow_plot import flow_plot
 from .markdown import facts, next_command, note
 from .overview import Overview
 from .paper import CITATION, PAPER_NOTES, not_run, paper_rows
@@ -89,6 +90,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
         units=first.units,
         overview=overview,
         plots=plots(overview) if overview else [],
+        flows=flow_plot(saved) if overview else None,
         summary=summary(first),
         not_run=not_run(first),
         blank_note=blank_note,

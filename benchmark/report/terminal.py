@@ -19,6 +19,8 @@ from ..results.result import NOT_AVERAGED, Result, load
 from ..results.saved import with_rows
 from .answer import blank_note, summary
 from .charts import figure
+from .findings import with_commands
+from .markdown import is_untrained
 from .overview import SECONDS, SPEEDUP, Overview
 from .paper import how_to_run, not_run
 from .visible_artefacts import artefact_lines
@@ -40,7 +42,7 @@ def print_for_people(content: RenderableType, console: Console | None = None) ->
     file."""
     console = console or Console()
     if console.is_terminal:
-        console.print(content)
+        console.print(content, crop=False)
         return
     console.width = UNWRAPPED_WIDTH
     with console.capture() as printed:
@@ -108,9 +110,13 @@ def show_overview(overview: Overview, console: Console | None = None) -> None:
     base = overview.base.saved.result
     caption = f"{base.suite}: {base.expected} {base.units}"
     parts.append(Text.assemble((visible(caption), "bold"), " (? marks an unreliable time)" if overview.doubts else ""))
-    parts += [_overview_table(overview, console), Text()]
-    one_line_each = len(overview.remarks) > MAX_WRAPPED_REMARKS
-    for remark in overview.remarks:
+    parts += [_overview_table(overview, console), *map(Text, overview.footnotes), Text()]
+    remarks: list[str] = []
+    for row in overview.rows:  # a pipe keeps all remarks, because scripts read them
+        if not (console.is_terminal and row.only_repeats_verdict and not is_untrained(row.saved.result)):
+            remarks += row.remarks
+    one_line_each = len(remarks) > MAX_WRAPPED_REMARKS
+    for remark in remarks:
         parts.append(Text(visible(remark), no_wrap=one_line_each, overflow="ellipsis" if one_line_each else None))
     for row in overview.rows:
         result = row.saved.result
@@ -118,15 +124,18 @@ def show_overview(overview: Overview, console: Console | None = None) -> None:
         parts += [Text(visible(f"{row.label}: {line}"), "red") for line in blank]
         omissions = [*_fewer_measured(result), *left_out(result, row.saved.path)]
         parts += [Text(visible(f"{row.label}: {line}")) for line in omissions]
+    parts += [Text(visible(note)) for note in overview.notes]
+    parts += [with_commands(advice) for advice in overview.advice]
     print_for_people(Group(*parts), console)
 
 
 def _overview_table(overview: Overview, console: Console) -> Table:
     """A line for each model. A terminal gets the columns that fit."""
-    rows = [list(map(visible, overview.cells(row))) for row in overview.rows]
-    columns = dict(zip(map(visible, overview.head), map(list, zip(*rows, strict=True)), strict=True))
+    columns = _columns(overview)
     if console.is_terminal:
-        columns = _fitted(columns, console.width, optional=[*reversed(overview.shares_head), SECONDS, SPEEDUP])
+        if _table_width(_widths(columns)) > console.width:
+            columns = _columns(overview, interval="")
+        columns = _fitted(columns, console.width, _least_needed_first(overview, columns))
     table = Table(box=box.SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False, show_edge=False)
     for head in columns:
         table.add_column(Text(head), justify="left" if head in ("model", "verdict") else "right", overflow="fold")
@@ -135,11 +144,36 @@ def _overview_table(overview: Overview, console: Console) -> Table:
     return table
 
 
+def _columns(overview: Overview, interval: str = " ({})") -> dict[str, list[str]]:
+    """The cells by head. `interval` is the format of an interval after its value."""
+    rows = [list(map(visible, overview.cells(row, interval))) for row in overview.rows]
+    return dict(zip(map(visible, overview.head), map(list, zip(*rows, strict=True)), strict=True))
+
+
+def _least_needed_first(overview: Overview, columns: Mapping[str, list[str]]) -> list[str]:
+    """The heads of the columns that a narrow terminal may leave out. Sharpness has no other column, so it is last."""
+    accuracy, sharpness = "prompt accuracy", "sharpness kept"
+    heads = [f"{accuracy} kept", SECONDS]
+    if len(set(columns.get(accuracy, ()))) == 1:
+        heads.append(accuracy)
+    shares = [head for head in reversed(overview.shares_head) if head != sharpness]
+    return [*heads, SPEEDUP, *overview.distance_head, *shares, sharpness]
+
+
+def _widths(columns: Mapping[str, list[str]]) -> dict[str, int]:
+    """The width of each column if its head is wrapped."""
+    return {head: max(map(cell_len, [*head.split(), *cells])) for head, cells in columns.items()}
+
+
+def _table_width(widths: Mapping[str, int]) -> int:
+    return sum(widths.values()) + COLUMN_GAP * (len(widths) - 1)
+
+
 def _fitted(columns: Mapping[str, list[str]], width: int, optional: Sequence[str]) -> dict[str, list[str]]:
     """The cells by head, for a terminal of this width. Heads are wrapped. The `optional` columns are dropped in their
     order until the table fits; if it still does not, the models' names are folded."""
-    widths = {head: max(map(cell_len, [*head.split(), *cells])) for head, cells in columns.items()}
-    excess = sum(widths.values()) + COLUMN_GAP * (len(widths) - 1) - width
+    widths = _widths(columns)
+    excess = _table_width(widths) - width
     for head in optional:
         if excess > 0 and head in widths:
             excess -= widths.pop(head) + COLUMN_GAP

@@ -60,7 +60,7 @@ def _plot(overview: Overview, topic: str, cost: str, costs: dict[int, float]) ->
     shares = {}
     for number, row in enumerate(overview.rows, 1):
         kept = WHOLE_SHARE if row is overview.base else row.kept.get(topic)
-        if kept and number in costs:
+        if kept and number in costs and not row.has_false_gain(topic):
             shares[number] = kept
     all_kept = [WHOLE_SHARE, *shares.values()]
     vertical = axis(min(kept.low for kept in all_kept), max(kept.high for kept in all_kept))

@@ -17,8 +17,9 @@ import numpy as np
 from pdmd.domains import Reader, domain_of
 from pdmd.errors import UserError
 from pdmd.io.progress import Update, no_progress
+from pdmd.media import read_through
 
-from ..artefacts.clip_statistics import image_statistics, thumbnails
+from ..artefacts.clip_statistics import image_statistics, key_frame_indices, thumbnails
 from ..features.estimators import Estimator
 from ..media.manifest import Sample, grouped
 from ..media.sample_folder import Media
@@ -84,11 +85,12 @@ class Images(Scorer):
         for item, sample in zip(prompt.items, samples, strict=True):
             task.advance(1 / len(samples))
             try:
-                images.append(self._read(media, sample, item))
+                image, key_frames = self._read(media, sample, item)
             except UserError as error:
                 item.problems["image"] = media.without_folder(error)
             else:
-                measure_sample(item, self.sample_estimators(media), item.prompt, None, images[-1][None])
+                images.append(image)
+                measure_sample(item, self.sample_estimators(media), item.prompt, None, image[None], key_frames)
         if problem := incomplete(prompt.items, media.seeds):
             prompt.problems = dict.fromkeys(self.names(media), problem)
             return prompt
@@ -101,12 +103,16 @@ class Images(Scorer):
                 record(prompt, name, partial(seed_mean, prompt.items, name))
         return prompt
 
-    def _read(self, media: Media, sample: Sample, item: Item) -> np.ndarray:
-        """The pixels of a sample's middle frame, uint8 (H, W, 3). Also fills in the item's size, and its statistics or
-        fidelity."""
+    def _read(self, media: Media, sample: Sample, item: Item) -> tuple[np.ndarray, list[np.ndarray]]:
+        """A sample's middle frame and its key frames, uint8 (H, W, 3). Also fills in the item's size, and its
+        statistics or fidelity."""
         reader = domain_of(media.domain).reader
         frames = media.read(sample).frames if reader else None
-        item.frames, image = media.middle(sample) if frames is None else (len(frames), frames[len(frames) // 2])
+        if frames is None:
+            item.frames, picked = read_through(media.file_of(sample), lambda c: (len(c), c.pick(_indices(len(c)))))
+        else:
+            item.frames, picked = len(frames), list(frames[_indices(len(frames))])
+        image, *key_frames = picked
         item.height, item.width = image.shape[:2]
         if item.frames != 1 and not media.clips and self.suite.compares_seeds:
             raise UserError(f"{sample.file} has {item.frames} frames; {self.suite.name} compares single images")
@@ -115,7 +121,7 @@ class Images(Scorer):
             world.embed(item, frames, self.world_encoder(media))
         else:
             item.statistics = image_statistics(image)
-        return image
+        return image, key_frames
 
     def _outcomes(self, prompts: Sequence[PromptScore], media: Media) -> list[Metric | Missing]:
         """The suite's metrics over these prompts, each with the same weight."""
@@ -136,6 +142,11 @@ class Images(Scorer):
             label = estimator.label(height, width)
             outcomes.append(outcome(name, prompts, media.prompts, label, details))
         return outcomes + self.absent(media)
+
+
+def _indices(length: int) -> list[int]:
+    """The frame by which a clip's diversity is measured, followed by its key frames."""
+    return [length // 2, *key_frame_indices(length)]
 
 
 def _read_world(reader: Reader, item: Item, frames: np.ndarray, clips: bool) -> float:

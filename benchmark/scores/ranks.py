@@ -30,7 +30,7 @@ def score_on_all_ranks(media: Media, scorer: Motion | Images, shard: Shard, prog
     if shard.rank in ranks:
         groups = scorer.groups(media)[ranks.index(shard.rank) :: len(ranks)]
         scores = replace(scorer, gathered=own_rows).score_groups(media, groups, progress)
-        if dinov2 := scorer.content_encoder(media):
+        if dinov2 := scorer.content_encoder():
             items = [item for score in scores for item in score.items]
             embed_middles(media, items, dinov2, no_progress, own_rows)
     gathered: Rows = {}
@@ -41,7 +41,7 @@ def score_on_all_ranks(media: Media, scorer: Motion | Images, shard: Shard, prog
 
 def _ranks_like_the_first(media: Media, scorer: Motion | Images, shard: Shard) -> list[int]:
     """The ranks that would measure the same numbers as rank 0. Warns of the others."""
-    dinov2 = scorer.content_encoder(media)
+    dinov2 = scorer.content_encoder()
     setups = shard.gather([scorer.provenance(media), dinov2 and dinov2.provenance(), provenance.packages()])
     ranks = [rank for rank, setup in enumerate(setups) if setup == setups[0]]
     if shard.rank == 0 and len(ranks) < len(setups):

@@ -111,9 +111,9 @@ class Scorer:
         """The test world's own network, if the media show such a world and a metric needs it; else None."""
         return self.networks.get(domain_of(media.domain).encoder or "")
 
-    def content_encoder(self, media: Media) -> Any:
-        """DINOv2, if it is there and the media do not show a test world; else None."""
-        return None if domain_of(media.domain).is_world else self.networks.get("dinov2")
+    def content_encoder(self) -> Any:
+        """DINOv2, if it was loaded; else None."""
+        return self.networks.get("dinov2")
 
     def absent(self, media: Media) -> list[Missing]:
         """What these media lack: fidelity outside a test world, and metrics whose weights are absent."""
@@ -150,7 +150,7 @@ class Scorer:
 
 
 def measure_sample(
-    item: Item, metrics: Mapping[str, Estimator], text: str, fps: Fraction | None, frames: Frames
+    item: Item, metrics: Mapping[str, Estimator], text: str, fps: Fraction | None, frames: Frames, key_frames: Frames
 ) -> None:
     """Give an item its value of each metric of one sample, or the reason why it has none."""
 
@@ -159,7 +159,7 @@ def measure_sample(
         assert row.of_sample is not None
         if not text and row.needs_prompt:
             raise ValueError("its prompt is not known")
-        return row.of_sample(SampleView(text, frames, fps, metrics[name], item.facts))
+        return row.of_sample(SampleView(text, key_frames if row.key_frames else frames, fps, metrics[name], item.facts))
 
     for name in metrics:
         record(item, name, partial(measure, name))

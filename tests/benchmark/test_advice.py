@@ -62,7 +62,8 @@ def test_remedies_follow_the_students_run(cli, refused, wan_folder, tmp_path):
     assert "run is a model, and has no image; measure it with pdmd bench --model" in refused("compare", "run", "run")
     assert cli(*ONE_CLIP, "run") == 0
     student = load(tmp_path / "bench/motion/run/result.json")
-    assert "a higher guidance than 1" in remedy("optical_flow_dis", student)
+    assert "fake_samples=finished" in remedy("optical_flow_dis", student)
+    assert "guidance" not in remedy("optical_flow_dis", student)
     assert remedy("lpips", student).endswith("alike: use --method phased in place of sgts (docs/symptoms.md)")
     assert "sgts" not in remedy("fidelity", student)
     assert remedy("garish", student) == "the samples are burnt (docs/symptoms.md)"
@@ -73,6 +74,7 @@ def test_remedies_follow_the_students_run(cli, refused, wan_folder, tmp_path):
     assert "--method sgts if you used another" in remedy("fidelity", student)
     settings = "--method", "trajectory", "--set", "checkpoint_every=1"
     assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, *settings, "--out", "run") == 0
+    assert "a higher guidance than 3" in remedy("optical_flow_dis", student)
     assert remedy("lpips", student).endswith("alike: train with a lower guidance than 3 (docs/symptoms.md)")
     assert ("checkpoint" in remedy("flicker", student), "more fits" in remedy("flicker", student)) == (True, False)
 

@@ -96,7 +96,15 @@ class AlignedResults:
         or_sets = ", or compare the images with --as sets" if has_images else ""
         return f"most pairs show different scenes; if they are of different prompts, pair them with --names{or_sets}"
 
-    @property
+    @cached_property
+    def creeping(self) -> frozenset[str]:
+        """The prompts whose clips all at most creep, on both sides."""
+        moving = set[str]()
+        for samples in self.samples:
+            moving.update(samples.prompts[~samples.creeping].tolist())
+        return frozenset(self.samples[0].prompts.tolist()) - moving
+
+    @cached_property
     def show_other_scenes(self) -> bool:
         """Whether most pairs look unrelated, as samples from different noise do."""
         student = self.samples[1]

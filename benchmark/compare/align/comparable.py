@@ -84,6 +84,8 @@ def _difference(what: str, base: SavedResult, in_base: Any, student: SavedResult
         return value if isinstance(value, str) else json.dumps(value, default=str)
 
     message = f"not comparable: {what} differs, {text(in_base)} in {base.path}, {text(in_student)} in {student.path}"
+    if what == "seeds":
+        message += "; benchmark both models with the same --seeds"
     if "flow" in what:
         flow = base.result.provenance.get("flow", {}).get("name")
         if flow in VERSIONS:

@@ -29,7 +29,6 @@ from ...scores.flow_pass import mean_flow
 from ...scores.workers import TaskProgress, in_parallel
 from .aligned_results import AlignedResults
 
-FLOW = "optical_flow"
 #: Noise is in grey levels (SD). A larger difference than this changes the flow; clean films differ by up to 0.8.
 NOISE_TOLERANCE = 1
 #: The most noise in DIS's downscaled frames. At 8 to 10, DIS misses up to four fifths of the motion.

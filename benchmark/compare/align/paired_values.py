@@ -50,8 +50,15 @@ MIN_CONTENT_PROMPTS = 3  # the metrics on content compare prompts with each othe
 
 def can_compare(saved: SavedResult, metric: str) -> bool:
     """Whether a result can be compared by a metric."""
-    stated = metric in CONTENT or saved.result.metric(MISSING_REASON_FROM.get(metric, metric)) is not None
+    if metric in CONTENT:  # in a test world, `fidelity` knows better
+        return has_dinov2(saved) and saved.result.metric("fidelity") is None
+    stated = saved.result.metric(MISSING_REASON_FROM.get(metric, metric)) is not None
     return stated and (metric not in MISSING_REASON_FROM or _embeddings_file(saved, metric).is_file())
+
+
+def has_dinov2(saved: SavedResult) -> bool:
+    """Whether a result has DINOv2's embeddings of its samples."""
+    return _embeddings_file(saved, CONTENT[0]).is_file()
 
 
 def pair_all(results: AlignedResults) -> list[PairedValues]:

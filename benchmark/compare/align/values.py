@@ -15,13 +15,14 @@ from pdmd.errors import UserError
 from ...media.frame_format import nearly
 from ...media.matching.file_names import listed
 from ...media.matching.pairing import IN_ORDER
+from ...metrics.table import FLOW
 from ...paired_tests import PairedValues
 from ...results.saved import FIRST_BASELINE, SavedResult, locate, read_saved
 from ...results.values import corrected_for_blank
 from ...suites import NO_PROMPTS
 from .aligned_results import AlignedResults
 from .comparable import check_comparable, other_libraries
-from .equal_noise import FLOW, under_equal_noise
+from .equal_noise import under_equal_noise
 from .paired_values import pair_all
 
 
@@ -66,7 +67,9 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
     results = check_comparable(base, student, same_noise, by_prompt)
     all_values, noise_notes = [], list[str]()
     for values in pair_all(results):
-        values = replace(values, same=results.same_files)
+        values = replace(values, same=results.same_files, other_scenes=results.show_other_scenes)
+        if values.metric.startswith((FLOW, "steadiness")):
+            values = replace(values, creeping=results.creeping)
         if values.metric.startswith(FLOW):
             values, noise_notes = under_equal_noise(values, results)
         all_values.append(values)

@@ -6,4 +6,5 @@ changes.py          how a metric changed, with its interval
 artefact_counts.py  counts the samples with each visible artefact
 missing_samples.py  counts the samples that the student lacks
 coverage.py         how much of the base's distribution the student reaches; it has no gate
+distance.py         how far the student's samples are from the base's; it has no gate either
 """

@@ -8,8 +8,9 @@ from dataclasses import replace
 
 import numpy as np
 
-from ...paired_tests import UNDECIDED, WORSE, PairedValues, verdict
-from ...stats import Interval
+from ...paired_tests import FLOW_FLOOR, UNDECIDED, WORSE, PairedValues, verdict
+from ...report.overview import Kept
+from ...stats import Interval, ratio_interval
 from ..align.aligned_results import AlignedResults
 from .comparison import Change, Judged, PromptChange
 
@@ -20,7 +21,9 @@ def change_of(values: PairedValues, level: float, margin: float | None) -> Chang
     scale, judged = values.scale, values.judged
     change, interval = _mean_change(values, level)
     direction = verdict(_gain(judged, level), None if margin is None else scale.inner(margin))
-    stopped = values.stopped
+    stopped, mean_flow = values.stopped, values.mean_flow
+    if mean_flow and margin is not None and mean_flow.loss > margin and direction != WORSE:
+        direction = WORSE if mean_flow.losses(0.0).bound((1 + level) / 2) > 0 else UNDECIDED
     if direction != WORSE and margin is not None and stopped.count > margin * stopped.n:
         direction = WORSE if stopped.margin_p_value(margin) <= 1 - level else UNDECIDED
     return Change(
@@ -38,7 +41,17 @@ def change_of(values: PairedValues, level: float, margin: float | None) -> Chang
         problem=values.problem,
         prompts=(),
         judged=Judged(len(judged.base), *_mean_change(judged, level), stopped.count),
+        kept=_kept(values, level),
     )
+
+
+def _kept(values: PairedValues, level: float) -> Kept | None:
+    """The student's mean as a share of the base's mean; None if that means nothing, and for a single prompt."""
+    least = FLOW_FLOOR if values.is_flow else 0.0
+    if values.direction != "higher" or len(values.base) < 2 or values.base.mean() <= least:
+        return None
+    interval = ratio_interval(values.student, values.base, level)
+    return Kept(float(values.student.mean() / values.base.mean()), interval.low, interval.high)
 
 
 def _gain(values: PairedValues, level: float) -> Interval | None:
@@ -64,7 +77,7 @@ def _mean(x: np.ndarray) -> float:
 
 def by_loss(values: PairedValues, results: AlignedResults) -> Iterator[PromptChange]:
     """Every prompt, from the greatest loss to the greatest gain; ties in the order of the prompts."""
-    texts, losses = results.base.first("prompt"), values.losses.drops
+    texts, losses = results.base.first("prompt"), values.without_creep.losses.drops
     files = results.base.first("file"), results.student.first("file")
     for i in np.argsort(-losses, kind="stable"):
         key = values.ids[i]

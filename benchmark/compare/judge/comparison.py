@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from operator import attrgetter
 
+from ...metrics.sets.jackknife import Estimate
+from ...paired_tests import Ratio
+from ...report.overview import Kept
 from ...speed import Speedup
 from ...stats import Interval, PValue
 from ..align.aligned_results import AlignedResults
 from ..voting.votes import Preference
-from .artefact_counts import ArtefactCount
+from .artefact_counts import MISSING, ArtefactCount
 from .coverage import Coverage
-from .gates import FAILED, PASSED, UNDECIDED, Outcome
+from .gates import FAILED, PASSED, UNDECIDED, Outcome, failed_guards
 
 SCHEMA_VERSION = 1
 DECIMALS = 6  # of a change; later digits are rounding errors
@@ -39,8 +42,8 @@ class PromptChange:
 
 @dataclass(frozen=True)
 class Judged:
-    """The change that a metric's verdict is based on, over `n` prompts; for flow, these are the prompts that move on
-    both sides. `stopped` is how many more prompts stand still in the student than in the base."""
+    """The change that a metric's verdict is based on, over `n` prompts; for flow, it is the change of the typical
+    prompt with visible motion. `stopped` is how many more prompts stand still in the student than in the base."""
 
     n: int
     change: float
@@ -52,7 +55,8 @@ class Judged:
 class Change:
     """How one metric changed. `base` and `student` are means over the `n` prompts that both have; `change` is student
     minus base, or, on the scale "ratio", the ratio of geometric means minus 1, where a prompt that stands still counts
-    as FLOW_FLOOR. `prompts` run from the greatest loss to the greatest gain."""
+    as FLOW_FLOOR. `prompts` run from the greatest loss to the greatest gain. `kept` is the ratio of the two means, if
+    higher values are better."""
 
     metric: str
     unit: str
@@ -68,8 +72,17 @@ class Change:
     problem: str | None
     prompts: tuple[PromptChange, ...]
     judged: Judged
+    kept: Kept | None = None
 
     old, new = property(attrgetter("base")), property(attrgetter("student"))
+
+    @property
+    def of_means(self) -> Change:
+        """The change as reports show it. On the scale "ratio", `judged` is replaced by the change of the two means."""
+        if self.scale != Ratio.name or self.kept is None or self.interval is None:
+            return self
+        interval = replace(self.interval, low=self.kept.low - 1, high=self.kept.high - 1)
+        return replace(self, judged=Judged(self.n, self.kept.share - 1, interval, self.judged.stopped))
 
     @property
     def losses(self) -> tuple[float, float]:
@@ -117,6 +130,7 @@ class Comparison:
     people: tuple[Preference, ...] = ()  # human preference, by question
     coverage: Coverage | None = None  # has no gate
     speedup: Speedup | None = None  # if both models were timed
+    distance: Estimate | None = None  # to the base, by DINOv2; has no gate
 
     old, new = property(attrgetter("base")), property(attrgetter("student"))
     odd = property(attrgetter("faults"))
@@ -144,6 +158,12 @@ class Comparison:
         return list(dict.fromkeys([*failed, *(self.first.failed if self.first else [])]))
 
     @property
+    def fails_on_quality(self) -> bool:
+        """Whether a guard or an artefact failed, so that more motion or diversity is no merit."""
+        artefacts = [count for count in self.faults if count.status == FAILED and count.name != MISSING]
+        return bool(artefacts or failed_guards(self.outcomes))
+
+    @property
     def scales(self) -> dict[str, str]:
         """The scale of each metric that was compared."""
         return {change.metric: change.scale for change in self.changes}
@@ -156,7 +176,15 @@ class Comparison:
     @property
     def lost(self) -> set[str]:
         """Everything that failed, and the metrics with a significant loss."""
-        return {*self.failed, *(c.metric for c in self.changes if c.losses[0] > 0)}
+        return {*self.failed, *(c.metric for c in self.changes if max(c.losses[0], c.of_means.losses[0]) > 0)}
+
+    @property
+    def prompts_needed(self) -> int:
+        """How many prompts will probably decide the undecided gates; 0 if that is not known."""
+        outcomes = [*self.outcomes]
+        if first := self.first:
+            outcomes += [outcome for outcome in first.outcomes if outcome.metric in first.lost]
+        return max((outcome.needed or 0 for outcome in outcomes), default=0)
 
     @property
     def verdict(self) -> str:

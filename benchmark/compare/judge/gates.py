@@ -8,7 +8,8 @@ A gate allows a metric a mean loss over prompts, its margin:
                    have to pass (intersection-union): a model that loses more than a margin passes in at most 1 - level
                    of comparisons, or more often if it loses much in few prompts: a small set may have none of them.
 
-A gate on flow also fails if it is shown that more prompts than the margin have lost all motion.
+A gate on flow has three tests, and fails by any: the loss of the typical prompt, which sees slow clips; the loss of the
+mean flow, which sees fast clips; and the share of prompts that have lost all motion.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from itertools import chain
 from typing import Any
 
 from ... import stats
-from ...metrics.table import spec, title
+from ...metrics.table import SHARPNESS, spec, title
 from ...paired_tests import MIN_PROMPTS, POWER, UNDECIDED, PairedValues
 from ...speed import SPEED, Speedup
 from ...stats import Step
@@ -30,6 +31,16 @@ PASSED, FAILED, NOT_MEASURED = "passed", "failed", "not measured"
 #: Why a gate passes although its own interval reaches beyond the margin.
 BY_FLOW = "but the optical flow shows that the motion is kept"
 ABOVE_CHANCE = "but clearly better than chance, and one sample of the base per prompt cannot show more"
+BY_TYPICAL = "but the typical prompt keeps its motion"
+NO_LOSS_SHOWN = "but no loss is shown, and pairs of different scenes cannot show more"
+NOTHING_VISIBLE = "but no visible motion is lost"
+OTHER_EVIDENCE = BY_FLOW, ABOVE_CHANCE, BY_TYPICAL, NO_LOSS_SHOWN, NOTHING_VISIBLE
+#: The tests of a not-worse gate, and what it means if one rejects. Only a gate on flow has more than the last.
+STOPPED, MEAN_FLOW, MEAN_LOSS = (
+    "too many prompts have lost all motion",
+    "the loss of mean flow is shown to exceed the margin",
+    "the loss is shown to exceed the margin",
+)
 #: The `content` that is lost if samples have nothing to do with their prompts.
 CONTENT_AT_CHANCE = 0.5
 ARTEFACT_CAVEAT = "artefacts also raise motion and diversity"
@@ -86,10 +97,10 @@ def decide(
         else:
             outcomes[gate.metric] = _non_inferior(gate, paired[gate.metric], gates.level)
 
-    all_p_values = list(chain.from_iterable(tested.values()))
+    all_p_values = list(chain.from_iterable(p_values.values() for p_values in tested.values()))
     steps, strictest = iter(stats.holm(all_p_values, alpha)), alpha / max(1, len(all_p_values))
     for gate, p_values in tested.items():
-        gate_steps = [next(steps) for _ in p_values]
+        gate_steps = {test: next(steps) for test in p_values}
         outcomes[gate.metric] = _not_worse(gate, paired[gate.metric], gate_steps, strictest, gates.level)
 
     in_order = []
@@ -98,14 +109,16 @@ def decide(
         if outcome.status == UNDECIDED and outcome.bound is not None:
             outcome = _with_other_evidence(outcome, paired[gate.metric], outcomes, gates.level)
         in_order.append(outcome)
-    failed_guards = [
-        outcome.metric for outcome in in_order if outcome.status == FAILED and spec(outcome.metric).is_guard
-    ]
-    doubts = [*(f"{title(metric)} failed" for metric in failed_guards), *artefacts]
+    doubts = [*(f"{title(metric)} failed" for metric in failed_guards(in_order)), *artefacts]
     for i, outcome in enumerate(in_order):
         if outcome.status == PASSED:
             in_order[i] = _doubted(outcome, paired[outcome.metric], gates.level, doubts)
     return tuple(in_order)
+
+
+def failed_guards(outcomes: Sequence[Outcome]) -> list[str]:
+    """The metrics of quality whose gates failed."""
+    return [outcome.metric for outcome in outcomes if outcome.status == FAILED and spec(outcome.metric).is_guard]
 
 
 def decide_speed(gates: Gates, speedup: Speedup | None) -> tuple[Outcome, ...]:
@@ -133,7 +146,7 @@ def _settled(gate: Gate, paired: PairedValues | None, absent: str | None) -> Out
         return _outcome(gate, PASSED, "the files are the same", bound=0.0)
     judged, stopped = len(paired.judged.base), paired.stopped.count > 0
     if len(paired.base) >= MIN_PROMPTS and not (judged or stopped):
-        return _outcome(gate, PASSED, "no prompt has lost its motion", bound=0.0)
+        return _outcome(gate, PASSED, NOTHING_VISIBLE, bound=0.0)
     if gate.require == NOT_WORSE:
         return (
             None if judged >= MIN_PROMPTS or stopped else _outcome(gate, UNDECIDED, f"fewer than {MIN_PROMPTS} prompts")
@@ -141,53 +154,95 @@ def _settled(gate: Gate, paired: PairedValues | None, absent: str | None) -> Out
     return None if judged > 1 else _outcome(gate, FAILED, "a single prompt shows nothing")
 
 
-def _p_values(gate: Gate, paired: PairedValues) -> list[float]:
-    """The p-value of "the mean loss is within the margin". A second p-value tests the share of prompts that have lost
-    all motion, but only if there are enough such prompts: a test that cannot reject would weaken the others."""
-    losses, stopped = paired.judged.losses, paired.stopped
-    mean = losses.margin_p_value(losses.inner(gate.margin)) if len(losses.drops) >= MIN_PROMPTS else 1.0
-    return [mean, stopped.margin_p_value(gate.margin)] if stopped.count >= MIN_PROMPTS else [mean]
+def _p_values(gate: Gate, paired: PairedValues) -> dict[str, float]:
+    """The p-value of "the loss is within the margin" by each of the gate's tests. Stopped prompts are tested only if
+    there are enough of them: a test that cannot reject would weaken the others."""
+    losses, p_values = paired.judged.losses, {MEAN_LOSS: 1.0}
+    if len(losses.drops) >= MIN_PROMPTS:
+        p_values[MEAN_LOSS] = losses.margin_p_value(losses.inner(gate.margin))
+    if paired.stopped.count >= MIN_PROMPTS:
+        p_values[STOPPED] = paired.stopped.margin_p_value(gate.margin)
+    if paired.mean_flow:
+        p_values[MEAN_FLOW] = paired.mean_flow.losses(gate.margin).margin_p_value(gate.margin)
+    return p_values
 
 
-def _not_worse(gate: Gate, paired: PairedValues, steps: Sequence[Step], alpha: float, level: float) -> Outcome:
-    """The outcome of a not-worse gate. `steps` are Holm's steps for the gate's p-values. `alpha` is the level of Holm's
-    first and strictest step, which applies if only this metric has a loss. The gate is undecided if the test does not
-    reject but the two-sided interval at `level` reaches beyond the margin."""
-    losses, (step, *stopped_steps) = paired.judged.losses, steps
-    for stop in stopped_steps:
-        if stop.rejected:
-            bound, reason = paired.stopped.bound(stop.level), "too many prompts have lost all motion"
-            return _outcome(gate, FAILED, reason, bound=bound, level=stop.level, adjusted=stop.adjusted)
+def _not_worse(gate: Gate, paired: PairedValues, steps: Mapping[str, Step], alpha: float, level: float) -> Outcome:
+    """The outcome of a not-worse gate. `steps` are Holm's steps for the gate's tests. `alpha` is the level of Holm's
+    first and strictest step, which applies if only this metric has a loss."""
+    if STOPPED in steps and steps[STOPPED].rejected:
+        step = steps[STOPPED]
+        bound = paired.stopped.bound(step.level)
+        return _outcome(gate, FAILED, STOPPED, bound=bound, level=step.level, adjusted=step.adjusted)
+    test, losses = MEAN_LOSS, paired.judged.losses
+    if paired.mean_flow and steps[MEAN_FLOW].rejected and not steps[MEAN_LOSS].rejected:
+        test, losses = MEAN_FLOW, paired.mean_flow.losses(gate.margin)
     if len(losses.drops) < MIN_PROMPTS:
         return _outcome(gate, UNDECIDED, f"fewer than {MIN_PROMPTS} prompts move on both sides")
-    margin, interval = losses.inner(gate.margin), losses.interval(level)
-    assert interval is not None
-    within = interval.high < margin or math.isclose(interval.high, margin)
-    within &= paired.stopped.count <= gate.margin * paired.stopped.n
-    status = FAILED if step.rejected else PASSED if within else UNDECIDED
-    all_to_judged = len(paired.base) / len(losses.drops)
+    step, margin = steps[test], losses.inner(gate.margin)
+    status, reason = (FAILED, test) if step.rejected else _passed_or_undecided(gate, paired, level)
     return _outcome(
         gate,
         status,
-        {FAILED: "the loss is shown to exceed the margin", UNDECIDED: "the loss may exceed the margin"}.get(status, ""),
+        reason,
         bound=losses.stated(losses.bound(step.level)),
         level=step.level,
         adjusted=step.adjusted,
         detectable=losses.stated(losses.detectable(margin, alpha)),
         power=losses.power(2 * margin, margin, alpha),
-        needed=math.ceil(losses.needed(margin, alpha) * all_to_judged) if status == UNDECIDED else None,
+        needed=_prompts_needed(gate, paired, alpha) if status == UNDECIDED else None,
     )
+
+
+def _passed_or_undecided(gate: Gate, paired: PairedValues, level: float) -> tuple[str, str]:
+    """The status and reason of a gate whose tests do not reject. It passes if the two-sided interval of the loss stays
+    within the margin. Flow has two intervals: one has to stay within it, and the other may show a small loss."""
+    undecided = UNDECIDED, "the loss may exceed the margin"
+    if paired.stopped.count > gate.margin * paired.stopped.n:
+        return undecided
+    losses, mean_flow = paired.judged.losses, paired.mean_flow
+    interval = losses.interval(level)
+    assert interval is not None
+    loss, highest = losses.stated(float(losses.drops.mean())), losses.stated(interval.high)
+    is_within = highest < gate.margin or math.isclose(highest, gate.margin)
+    if mean_flow is None:
+        return (PASSED, "") if is_within else undecided
+    if mean_flow.highest_loss(level) < gate.margin + stats.ROUNDING:
+        return (PASSED, "") if is_within or _is_small(loss, highest, gate.margin) else undecided
+    if is_within and _is_small(mean_flow.loss, mean_flow.highest_loss(level), gate.margin):
+        return PASSED, BY_TYPICAL
+    return undecided
+
+
+def _is_small(loss: float, highest: float, margin: float) -> bool:
+    """Whether a loss, with the upper end of its interval, may pass on other evidence."""
+    return loss <= margin / 2 and highest < 2 * margin
+
+
+def _prompts_needed(gate: Gate, paired: PairedValues, alpha: float) -> int:
+    """About how many prompts will decide a gate, including those that its tests leave out."""
+    tested = [paired.judged.losses]
+    if paired.mean_flow and paired.mean_flow.loss > gate.margin / 2:
+        tested.append(paired.mean_flow.losses(gate.margin))
+    growth = max(losses.needed(losses.inner(gate.margin), alpha) / len(losses.drops) for losses in tested)
+    return round(growth * len(paired.base))
 
 
 def _non_inferior(gate: Gate, paired: PairedValues, level: float) -> Outcome:
     gains = paired.judged.gains
     margin = gains.inner(gate.margin)
     p = max(gains.margin_p_value(-margin), paired.stopped.within(gate.margin))
+    bound, mean_flow = gains.stated(-gains.bound(level)), paired.mean_flow
+    if mean_flow:
+        highest = mean_flow.highest_loss(2 * level - 1)
+        if highest > gate.margin and not _is_small(mean_flow.loss, highest, gate.margin):
+            p = max(p, 1 - mean_flow.losses(gate.margin).margin_p_value(gate.margin))
+            bound = max(bound, highest)
     return _outcome(
         gate,
         FAILED if p > 1 - level else PASSED,
         "the loss is not shown to be below the margin" if p > 1 - level else "",
-        bound=gains.stated(-gains.bound(level)),
+        bound=bound,
         level=level,
         adjusted=p,
         unchanged=gains.power(0.0, -margin, 1 - level),
@@ -197,19 +252,22 @@ def _non_inferior(gate: Gate, paired: PairedValues, level: float) -> Outcome:
 def _with_other_evidence(
     outcome: Outcome, paired: PairedValues, outcomes: Mapping[str, Outcome], level: float
 ) -> Outcome:
-    """An undecided gate passes in two cases where its own test would stay undecided for any good student.
+    """An undecided gate passes in three cases where its own test would stay undecided for any good student.
 
-    The dynamic degree is a yes or no about the optical flow, so it needs many more prompts than the flow does. And a
-    base with one sample of each prompt has a `content` of 1 by construction, which no student can reach.
+    The dynamic degree is a yes or no about the optical flow, so it needs many more prompts than the flow does. A base
+    with one sample of each prompt has a `content` of 1 by construction, which no student can reach. And two scenes
+    differ far more in sharpness than the gate allows.
     """
     loss, interval = float(paired.losses.drops.mean()), paired.losses.interval(level)
     if outcome.metric.startswith("dynamic_degree"):
         flow = outcomes.get(outcome.metric.replace("dynamic_degree", "optical_flow"))
-        small_loss = loss <= outcome.margin / 2 and interval is not None and interval.high < 2 * outcome.margin
+        small_loss = interval is not None and _is_small(loss, interval.high, outcome.margin)
         if flow and flow.status == PASSED and small_loss:
             return replace(outcome, status=PASSED, reason=BY_FLOW, needed=None)
     if paired.base_against_itself and interval and interval.high < CONTENT_AT_CHANCE:
         return replace(outcome, status=PASSED, reason=ABOVE_CHANCE, needed=None)
+    if outcome.metric == SHARPNESS and paired.other_scenes and interval and interval.low <= 0:
+        return replace(outcome, status=PASSED, reason=NO_LOSS_SHOWN, needed=None)
     return outcome
 
 

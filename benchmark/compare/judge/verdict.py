@@ -20,6 +20,7 @@ from .artefact_counts import count_artefacts
 from .changes import by_loss, change_of
 from .comparison import SCHEMA_VERSION, Change, Comparison, ResultOrigin
 from .coverage import coverage_of
+from .distance import distance_to_base
 from .gates import FAILED, Outcome, decide, decide_speed
 from .missing_samples import count_missing
 
@@ -66,6 +67,7 @@ def _judged(aligned: Aligned, gates: Gates) -> Comparison:
         results=results,
         coverage=coverage_of(results),
         speedup=timing,
+        distance=distance_to_base(results),
     )
 
 

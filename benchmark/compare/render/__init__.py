@@ -4,6 +4,7 @@ words.py            the headline, a sentence for each metric, and the cells of t
 answer.py           one sentence on what a student gains and what it keeps
 sampling.py         whether the two results differ in their sampler or their noise
 next_step.py        what to do about a failed or undecided comparison
+more_seeds.py       the command that decides an undecided comparison
 remedies.py         what to change in training or sampling if a gate fails
 formats.py          the terminal, Markdown, JUnit XML and JSON
 comparison_page.py  a page for a browser (comparison.html.j2), and a cell of a notebook

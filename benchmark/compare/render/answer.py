@@ -1,17 +1,15 @@
-"""What a student gains and what it keeps, in one sentence. Joint reports of a student and its teacher begin with it."""
+"""What a student keeps and what it gains, in one sentence. Reports of a student and its base begin with it."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
-import numpy as np
-
-from ... import stats
-from ...metrics.table import spec, title
-from ...paired_tests import Ratio
+from ...metrics.table import DIS, title
 from ...report.answer import TOPICS
-from ...report.overview import Kept
+from ...report.overview import RAISED_BY_ARTEFACTS, Kept
+from ...speed import rounded
 from ..judge.comparison import Change, Comparison
+from ..judge.gates import ARTEFACT_CAVEAT, FAILED, NOTHING_VISIBLE, PASSED, UNDECIDED
 from . import words
 
 #: The topics that the answer reports as a percentage of the base, and the word that it uses for each.
@@ -21,8 +19,72 @@ TOPIC_NOUNS = {
     "text": "readable words",
     "prompt accuracy": "prompt accuracy",
 }
-#: The table of several models has one topic more.
-TABLE_NOUNS = {"camera": "camera moves"} | TOPIC_NOUNS
+#: The table of several models has two topics more.
+TABLE_NOUNS = {"camera": "camera moves"} | TOPIC_NOUNS | {"sharpness": "sharpness"}
+VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
+
+
+def verdict_sentence(label: str, comparison: Comparison) -> str:
+    """Such as "student FAILED: it keeps only 48 % of the motion (39 to 58); it is 19 times as fast."."""
+    verdict, findings = f"{label} {VERDICT_VERBS[comparison.verdict]}", _lost_and_gained(comparison)
+    return f"{verdict}: {findings}." if findings else f"{verdict}."
+
+
+def lead(comparison: Comparison) -> str:
+    """The same sentence without the verdict, to follow a headline that has it. Empty if there is nothing to say."""
+    findings = _lost_and_gained(comparison)
+    return findings and f"{findings[0].upper()}{findings[1:]}."
+
+
+def _lost_and_gained(comparison: Comparison) -> str:
+    clauses = [*_losses(comparison), *words.headline_artefacts(comparison), _speed(comparison)]
+    return "; ".join(filter(None, clauses))
+
+
+def _losses(comparison: Comparison) -> list[str]:
+    """The shares that the student keeps, and the other gates behind its verdict. If it failed, only the failures."""
+    verdict, outcomes = comparison.verdict, {outcome.metric: outcome for outcome in comparison.outcomes}
+    behind_verdict = [name for name, outcome in outcomes.items() if outcome.status == verdict != PASSED]
+    shares = []
+    for noun, change in _by_noun(comparison, TABLE_NOUNS).items():
+        kept, outcome = _share_kept(change), outcomes.get(change.metric)
+        if kept is None or (verdict == FAILED and change.metric not in behind_verdict):
+            continue
+        if outcome and outcome.reason == NOTHING_VISIBLE:
+            continue
+        if outcome and outcome.status == FAILED and words.rests_on_typical_prompt(change, outcome):
+            shares.append(
+                f"{100 * (1 + change.judged.change):.0f} % of the {noun} in the typical prompt ({kept.percent} overall)"
+            )
+        else:
+            shares.append(f"{kept.percent} of the {noun} ({kept.interval()})")
+        if verdict == FAILED:
+            behind_verdict.remove(change.metric)
+    clauses = [f"it keeps {'only ' * (verdict == FAILED)}{_and(shares)}"] if shares else []
+    if behind_verdict:
+        names = _and([title(name.removesuffix(DIS)) for name in behind_verdict])
+        fails = f"it {'also ' * bool(shares)}fails on {names}"
+        clauses.append(fails if verdict == FAILED else f"more samples are needed to judge {names}")
+    return clauses
+
+
+def _speed(comparison: Comparison) -> str:
+    """The speed-up from prompt to pixels, as the table of several models has it, and the NFE."""
+    base, student = comparison.results.base.result.speed, comparison.results.student.result.speed
+    speedup = comparison.speedup
+    if base is None or student is None or speedup is None:
+        return ""
+    nfe = (
+        f"{student.network_calls} NFE instead of {base.network_calls}" if speedup.network_calls not in (None, 1) else ""
+    )
+    if speedup.end_to_end is None:
+        return nfe and f"it takes {nfe}"
+    faster = f"it is {'about ' * bool(speedup.doubt)}{rounded(speedup.end_to_end)} times as fast"
+    return f"{faster}, with {nfe}" if nfe else faster
+
+
+def _and(items: Sequence[str]) -> str:
+    return f"{', '.join(items[:-1])} and {items[-1]}" if len(items) > 1 else items[0]
 
 
 def gained_and_kept(comparison: Comparison) -> str:
@@ -37,6 +99,8 @@ def gained_and_kept(comparison: Comparison) -> str:
             other_changes.append(_in_words(change))
         if kept and change.judged.stopped > 0:
             caveats.append(_stopped(change))
+        if kept and kept.share > 1 and noun in RAISED_BY_ARTEFACTS and comparison.fails_on_quality:
+            caveats.append(ARTEFACT_CAVEAT)
     clauses = [str(comparison.speedup or ""), f"keeps {' and '.join(shares)}" if shares else "", *other_changes]
     sentence = "; ".join(filter(None, clauses)) or "no metric can be compared"
     return f"{sentence}, but {' and '.join(caveats)}" if caveats else sentence
@@ -71,17 +135,7 @@ def _by_noun(comparison: Comparison, nouns: Mapping[str, str]) -> dict[str, Chan
 
 def _share_kept(change: Change) -> Kept | None:
     """None if the metric has no such share, or too few prompts for one."""
-    if change.scale == Ratio.name:
-        interval = change.judged.interval
-        if interval is None or words.unknown(change):
-            return None
-        return Kept(1 + change.judged.change, 1 + interval.low, 1 + interval.high)
-    if spec(change.metric).direction == "higher" and change.base > 0 and change.n > 1:
-        base = np.array([prompt.base for prompt in change.prompts])
-        student = np.array([prompt.student for prompt in change.prompts])
-        interval = stats.ratio_interval(student, base)
-        return Kept(change.student / change.base, interval.low, interval.high)
-    return None
+    return None if words.unknown(change.of_means) else change.kept
 
 
 def _in_words(change: Change) -> str:

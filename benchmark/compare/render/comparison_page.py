@@ -17,6 +17,7 @@ from pdmd.io.files import write_text
 from ...metrics.table import spec, title
 from ...report import markup
 from ...report.exhibits import PageMedia
+from ...report.flow_plot import flow_plot
 from ...report.results_page import PromptGroup, each_once, first_samples, gallery
 from ..judge.comparison import Change, Comparison
 from . import words
@@ -38,19 +39,16 @@ def page(comparison: Comparison, folder: Path | None) -> str:
         means[base][change.metric] = {prompt.id: prompt.base for prompt in change.prompts}
         means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
     margins = {o.metric: o.margin for o in comparison.outcomes}
+    sides = {base: comparison.results.base, student: comparison.results.student}
     return markup.render(
         "compare/render/comparison.html.j2",
         title=words.headline(comparison),
         comparison=comparison,
         words=words,
         findings=findings_of(comparison),
-        forests={c.metric: forest(c, margins.get(c.metric)) for c in comparison.changes},
-        **gallery(
-            {base: comparison.results.base, student: comparison.results.student},
-            means,
-            folder,
-            prompts_to_show(comparison),
-        ),
+        forests={c.metric: forest(c.of_means, margins.get(c.metric)) for c in comparison.changes},
+        flows=flow_plot(sides),
+        **gallery(sides, means, folder, prompts_to_show(comparison)),
     )
 
 

@@ -19,7 +19,7 @@ from ..align.aligned_results import AlignedResults
 from ..judge.comparison import JSON_KEYS, Change, Comparison, PromptChange
 from ..judge.gates import FAILED, NOT_MEASURED
 from . import words
-from .answer import gained_and_kept
+from .answer import gained_and_kept, lead
 from .next_step import next_step
 
 SHOWN_PROMPTS = 5  # with the greatest losses, and as many with the greatest gains, for each metric in Markdown
@@ -39,6 +39,7 @@ def findings_of(comparison: Comparison, columns: int = len(words.METRIC_HEAD)) -
         legend=words.metric_legend(comparison),
         notes=words.notes(comparison),
         next_step=next_step(comparison),
+        lead=lead(comparison),
     )
 
 

@@ -7,16 +7,16 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 from ...metrics.sets.pairs import MAX_IMAGES
-from ...paired_tests import MIN_PROMPTS
 from ...speed import SPEED
 from ...suites import SUITES, UNCONDITIONAL, load_prompts
 from ..judge.comparison import Comparison
 from ..judge.gates import FAILED, UNDECIDED, Outcome
+from .more_seeds import MAX_ADVISED_SEEDS, how_to_add_seeds, next_seeds, recorded_command, seeds_needed
 from .remedies import remedy
-from .words import advice, needed
+from .words import more_prompts, needed
 
-#: The advice never asks for more seeds per prompt or a wider margin than this.
-MAX_SEEDS, MAX_MARGIN = 16, 0.5
+#: The advice never asks for a wider margin than this.
+MAX_MARGIN = 0.5
 MISSING = 'make the missing samples, or accept them with allow = ["missing"] above the gates in --gates FILE'
 
 
@@ -45,15 +45,17 @@ def _ways_to_decide(comparison: Comparison) -> Iterator[str]:
     undecided = [outcome for outcome in comparison.outcomes if outcome.status == UNDECIDED and outcome.needed]
     if not comparison.has_prompts:
         if comparison.suite == UNCONDITIONAL and needed(comparison) <= MAX_IMAGES:
-            yield f"{advice(comparison)} (a larger --limit in the benchmark of both models)"
+            yield f"{more_prompts(comparison)} (a larger --limit in the benchmark of both models)"
         yield "widen the margins with --gates FILE"
         return
-    if comparison.results.show_other_scenes:
-        yield "sample both models from the same noise, which needs far fewer prompts (these pairs show other scenes)"
-    yield advice(comparison) + _where_prompts_are(comparison)
-    seeds = _seeds_needed(comparison, undecided) if undecided else ""
+    seeds = next_seeds(comparison)
     if seeds:
-        yield seeds
+        yield how_to_add_seeds(seeds, recorded_command(comparison))
+    elif comparison.results.show_other_scenes:
+        yield "sample both models from the same noise, which needs far fewer prompts (these pairs show other scenes)"
+    yield ("compare more prompts" if seeds else more_prompts(comparison)) + _where_prompts_are(comparison)
+    if not seeds and 0 < seeds_needed(comparison) <= MAX_ADVISED_SEEDS:
+        yield f"make at least {seeds_needed(comparison)} seeds for each of these prompts"
     if margins := _margins_that_pass(comparison, undecided):
         yield f"accept what is shown so far, with these margins in --gates FILE: {', '.join(margins)}"
 
@@ -76,21 +78,10 @@ def _where_prompts_are(comparison: Comparison) -> str:
     return f", {'starting with' if too_few else 'such as'} the suite's {available}: {command}"
 
 
-def _seeds_needed(comparison: Comparison, undecided: Sequence[Outcome]) -> str:
-    """Advice on how many seeds would decide the gates with the same prompts. The number is a lower bound, because more
-    seeds only help if the losses vary by chance and not by prompt."""
-    by_prompt = comparison.results.readable[1]
-    if len(by_prompt) < MIN_PROMPTS:
-        return ""
-    seeds_now = min(map(len, by_prompt.values()))
-    seeds = math.ceil(seeds_now * max(outcome.needed or 0 for outcome in undecided) / len(by_prompt))
-    return f"make at least {seeds} seeds for each of these prompts" if seeds <= MAX_SEEDS else ""
-
-
 def _margins_that_pass(comparison: Comparison, undecided: Sequence[Outcome]) -> list[str]:
     """The margins, rounded up, within which the losses are shown to stay. Empty unless they decide everything."""
-    changes = {change.metric: change for change in comparison.changes}
-    margins = {outcome.metric: math.floor(100 * changes[outcome.metric].losses[1] + 1) / 100 for outcome in undecided}
+    highest = {change.metric: max(change.losses[1], change.of_means.losses[1]) for change in comparison.changes}
+    margins = {outcome.metric: math.floor(100 * highest[outcome.metric] + 1) / 100 for outcome in undecided}
     others = [name for name, status in comparison.statuses.items() if status == UNDECIDED and name not in margins]
     if others or any(not outcome.margin < margins[outcome.metric] <= MAX_MARGIN for outcome in undecided):
         return []

@@ -10,6 +10,7 @@ from pdmd.errors import UserError
 from pdmd.plan import Regression
 
 from ...metrics.table import DIS
+from ...report.markdown import is_untrained
 from ...results.result import Result
 from ...suites import MIXTURE, UNCONDITIONAL
 
@@ -25,7 +26,7 @@ SYMPTOMS = {
     STILL: "optical_flow dynamic_degree still halted dead",
     ALIKE: "dinov3_similarity lpips factor_diversity seeds_alike prompts_alike pictures_alike twin repeat",
     OFF_PROMPT: "fidelity prompt_match content dinov3_likeness stranger words_right camera_followed",
-    UNFINISHED: "soft hazy pale dim noisy static imaging_quality",
+    UNFINISHED: "soft hazy pale dim noisy static imaging_quality sharpness",
     BURNT: "garish harsh plastic sharpened tinted drifting",
     UNSTABLE: "blank blocky seamed flicker unsteady steadiness jerky again cut",
     FAR: "kernel_distance frechet_distance precision coverage mode_weights mode_spread",
@@ -40,12 +41,15 @@ class Training:
     method: str | None = None
     guidance: float | None = None
     checkpoints: int | None = None
+    finished_rollouts: bool = False  # whether its critic learnt from them
 
 
 def remedy(name: str, student: Result) -> str:
     """The diagnosis for a failed metric or artefact, and what to try; empty if the name has none."""
     for diagnosis, symptoms in SYMPTOMS.items():
         if name.removesuffix(DIS) in symptoms.split():
+            if is_untrained(student):
+                return f"{diagnosis}: it is an undistilled baseline, so give it more steps, or distil it"
             ways = [way for way, applies in _ways(student, training_of(student))[diagnosis].items() if applies]
             return f"{diagnosis}{': ' if ways else ''}{'; or '.join(ways)} (docs/symptoms.md)"
     return ""
@@ -59,11 +63,16 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
     was_guided = has_prompts and (training.guidance is None or training.guidance > 1)
     may_have_earlier = training.checkpoints is None or training.checkpoints > 1
     than_now = "" if training.guidance is None else f" than {training.guidance:g}"
-    higher_guidance = {f"train with a higher guidance{than_now}": has_prompts}
+    keeps_motion = method in ("phased", "trajectory")
     lower_guidance = {f"train with a lower guidance{than_now}": was_guided}
     more_steps = {"give it several steps, with --method phased": model.get("steps") == 1}
     return {
-        STILL: higher_guidance | more_steps,
+        STILL: {
+            f"use --method phased or trajectory in place of {method or 'another method'}": not keeps_motion,
+            "keep sgts, and add --set fake_samples=finished": method == "sgts" and not training.finished_rollouts,
+            "give it several steps, with --set steps=4": keeps_motion and model.get("steps") == 1,
+            f"train with a higher guidance{than_now}": has_prompts and (keeps_motion or method is None),
+        },
         ALIKE: lower_guidance | more_steps | {"use --method phased in place of sgts": method in (None, "sgts")},
         OFF_PROMPT: {
             "train on prompts like these": has_prompts,
@@ -73,7 +82,11 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
             "check its steps and shift when sampling": not is_by_pdmd,
             "train longer, or with a higher lr": True,
         },
-        BURNT: {"sample the student without guidance": not is_by_pdmd and model.get("guidance") != 1} | lower_guidance,
+        BURNT: {
+            "sample the student without guidance": not is_by_pdmd and model.get("guidance") != 1,
+            "take an earlier checkpoint": may_have_earlier,
+            **lower_guidance,
+        },
         UNSTABLE: {
             "take an earlier checkpoint": may_have_earlier,
             "train with half the lr": True,
@@ -100,4 +113,5 @@ def training_of(student: Result) -> Training:
         return Training()
     weights = recorded if isinstance(recorded, list) else [recorded]
     guidance = max((weight for weight in weights if isinstance(weight, int | float)), default=None)
-    return Training(config.method, guidance, len(list((folder.parent / CHECKPOINTS).glob("step-*"))))
+    checkpoints = len(list((folder.parent / CHECKPOINTS).glob("step-*")))
+    return Training(config.method, guidance, checkpoints, config.fake_samples == "finished")

@@ -8,12 +8,14 @@ from dataclasses import dataclass, replace
 
 from ...features.weights import SOURCES, can_run, fetch_command
 from ...metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, compares_seeds, spec, title
-from ...paired_tests import FLOW_FLOOR, UNDECIDED, Ratio, Share
+from ...paired_tests import UNDECIDED, Ratio, Share
+from ...report.overview import DISTANCE, DISTANCE_LEGEND, distance_text
 from ...speed import SPEED
 from ...stats import Interval
 from ..gate_files import NON_INFERIOR
 from ..judge.comparison import DECIMALS, Change, Comparison
-from ..judge.gates import ABOVE_CHANCE, BY_FLOW, FAILED, NOT_MEASURED, PASSED, Outcome
+from ..judge.gates import ARTEFACT_CAVEAT, FAILED, MEAN_FLOW, NOT_MEASURED, OTHER_EVIDENCE, PASSED, Outcome
+from .more_seeds import next_seeds
 from .sampling import SAMPLING, other_sampling
 
 UNGUARDED = "nothing here checks that the samples show their prompts: look at them before you trust a gain"
@@ -21,7 +23,6 @@ METRIC_HEAD = ("metric", "base", "student", "change", "n", "p")
 NARROW = 4  # this many of the columns fit on a phone and in a small terminal
 SAME_FILES = "both folders hold the same files: was the student's LoRA applied?"
 MAX_KNOWN_FACTOR = 10  # a change is "unknown" if its interval includes both 0 and this factor
-RATIO_LEGEND = "For optical flow: the average factor by which a moving prompt changed, not the change of the two means."
 GATE_HEAD = ("gate", "allowed loss", "loss", "catches")
 
 
@@ -76,7 +77,12 @@ def with_gate(metric: str) -> str:
 
 
 def advice(comparison: Comparison) -> str:
-    """Such as "compare about 970 prompts"."""
+    """Such as "compare about 970 prompts", or "measure with --seeds 4" if pdmd sampled both models."""
+    seeds = next_seeds(comparison)
+    return f"measure with --seeds {seeds}" if seeds else more_prompts(comparison)
+
+
+def more_prompts(comparison: Comparison) -> str:
     n, what = needed(comparison), "prompts" if comparison.has_prompts else "samples"
     return f"compare about {n} {what}" if n else f"compare more {what}"
 
@@ -84,10 +90,7 @@ def advice(comparison: Comparison) -> str:
 def needed(comparison: Comparison) -> int:
     """How many prompts, or samples without prompts, will probably decide what is undecided, rounded up to two digits;
     0 if that is not known."""
-    outcomes = [*comparison.outcomes]
-    if first := comparison.first:
-        outcomes += [outcome for outcome in first.outcomes if outcome.metric in first.lost]
-    n = max((outcome.needed or 0 for outcome in outcomes), default=0)
+    n = comparison.prompts_needed
     if not comparison.has_prompts:
         base = comparison.results.base
         n = n * len(base.items) // len(base.by_prompt)
@@ -115,17 +118,17 @@ def current_answers(comparison: Comparison) -> list[MetricAnswer]:
     """The answers about the current baseline only."""
     outcomes = {o.metric: o for o in comparison.outcomes if o.status != NOT_MEASURED}
     changes = {c.metric: c for c in comparison.changes}
-    sentences = []
-    if speed_gate := outcomes.pop(SPEED, None):
-        sentences.append(MetricAnswer(SPEED, speed_gate.reason, speed_gate.status))
-    elif comparison.speedup:
-        sentences.append(MetricAnswer(SPEED, str(comparison.speedup), ""))
-    sentences += [answer(changes.get(metric), outcome) for metric, outcome in outcomes.items()]
+    speed_gate = outcomes.pop(SPEED, None)
+    sentences = [answer(changes.get(metric), outcome) for metric, outcome in outcomes.items()]
     sentences += [answer(change, None) for metric, change in changes.items() if metric not in outcomes]
     for count in comparison.faults:
         if count.student > count.base:
             sentences.append(MetricAnswer(count.name, count.text, count.status if count.status != PASSED else ""))
     sentences += [MetricAnswer(preference.name, str(preference), "") for preference in comparison.people]
+    if speed_gate:
+        sentences.append(MetricAnswer(SPEED, speed_gate.reason, speed_gate.status))
+    elif comparison.speedup:
+        sentences.append(MetricAnswer(SPEED, str(comparison.speedup), ""))
     if remarks := other_sampling(comparison.results.base.result, comparison.results.student.result):
         sentences.append(MetricAnswer(SAMPLING, "; ".join(remarks), ""))
     return sorted(sentences, key=lambda a: a.status != FAILED)
@@ -145,9 +148,27 @@ def answer(change: Change | None, outcome: Outcome | None) -> MetricAnswer:
         text = change_words(change)
     elif outcome.bound is None:
         text = f"{change_words(change)} in {change.n} prompt{'s' * (change.n != 1)}, too few to judge"
+    elif outcome.reason.endswith(ARTEFACT_CAVEAT):
+        text = f"{change_words(change)}, but {ARTEFACT_CAVEAT}"
+    elif rests_on_typical_prompt(change, outcome):
+        text = f"{change_words(change)}; in the typical prompt {_mean_words(change)}{limit(change, outcome)}"
     else:
-        text = change_words(change) + limit(change, outcome)
+        text = change_words(change) + limit(change.of_means, outcome)
     return MetricAnswer(change.metric, text, status)
+
+
+def rests_on_typical_prompt(change: Change, outcome: Outcome) -> bool:
+    """Whether the change of the two means does not explain a gate's status, but that of the typical prompt does."""
+    (least, most), (mean_least, mean_most) = change.losses, change.of_means.losses
+    if outcome.status == PASSED:
+        return (
+            outcome.reason not in OTHER_EVIDENCE
+            and change.judged.interval is not None
+            and most < outcome.margin < mean_most
+        )
+    if outcome.status == FAILED and outcome.require != NON_INFERIOR:
+        return outcome.reason != MEAN_FLOW and mean_least < min(least, outcome.margin) and most > outcome.margin
+    return mean_most < outcome.margin < most
 
 
 def limit(change: Change, outcome: Outcome) -> str:
@@ -157,7 +178,7 @@ def limit(change: Change, outcome: Outcome) -> str:
     still = change.judged.stopped > outcome.margin * change.n
     if most <= 0 and not still:
         return ""
-    if outcome.reason in (BY_FLOW, ABOVE_CHANCE):
+    if outcome.reason in OTHER_EVIDENCE:
         return f", {outcome.reason}"
     if outcome.status == PASSED:
         surely, against = most < outcome.margin or math.isclose(most, outcome.margin), "within"
@@ -173,6 +194,7 @@ def limit(change: Change, outcome: Outcome) -> str:
 def change_words(change: Change) -> str:
     """A change with its interval, such as "36 % less motion (34 to 38)" or "no clear change (7.1 % less to 5.6 % more
     motion)"."""
+    change = change.of_means
     judged = change.judged
     if judged.stopped <= 0:
         return _mean_words(change)
@@ -251,14 +273,9 @@ def notes(comparison: Comparison) -> list[str]:
     underpowered = [f"{title(o.metric)} {sensitivity(o, '')}" for o in comparison.outcomes if o.blind]
     what = "prompts" if comparison.has_prompts else "samples"
     too_few_prompts = [f"too few {what}: {', '.join(underpowered)}"] if underpowered else []
-    still = [
-        f"{title(c.metric)} over all {c.n} prompts: {with_interval(c.change, c.interval, c.scale)}; still ones count "
-        f"as {FLOW_FLOOR} pixels a frame"
-        for c in comparison.changes
-        if c.judged.n < c.n
-    ]
+    distance = [f"{DISTANCE}: {distance_text(comparison.distance)}; {DISTANCE_LEGEND}"] if comparison.distance else []
     coverage = [str(comparison.coverage)] if comparison.coverage else []
-    return [*coverage, *too_few_prompts, *still, *comparison.notes, *unguarded, *_not_judged(comparison, judged)]
+    return [*distance, *coverage, *too_few_prompts, *comparison.notes, *unguarded, *_not_judged(comparison, judged)]
 
 
 def _not_judged(comparison: Comparison, judged: Set[str]) -> Iterator[str]:
@@ -282,7 +299,7 @@ def _not_judged(comparison: Comparison, judged: Set[str]) -> Iterator[str]:
 def metric_rows(comparison: Comparison) -> list[list[str]]:
     """The table of metrics, under METRIC_HEAD."""
     rows = []
-    for c in comparison.changes:
+    for c in (change.of_means for change in comparison.changes):
         base, student = (f"{c.base:.4g}", f"{c.student:.4g}") if c.n else ("–", "–")
         change = "unknown" if unknown(c) else with_interval(c.judged.change, c.judged.interval, c.scale)
         n = str(c.n) if c.judged.n == c.n else f"{c.judged.n} of {c.n}"
@@ -325,8 +342,7 @@ def origins(comparison: Comparison) -> list[tuple[str, str]]:
 
 
 def metric_legend(comparison: Comparison) -> str:
-    legend = f"Change: student against base, with its {100 * comparison.level:g} % interval over {comparison.units}."
-    return f"{legend} {RATIO_LEGEND}" if Ratio.name in comparison.scales.values() else legend
+    return f"Change: student against base, with its {100 * comparison.level:g} % interval over {comparison.units}."
 
 
 def gate_legend(comparison: Comparison) -> str:

@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 
+import cv2
 import numpy as np
 
 T = TypeVar("T")
@@ -17,6 +18,12 @@ NO_FRAME_RATE = "the file states no frame rate, which it needs"
 def magnitude(flow: np.ndarray) -> np.ndarray:
     """The lengths (...) of vectors (..., 2)."""
     return np.sqrt(flow[..., 0] ** 2 + flow[..., 1] ** 2)
+
+
+def squared_difference(picture: np.ndarray, distance: int) -> float:
+    """The mean squared difference between the pixels of a picture (H, W) at this distance, summed over both axes."""
+    pairs = (picture[:, distance:], picture[:, :-distance]), (picture[distance:], picture[:-distance])
+    return sum(cv2.norm(*pair, cv2.NORM_L2SQR) / pair[0].size for pair in pairs)
 
 
 def mean(values: Iterable[float]) -> float:

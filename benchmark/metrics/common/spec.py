@@ -36,6 +36,7 @@ class MetricSpec:
     ends           words for the first and the last prompt in pictures that are sorted by this metric. The first
                    metric of a result that has these words sorts its pictures
     needs_prompt   whether `of_sample` needs the prompt
+    key_frames     whether `of_sample` gets only a clip's first, middle and last frame, which saves decoding it again
     everywhere     whether all suites measure `of_sample`, and not only the suites that name the metric
     max_margin     a gate's margin must be below this, which catches a percentage that was meant as a share
     version        raise it if you change the metric's numbers, so that cached scores are measured again
@@ -68,6 +69,7 @@ class MetricSpec:
     of_seeds: Callable[[SeedsView], float] | None = None
     of_flow: Callable[[ClipView], FlowMeter] | None = None
     details: Callable[[ClipsByPrompt], dict[str, Any]] | None = None
+    key_frames: bool = False
 
     def __post_init__(self) -> None:
         check_choices(self)

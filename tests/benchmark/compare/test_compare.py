@@ -125,7 +125,7 @@ def test_the_change_is_new_against_old_on_the_metric_s_scale(old, tmp_path) -> N
         assert 0 < seen.interval.low < seen.change < seen.interval.high
     assert change.verdict == "better"
     assert change.old == pytest.approx(before.mean())
-    assert words.metric_legend(comparison).endswith("not the change of the two means.")
+    assert change.kept.share == pytest.approx(after.mean() / before.mean())
     assert change.prompts[0].loss == 0  # still clips did not move
     assert change.prompts[-1].loss == min(m.loss for m in change.prompts) < -1
     assert comparison.passed
@@ -133,14 +133,14 @@ def test_the_change_is_new_against_old_on_the_metric_s_scale(old, tmp_path) -> N
 
 def test_clips_that_stop_are_a_loss_of_their_own_and_part_of_the_change(old, tmp_path) -> None:
     values = flow(1)
-    stopped = np.flatnonzero(values["optical_flow_dis"] > FLOW_FLOOR)[:20]
+    stopped = np.flatnonzero(values["optical_flow_dis"] > FLOW_FLOOR)[:22]
     values["optical_flow_dis"][stopped] = 0
     comparison = compare(old, write(tmp_path / "new", values))
     change = next(c for c in comparison.changes if c.metric == "optical_flow_dis")
     assert (comparison.failed, change.verdict) == (["optical_flow_dis"], "worse")
-    assert (change.judged.change, change.judged.stopped) == (0, 20)
+    assert (change.judged.change, change.judged.stopped) == (0, 22)
     assert change.change < -0.4
-    assert any(f"over all {N} prompts: -4" in note for note in words.notes(comparison))
+    assert change.kept.share == pytest.approx(change.student / change.base)
 
 
 def test_motion_gained_by_breaking_up_is_no_gain(old, tmp_path) -> None:
@@ -414,7 +414,7 @@ def test_junit_is_well_formed_whatever_the_names_hold(old, tmp_path) -> None:
     suite = root.find("testsuite")
     assert suite is not None
     cases = {case.get("name"): case for case in suite.iter("testcase")}
-    assert (suite.get("tests"), suite.get("failures"), suite.get("skipped")) == ("11", "1", "8")
+    assert (suite.get("tests"), suite.get("failures"), suite.get("skipped")) == ("12", "1", "9")
     failure = cases["optical_flow_dis"].find("failure")
     assert failure is not None
     assert 'torn at <0> & "1"⟨U+000B⟩⟨U+0000⟩' in failure.get("message", "")
@@ -454,7 +454,7 @@ def test_undecided_is_one_word_for_people_and_programs(tmp_path) -> None:
     options = "--markdown", said[0], "--junit", said[1], "--json", said[2]
     code, text = run("compare", old, new, *options)
     assert code == 0
-    assert re.match("motion: b against a: undecided, compare about [0-9]+0 prompts", text)
+    assert re.match("motion: b against a: undecided, measure with --seeds [2-4]", text)
     assert run("compare", old, new, "--fail-if-undecided")[0] == 1
     assert "undecided" in said[0].read_text().splitlines()[0]
     assert "undecided" in ET.fromstring(said[1].read_bytes()).find(".//skipped[@message]/..").find("skipped").get(
@@ -482,7 +482,7 @@ def test_a_joint_report_suggests_a_comparison_with_the_base_first(tmp_path) -> N
         for name, kind in kinds.items()
     ]
     report = compare_and_report(results, tmp_path / "both")[0][0].read_text()
-    assert "student against teacher:" in report
+    assert "student passed:" in report
     assert report.endswith("`pdmd compare ../teacher ../student`\n")
 
 
@@ -567,7 +567,7 @@ def test_a_loss_since_the_first_baseline_can_be_undecided(old, tmp_path) -> None
     accept(tmp_path / "base", old, "the first")
     accept(tmp_path / "base", write(tmp_path / "v1", moved(0.75)), "the second")
     comparison = compare(tmp_path / "base", write(tmp_path / "v2", moved(0.7)))
-    assert re.search(r"undecided, compare about \d+0 prompts$", comparison.summary[0])
+    assert re.search(r"undecided, measure with --seeds \d$", comparison.summary[0])
     assert comparison.first.summary[0] == comparison.summary[0].replace("v1", "old")
     cases = ET.fromstring(formats.junit(comparison)).iter("testcase")
     own, first = (case for case in cases if case.get("name") == "optical_flow_dis")

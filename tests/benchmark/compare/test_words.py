@@ -26,12 +26,12 @@ def said(metric: str, old: np.ndarray, new: np.ndarray, margin: float, require: 
 @pytest.mark.parametrize(
     ("factor", "spread", "margin", "expected"),
     [
-        (0.64, 0.2, 0.2, "36 % less motion (33 to 39), more than the 20 % allowed: FAILED"),
-        (0.9, 0.2, 0.2, "10 % less motion (5.2 to 15), within the 20 % allowed: passed"),
-        (0.85, 0.5, 0.2, "15 % less motion (3.2 to 25), perhaps more than the 20 % allowed: undecided"),
-        (0.75, 0.5, 0.2, "25 % less motion (15 to 34), probably more than the 20 % allowed: undecided"),
-        (1.0, 0.2, 0.2, "no clear change (5.1 % less to 5.3 % more motion), within the 20 % allowed: passed"),
-        (1.5, 0.2, 0.2, "50 % more motion (42 to 58): passed"),
+        (0.64, 0.2, 0.2, "35 % less motion (31 to 38), more than the 20 % allowed: FAILED"),
+        (0.9, 0.2, 0.2, "8.2 % less motion (3.5 to 13), within the 20 % allowed: passed"),
+        (0.75, 0.5, 0.2, "15 % less motion (5.2 to 26), perhaps more than the 20 % allowed: undecided"),
+        (0.77, 0.2, 0.2, "21 % less motion (17 to 25), probably more than the 20 % allowed: undecided"),
+        (1.0, 0.2, 0.2, "no clear change (3.2 % less to 7.3 % more motion), within the 20 % allowed: passed"),
+        (1.5, 0.2, 0.2, "53 % more motion (45 to 61): passed"),
         (1.0, 0.0, 0.2, "no change: passed"),
     ],
 )

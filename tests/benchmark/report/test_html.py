@@ -289,7 +289,7 @@ def test_several_results_share_a_table_and_a_page(images, tmp_path, cli) -> None
     found = checked(tmp_path / "both" / "report.html")
     assert sum(tag == "img" for tag, _ in found.tags) == 2 * 3 * 8
     prose = " ".join(found.text.split())
-    assert re.search(r"two against one: keeps .* 0 % of the prompt accuracy .* prompt accuracy: 1 worse", prose)
+    assert re.search(r"two is undecided: it keeps .* 0 % of the prompt accuracy .* prompt accuracy: 1 worse", prose)
     assert "0.708" not in found.text  # the paper's numbers say nothing about the built-in world
     checked(images / "report.html")
 

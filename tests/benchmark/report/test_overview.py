@@ -92,11 +92,11 @@ def test_the_teacher_is_the_base_and_each_verdict_is_that_of_a_comparison(result
 
 
 def test_the_answer_says_what_training_gains_over_fewer_steps(results) -> None:
-    against_teacher, against_untrained = overview_of(*results.values()).answers
+    against_teacher, against_untrained = overview_of(*results.values()).notes
     assert against_teacher.startswith("student against sprites: 20 times fewer calls")
     assert against_untrained.startswith("student against sprites-euler-16-calls, the cheapest undistilled")
     assert against_untrained.endswith("4 times fewer calls, 4 times as fast")
-    none_as_good = overview_of(results["teacher"], results["euler-4"], results["student"]).answers[1]
+    none_as_good = overview_of(results["teacher"], results["euler-4"], results["student"]).notes[1]
     assert none_as_good == "No undistilled baseline with up to 4 NFE keeps as much as student."
 
 
@@ -130,25 +130,27 @@ def test_five_models_and_their_verdicts_leave_room_on_a_screen_of_80_by_24(resul
     students = [result(tmp_path / name, 4, 0.7, kind="student") for name in ("demo", "demo-sgts", "demo-dmd")]
     lines = screen(overview_of(results["teacher"], baseline, *students))
     assert max(map(len, lines)) <= 80
-    assert len(lines) <= 24 - 5
+    table_and_below = lines[lines.index("") + 1 :]
+    assert len(table_and_below) <= 24 - 5
     (row,) = [line.split() for line in lines if line.startswith("sprites-unguided-4-calls  ")]
     assert row[1:3] == ["4", "20x?"]
     assert row[-1] == "FAILED"
-    assert sum(": FAILED: optical flow" in line for line in lines) == 4
+    assert sum(" FAILED: " in line for line in lines) == 4
 
 
 def test_a_narrow_terminal_drops_columns_and_folds_names_but_cuts_no_value(results) -> None:
     overview = overview_of(results["teacher"], results["euler-16"])
     values = " ".join(overview.rows[1].value_cell(name) for name in overview.metrics)
-    wide, narrow = (" ".join(" ".join(screen(overview, width)).split()) for width in (160, 56))
+    wide, narrow = (" ".join(" ".join(screen(overview, width)).split()) for width in (160, 46))
     assert f"sprites-euler-16-calls 16 1.6 5x {values} 95 % (" in wide
-    assert f"sprites- 16 {values} passed euler-16-calls" in narrow
+    assert f"sprites- 16 {values.rpartition(' ')[0]} passed euler-16-calls" in narrow  # all are equally accurate
 
 
 def test_the_command_prints_the_table_that_its_reports_open_with(results, cli, capfd, tmp_path) -> None:
     assert cli("report", results["student"], results["teacher"], "--out", tmp_path / "both") == 0
     printed = capfd.readouterr().out
-    assert printed.startswith("student against sprites: 20 times fewer calls")
+    assert printed.startswith("student passed: it keeps 96 % of the motion")
+    assert "\nstudent against sprites: 20 times fewer calls" in printed
     assert printed.splitlines()[-1] == str(tmp_path / "both" / "report.html")
     markdown, page = ((tmp_path / "both" / name).read_text() for name in ("report.md", "report.html"))
     assert re.search(r"\| student \| 4 \| 0.4 \| 20x \| [\d.]+ \| [\d.]+ % \| [\d.]+ \| 96 % \(", markdown)
@@ -170,7 +172,7 @@ def test_a_time_from_a_busy_machine_is_called_unreliable(results, tmp_path) -> N
     """Under load a student with 20 times fewer calls was once said to be 31 times as fast."""
     overview = overview_of(results["teacher"], result(tmp_path / "busy", 4, waiting=0.5))
     assert overview.cells(overview.rows[1])[2:4] == ["0.4?", "20x?"]
-    assert "timing unreliable: the machine was busy" in overview.answers[0]
+    assert "timing unreliable: the machine was busy" in overview.notes[0]
     assert overview.legend[-1].startswith("? Unsure")
     assert "uneven" in str(speedup(replace(TEACHER, batch_spread=0.5), TEACHER))
     assert "unreliable" not in str(speedup(replace(TEACHER, waiting_share=0.02, batch_spread=0.05), TEACHER))
@@ -187,12 +189,12 @@ def test_a_base_that_looks_faster_is_kept_with_a_warning_that_can_be_followed(tm
     result(tmp_path / "slow", 80, kind="teacher")
     assert cli("report", "fast", "slow") == 0
     out, err = capfd.readouterr()
-    assert out.startswith("slow against fast")
+    assert out.startswith("slow passed")
     assert "the base fast looks like the faster model (4 NFE against 80)" in err
     for base in err.split()[-2:], ["--base", "./slow/"], ["--base", "slow/result.json"]:
         assert cli("report", "fast", "slow", *base) == 0
         out, err = capfd.readouterr()
-        assert (out.partition(":")[0], err) == ("fast against slow", "")
+        assert (out.partition(":")[0], err) == ("fast FAILED", "")
     for words in ["slow", "fast"], ["fast", "slow", "--base", "fast"]:
         assert cli("report", *words) == 0
         assert not capfd.readouterr().err

@@ -1,0 +1,50 @@
+"""Sharpness: how much fine detail a sample has. It needs no network, and differs so much between scenes that it only
+means something against a base.
+
+A frame's value is by how much the mean squared difference of grey pixels grows from a distance of 1 pixel to 2. Grain
+adds the same at both distances, so it neither hides blur nor counts as detail. Lower contrast does lower the value,
+which is how fog shows in small or enlarged images. A clip has the value of its least sharp key frame, because few-step
+clips often fall apart at their ends.
+"""
+
+from __future__ import annotations
+
+import math
+
+import cv2
+import numpy as np
+
+from ..common.arithmetic import squared_difference
+from ..common.inputs import SampleView
+from ..common.spec import MetricSpec, bounded
+
+#: A blank frame has this value, so that ratios stay finite.
+MIN_SHARPNESS = 0.25
+#: In pure noise the growth is 0 up to chance. This share of the difference at 1 pixel then takes its place.
+NOISE_SHARE = 0.1
+
+
+def frame_sharpness(frame: np.ndarray) -> float:
+    """The sharpness of a frame, uint8 (H, W, 3), in squared grey levels."""
+    if min(frame.shape[:2]) <= 2:
+        return MIN_SHARPNESS
+    grey = cv2.cvtColor(np.ascontiguousarray(frame), cv2.COLOR_RGB2GRAY)
+    near, far = squared_difference(grey, 1), squared_difference(grey, 2)
+    return max(far - near, NOISE_SHARE * near, MIN_SHARPNESS)
+
+
+def sharpness(sample: SampleView) -> float:
+    return min(frame_sharpness(frame) for frame in sample.frames)
+
+
+SPEC = MetricSpec(
+    unit="squared grey levels",
+    direction="higher",
+    better="sharper",
+    worse="less sharp",
+    interval=bounded(0, math.inf),
+    scale="ratio",
+    when_low="frames are blurred or foggy",
+    of_sample=sharpness,
+    key_frames=True,
+)
