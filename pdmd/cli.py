@@ -20,6 +20,7 @@ from pdmd.benchmark.commands.report import report
 from pdmd.benchmark.commands.reproduce import reproduce
 from pdmd.commands.doctor import doctor
 from pdmd.commands.export import export
+from pdmd.commands.help import LAYOUTS, GroupedCommand
 from pdmd.commands.sample import sample
 from pdmd.commands.train import train
 from pdmd.errors import UserError
@@ -35,7 +36,7 @@ app = typer.Typer(
     rich_markup_mode=None,  # rich takes longer to import than all the rest of --help
     context_settings={"max_content_width": 120, "help_option_names": ["-h", "--help"]},
     help="Distil image and video diffusion models into few steps, and measure what was kept.",
-    epilog=f"The pages docs/... that messages name are in {DOCS}",
+    epilog=f"Documentation: {DOCS}",
 )
 #: How each command that takes a LoRA is given one.
 LORA_OPTIONS = {"train": "--set teacher_lora=FILE", "sample": "--lora FILE", "bench": "--lora FILE"}
@@ -53,7 +54,8 @@ def _advice_on_loras(command: str) -> Iterator[None]:
 
 
 for command in train, sample, bench, report, compare, history, prompts, reproduce, export, doctor:
-    app.command()(_advice_on_loras(command.__name__)(command))
+    command_class = GroupedCommand if command.__name__ in LAYOUTS else None
+    app.command(cls=command_class)(_advice_on_loras(command.__name__)(command))
 
 
 def _version(value: bool) -> None:

@@ -52,7 +52,14 @@ class Call:
 def bench(**arguments: Any) -> None:
     """Measure models side by side, or folders of videos and images.
 
-    For a model it generates the suite's samples first.
+    For a model, pdmd first generates the suite's samples. The suites measure:
+
+    \b
+      motion      how much moves: optical flow and dynamic degree
+      motion-i2v  the same, for clips that start from a given first frame
+      diversity   how much a prompt's samples differ: DINOv3 and LPIPS
+      camera      whether the camera moves as the prompt asks
+      text        how many of the requested words can be read
 
     Unconditional models, such as google/ddpm-cifar10-32, have no suite. They are compared with their teacher, and with
     the teacher in fewer steps.

@@ -96,7 +96,7 @@ class Options:
         ),
     ] = None
     domain: Annotated[
-        str | None, typer.Option(help="The prompts that --media shows: open or sprites.  [its manifest's, else open]")
+        str | None, typer.Option(help="The prompt set: open, sprites or pans.  [from the folder's manifest, else open]")
     ] = None
     out: Annotated[
         Path | None, typer.Option(help="The folder for results; --suite all adds one per suite.  [bench/SUITE]")
@@ -154,14 +154,12 @@ class Options:
     batch_size: Annotated[
         int | None,
         typer.Option(
-            help="Samples generated at once. Another size changes their last digits.  "
+            help="Samples generated at once. Changing it changes their rounding.  "
             "[8; fewer if they are large for the GPU, or if a model takes no batches]"
         ),
     ] = None
     clips: Annotated[bool, typer.Option("--clips", help="For diversity: generate clips instead of images.")] = False
-    lossless: Annotated[bool, typer.Option("--lossless", help="Write videos without loss: FFV1 instead of H.264.")] = (
-        False
-    )
+    lossless: Annotated[bool, typer.Option("--lossless", help="Write lossless videos: FFV1 instead of H.264.")] = False
     device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu"
     dtype: Annotated[
         str | None,

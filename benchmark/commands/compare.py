@@ -69,7 +69,7 @@ def compare(
         bool, typer.Option("--fetch", help="Download missing weights into the libraries' caches.")
     ] = False,
     gates: Annotated[
-        Path | None, typer.Option(help="A TOML file of gates (docs/compare.md).  [the suite's default gates]")
+        Path | None, typer.Option(help="A TOML file of gates, which replace the default gates (docs/compare.md).")
     ] = None,
     markdown: Annotated[Path | None, typer.Option(help="Write a pull-request comment to this file.")] = None,
     html: Annotated[
@@ -77,7 +77,7 @@ def compare(
         typer.Option(help="Write a page that can be sent to others.  [compare-BASE-STUDENT.html in --out]"),
     ] = None,
     blind: Annotated[Path | None, typer.Option(help="Write a page for a blind vote.")] = None,
-    question: Annotated[str | None, typer.Option(help="What that page asks.  [Which one do you prefer?]")] = None,
+    question: Annotated[str | None, typer.Option(help="The question on that page.  [Which one do you prefer?]")] = None,
     votes: Annotated[
         list[Path] | None,
         typer.Option(metavar="<path>", help="A file or folder of votes from that page; repeatable."),

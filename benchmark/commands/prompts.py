@@ -23,7 +23,7 @@ def prompts(
     format: Annotated[
         str | None, typer.Option(help="text (one per line), csv or jsonl.  [by the extension of --out, else text]")
     ] = None,
-    domain: Annotated[str, typer.Option(help="open for real models, or sprites for the built-in ones.")] = "open",
+    domain: Annotated[str, typer.Option(help="open for real models; sprites or pans for the built-in ones.")] = "open",
 ) -> None:
     """Print a suite's prompts, or write them to a file.
 

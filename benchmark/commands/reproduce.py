@@ -18,11 +18,16 @@ ALL = "all"
 IN_ALL = ("figure2", "modes", *(name for name, table in TABLES.items() if table.in_all))
 BY_PROTOCOL = (FAST_MOTION, PAPER_BASELINES, THREE_METHODS)  # only these tables need the weights of metrics
 BY_PROTOCOL_TEXT = f"{FAST_MOTION}, {PAPER_BASELINES} and {THREE_METHODS}"
-KNOWN = (*BY_PROTOCOL, *IN_ALL, ALL, *(name for name, table in TABLES.items() if not table.in_all))
+FURTHER = tuple(name for name, table in TABLES.items() if not table.in_all)
+KNOWN = (*BY_PROTOCOL, *IN_ALL, ALL, *FURTHER)
+TABLE_HELP = (
+    f"The main tables are {FAST_MOTION} and {PAPER_BASELINES}. '{ALL}' makes only these: {', '.join(IN_ALL)}. "
+    f"The others are {', '.join((THREE_METHODS, *FURTHER))}."
+)
 
 
 def reproduce(
-    table: Annotated[str, typer.Argument(metavar="TABLE", help=f"{', '.join(KNOWN)}.")],
+    table: Annotated[str, typer.Argument(metavar="TABLE", help=TABLE_HELP)],
     teacher: Annotated[
         str, typer.Option(help="sprites, or the folder of another model trained on its synthetic data set.")
     ] = "sprites",
@@ -40,7 +45,7 @@ def reproduce(
         ),
     ] = None,
     runs: Annotated[Path, typer.Option(help="The folder of students and samples.")] = Path("runs/paper"),
-    out: Annotated[Path, typer.Option(help="The folder of the tables.")] = Path("reports/paper"),
+    out: Annotated[Path, typer.Option(help="The folder of the tables and saved results.")] = Path("reports/paper"),
     weights: Annotated[
         list[str] | None,
         typer.Option(
@@ -52,7 +57,8 @@ def reproduce(
 ) -> None:
     """Test the paper's claims on the built-in models.
 
-    It takes minutes with saved results, and hours without. If it is interrupted, the same command resumes.
+    If --out has saved results, as it does in a clone, the tables are only redrawn from them. To train the students
+    again, which takes hours, give new folders for --runs and --out. After an interruption, the same command resumes.
     """
     check_known(f"there is no table {table!r}", table, KNOWN)
     check_number("--seeds", seeds)
@@ -77,6 +83,7 @@ def reproduce(
     wanted = IN_ALL if table == ALL else (table,)
     comparisons = [name for name in wanted if name in TABLES]
     start = time.monotonic()
+    students_before, results_before = _finished_students(runs), _saved_results(out)
     try:
         if table == FAST_MOTION:
             print(fast_motion.make(options), flush=True)
@@ -96,4 +103,27 @@ def reproduce(
         raise typer.Exit(INTERRUPTED) from None
     if table not in BY_PROTOCOL:
         print(out / "README.md")
+    if "figure2" in wanted:
+        print("trained the networks of figure2, which has no saved results")
+    if table != "figure2":
+        print(_work_done(len(_finished_students(runs) - students_before), len(_saved_results(out) - results_before)))
     print(f"{(time.monotonic() - start) / 60:.0f} minutes")
+
+
+def _finished_students(runs: Path) -> set[Path]:
+    return set(runs.glob("students/**/student/student.json"))
+
+
+def _saved_results(out: Path) -> set[bytes]:
+    """The lines of all files of results. Each line is one measurement of a model."""
+    lines: set[bytes] = set()
+    for file in out.glob("results/*.jsonl"):
+        lines.update(file.read_bytes().splitlines())
+    return lines
+
+
+def _work_done(students: int, measurements: int) -> str:
+    """Says whether the tables rest on new training, or only on saved results."""
+    if students or measurements:
+        return f"students trained: {students}; new measurements: {measurements}"
+    return "students trained: 0; only redrew saved results\nto train again, give new folders for --runs and --out"

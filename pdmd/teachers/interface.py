@@ -23,7 +23,7 @@ if TYPE_CHECKING:  # commands refuse bad input before they load torch
 
 #: What comes with one prompt: an image, uint8 (H, W, 3) of any size, or a tuple of several reference images.
 References: TypeAlias = "np.ndarray | tuple[np.ndarray, ...]"
-#: The built-in teachers, which need no download.
+#: The built-in teachers other than `pans`, which is a module (BUILT_IN_MODULES). None needs a download.
 EMBEDDED = ("sprites", "sprites-i2v", "mixture")
 #: The kinds of models. The first two take no prompts, and their `domain` is their kind.
 MIXTURE, UNCONDITIONAL, PIPELINE, MODULE = "mixture", "unconditional", "pipeline", "module"

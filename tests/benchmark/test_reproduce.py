@@ -268,6 +268,7 @@ def test_a_table_from_the_command_to_the_page(tiny, tmp_path, monkeypatch, cli, 
     other = claim(tmp_path / "runs" / "bench" / "motion")  # another process measures, until this one waits for it
     monkeypatch.setattr("time.sleep", lambda seconds: other.close())
     assert cli(*command, "--runs", "runs") == 0
+    assert "trained: 2;" in capsys.readouterr().out
     page, listed = (out / "target.md").read_text(), (out / "README.md").read_text()
     assert "`pdmd reproduce target --teacher" in page
     for part in ("Images", "Clips"):

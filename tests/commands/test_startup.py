@@ -31,7 +31,7 @@ SLOW = {"torch", "numpy", "scipy", "pandas", "matplotlib", "rich", "diffusers", 
 HELP = """
 import sys
 from pdmd.__main__ import main
-for words in ["--help"], ["--version"], ["train", "--help"], ["reproduce", "--help"]:
+for words in ["--help"], ["--version"], ["train", "--help"], ["bench", "--help"], ["reproduce", "--help"]:
     sys.argv = ["pdmd", *words]
     try:
         main()

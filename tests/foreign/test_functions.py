@@ -99,8 +99,13 @@ def test_its_mistakes_are_named(refused, tmp_path, code, name, message):
 
 def test_a_file_of_settings_never_runs_code(refused, tmp_path):
     folder = write_settings(tmp_path / "downloaded", base="mine.py:make")
-    (folder / "mine.py").write_text("open('ran', 'w')")
+    marker = tmp_path / "ran"
+    for place in folder, tmp_path:  # beside the settings, and in the working folder
+        (place / "mine.py").write_text(f"open({str(marker)!r}, 'w').close()")
     assert "neither a hub id nor a path" in refused("sample", folder, "--prompt", "a fox")
+    assert not marker.exists()
+    refused("sample", "mine.py:make", "--prompt", "a fox")  # a typed name does run the file, which has no `make`
+    assert marker.exists()
 
 
 PICTURE = np.arange(4 * 6 * 3, dtype=np.uint8).reshape(4, 6, 3)

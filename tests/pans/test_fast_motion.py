@@ -26,7 +26,7 @@ def rows_of(page: Path) -> list[str]:
     return [line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("|")]
 
 
-def test_the_page_comes_from_the_saved_results_without_any_training(cli, tmp_path):
+def test_the_page_comes_from_the_saved_results_without_any_training(cli, tmp_path, capfd):
     (tmp_path / "out/results").mkdir(parents=True)
     for name in "results/fast-motion.jsonl", "fast-motion.webp":
         shutil.copy(PAPER / name, tmp_path / "out" / name)
@@ -34,6 +34,7 @@ def test_the_page_comes_from_the_saved_results_without_any_training(cli, tmp_pat
     assert rows_of(tmp_path / "out/fast-motion.md") == rows_of(PAPER / "fast-motion.md")
     assert {file.name for file in (tmp_path / "out").glob("*.png")} == {"fast-motion-blur.png", "fast-motion-speed.png"}
     assert not (tmp_path / "runs").exists()
+    assert re.search("trained: 0.*redrew", capfd.readouterr().out)
 
 
 def test_readme_has_the_pages_figures():

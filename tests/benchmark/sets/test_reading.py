@@ -15,6 +15,7 @@ from pdmd.benchmark.sets.shared_subjects import share_subjects
 from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
 from tests.benchmark.sets.test_sets import encoder  # noqa: F401
+from tests.support.hostile_inputs import Payload
 
 pytestmark = pytest.mark.usefixtures("encoder")
 
@@ -78,14 +79,21 @@ def test_a_zip_tells_images_by_their_content_and_names_what_it_leaves_out(tmp_pa
     ("array", "reason"),
     [
         (images(0) / 255, "holds float64 (24, 32, 40, 3); save the images as one array, uint8"),
-        (np.array([{}] * 24), "holds object"),
         (images(0, 5), "has 5 readable images"),
     ],
 )
-def test_an_npz_without_enough_images_is_refused_and_not_unpickled(tmp_path, cli, capfd, array, reason):
+def test_an_npz_without_enough_images_is_refused(tmp_path, cli, capfd, array, reason):
     np.savez(tmp_path / "a.npz", array)
     assert cli("compare", "a.npz", "a.npz") == 2
     assert reason in capfd.readouterr().err
+
+
+def test_an_npz_of_objects_is_not_unpickled(tmp_path, cli, capfd):
+    marker = tmp_path / "ran"
+    np.savez(tmp_path / "a.npz", np.array([Payload(marker)] * 24))
+    assert cli("compare", "a.npz", "a.npz") == 2
+    assert "holds object" in capfd.readouterr().err
+    assert not marker.exists()
 
 
 def test_the_other_arrays_of_an_npz_are_named(tmp_path, as_sets, cli, capfd):
