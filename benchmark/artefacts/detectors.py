@@ -4,7 +4,7 @@ To add an artefact, write a function that detects it and add a row to ARTEFACTS.
 up from there. If it needs a new statistic, compute that in clip_statistics.py or frame_statistics.py, raise
 STATISTICS_VERSION in scores/cache.py, and name the statistic in `needs`, since older results lack it.
 
-reports/artefacts/README.md in the repository says where each threshold comes from.
+reports/artefacts/README.md in the repository says how the thresholds were chosen.
 """
 
 from __future__ import annotations

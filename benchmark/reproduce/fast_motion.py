@@ -63,7 +63,8 @@ These are the teacher's {ANIMATED} fastest clips of {CANDIDATES}, played forward
 {main_table(judged)}
 
 Motion and flow are percentages of the teacher's. A value is the mean over the training seeds, with its 95 % interval.
-The last two columns have a value for each seed. The world's own clips have no blur.
+The world's own clips have no blur. The last two columns have a value for each seed. The protocol promised RAFT for
+four rows: all students except SGTS on finished rollouts. Where that was not measured, `--fetch` completes the table.
 
 {costs(judged)}
 
@@ -75,7 +76,7 @@ The last two columns have a value for each seed. The world's own clips have no b
 
 The tables from here on give the mean, and the range over the seeds.
 
-## When does it matter?
+## Motion at other speeds
 
 ![Motion against the world's top speed]({FAST_MOTION}-speed.png)
 
@@ -83,13 +84,13 @@ The tables from here on give the mean, and the range over the seeds.
 
 In the slowest world, the jitter of blurred frames may add to the measured speed.
 
-## When does Phased DMD fail?
+## CFG slows the teacher, and the student follows
 
 Here each prompt also says where the camera starts.
 
 {headings_table(judged)}
 
-## Can we beat it?
+## Other methods
 
 {leads_table(judged)}
 

@@ -56,10 +56,11 @@ ROWS = {
     "sgts, both, 4 x": Variant("sgts-both-1600", "sgts", (*FINISHED, *NORMALISED, "generator_steps=1600")),
     "phased, both, 4 x": Variant("phased-both-1600", "phased", (*FINISHED, *NORMALISED, "generator_steps=1600")),
 }
+PAPERS_CLAIMS = "The paper's claims"
 #: Title -> the first row should be nearer to the modes' weights (a smaller TV) than the second. Holm adjusts each
 #: family by itself.
 CLAIMS = {
-    "The paper's claims": (
+    PAPERS_CLAIMS: (
         "phased > sgts; phased > dmd; phased > naive; phased > disjoint; base > phased; base > sgts; base > dmd"
     ),
     "What distorts the modes": (
@@ -67,7 +68,7 @@ CLAIMS = {
         "after step 1, no SGTS > after step 1; phased > after step 3; sgts, 16 critic updates > sgts; "
         "sgts > sgts, 4 x; phased > phased, 4 x; phased, 4 x > sgts, 4 x"
     ),
-    "Asked afterwards": "4 phases > 4 phases, disjoint",
+    "Post-hoc test": "4 phases > 4 phases, disjoint",
     "What the critic learns from, and what lasts": (
         "sgts, finished > sgts; phased > phased, finished; sgts, both > sgts, finished; "
         "sgts, both, 4 x > sgts, finished, 4 x; sgts, both, 4 x > sgts, normalised, 4 x; "
@@ -91,7 +92,9 @@ Results = Mapping[str, Sequence[Modes]]
 PAIRS = {title: pairs_of(claims, ROWS) for title, claims in CLAIMS.items()}
 OTHER_MIXTURE_ROWS = ("sgts", "sgts, both", "phased, both", "stepwise")  # also trained on the other mixtures
 PLOTTED = (BASE, "dmd", "sgts", "phased", "stepwise", "sgts, 4 x", "phased, 4 x", "stepwise, 4 x")
-NOTE = f"""The teacher is a Gaussian mixture in the plane, so its score is exact. The students are small MLPs.
+NOTE = f"""This page shows the tests of the paper's claims, and [modes.csv](modes.csv) has the others.
+
+The teacher is a Gaussian mixture in the plane, so its score is exact. The students are small MLPs.
 TV is the total variation between the modes' shares of the samples and the modes' weights: 0 if they agree, and at
 most 1. `a > b` means that a has the smaller TV, and the lead is the TV of b divided by the TV of a.
 
@@ -112,7 +115,9 @@ def make(options: ReproduceOptions) -> Path:
     nearness = {}
     for label, row in results.items():
         nearness[label] = [1 / modes.weights_tv for modes in row]
-    verdicts = [Section(title, orderings=judge_seeds(nearness, pairs, MODES)) for title, pairs in PAIRS.items()]
+    verdicts = []
+    for title, pairs in PAIRS.items():
+        verdicts.append(Section(title, orderings=judge_seeds(nearness, pairs, MODES), csv_only=title != PAPERS_CLAIMS))
     path = options.out / "modes.md"
     write_whole(path.with_suffix(".png"), lambda part: plot(results, part))
     sections = [*verdicts, means_section(results, options), other_mixtures_section(others, options)]

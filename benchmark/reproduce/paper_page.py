@@ -80,11 +80,15 @@ class PartResult:
 
 @dataclass(frozen=True)
 class Section:
-    """A section of a page: its heading, the grid of its verdicts, and the Markdown `text` below the grid."""
+    """A section of a page: its heading, the grid of its verdicts, and the Markdown `text` below the grid.
+
+    With `csv_only`, its verdicts are counted and written to the CSV file, but the page leaves the section out.
+    """
 
     title: str
     text: str = ""
     orderings: Sequence[Ordering] = ()
+    csv_only: bool = False
 
     def markdown(self) -> str:
         blocks = (f"## {self.title}", verdict_grid(self.orderings), self.text)
@@ -146,7 +150,8 @@ def publish(path: Path, title: str, note: str, sections: Sequence[Section], made
     tests = path.with_suffix(".csv")
     orderings = [ordering for part in sections for ordering in part.orderings]
     links = f"[Legend](README.md#how-to-read-the-pages), [all tests]({tests.name})."
-    blocks = [f"# {title}", verdict_text(orderings), note, *(part.markdown() for part in sections)]
+    blocks = [f"# {title}", verdict_text(orderings), note]
+    blocks += [part.markdown() for part in sections if not part.csv_only]
     write_text(path, "\n\n".join([*blocks, f"{made_by} {links}"]) + "\n")
     write_text(tests, tests_csv(sections))
     update_readme(path, title, orderings)

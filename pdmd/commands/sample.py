@@ -37,7 +37,9 @@ def sample(
     prompt: Annotated[str | None, typer.Option(help="What to show; unconditional models take none.")] = None,
     image: Annotated[
         list[Path] | None,
-        typer.Option(help="The image to edit, or the first frame of a clip; repeat it for several references."),
+        typer.Option(
+            metavar="<path>", help="The image to edit, or the first frame of a clip; repeat it for several references."
+        ),
     ] = None,
     seed: Annotated[
         list[int] | None,

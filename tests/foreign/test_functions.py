@@ -97,14 +97,14 @@ def test_its_mistakes_are_named(refused, tmp_path, code, name, message):
     assert message in refused("sample", name, "--prompt", "a fox")
 
 
-def test_a_file_of_settings_never_runs_code(refused, tmp_path):
+def test_a_file_of_settings_never_runs_code(cli, refused, tmp_path):
     folder = write_settings(tmp_path / "downloaded", base="mine.py:make")
     marker = tmp_path / "ran"
     for place in folder, tmp_path:  # beside the settings, and in the working folder
         (place / "mine.py").write_text(f"open({str(marker)!r}, 'w').close()")
     assert "neither a hub id nor a path" in refused("sample", folder, "--prompt", "a fox")
     assert not marker.exists()
-    refused("sample", "mine.py:make", "--prompt", "a fox")  # a typed name does run the file, which has no `make`
+    assert cli("sample", "mine.py:make", "--prompt", "a fox") == 2  # a typed name runs the file, which has no `make`
     assert marker.exists()
 
 

@@ -38,14 +38,13 @@ def test_the_page_comes_from_the_saved_results_without_any_training(cli, tmp_pat
 
 
 def test_readme_has_the_pages_figures():
-    """README's columns are the page's motion, blur, flow by RAFT and dynamic degree, without intervals."""
-    page, readme = rows_of(PAPER / "fast-motion.md"), (ROOT / "README.md").read_text(encoding="utf-8")
-    cells = [line[2:-2].split(" | ") for line in page]
-    main = [row for row in cells if len(row) == 7 and row[0] in [row.label for row in pans_protocol.MAIN]]
-    assert len(main) == len(pans_protocol.MAIN)
-    for label, motion, blur, _, _, flow, degree in main:
-        figures = f"{motion.split()[0]} | {blur.split()[0]} | {flow} | {degree}".replace("not measured", "–")
-        assert re.search(rf"^\| {label} \| `[^`]+` \| {re.escape(figures)} \|", readme, re.MULTILINE), (label, figures)
+    """README's columns are the page's motion, blur and flow by DIS, without intervals."""
+    cells = [line[2:-2].split(" | ") for line in rows_of(PAPER / "fast-motion.md")]
+    all_models = {row[0]: row[1:4] for row in cells if len(row) == 7}
+    students = [row.label for row in pans_protocol.MAIN if "boundary" not in row.settings]
+    for label in "teacher, 80 NFE", "undistilled, 4 NFE", *students:
+        means = " | ".join(cell.split()[0] for cell in all_models[label])
+        assert f"| {label} | {means} |" in rows_of(ROOT / "README.md")
 
 
 def test_values_by_different_weights_of_raft_are_not_mixed(tmp_path):

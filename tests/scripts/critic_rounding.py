@@ -1,4 +1,4 @@
-"""What rounding the critic's weights to bfloat16 does to the student: the table in reports/lora/README.md.
+"""What rounding the critic's weights to bfloat16 does to the student: the figures in reports/lora/README.md.
 
 python -m tests.scripts.critic_rounding CRITIC_LR UPDATES SEED...
 

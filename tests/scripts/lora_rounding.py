@@ -1,4 +1,4 @@
-"""How well a small LoRA arrives in bfloat16: the table in reports/lora/README.md.
+"""How well a small LoRA arrives in bfloat16: the figures in reports/lora/README.md.
 
 python -m tests.scripts.lora_rounding RUN
 
