@@ -1,0 +1,38 @@
+"""`pdmd bench --seeds` adds samples, and never makes an existing sample again."""
+
+from __future__ import annotations
+
+import shlex
+from itertools import chain
+
+import pytest
+
+import pdmd
+from pdmd.benchmark.compare.render.more_seeds import how_to_add_seeds
+from pdmd.benchmark.suites import DIVERSITY, MAX_SEEDS, MOTION, Suite, load_prompts
+
+
+@pytest.mark.parametrize("suite", [MOTION, DIVERSITY], ids=lambda suite: suite.name)
+def test_more_seeds_extend_fewer_and_no_two_samples_share_one(suite: Suite) -> None:
+    prompts, most = load_prompts(suite, "open").prompts, suite.with_seeds(MAX_SEEDS)
+    for fewer in suite, suite.with_seeds(3):
+        assert fewer.seeds_of(prompts[5]) == most.seeds_of(prompts[5])[: len(fewer.seeds)]
+    seeds = set(chain.from_iterable(map(most.seeds_of, prompts)))
+    assert len(seeds) == MAX_SEEDS * len(prompts)
+    assert max(seeds) < 2**31
+
+
+def test_the_advised_command_reuses_the_samples_that_exist(cli, tmp_path) -> None:
+    (result,) = pdmd.bench("motion", ["pans"], tmp_path / "bench/motion", limit=3, seeds=2, quiet=True)
+    written = {file: file.stat().st_mtime_ns for file in result.parent.glob("media/*")}
+    assert len(written) == 6
+    advice = how_to_add_seeds(3, "pdmd bench --model pans --seeds=2 --limit 3")
+    assert cli(*shlex.split(advice.partition(": pdmd ")[2])) == 0
+    assert pdmd.results(result).groupby("id").size().tolist() == [3, 3, 3]
+    assert all(file.stat().st_mtime_ns == time for file, time in written.items())
+
+
+def test_seeds_that_cannot_be_used_are_refused(refused, tmp_path) -> None:
+    assert "from 2" in refused("bench", "--suite", "diversity", "--model", "sprites", "--seeds", "1")
+    assert "--seeds" in refused("bench", "--media", tmp_path, "--seeds", "2")
+    assert "--seeds" in refused("bench", "--model", "mixture", "--seeds", "2")
