@@ -20,6 +20,7 @@ from pdmd.benchmark.metrics.common.inputs import ClipView
 from pdmd.benchmark.metrics.dynamic_degree import DynamicDegree, kept_interval
 from pdmd.benchmark.metrics.motion.steadiness import Steadiness
 from pdmd.benchmark.metrics.optical_flow import OpticalFlow
+from pdmd.benchmark.metrics.quality.sharpness import frame_sharpness
 from pdmd.benchmark.scores.flow_pass import feed_meters
 from pdmd.media import Clip, read_through
 
@@ -42,16 +43,24 @@ def motion(path: Path) -> None:
     read_through(path, lambda clip: measure_motion(clip, clip))
 
 
-def with_signs(path: Path) -> None:
-    def measure(clip: Clip) -> None:
+def with_signs(path: Path) -> list[np.ndarray]:
+    """Returns the clip's key frames."""
+
+    def measure(clip: Clip) -> list[np.ndarray]:
         statistics = ClipStatistics(clip, clip.fps)
         measure_motion(clip, statistics)
         statistics.values()
+        return statistics.key_frames
 
-    read_through(path, measure)
+    return read_through(path, measure)
 
 
-def seconds(measure: Callable[[Path], None], path: Path) -> float:
+def with_sharpness(path: Path) -> None:
+    for frame in with_signs(path):
+        frame_sharpness(frame)
+
+
+def seconds(measure: Callable[[Path], object], path: Path) -> float:
     start = time.process_time()
     measure(path)
     return time.process_time() - start
@@ -60,8 +69,8 @@ def seconds(measure: Callable[[Path], None], path: Path) -> float:
 if __name__ == "__main__":
     cv2.setNumThreads(1)
     clips, rounds = sorted(Path(sys.argv[1]).iterdir()), int(sys.argv[2]) if len(sys.argv) > 2 else 3
-    passes = plain, motion, with_signs
+    passes = plain, motion, with_signs, with_sharpness
     costs = np.array([[[seconds(measure, clip) for measure in passes] for clip in clips] for _ in range(rounds)])
     means = np.median(costs, axis=0).mean(axis=0)  # by pass: the median round of each clip
     for measure, mean in zip(passes, means, strict=True):
-        print(f"{measure.__name__:<10} {mean:6.3f} s a clip, {mean / means[0]:.2f} plain passes")
+        print(f"{measure.__name__:<14} {mean:6.3f} s a clip, {mean / means[0]:.2f} plain passes")
