@@ -161,14 +161,15 @@ def against_base(by_label: Mapping[str, SavedResult], command: str = "") -> Over
     subjects = rows if len(rows) == 1 else models
     answers, notes = [], []
     for row in subjects:
+        in_detail = f"{row.label} against {base_label}: {gained_and_kept(comparisons[row.label])}"
         if row.verdict == ABSENT:
-            answers.append(f"{row.label} against {base_label}: {gained_and_kept(comparisons[row.label])}")
-        else:
-            answers.append(verdict_sentence(row.label, comparisons[row.label]))
-    if len(subjects) == 1 and subjects[0].speedup:  # scripts read this line
-        notes.append(f"{subjects[0].label} against {base_label}: {subjects[0].speedup}")
+            answers.append(in_detail)
+            continue
+        answers.append(verdict_sentence(row.label, comparisons[row.label]))
+        if len(subjects) == 1:  # scripts read this line
+            notes.append(in_detail)
     if untrained:
-        notes += against_untrained(models, untrained)
+        notes += against_untrained([row for row in models if row.verdict != words.word(FAILED)], untrained)
     advice = _advice({row.label: comparisons[row.label] for row in subjects or rows if row.verdict != ABSENT}, command)
     return Overview([Row(base_label, base, BASE), *rows], answers, notes, advice)
 
@@ -237,9 +238,9 @@ def against_untrained(models: Sequence[Row], untrained: Sequence[Row]) -> list[s
 
 
 def keeps_as_much(row: Row, model: Row) -> bool:
-    """Whether a row has each of a model's shares, including sharpness, up to SHARE_TOLERANCE, and fails no gate unless
-    the model fails too. What a model has beyond the base's 100 % does not count."""
-    if row.verdict == words.word(FAILED) != model.verdict:
+    """Whether a row has each of a model's shares, including sharpness, up to SHARE_TOLERANCE, and fails no gate.
+    What a model has beyond the base's 100 % does not count."""
+    if row.verdict == words.word(FAILED):
         return False
     for topic, kept in model.kept.items():
         if topic not in row.kept or row.kept[topic].share < min(kept.share, 1) - SHARE_TOLERANCE:

@@ -42,7 +42,8 @@ def _lost_and_gained(comparison: Comparison) -> str:
 
 
 def _losses(comparison: Comparison) -> list[str]:
-    """The shares that the student keeps, and the other gates behind its verdict. If it failed, only the failures."""
+    """What the student keeps of the suite's first topic and of each topic with a loss, and the other gates behind its
+    verdict. If it failed, only the failures."""
     verdict, outcomes = comparison.verdict, {outcome.metric: outcome for outcome in comparison.outcomes}
     behind_verdict = [name for name, outcome in outcomes.items() if outcome.status == verdict != PASSED]
     shares = []
@@ -50,7 +51,8 @@ def _losses(comparison: Comparison) -> list[str]:
         kept, outcome = _share_kept(change), outcomes.get(change.metric)
         if kept is None or (verdict == FAILED and change.metric not in behind_verdict):
             continue
-        if outcome and outcome.reason == NOTHING_VISIBLE:
+        is_whole = round(kept.share, 2) >= 1 and change.metric not in behind_verdict
+        if (shares and is_whole) or (outcome and outcome.reason == NOTHING_VISIBLE):
             continue
         if outcome and outcome.status == FAILED and words.rests_on_typical_prompt(change, outcome):
             shares.append(

@@ -71,7 +71,8 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
             f"use --method phased or trajectory in place of {method or 'another method'}": not keeps_motion,
             "keep sgts, and add --set fake_samples=finished": method == "sgts" and not training.finished_rollouts,
             "give it several steps, with --set steps=4": keeps_motion and model.get("steps") == 1,
-            f"train with a higher guidance{than_now}": has_prompts and (keeps_motion or method is None),
+            f"train with a higher guidance{than_now}": has_prompts and keeps_motion,
+            "if you already use one of these two, train with a higher guidance": has_prompts and method is None,
         },
         ALIKE: lower_guidance | more_steps | {"use --method phased in place of sgts": method in (None, "sgts")},
         OFF_PROMPT: {
