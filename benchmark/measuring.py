@@ -27,6 +27,7 @@ from .report.results_page import results_page
 from .report.terminal import log
 from .request import Request
 from .results import embeddings, provenance, result
+from .results.judging import judging_record
 from .results.result import Result
 from .results.saved import with_rows
 from .scorers import announce, check_sizes, load_networks, make_scorer
@@ -175,12 +176,13 @@ def score(
         scored = replace(scored, outcomes=[*scored.outcomes, distance])
     left_out = {**media.left_out, **({"prompts": media.lacking} if media.lacking else {})}
     speed = {SPEED: asdict(media.speed)} if media.speed else {}
+    judging = judging_record(scored.metrics)
     measured = Result(
         schema_version=result.SCHEMA_VERSION,
         suite=media.suite,
         model=media.name,
         generation=media.record,
-        provenance=provenance.record() | {"command": scorer.command} | speed | estimators,
+        provenance=provenance.record() | {"command": scorer.command} | speed | estimators | judging,
         expected=media.prompts,
         metrics=scored.metrics,
         missing=scored.missing,

@@ -110,9 +110,13 @@ class Ratio(Difference):
 
     name = "ratio"
 
+    @property
+    def floor(self) -> float:
+        return FLOW_FLOOR
+
     @cached_property
     def drops(self) -> np.ndarray:
-        return np.log(np.maximum(self.first, FLOW_FLOOR)) - np.log(np.maximum(self.second, FLOW_FLOOR))
+        return np.log(np.maximum(self.first, self.floor)) - np.log(np.maximum(self.second, self.floor))
 
     @staticmethod
     def inner(drop: float) -> float:
@@ -121,6 +125,15 @@ class Ratio(Difference):
     @staticmethod
     def stated(drop: float) -> float:
         return float(-np.expm1(min(-drop, MAX_LOG_GAIN)))
+
+
+class SmallRatio(Ratio):
+    """The scale "ratio" for a metric with values below FLOW_FLOOR. Zero counts as a tenth of the smallest of them."""
+
+    @property
+    def floor(self) -> float:
+        values = np.concatenate([self.first, self.second])
+        return float(values[values > 0].min()) / 10
 
 
 class MeanShare(Difference):
@@ -234,11 +247,14 @@ def t_power(drops: np.ndarray, distance: float, alpha: float) -> float:
     )  # scipy gives NaN for some of the tiniest tails
 
 
-def scale_of(metric: str, first: np.ndarray, second: np.ndarray) -> type[Difference]:
-    """The scale of a metric. `Share` needs a yes or no for each prompt, so means over several seeds get `MeanShare`."""
-    scale = SCALES[spec(metric).scale]
-    if scale is Share and not np.isin(np.concatenate([first, second]), (0.0, 1.0)).all():
+def scale_of(metric: str, first: np.ndarray, second: np.ndarray, name: str = "") -> type[Difference]:
+    """The scale of this `name`, by default the metric's own. `Share` needs a yes or no for each prompt, so means over
+    several seeds get `MeanShare`."""
+    scale, values = SCALES[name or spec(metric).scale], np.concatenate([first, second])
+    if scale is Share and not np.isin(values, (0.0, 1.0)).all():
         return MeanShare
+    if scale is Ratio and metric.removesuffix(DIS) != FLOW and ((values > 0) & (values <= FLOW_FLOOR)).any():
+        return SmallRatio
     return scale
 
 
@@ -253,6 +269,7 @@ class PairedValues:
     base_against_itself  whether the base's values come from comparing each of its samples with itself
     other_scenes         whether most pairs show different scenes
     creeping             the prompts whose clips at most creep on both sides (artefacts/creep.py)
+    scale_name           the scale that the results record for the metric
     """
 
     metric: str
@@ -267,6 +284,7 @@ class PairedValues:
     base_against_itself: bool = False
     other_scenes: bool = False
     creeping: frozenset[str] = frozenset()
+    scale_name: str = ""
 
     @property
     def is_flow(self) -> bool:
@@ -274,7 +292,7 @@ class PairedValues:
 
     @cached_property
     def scale(self) -> type[Difference]:
-        return scale_of(self.metric, self.base, self.student)
+        return scale_of(self.metric, self.base, self.student, self.scale_name)
 
     @cached_property
     def losses(self) -> Difference:

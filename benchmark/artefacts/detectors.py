@@ -16,6 +16,7 @@ from functools import cached_property
 
 import numpy as np
 
+from ..media.black import is_black
 from ..metrics.common.similarity import by_cosines
 from ..metrics.table import DIS
 from .clip_statistics import thumbnails
@@ -23,12 +24,14 @@ from .creep import only_creep
 
 SAME_LOOK = 0.97  # correlation of thumbnails that show the same
 OTHER_LOOK = 0.9  # correlation of thumbnails below which they may show different things
+DIM_SHARE = 0.6  # of the other sample's `light`
 VIVID = 55  # `hues` of a film with very strong colours
 STANDS_STILL, STOPS_EARLY = 0.9, 0.2  # shares of a clip after its last change
 #: An artefact that rises by more than this share of the samples needs no statistical test, from this many samples on.
 NEARLY_ALL, MIN_SAMPLES = 0.8, 4
 #: Nobody can see these artefacts in a clip that only creeps.
 OF_MOTION = "still", "halted", "dead", "again", "jerky"
+BRIGHT = "bright"
 THUMBNAIL = re.compile("[0-9a-f]{64}")
 NUMBER = re.compile(r"-?\d+(\.\d+)?(e[-+]\d+)?")
 
@@ -189,7 +192,11 @@ def hazy(samples: Samples) -> np.ndarray:
 
 
 def dim(samples: Samples) -> np.ndarray:
-    return samples.own("light") < 0.6 * samples.partner("light")
+    return samples.own("light") < DIM_SHARE * samples.partner("light")
+
+
+def bright(samples: Samples) -> np.ndarray:
+    return samples.partner("light") < DIM_SHARE * samples.own("light")
 
 
 def tinted(samples: Samples) -> np.ndarray:
@@ -274,6 +281,7 @@ ARTEFACTS = {
     "garish": Artefact("have burnt, garish colours", garish, paired=True, needs="hues"),
     "hazy": Artefact("are hazy", hazy, paired=True, needs="dark"),
     "dim": Artefact("are too dark", dim, paired=True, needs="light"),
+    BRIGHT: Artefact("are too bright", bright, paired=True, needs="light"),
     "tinted": Artefact("have a green or purple tint", tinted, paired=True, needs="green"),
     "pale": Artefact("have lost their colour", pale, paired=True),
 }
@@ -281,10 +289,13 @@ ARTEFACTS = {
 
 def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarray]:
     """Which samples have each artefact (n,), by its name. `student` is False for the base's samples. A sample that is
-    blank or pure noise has no other artefact."""
+    blank or pure noise has no other artefact, and a black partner is no standard to compare with."""
     detected = {}
+    has_black_partner = np.array(list(map(is_black, samples.partners)), bool)
     for name, artefact in ARTEFACTS.items():
         detected[name] = artefact.find(samples) if student else (artefact.in_base or artefact.find)(samples)
+        if artefact.paired:
+            detected[name] &= ~has_black_partner
     if student:
         detected["stranger"] &= ~detected["twin"]
     both_still = detected["still"] & (samples.partner("stopped") > STANDS_STILL)

@@ -77,7 +77,13 @@ bench.__signature__ = inspect.signature(Options, eval_str=True)  # type: ignore[
 
 def run_bench(options: Options, call: Call | None = None) -> list[Path]:
     """Run the benchmark, for the command line or for the `call` of a program. Returns the path of each result.json."""
-    with json_output(options.json) as write:
+    from ..results.stale import marking_stale
+
+    suite = options.suite or "motion"
+    with (
+        marking_stale(options.out or Path("bench"), suite, options.model or (), options.media or ()),
+        json_output(options.json) as write,
+    ):
         measured = _bench(options, call)
         if measured.numbers:
             write(as_json(measured.numbers))

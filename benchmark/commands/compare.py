@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from pdmd.errors import UserError, check_known, visible
-from pdmd.io.files import as_json, check_place, json_output, named_files, write_text
+from pdmd.io.files import as_json, check_place, json_output, named_files, remove_file, write_text
 
 from ..suites import SUITES
 
 if TYPE_CHECKING:
     from ..compare.judge.comparison import Comparison
+    from ..report.findings import Case
     from ..sets.result import SetComparison
 
 
@@ -29,6 +32,20 @@ class Outputs:
     blind: Path | None
     junit: Path | None
     write_json: Callable[[str], None]
+    fail_if_undecided: bool
+
+    def write_for_ci(self, verdict: str, markdown: Callable[[], str], junit: Callable[[Sequence[Case]], str]) -> None:
+        """Write the comment and the JUnit XML. Both say so if an undecided verdict fails the job."""
+        from ..compare.judge.gates import UNDECIDED
+        from ..report.findings import UNDECIDED_FAILS
+
+        fails = self.fail_if_undecided and verdict == UNDECIDED
+        if self.markdown:
+            headline, _, body = markdown().partition("\n")
+            remark = f"\n**{UNDECIDED_FAILS.message}**\n" if fails else ""
+            write_text(self.markdown, f"{headline}\n{remark}{body}")
+        if self.junit:
+            write_text(self.junit, junit([UNDECIDED_FAILS] if fails else []))
 
 
 def compare(
@@ -108,6 +125,7 @@ def compare(
     from ..compare.voting.votes import read_ballots
     from ..pairs_or_sets import as_pairs_or_sets
 
+    _remove_earlier_answers([markdown, html, junit, json], [baseline, new, gates, prompts, *(votes or [])])
     if without_fidelity:
         print(f"--without-fidelity {UNNEEDED}", file=sys.stderr)
     check_known(f"--as {as_}", as_, ("pairs", "sets"))
@@ -121,7 +139,7 @@ def compare(
     ballots = read_ballots(votes) if votes else None
 
     with json_output(json) as write_json:
-        outputs = Outputs(markdown, html, blind, junit, write_json)
+        outputs = Outputs(markdown, html, blind, junit, write_json, fail_if_undecided and not accept)
         if reason is not None:
             _accept(baseline, new, reason, gates, not other_noise, outputs)
             return
@@ -136,6 +154,17 @@ def compare(
         _write_pages(comparison, [baseline, new], outputs, question)
         if comparison.failed or (fail_if_undecided and comparison.verdict == UNDECIDED):
             raise typer.Exit(1)
+
+
+def _remove_earlier_answers(answers: Sequence[Path | None], inputs: Sequence[Path | None]) -> None:
+    """Delete the files that this comparison will replace, so that CI cannot publish an earlier job's after an error.
+    A file that the comparison reads is kept."""
+    in_use = {os.path.realpath("-")}
+    for path in filter(None, inputs):
+        in_use |= {os.path.realpath(path), os.path.realpath(path / "result.json")}
+    for path in filter(None, answers):
+        if os.path.realpath(path) not in in_use:
+            remove_file(path)
 
 
 def _check_paths(sides: list[Path], files: dict[str, Path | None], accept: bool) -> None:
@@ -168,10 +197,7 @@ def _write_answer(comparison: Comparison, outputs: Outputs) -> None:
     from ..compare.render import formats
 
     formats.show(comparison)
-    if outputs.markdown:
-        write_text(outputs.markdown, formats.markdown(comparison))
-    if outputs.junit:
-        write_text(outputs.junit, formats.junit(comparison))
+    outputs.write_for_ci(comparison.verdict, partial(formats.markdown, comparison), partial(formats.junit, comparison))
     outputs.write_json(formats.as_json(comparison))
 
 
@@ -199,8 +225,7 @@ def _write_set_comparison(sets: SetComparison, outputs: Outputs, out: Path | Non
 
     report.show(sets)
     html = outputs.html or (out or Path("bench/diversity")) / "compare-sets.html"
-    for path, text in (outputs.markdown, report.markdown), (outputs.junit, report.junit), (html, report.page):
-        if path:
-            write_text(path, text(sets))
+    write_text(html, report.page(sets))
+    outputs.write_for_ci(sets.verdict, partial(report.markdown, sets), partial(report.junit, sets))
     outputs.write_json(as_json(report.record(sets)))
     print(f"page: {visible(html)}")

@@ -14,8 +14,7 @@ from pdmd.io.files import parse_toml
 from pdmd.io.strict import Positive, Range, read
 
 from .. import stats
-from ..metrics.quality.sharpness import sharpness
-from ..metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, SHARPNESS, spec
+from ..metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, UNKNOWN_METRIC, spec
 
 #: The margin of the gates on fidelity to the prompt, unless a gates file sets it. Every gates file gets these gates,
 #: because artefacts also raise motion and diversity.
@@ -47,7 +46,7 @@ class Gates:
     `level` is the joint confidence of all gates, including those against the first baseline, and these gates may use
     `share` of the false-alarm rate. The artefact counts get the same rate again. Artefacts in `allow` never fail;
     without that list, as in files older than the counts, no artefact fails. `min_speedup` is how many times as fast as
-    the base the student has to denoise; with None, speed is not gated.
+    the base the student has to denoise; with None, speed is not gated. `is_default` marks the package's own gates.
     """
 
     source: str
@@ -57,6 +56,7 @@ class Gates:
     share: float = 1.0
     allow: tuple[str, ...] | None = None
     min_speedup: Positive | None = None
+    is_default: bool = False
 
 
 def read_gates(path: Path) -> Gates:
@@ -74,10 +74,7 @@ def default_gates(suite: str) -> Gates:
     if suite not in names:
         raise UserError(f"no default gates for the suite {suite!r} (only for {', '.join(names)}); use --gates FILE")
     gates = parse_gates(folder.joinpath(f"{suite}.toml").read_bytes(), f"default ({suite}.toml)")
-    if spec(SHARPNESS).of_sample is sharpness:
-        return gates
-    # A program has its own metric of this name, for which the margin was not chosen.
-    return replace(gates, gates=tuple(gate for gate in gates.gates if gate.metric != SHARPNESS))
+    return replace(gates, is_default=True)
 
 
 @dataclass(frozen=True)
@@ -111,13 +108,19 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
     if not file.gate and file.min_speedup is None:
         raise UserError(f"gates {where}: there is no gate; write [gate.METRIC] and a margin")
     for name, row in file.gate.items():
-        allowed = Range(0, spec(name).max_margin, without=(0, spec(name).max_margin))
-        if row.margin not in allowed:
-            raise UserError(f"gates {where}, gate.{name}: margin = {row.margin:g} is out of range: {allowed}")
+        if spec(name) is not UNKNOWN_METRIC or row.margin <= 0:  # else the results say how large it may be
+            check_margin(where, name, row.margin, spec(name).max_margin)
     companions = [Gate(name, COMPANION_MARGIN, optional=name != "fidelity") for name in PROMPT_FIDELITY_METRICS]
     gates = [gate for gate in companions if gate.metric not in file.gate]
     gates += [Gate(name, **vars(row)) for name, row in file.gate.items()]
     return Gates(where, tuple(gates), file.level, file.suite, allow=file.allow, min_speedup=file.min_speedup)
+
+
+def check_margin(where: str, metric: str, margin: float, max_margin: float) -> None:
+    """Raises UserError unless a gate's margin lies between 0 and `max_margin`."""
+    allowed = Range(0, max_margin, without=(0, max_margin))
+    if margin not in allowed:
+        raise UserError(f"gates {where}, gate.{metric}: margin = {margin:g} is out of range: {allowed}")
 
 
 def check_suite(gates: Gates, suite: str) -> None:

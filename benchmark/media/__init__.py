@@ -8,6 +8,8 @@ batch_size.py     how many samples are generated at once
 timed.py          times the model while it generates
 first_frames.py   the input images of the image-to-video suite
 folder_files.py   which files in another tool's folder are images or videos
+not_samples.py    which of these images are grids or copies
+black.py          the black images of safety checkers
 matching/         which of these files belongs to which prompt and seed
 frame_format.py   sizes, lengths and frame rates that can be compared
 glimpse.py        the few frames of a clip that reports show

@@ -20,7 +20,7 @@ from pdmd.teachers.sources.model_files import PIN
 EARLIER, RECORD = "earlier", "generation.json"
 #: What a benchmark writes beside that record, with the samples last. Anything else in the folder is the user's.
 FILES = (
-    *("result.json", "report.md", "report.html", "clips.png", "seeds.png"),
+    *("result.json", "stale.txt", "report.md", "report.html", "clips.png", "seeds.png"),
     *("items.csv", "prompts.csv", "embeddings.npz", "dinov[23].npz", "manifest*.jsonl", "others.jsonl", "media"),
 )
 

@@ -44,6 +44,8 @@ METRICS = {
     "mode_weights": modes.WEIGHTS,
     "mode_spread": modes.SPREAD,
 }
+#: The rows that come with pdmd. Programs add their own to METRICS.
+BUILT_IN = dict(METRICS)
 #: What is assumed of a metric in a result by another version of pdmd.
 UNKNOWN_METRIC = MetricSpec("", "higher", "better", "worse", bounded(-math.inf, math.inf))
 

@@ -113,6 +113,10 @@ class Case:
     details: str = ""
 
 
+#: The test case that makes JUnit XML agree with the exit code of --fail-if-undecided.
+UNDECIDED_FAILS = Case("verdict", "failed", "The verdict is undecided, which fails the job with --fail-if-undecided.")
+
+
 def junit_suite(name: str, classname: str, cases: Sequence[Case]) -> ET.Element:
     statuses = [case.status for case in cases]
     failed, passed = statuses.count("failed"), statuses.count("passed")

@@ -5,5 +5,7 @@ saved.py       a result with its CSV files
 values.py      a metric's values by prompt, and all values as a data frame
 embeddings.py  the files of embeddings
 provenance.py  versions, machine, commit and command
+judging.py     the scale and version of each metric
+stale.py       marks a result that a failed benchmark should have replaced
 compat.py      brings results of earlier versions into today's form
 """

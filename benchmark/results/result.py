@@ -22,6 +22,7 @@ from .provenance import without_folders
 SCHEMA_VERSION = 1
 #: Instead of a metric among a sample's problems: why its values, which items.csv has, are not part of any mean.
 NOT_AVERAGED = "not averaged"
+STALE = "stale.txt"  # beside a result that a later benchmark failed to replace (stale.py)
 CORRECT_FILES = "none: correct the files that Problems lists"  # instead of a command that measures a metric
 
 
@@ -103,6 +104,7 @@ def save(result: Result, path: Path) -> None:
     if model.get("kind") == "media":  # its page shows the files from where they are
         content["generation"]["model"]["path"] = relative_path(Path(model["path"]).resolve(), path.parent.resolve())
     write_text(path, json.dumps(content, indent=2, allow_nan=False) + "\n")
+    path.with_name(STALE).unlink(missing_ok=True)
 
 
 def media_folder(measured: Result, file: Path) -> Path | None:

@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from itertools import compress
 from operator import itemgetter
 from pathlib import Path
 
@@ -15,8 +16,9 @@ from pdmd.io.csv_file import read_csv
 from pdmd.io.files import parse_json, refuse_pointers
 from pdmd.media import path_inside
 
+from ..media.black import skipped_as_black
 from ..media.earlier import EARLIER
-from ..media.manifest import MANIFEST, Sample, grouped
+from ..media.manifest import MANIFEST, NOT_A_SAMPLE, Sample, grouped
 from ..media.matching.pairing import own_table
 from . import compat, embeddings, result
 from .result import NOT_AVERAGED, Result
@@ -102,6 +104,20 @@ class SavedResult:
     def by_prompt(self) -> Mapping[str, Sequence[Mapping[str, str]]]:
         """The rows of items.csv by prompt id."""
         return grouped(self.items, itemgetter("id"))
+
+    @cached_property
+    def not_samples(self) -> Mapping[str, str]:
+        """The grids and copies that were left out, by file name, with the reason."""
+        reasons = {file: problems.get("left out", "") for file, problems in self.result.problems.items()}
+        return {file: reason for file, reason in reasons.items() if reason.startswith(NOT_A_SAMPLE)}
+
+    @cached_property
+    def black_images(self) -> Sequence[Mapping[str, str]]:
+        """The rows of the black images that their prompts' metrics should skip."""
+        black: list[Mapping[str, str]] = []
+        for rows in self.by_prompt.values() if self.prompts else ():
+            black += compress(rows, skipped_as_black(rows))
+        return black
 
     def first(self, key: str) -> dict[str, str]:
         """A column of items.csv by prompt id, from the first sample of each prompt."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import compress
 from typing import Any
 
 import numpy as np
@@ -21,6 +22,7 @@ from pdmd.media import read_through
 
 from ..artefacts.clip_statistics import image_statistics, key_frame_indices, thumbnails
 from ..features.estimators import Estimator
+from ..media.black import skipped_as_black
 from ..media.manifest import Sample, grouped
 from ..media.sample_folder import Media
 from ..metrics.common.arithmetic import mean
@@ -94,13 +96,15 @@ class Images(Scorer):
         if problem := incomplete(prompt.items, media.seeds):
             prompt.problems = dict.fromkeys(self.names(media), problem)
             return prompt
-        pixels, reader = np.stack(images), domain_of(media.domain).reader
+        counts = _counted(prompt.items)
+        items, pixels = list(compress(prompt.items, counts)), np.stack(list(compress(images, counts)))
+        reader = domain_of(media.domain).reader
         for name, estimator in self.prompt_estimators(media).items():
             if compares_seeds(name):
-                view = SeedsView(prompt.prompt, pixels, estimator, reader, [item.facts for item in prompt.items])
-                record(prompt, name, partial(_of_seeds, name, view, prompt.items))
+                view = SeedsView(prompt.prompt, pixels, estimator, reader, [item.facts for item in items])
+                record(prompt, name, partial(_of_seeds, name, view, items))
             elif name != PICTURES_ALIKE:
-                record(prompt, name, partial(seed_mean, prompt.items, name))
+                record(prompt, name, partial(seed_mean, items, name))
         return prompt
 
     def _read(self, media: Media, sample: Sample, item: Item) -> tuple[np.ndarray, list[np.ndarray]]:
@@ -142,6 +146,11 @@ class Images(Scorer):
             label = estimator.label(height, width)
             outcomes.append(outcome(name, prompts, media.prompts, label, details))
         return outcomes + self.absent(media)
+
+
+def _counted(items: Sequence[Item]) -> list[bool]:
+    """Which of a prompt's images count for its metrics."""
+    return [not is_skipped for is_skipped in skipped_as_black([item.statistics for item in items])]
 
 
 def _indices(length: int) -> list[int]:
@@ -207,4 +216,5 @@ def _record_pictures_alike(prompts: Sequence[PromptScore], items: Sequence[Item]
     similarities = nearest(thumbnails([str(item.statistics["look"]) for item in items])).tolist()
     values = {(item.id, item.seed): value for item, value in zip(items, similarities, strict=True)}
     for prompt in complete:
-        prompt.values[PICTURES_ALIKE] = mean(values[item.id, item.seed] for item in prompt.items)
+        counted = compress(prompt.items, _counted(prompt.items))
+        prompt.values[PICTURES_ALIKE] = mean(values[item.id, item.seed] for item in counted)

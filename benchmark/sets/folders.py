@@ -13,9 +13,10 @@ from pdmd.io.progress import add_bar, progress_bars
 from pdmd.media import path_inside, read_video
 
 from ..features.dino import Dinov2
-from ..media.folder_files import has_videos, media_files
+from ..media.folder_files import has_videos
 from ..media.manifest import MAX_DAMAGED_SHARE
 from ..media.matching.file_names import listed
+from ..media.not_samples import sample_files
 from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
 from .archives import Batch, Zipped, is_archive, open_archive
 from .artefacts import artefacts_of_nearly_all
@@ -84,7 +85,7 @@ class Folder:
     """The images of a folder, by the rules for all folders. The `others` may lie inside it, and are left out."""
 
     def __init__(self, path: Path, others: Sequence[Path]) -> None:
-        files = media_files(path, images=True, others=others)
+        files = sample_files(path, images=True, others=others)
         self.path, self.files, self.count = path, files.files, len(files.files)
         self.left_out = [f"{file} {reason}" for file, reason in files.left_out.items()]
         if has_videos(path):

@@ -72,10 +72,10 @@ def record(comparison: SetComparison) -> dict[str, Any]:
     }
 
 
-def junit(comparison: SetComparison) -> str:
+def junit(comparison: SetComparison, more_cases: Sequence[findings.Case] = ()) -> str:
     """One test. Unless it failed, it counts as skipped, because no gate has judged the sets."""
     case = findings.Case("sets", comparison.verdict, "; ".join([comparison.title, *comparison.summary]))
-    return findings.junit_document(findings.junit_suite("pdmd compare sets", "pdmd.sets", [case]))
+    return findings.junit_document(findings.junit_suite("pdmd compare sets", "pdmd.sets", [case, *more_cases]))
 
 
 def sheet(images: Sequence[np.ndarray], columns: int) -> np.ndarray:

@@ -27,6 +27,7 @@ from ..metrics.table import spec
 from ..report.terminal import log
 from ..request import suite_in
 from ..results import provenance, result
+from ..results.judging import judging_record
 from ..results.result import Metric, Result
 from ..results.saved import ITEM_COLUMNS
 from ..stats import LEVEL, Interval
@@ -93,7 +94,7 @@ def _as_result(measured: MeasuredSet) -> Result:
         suite=measured.suite,
         model=measured.name,
         generation={"model": {**measured.identity, "name": measured.name}},
-        provenance=provenance.record() | dict(measured.provenance),
+        provenance=provenance.record() | dict(measured.provenance) | judging_record(metrics),
         expected=GROUPS,
         metrics=tuple(metrics),
         missing=(),

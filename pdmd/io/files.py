@@ -212,6 +212,15 @@ def write_whole(path: Path, write: Callable[[Path], object], advice: str = "") -
             part.unlink()
 
 
+def remove_file(path: Path) -> None:
+    """Delete a file if it exists, but no folder, pipe or device. Raises UserError if it cannot be deleted."""
+    try:
+        if os.path.isfile(path) and not _is_device(path):
+            path.unlink(missing_ok=True)
+    except OSError as error:
+        raise UserError(f"cannot replace {path}: {error.strerror or error}; name another file") from error
+
+
 def write_bytes(path: Path, content: bytes, advice: str = "") -> None:
     """Write bytes to a file atomically. Raises UserError, ending in `advice`, if it cannot be written."""
     write_whole(path, lambda part: part.write_bytes(content), advice)

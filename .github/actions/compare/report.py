@@ -26,7 +26,7 @@ REQUEST_ERRORS = OSError, http.client.HTTPException, ValueError
 def main() -> int:
     folder, code, name = Path(os.environ["FOLDER"]), int(os.environ["CODE"]), os.environ["NAME"]
     comparison = {"verdict": "failed"}
-    if (folder / "compare.json").is_file():
+    if code in (0, 1) and (folder / "compare.json").is_file():
         comparison = json.loads((folder / "compare.json").read_text("utf-8"))
         lines = comparison["summary"]
         failed_lines = [line for line in lines[1:] if line.endswith(": FAILED")]  # version 0.2.0 does not list failures
@@ -46,8 +46,9 @@ def main() -> int:
     write("GITHUB_STEP_SUMMARY", text)
     for line in failed:
         print(f"::error title={escaped(name, ':,')}::{escaped(line)}")
-    if verdict == "undecided" or (verdict == "passed" and any(count["notable"] for count in comparison.get("odd", ()))):
-        print(f"::warning title={escaped(name, ':,')}::{escaped(lines[0])}")
+    has_caveat = comparison.get("caveats") or any(count["notable"] for count in comparison.get("odd", ()))
+    if verdict == "undecided" or (verdict == "passed" and has_caveat):
+        print(f"::{'error' if code else 'warning'} title={escaped(name, ':,')}::{escaped(lines[0])}")
     comment(f"<!-- pdmd compare: {name} -->\n{shortened(text)}")
     return code
 

@@ -11,9 +11,11 @@ from typing import TypeVar
 import numpy as np
 
 from ...artefacts.detectors import Row, Samples, looks
+from ...media.black import MIN_REMAINING, is_black
 from ...media.frame_format import format_of
 from ...media.manifest import grouped
 from ...media.matching.pairing import JointTable, without_common_seed
+from ...results.judging import JUDGING
 from ...results.saved import LEADING_COLUMNS, Key, SavedResult, key_of
 
 T = TypeVar("T")
@@ -65,6 +67,28 @@ class AlignedResults:
         """The samples of the base and of the student, by prompt id, that both have and that can be read in both."""
         base, student = self.in_both(_readable(self.rows[0]), _readable(self.rows[1]))
         return grouped(base.values(), itemgetter("id")), grouped(student.values(), itemgetter("id"))
+
+    @cached_property
+    def black_pairs(self) -> frozenset[Key]:
+        """The pairs with a black image on either side, as long as their prompt has enough other pairs."""
+        black = {key_of(row) for row in (*self.base.black_images, *self.student.black_images)}
+        for side in self.readable:
+            for rows in side.values():
+                keys = set(map(key_of, rows))
+                if len(keys - black) < MIN_REMAINING:
+                    black -= keys
+        return frozenset(black)
+
+    @cached_property
+    def averaged_with_black(self) -> frozenset[str]:
+        """The prompts whose stored values include black images: in a result up to version 0.6.0, or because the base
+        has too few others. If only the student has too few, that is a loss, and the prompt is not among these."""
+        prompts = {row["id"] for row in self.base.items if row["frames"] == "1" and is_black(row)}
+        prompts -= {row["id"] for row in self.base.black_images}
+        for saved in self.base, self.student:
+            if JUDGING not in saved.result.provenance:
+                prompts.update(row["id"] for row in saved.black_images)
+        return frozenset(prompts)
 
     @cached_property
     def other_format(self) -> Mapping[str, str]:

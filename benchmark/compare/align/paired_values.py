@@ -10,7 +10,7 @@ prompts_alike, seeds_alike    whether different prompts and seeds still give dif
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import replace
 from functools import partial
 from itertools import chain
@@ -20,7 +20,7 @@ import numpy as np
 
 from pdmd.errors import UserError
 
-from ...artefacts.detectors import Row, Samples
+from ...artefacts.detectors import Row, Samples, looks
 from ...media.manifest import MAX_DAMAGED_SHARE
 from ...media.matching.file_names import listed
 from ...metrics.diversity.pictures_alike import nearest
@@ -40,6 +40,7 @@ from ...metrics.table import (
 from ...paired_tests import PairedValues
 from ...results import embeddings
 from ...results.embeddings import Embeddings
+from ...results.judging import judging_of
 from ...results.saved import Key, SavedResult, key_of
 from ...results.values import prompt_means, without_blank
 from .aligned_results import AlignedResults
@@ -59,6 +60,16 @@ def can_compare(saved: SavedResult, metric: str) -> bool:
 def has_dinov2(saved: SavedResult) -> bool:
     """Whether a result has DINOv2's embeddings of its samples."""
     return _embeddings_file(saved, CONTENT[0]).is_file()
+
+
+def lost_embeddings(saved: SavedResult, metric: str) -> str:
+    """The name of the file that a metric needs, if the result was saved with that file and now lacks it; else empty."""
+    if metric in CONTENT:
+        was_saved = CONTENT[0] in saved.result.provenance and saved.result.metric("fidelity") is None
+    else:
+        was_saved = metric == LIKENESS and saved.result.metric(SIMILARITY) is not None
+    file = _embeddings_file(saved, metric)
+    return file.name if was_saved and not file.is_file() else ""
 
 
 def pair_all(results: AlignedResults) -> list[PairedValues]:
@@ -108,6 +119,11 @@ def pair_values(results: AlignedResults, metric: str) -> PairedValues:
                 left_out.append(text + listed([*missing.values()], "; "))
     if not (results.base.may_lack_prompts or results.student.may_lack_prompts):
         problems += [results.other_format[key] for key in shared if key in results.other_format]
+    problem = listed(problems, "; ") if problems else None if ids else "no prompt has it on both sides"
+    without_black = tuple(key for key in ids if key not in results.averaged_with_black)
+    if 1 < len(without_black) < len(ids):
+        ids = without_black
+        left_out.append("prompts whose values include black images")
     base_metric = results.base.result.metric(metric)
     assert base_metric is not None
     return PairedValues(
@@ -117,7 +133,8 @@ def pair_values(results: AlignedResults, metric: str) -> PairedValues:
         student=np.array([after[key] for key in ids]),
         ids=ids,
         unit=base_metric.unit,
-        problem=listed(problems, "; ") if problems else None if ids else "no prompt has it on both sides",
+        problem=problem,
+        scale_name=judging_of(metric, results.base.result, results.student.result).scale,
         left_out=tuple(left_out),
     )
 
@@ -139,8 +156,9 @@ def pair_pictures_alike(results: AlignedResults, metric: str) -> PairedValues:
     paired = pair_values(results, metric)
 
     def similarity_to_nearest(samples: Samples) -> np.ndarray:
-        similarities = nearest(samples.looks).tolist()
-        means = prompt_means(dict(zip(map(key_of, samples.rows), similarities, strict=True)))
+        rows = [row for row in samples.rows if key_of(row) not in results.black_pairs]
+        similarities = nearest(looks(rows)).tolist()
+        means = prompt_means(dict(zip(map(key_of, rows), similarities, strict=True)))
         return np.array([means[key] for key in paired.ids])
 
     base, student = results.samples
@@ -149,8 +167,8 @@ def pair_pictures_alike(results: AlignedResults, metric: str) -> PairedValues:
 
 def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]:
     """DINOv2's embeddings of the base and of the student, for the samples that both have."""
-    base = _shared_embeddings(_embeddings(results.base, CONTENT[0]), results.base, results.readable[0])
-    student = _shared_embeddings(_embeddings(results.student, CONTENT[0]), results.student, results.readable[1])
+    base = _shared_embeddings(results.base, results.readable[0], results.black_pairs)
+    student = _shared_embeddings(results.student, results.readable[1], results.black_pairs)
     return base, student
 
 
@@ -177,11 +195,12 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
     return comparable
 
 
-def _shared_embeddings(vectors: Embeddings, saved: SavedResult, readable: Mapping[str, Sequence[Row]]) -> Embeddings:
-    """A result's embeddings, restricted to the samples that both results have and can read."""
+def _shared_embeddings(saved: SavedResult, readable: Mapping[str, Sequence[Row]], black: Set[Key]) -> Embeddings:
+    """A result's embeddings, restricted to the samples that both results have and can read, and that are not black."""
     unpaired = set(map(key_of, saved.items)) - set(map(key_of, chain.from_iterable(readable.values())))
+    unpaired.update(black)
     shared: Embeddings = {}
-    for prompt, seeds in vectors.items():
+    for prompt, seeds in _embeddings(saved, CONTENT[0]).items():
         for seed, vector in seeds.items():
             if (prompt, str(seed)) not in unpaired:
                 shared.setdefault(prompt, {})[seed] = vector

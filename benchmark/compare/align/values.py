@@ -12,6 +12,7 @@ from pathlib import Path
 
 from pdmd.errors import UserError
 
+from ...media.black import is_black
 from ...media.frame_format import nearly
 from ...media.matching.file_names import listed
 from ...media.matching.pairing import IN_ORDER
@@ -74,7 +75,7 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
             values, noise_notes = under_equal_noise(values, results)
         all_values.append(values)
     notes = [*_left_out(all_values), *_pairing(results), *results.pairs.readings, *other_libraries(base, student)]
-    notes += _blank_frames(results)
+    notes += [*_blank_frames(results), *_not_samples(results)]
     return Aligned(results, all_values, noise_notes, notes)
 
 
@@ -86,6 +87,15 @@ def _blank_frames(results: AlignedResults) -> Iterator[str]:
             f"RAFT sees motion in blank frames and noise: such frames count as still in {student} of the student's "
             f"clips and in {base} of the base's"
         )
+
+
+def _not_samples(results: AlignedResults) -> Iterator[str]:
+    """Lines that name each side's grids, copies and black images."""
+    for side, saved in ("base", results.base), ("student", results.student):
+        if files := list(saved.not_samples):
+            yield f"{len(files)} of the {side}'s files are left out as grids or copies: {listed(files)}"
+        if files := [row["file"] for row in saved.items if row["frames"] == "1" and is_black(row)]:
+            yield f"{len(files)} of the {side}'s images are black: {listed(files)}"
 
 
 def _left_out(all_values: Sequence[PairedValues]) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 verdict.py          `judge`: aligned values become a Comparison (comparison.py)
 gates.py            the test of each gate
+caveats.py          what the verdict does not cover, and why
 changes.py          how a metric changed, with its interval
 artefact_counts.py  counts the samples with each visible artefact
 missing_samples.py  counts the samples that the student lacks

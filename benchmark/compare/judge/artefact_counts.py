@@ -16,7 +16,7 @@ from scipy import special
 
 from pdmd.errors import check_known
 
-from ...artefacts.detectors import ARTEFACTS, Artefact, Samples, find_artefacts, of_nearly_all
+from ...artefacts.detectors import ARTEFACTS, BRIGHT, Artefact, Samples, find_artefacts, of_nearly_all
 from ...media.matching.file_names import listed
 from ...paired_tests import UNDECIDED
 from ..align.aligned_results import AlignedResults
@@ -103,7 +103,9 @@ def count_artefacts(results: AlignedResults, gates: Gates) -> tuple[ArtefactCoun
     base, student = results.samples
     detections = _detect(base, student)
     significant = _significant(detections, gates.share * (1 - gates.level))
-    allowed = ARTEFACTS if gates.allow is None else gates.allow
+    allowed = set(ARTEFACTS if gates.allow is None else gates.allow)
+    if not gates.is_default:  # a user's file may be older than this artefact, and must pass what it passed before
+        allowed.add(BRIGHT)
     pervasive = []
     for name, detected in detections.items():  # one by one, because the sign tests judge the rarer artefacts
         pervasive += of_nearly_all({name: detected.in_base}, {name: detected.in_student})
@@ -144,6 +146,8 @@ def _detect(base: Samples, student: Samples) -> dict[str, _Detections]:
             continue
         before, after = _share_by_prompt(base, in_base[name]), _share_by_prompt(student, in_student[name])
         worse, better = int((after > before).sum()), int((after < before).sum())
+        if name == BRIGHT and worse <= better:  # these pairs are counted as `dim`, whose test it would only weaken
+            continue
         if artefact.in_twos:
             worse, better = (worse + 1) // 2, (better + 1) // 2
         detections[name] = _Detections(artefact, in_base[name], in_student[name], worse, better)

@@ -131,6 +131,7 @@ class Comparison:
     coverage: Coverage | None = None  # has no gate
     speedup: Speedup | None = None  # if both models were timed
     distance: Estimate | None = None  # to the base, by DINOv2; has no gate
+    caveats: tuple[str, ...] = ()  # what the verdict does not cover, each with its cause
 
     old, new = property(attrgetter("base")), property(attrgetter("student"))
     odd = property(attrgetter("faults"))

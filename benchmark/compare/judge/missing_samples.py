@@ -14,7 +14,11 @@ def count_missing(results: AlignedResults, gates: Gates) -> tuple[ArtefactCount,
     most MAX_DAMAGED_SHARE of another tool's samples are unreadable. A prompt may have fewer seeds than in the base."""
     base, student = results.base.by_prompt, results.student.by_prompt
     readable_in_base = [key for key, rows in base.items() if any(row["frames"] != "0" for row in rows)]
-    absent = [key for key in readable_in_base if key not in student]
+    absent = []
+    for key in readable_in_base:
+        is_sample = any(row["file"] not in results.student.not_samples for row in base[key])  # older results have grids
+        if is_sample and key not in student:
+            absent.append(key)
     damaged = [key for key in readable_in_base for row in student.get(key, ()) if row["frames"] == "0"]
     total = len(absent) + sum(len(student.get(key, ())) for key in readable_in_base)
     if not absent and len(damaged) <= MAX_DAMAGED_SHARE * total * results.student.may_lack_prompts:

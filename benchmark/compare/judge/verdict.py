@@ -9,14 +9,16 @@ from pdmd.errors import UserError, suggest
 
 from ...metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, spec, title
 from ...paired_tests import BETTER, UNDECIDED
+from ...results.judging import is_custom, judging_of
 from ...results.saved import SavedResult
 from ...speed import speedup
 from ..align.aligned_results import AlignedResults
 from ..align.paired_values import can_compare
 from ..align.values import Aligned
-from ..gate_files import NOT_WORSE, Gates, check_suite, default_gates
+from ..gate_files import NOT_WORSE, Gates, check_margin, check_suite, default_gates
 from ..voting.votes import Ballots, count_votes
 from .artefact_counts import count_artefacts
+from .caveats import WITHOUT_FIRST_BASELINE, caveats_of, why_one_sided
 from .changes import by_loss, change_of
 from .comparison import SCHEMA_VERSION, Change, Comparison, ResultOrigin
 from .coverage import coverage_of
@@ -31,7 +33,7 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
     If a first baseline is kept, the student is judged against it too, and each of the two comparisons gets half of the
     false-alarm rate. Raises UserError if the gates do not fit the results, or if no vote is about their clips.
     """
-    gates = gates or default_gates(aligned.results.base.result.suite)
+    gates = gates or _default_gates(aligned.results)
     if aligned.first is None:
         comparison = _judged(aligned, gates)
     else:
@@ -41,6 +43,14 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
         people, left_out = count_votes(ballots, aligned.results)
         comparison = replace(comparison, people=people, notes=(*comparison.notes, *left_out))
     return comparison
+
+
+def _default_gates(results: AlignedResults) -> Gates:
+    """The suite's default gates, except those on a user's metric of the same name, for which no margin was chosen."""
+    base, student = results.base.result, results.student.result
+    gates = default_gates(base.suite)
+    fitting = [gate for gate in gates.gates if not (is_custom(base, gate.metric) or is_custom(student, gate.metric))]
+    return replace(gates, gates=tuple(fitting))
 
 
 def _judged(aligned: Aligned, gates: Gates) -> Comparison:
@@ -68,6 +78,7 @@ def _judged(aligned: Aligned, gates: Gates) -> Comparison:
         coverage=coverage_of(results),
         speedup=timing,
         distance=distance_to_base(results),
+        caveats=caveats_of(aligned, gates, outcomes),
     )
 
 
@@ -98,7 +109,8 @@ def _with_first(comparison: Comparison, first: Aligned | str, gates: Gates) -> C
         else:
             without_prompts = tuple(replace(change, prompts=()) for change in since_first.changes)
             return replace(comparison, first=replace(since_first, changes=without_prompts))
-    return replace(comparison, notes=(*comparison.notes, f"the first baseline is left out: {first}"))
+    notes = *comparison.notes, f"the first baseline is left out: {first}"
+    return replace(comparison, notes=notes, caveats=(*comparison.caveats, WITHOUT_FIRST_BASELINE))
 
 
 def _check_gates(gates: Gates, results: AlignedResults) -> None:
@@ -116,6 +128,8 @@ def _check_gates(gates: Gates, results: AlignedResults) -> None:
             raise UserError(
                 f"gates {gates.source}: neither result has {gate.metric!r}; {suggest(gate.metric, sorted(computed))}"
             )
+        judging = judging_of(gate.metric, results.base.result, results.student.result)
+        check_margin(gates.source, gate.metric, gate.margin, max(judging.max_margin, spec(gate.metric).max_margin))
     if others and not computed & {gate.metric for gate in others}:
         names = ", ".join(gate.metric for gate in others)
         raise UserError(f"gates {gates.source}: neither result has any of {names}; there is nothing to compare")
@@ -131,10 +145,10 @@ def _absent(gates: Gates, results: AlignedResults) -> dict[str, str]:
         in_base, in_student = can_compare(results.base, gate.metric), can_compare(results.student, gate.metric)
         if in_base == in_student or (gate.optional and (in_student or not _had_metric(results.student, gate.metric))):
             continue
-        which, lacking = ("student", results.student) if in_base else ("base", results.base)
+        lacking = results.student if in_base else results.base
         reasons = {m.metric: m.reason for m in lacking.result.missing}
         reason = reasons.get(MISSING_REASON_FROM.get(gate.metric, gate.metric))
-        absent[gate.metric] = f"the {which} was measured without it" + (f" ({reason})" if reason else "")
+        absent[gate.metric] = why_one_sided(results, gate.metric) + (f" ({reason})" if reason else "")
     return absent
 
 

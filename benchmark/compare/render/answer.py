@@ -27,6 +27,8 @@ VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
 def verdict_sentence(label: str, comparison: Comparison) -> str:
     """Such as "student FAILED: it keeps only 48 % of the motion (39 to 58); it is 19 times as fast."."""
     verdict, findings = f"{label} {VERDICT_VERBS[comparison.verdict]}", _lost_and_gained(comparison)
+    if comparison.caveats:
+        verdict += f", {'but' if comparison.passed else 'and'} {_and(comparison.caveats)}"
     return f"{verdict}: {findings}." if findings else f"{verdict}."
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 import json
 import xml.etree.ElementTree as ET
+from collections.abc import Sequence
 
 from rich.console import Console
 
@@ -78,12 +79,15 @@ def _changed_most(change: Change) -> list[list[str]]:
     return [row(prompt) for prompt in (*lost, *gained)]
 
 
-def junit(comparison: Comparison) -> str:
+def junit(comparison: Comparison, more_cases: Sequence[Case] = ()) -> str:
     """JUnit XML with one test case for each gate and each artefact count. The gates against the first accepted
     baseline get their own suite and class, because GitLab and Jenkins show only one of two tests with the same class
     and name."""
     name, classname = f"pdmd compare {comparison.suite}", f"pdmd.{comparison.suite}"
-    suites = [findings.junit_suite(name, classname, _cases(comparison))]
+    cases = [*_cases(comparison), *more_cases]
+    if comparison.caveats:
+        cases.append(Case("caveats", NOT_MEASURED, "; ".join(comparison.caveats)))
+    suites = [findings.junit_suite(name, classname, cases)]
     if first := comparison.first:
         suites.append(findings.junit_suite(f"{name}, since the first baseline", f"{classname}.first", _cases(first)))
     root = ET.Element("testsuites", name=suites[0].attrib["name"])

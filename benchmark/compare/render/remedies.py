@@ -27,7 +27,7 @@ SYMPTOMS = {
     ALIKE: "dinov3_similarity lpips factor_diversity seeds_alike prompts_alike pictures_alike twin repeat",
     OFF_PROMPT: "fidelity prompt_match content dinov3_likeness stranger words_right camera_followed",
     UNFINISHED: "soft hazy pale dim noisy static imaging_quality sharpness",
-    BURNT: "garish harsh plastic sharpened tinted drifting",
+    BURNT: "bright garish harsh plastic sharpened tinted drifting",
     UNSTABLE: "blank blocky seamed flicker unsteady steadiness jerky again cut",
     FAR: "kernel_distance frechet_distance precision coverage mode_weights mode_spread",
 }

@@ -13,6 +13,7 @@ from ...report.overview import DISTANCE, DISTANCE_LEGEND, distance_text
 from ...speed import SPEED
 from ...stats import Interval
 from ..gate_files import NON_INFERIOR
+from ..judge.caveats import why_one_sided
 from ..judge.comparison import DECIMALS, Change, Comparison
 from ..judge.gates import ARTEFACT_CAVEAT, FAILED, MEAN_FLOW, NOT_MEASURED, OTHER_EVIDENCE, PASSED, Outcome
 from .more_seeds import next_seeds
@@ -68,6 +69,8 @@ def verdict_words(comparison: Comparison) -> str:
         outcome = f"FAILED: {', '.join(filter(None, [artefacts, *metrics]))}"
     if verdict == UNDECIDED:
         outcome += f"{';' if artefacts else ','} {advice(comparison)}"
+    if comparison.caveats:
+        outcome += (", but " if outcome == PASSED else "; ") + "; ".join(comparison.caveats)
     return f"{outcome}; {SAME_FILES}" if comparison.same_files else outcome
 
 
@@ -279,8 +282,9 @@ def notes(comparison: Comparison) -> list[str]:
 
 
 def _not_judged(comparison: Comparison, judged: Set[str]) -> Iterator[str]:
-    """The gated metrics that not both results have, and which of them `--fetch` would add."""
+    """The gated metrics that neither result has, and which of them `--fetch` would add. The caveats name the rest."""
     absent = [o.metric for o in comparison.outcomes if o.metric.removesuffix(DIS) not in judged]
+    absent = [metric for metric in absent if not why_one_sided(comparison.results, metric)]
     lacking = SOURCES.keys() - {"qwen_vl"} - {spec(metric).network for metric in judged}
     lacking -= {"dinov2", "musiq"} if "fidelity" in judged else set()  # the built-in world does not need them
     fetchable = [metric for metric in absent if spec(metric).network in lacking]

@@ -21,8 +21,8 @@ from pdmd.errors import UserError, warn
 from pdmd.io.files import readable_name
 
 from ...suites import NO_PROMPTS, PromptSet, Suite, first_frames_record, load_prompts, prompts_record
-from ..folder_files import media_files
 from ..manifest import NAME, NO_SEED, Sample, grouped, is_foreign, read_manifest, relative
+from ..not_samples import sample_files
 from ..sample_folder import Media, read_record
 from .file_names import listed, name_of
 from .name_pattern import NamePattern, other_reading, samples_by_pattern
@@ -129,7 +129,7 @@ def _match_folder(
         if limit and stated:
             record["prompts"] = stated | {"n": min(stated.get("n", 0), limit)}
         return Match(rows, _domain(record), "by its own record", record=record)
-    media = media_files(folder, images=suite.frames == 1, others=others)
+    media = sample_files(folder, images=suite.frames == 1, others=others)
     if pattern:
         by_pattern = _match_pattern(folder, media.files, pattern, sets, limit, file is not None)
         if file and not by_pattern.prompts:

@@ -1,0 +1,24 @@
+"""Black images, which safety checkers save in place of a sample. They would count as very diverse and very blurred, so
+a prompt's metrics skip them. They still count as the artefact `blank`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+#: A prompt keeps its black images unless this many other images remain, since diversity needs a pair.
+MIN_REMAINING = 2
+#: The values of the statistic `light` in a black image, in whole grey levels. Compression may lift it from 0.
+BLACK_LEVELS = "0", "1", "2"
+
+
+def is_black(statistics: Mapping[str, Any]) -> bool:
+    """Whether a sample is black, by its statistics or its row of items.csv."""
+    is_blank = set(statistics.get("look", "")) == {"0"}
+    return is_blank and str(statistics.get("light")).partition(".")[0] in BLACK_LEVELS
+
+
+def skipped_as_black(statistics: Sequence[Mapping[str, Any]]) -> list[bool]:
+    """Which of one prompt's images its metrics skip."""
+    black = list(map(is_black, statistics))
+    return black if black.count(False) >= MIN_REMAINING else [False] * len(black)

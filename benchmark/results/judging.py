@@ -1,0 +1,59 @@
+"""How each metric of a result is judged. The result records it, because the program that defined a metric may not be
+the one that compares it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict, dataclass
+from typing import Any, Literal
+
+from pdmd.io.strict import read
+
+from ..metrics.table import BUILT_IN, DIS, SHARPNESS, spec
+from .result import Metric, Result
+
+#: The key in a result's provenance. Results up to version 0.6.0 lack it.
+JUDGING = "judging"
+#: Takes the place of an infinite `max_margin`, which JSON cannot hold.
+LARGEST_MARGIN = 1e11
+
+
+@dataclass(frozen=True)
+class Judging:
+    """The fields of a MetricSpec that a verdict depends on, apart from the direction, which `Metric` has."""
+
+    scale: Literal["difference", "ratio", "share"]
+    version: str
+    max_margin: float
+
+
+def _defined_here(metric: str) -> Judging:
+    row = spec(metric)
+    return Judging(row.scale, str(row.version), float(min(row.max_margin, LARGEST_MARGIN)))
+
+
+def judging_record(metrics: Iterable[Metric]) -> dict[str, Any]:
+    """The entry for the provenance of a result with these metrics."""
+    return {JUDGING: {metric.name: asdict(_defined_here(metric.name)) for metric in metrics}}
+
+
+def recorded_judging(result: Result, metric: str) -> Judging | None:
+    """None if the result has no record for this metric. Raises UserError if the record is damaged."""
+    records = result.provenance.get(JUDGING, {})
+    record = records.get(metric) if isinstance(records, Mapping) else records
+    return None if record is None else read(Judging, record, f"the result of {result.model}, {JUDGING}.{metric}")
+
+
+def judging_of(metric: str, base: Result, student: Result) -> Judging:
+    """The student's record, or else the base's. Without either, this program's definition of the metric applies."""
+    return recorded_judging(student, metric) or recorded_judging(base, metric) or _defined_here(metric)
+
+
+def is_custom(result: Result, metric: str) -> bool:
+    """Whether a user's program defined a metric of this result. Programs had a `sharpness` before pdmd did."""
+    stated = result.metric(metric)
+    if stated is None:
+        return False
+    if metric == SHARPNESS:
+        return stated.unit != BUILT_IN[SHARPNESS].unit
+    return metric.removesuffix(DIS) not in BUILT_IN
