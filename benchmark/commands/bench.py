@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from pdmd.errors import UserError, suggest, visible
 from pdmd.io.files import as_json, json_output, named_files, parse_json, write_text
 
-from ..suites import ALL, DIVERSITY, FIRST_FRAMES, Suite, for_editing, get_suite, load_prompts, suites_for
+from ..suites import ALL, DIVERSITY, FIRST_FRAMES, MOTION, Suite, for_editing, get_suite, load_prompts, suites_for
 from .bench_checks import checked_suites
 from .bench_options import Options
 from .bench_without_prompts import WITHOUT_PROMPTS, Measured
@@ -79,7 +79,7 @@ def run_bench(options: Options, call: Call | None = None) -> list[Path]:
     """Run the benchmark, for the command line or for the `call` of a program. Returns the path of each result.json."""
     from ..results.stale import marking_stale
 
-    suite = options.suite or "motion"
+    suite = options.suite or MOTION.name
     with (
         marking_stale(options.out or Path("bench"), suite, options.model or (), options.media or ()),
         json_output(options.json) as write,
