@@ -155,9 +155,9 @@ def _settled(gate: Gate, paired: PairedValues | None, absent: str | None) -> Out
 
 
 def _p_values(gate: Gate, paired: PairedValues) -> dict[str, float]:
-    """The p-value of "the loss is within the margin" by each of the gate's tests. Stopped prompts are tested only if
-    there are enough of them: a test that cannot reject would weaken the others."""
-    losses, p_values = paired.judged.losses, {MEAN_LOSS: 1.0}
+    """The p-value of "the loss is within the margin" by each of the gate's tests. Each runs only if it has enough
+    prompts: a test that cannot reject would weaken the others."""
+    losses, p_values = paired.judged.losses, {}
     if len(losses.drops) >= MIN_PROMPTS:
         p_values[MEAN_LOSS] = losses.margin_p_value(losses.inner(gate.margin))
     if paired.stopped.count >= MIN_PROMPTS:
@@ -170,12 +170,13 @@ def _p_values(gate: Gate, paired: PairedValues) -> dict[str, float]:
 def _not_worse(gate: Gate, paired: PairedValues, steps: Mapping[str, Step], alpha: float, level: float) -> Outcome:
     """The outcome of a not-worse gate. `steps` are Holm's steps for the gate's tests. `alpha` is the level of Holm's
     first and strictest step, which applies if only this metric has a loss."""
-    if STOPPED in steps and steps[STOPPED].rejected:
+    rejected = {test for test, step in steps.items() if step.rejected}
+    if STOPPED in rejected:
         step = steps[STOPPED]
         bound = paired.stopped.bound(step.level)
         return _outcome(gate, FAILED, STOPPED, bound=bound, level=step.level, adjusted=step.adjusted)
     test, losses = MEAN_LOSS, paired.judged.losses
-    if paired.mean_flow and steps[MEAN_FLOW].rejected and not steps[MEAN_LOSS].rejected:
+    if paired.mean_flow and rejected == {MEAN_FLOW}:
         test, losses = MEAN_FLOW, paired.mean_flow.losses(gate.margin)
     if len(losses.drops) < MIN_PROMPTS:
         return _outcome(gate, UNDECIDED, f"fewer than {MIN_PROMPTS} prompts move on both sides")

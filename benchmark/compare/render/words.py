@@ -149,6 +149,8 @@ def answer(change: Change | None, outcome: Outcome | None) -> MetricAnswer:
         text = "no pair can be compared"
     elif outcome is None:
         text = change_words(change)
+    elif outcome.bound is None and change.judged.n < change.n:
+        text = f"{change_words(change)}; {outcome.reason}, too few to judge"
     elif outcome.bound is None:
         text = f"{change_words(change)} in {change.n} prompt{'s' * (change.n != 1)}, too few to judge"
     elif outcome.reason.endswith(ARTEFACT_CAVEAT):

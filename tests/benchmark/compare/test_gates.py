@@ -157,7 +157,7 @@ def test_prompts_that_lose_all_motion_fail_a_gate_on_flow() -> None:
         return decide(gates, {"optical_flow": PairedValues("optical_flow", "higher", old, new)}, {})[0]
 
     assert outcome(0 * old).status == FAILED
-    assert outcome(0 * old).bound == pytest.approx(0.025 ** (1 / 12))  # of three tests, Holm's second
+    assert outcome(0 * old).bound == pytest.approx(0.05 ** (1 / 12))  # of two tests, Holm's second
     assert outcome(old * (np.arange(12) > 3)).status == UNDECIDED
     assert outcome(old * (np.arange(12) > 0)).status == PASSED
 
