@@ -43,14 +43,14 @@ def true_losses(model: Model, work: Path) -> dict[str, float]:
 
 
 def row_of(model: Model, work: Path) -> dict[str, Any]:
-    """The truth, the verdict with the suite's own seeds, and the last verdict. A borderline model has no wrong verdict,
-    so it gets no further seeds."""
+    """The truth, the verdict with the suite's own seeds, and the last verdict. Further seeds are slow, so only
+    the sound and broken models of the held-out half get them."""
     losses = true_losses(model, work)
     row = {"model": model.name, "half": HALVES[model.half], "truth": truth.label(losses)}
     for seeds in SUITES[model.world][1]:
         comparison = pdmd.compare(result_of(model.teacher, seeds, work), result_of(model, seeds, work), quiet=True)
         row.setdefault("first_verdict", comparison.verdict)
-        if comparison.verdict != "undecided" or row["truth"] == truth.BORDERLINE:
+        if comparison.verdict != "undecided" or row["truth"] == truth.BORDERLINE or model.half == 0:
             break
     return row | {"verdict": comparison.verdict, "seeds": seeds, "failed": " ".join(comparison.failed)} | losses
 
