@@ -269,6 +269,7 @@ class PairedValues:
     base_against_itself  whether the base's values come from comparing each of its samples with itself
     other_scenes         whether most pairs show different scenes
     creeping             the prompts whose clips at most creep on both sides (artefacts/creep.py)
+    moving_visibly       the prompts whose motion in the base is visible even if their flow is low
     scale_name           the scale that the results record for the metric
     """
 
@@ -284,6 +285,7 @@ class PairedValues:
     base_against_itself: bool = False
     other_scenes: bool = False
     creeping: frozenset[str] = frozenset()
+    moving_visibly: frozenset[str] = frozenset()
     scale_name: str = ""
 
     @property
@@ -307,25 +309,26 @@ class PairedValues:
         return self.scale(self.losses.second, self.losses.first)
 
     @cached_property
-    def visible_flow(self) -> float:
-        """The least flow that counts as visible motion, in pixels a frame."""
+    def visible_flow(self) -> np.ndarray:
+        """The least flow that counts as visible motion in each prompt (n,), in pixels a frame."""
         mean = self.base.mean() if len(self.base) else 0.0
-        return float(np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_CREEP))
+        floor = np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_CREEP)
+        is_hidden_by_floor = self._among(self.moving_visibly) & (self.base < 2 * floor)
+        return np.where(is_hidden_by_floor, np.maximum(VISIBLE_SHARE * self.base, FLOW_FLOOR), floor)
 
-    @cached_property
-    def creeps(self) -> np.ndarray:
-        """Which prompts are `creeping`, bool (n,)."""
-        return np.array([key in self.creeping for key in self.ids]) if self.ids else np.zeros(len(self.base), bool)
+    def _among(self, ids: frozenset[str]) -> np.ndarray:
+        """Which prompts have one of these ids, bool (n,)."""
+        return np.array([key in ids for key in self.ids]) if self.ids else np.zeros(len(self.base), bool)
 
     @cached_property
     def is_visible(self) -> np.ndarray:
         """For optical flow: which prompts move visibly on at least one side, bool (n,)."""
-        return (np.maximum(self.base, self.student) > self.visible_flow) & ~self.creeps
+        return (np.maximum(self.base, self.student) > self.visible_flow) & ~self._among(self.creeping)
 
     @cached_property
     def without_creep(self) -> PairedValues:
         """The values, changed so that invisible motion is neither a loss nor a gain."""
-        student = np.where(self.creeps, self.base, self.student)
+        student = np.where(self._among(self.creeping), self.base, self.student)
         floor = self.visible_flow if self.is_flow else -math.inf
         return replace(self, base=np.maximum(self.base, floor), student=np.maximum(student, floor))
 

@@ -13,6 +13,8 @@ from ..metrics.table import DIS, FLOW
 THRESHOLD_SHARE = 1 / 6
 #: Creep is spread over the frame. If the fastest pixels move this many times as far as the mean, a small object moves.
 MAX_CONCENTRATION = 4
+#: A clip that drifts by more than this share of its short side in all is a slow pan.
+MAX_DRIFT = 0.05
 
 
 @dataclass(frozen=True)
@@ -20,6 +22,7 @@ class _Motion:
     flow: float
     is_slow: bool
     is_spread: bool
+    drifts_far: bool
 
 
 def only_creep(row: Mapping[str, str], partner: Mapping[str, str]) -> bool:
@@ -28,7 +31,13 @@ def only_creep(row: Mapping[str, str], partner: Mapping[str, str]) -> bool:
     if first is None or second is None:
         return False
     faster = first if first.flow > second.flow else second
-    return first.is_slow and second.is_slow and faster.is_spread
+    return first.is_slow and second.is_slow and faster.is_spread and not faster.drifts_far
+
+
+def moves_visibly(row: Mapping[str, str]) -> bool:
+    """Whether a clip's motion is visible even if its mean flow is low: a small object moves, or a slow pan goes far."""
+    motion = _motion(row)
+    return motion is not None and (motion.drifts_far or not (motion.is_slow or motion.is_spread))
 
 
 def _motion(row: Mapping[str, str]) -> _Motion | None:
@@ -37,8 +46,10 @@ def _motion(row: Mapping[str, str]) -> _Motion | None:
         flow = float(row.get(FLOW) or row[FLOW + DIS])
         scores = [float(score) for score in row["pair_scores"].split()]
         fastest, frames_apart = max(scores), int(row["interval"])
-        limit = THRESHOLD_SHARE * still_threshold(int(row["height"]), int(row["width"]))
+        height, width = int(row["height"]), int(row["width"])
+        limit = THRESHOLD_SHARE * still_threshold(height, width)
+        drifts_far = flow * int(row["frames"]) > MAX_DRIFT * min(height, width)
     except (KeyError, ValueError, OverflowError):
         return None
     is_spread = sum(scores) / len(scores) < MAX_CONCENTRATION * flow * frames_apart
-    return _Motion(flow, flow < MAX_CREEP and fastest < limit, is_spread)
+    return _Motion(flow, flow < MAX_CREEP and fastest < limit, is_spread, drifts_far)

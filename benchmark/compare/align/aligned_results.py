@@ -10,6 +10,7 @@ from typing import TypeVar
 
 import numpy as np
 
+from ...artefacts.creep import moves_visibly
 from ...artefacts.detectors import Row, Samples, looks
 from ...media.black import MIN_REMAINING, is_black
 from ...media.frame_format import format_of
@@ -127,6 +128,11 @@ class AlignedResults:
         for samples in self.samples:
             moving.update(samples.prompts[~samples.creeping].tolist())
         return frozenset(self.samples[0].prompts.tolist()) - moving
+
+    @cached_property
+    def moving_visibly(self) -> frozenset[str]:
+        """The prompts with a clip of the base whose motion is visible even if its mean flow is low."""
+        return frozenset(row["id"] for row in self.samples[0].rows if moves_visibly(row))
 
     @cached_property
     def show_other_scenes(self) -> bool:

@@ -19,6 +19,7 @@ from pathlib import Path
 import numpy as np
 
 from pdmd.errors import UserError
+from pdmd.io.strict import ANY
 
 from ...artefacts.detectors import Row, Samples, looks
 from ...media.manifest import MAX_DAMAGED_SHARE
@@ -34,6 +35,7 @@ from ...metrics.table import (
     MISSING_REASON_FROM,
     PICTURES_ALIKE,
     PROMPT_FIDELITY_METRICS,
+    SHARPNESS,
     SIMILARITY,
     spec,
 )
@@ -78,7 +80,8 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
     base, student = results.base, results.student
     shared = [m.name for m in base.result.metrics if student.result.metric(m.name) and spec(m.name).by_prompt]
     shared.sort(key=lambda name: name not in PROMPT_FIDELITY_METRICS)
-    paired = [(pair_pictures_alike if name == PICTURES_ALIKE else pair_values)(results, name) for name in shared]
+    by_sample = {PICTURES_ALIKE: pair_pictures_alike, SHARPNESS: pair_sharpness}
+    paired = [by_sample.get(name, pair_values)(results, name) for name in shared]
     if can_compare(base, CONTENT[0]) and can_compare(student, CONTENT[0]):
         paired += pair_content(results)
     if can_compare(base, LIKENESS) and can_compare(student, LIKENESS):
@@ -163,6 +166,24 @@ def pair_pictures_alike(results: AlignedResults, metric: str) -> PairedValues:
 
     base, student = results.samples
     return replace(paired, base=similarity_to_nearest(base), student=similarity_to_nearest(student))
+
+
+def pair_sharpness(results: AlignedResults, metric: str) -> PairedValues:
+    """`sharpness`, averaged over the samples that both results have, because it differs much between seeds."""
+    paired = pair_values(results, metric)
+
+    def over_shared_samples(samples: Samples, stored: np.ndarray) -> np.ndarray:
+        values = {}
+        for row, value in zip(samples.rows, samples.own(metric).tolist(), strict=True):
+            if value in ANY and key_of(row) not in results.black_pairs:
+                values[key_of(row)] = value
+        means = prompt_means(values)
+        return np.array([means.get(key, mean) for key, mean in zip(paired.ids, stored, strict=True)])
+
+    base, student = results.samples
+    return replace(
+        paired, base=over_shared_samples(base, paired.base), student=over_shared_samples(student, paired.student)
+    )
 
 
 def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]:

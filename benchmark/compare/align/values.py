@@ -70,7 +70,7 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
     for values in pair_all(results):
         values = replace(values, same=results.same_files, other_scenes=results.show_other_scenes)
         if values.metric.startswith((FLOW, "steadiness")):
-            values = replace(values, creeping=results.creeping)
+            values = replace(values, creeping=results.creeping, moving_visibly=results.moving_visibly)
         if values.metric.startswith(FLOW):
             values, noise_notes = under_equal_noise(values, results)
         all_values.append(values)

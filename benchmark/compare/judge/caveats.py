@@ -18,7 +18,7 @@ from ..align.aligned_results import AlignedResults
 from ..align.paired_values import can_compare, lost_embeddings
 from ..align.values import Aligned
 from ..gate_files import Gate, Gates
-from .gates import NOT_MEASURED, Outcome
+from .gates import NO_LOSS_SHOWN, NOT_MEASURED, Outcome
 
 WITHOUT_FIRST_BASELINE = "the losses since the first baseline were not judged (it cannot be compared)"
 
@@ -31,6 +31,11 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
         *_stale_result(results),
         *_open_question(results, gates, judged),
         *_skipped_gates(results, [gate for gate in gates.gates if gate.metric not in judged]),
+        *(
+            f"{title(o.metric)} was judged only roughly (the pairs show different scenes)"
+            for o in outcomes
+            if o.reason == NO_LOSS_SHOWN
+        ),
         *_skipped_prompts(results),
         *_prompts_without_values(aligned, judged),
         *_changed_metrics(aligned, judged),
@@ -58,7 +63,10 @@ def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str])
     if suite is None:
         return
     if suite.compares_seeds:
-        if all(len(rows) == 1 for rows in results.readable[1].values()):
+        seeds = [len(rows) for rows in results.readable[1].values()]
+        if 0 < seeds.count(1) < len(seeds):
+            yield f"diversity between seeds was not judged in {seeds.count(1)} of {len(seeds)} prompts (they have one pair)"
+        elif seeds.count(1) == len(seeds):
             yield "diversity between seeds was not judged (no two files are known to share a prompt; see --names)"
     elif gates.is_default and suite.name in TOPICS and not set(TOPICS[suite.name]) & set(judged):
         yield f"{title(TOPICS[suite.name][0])} was not judged (it has no default gate)"

@@ -225,7 +225,11 @@ def _prompts_needed(gate: Gate, paired: PairedValues, alpha: float) -> int:
     tested = [paired.judged.losses]
     if paired.mean_flow and paired.mean_flow.loss > gate.margin / 2:
         tested.append(paired.mean_flow.losses(gate.margin))
-    growth = max(losses.needed(losses.inner(gate.margin), alpha) / len(losses.drops) for losses in tested)
+    beyond_margin = [losses for losses in tested if losses.drops.mean() > losses.inner(gate.margin)]
+    growths = [
+        losses.needed(losses.inner(gate.margin), alpha) / len(losses.drops) for losses in beyond_margin or tested
+    ]
+    growth = min(growths) if beyond_margin else max(growths)  # one test is enough to fail
     return round(growth * len(paired.base))
 
 
@@ -268,7 +272,9 @@ def _with_other_evidence(
     if paired.base_against_itself and interval and interval.high < CONTENT_AT_CHANCE:
         return replace(outcome, status=PASSED, reason=ABOVE_CHANCE, needed=None)
     if outcome.metric == SHARPNESS and paired.other_scenes and interval and interval.low <= 0:
-        return replace(outcome, status=PASSED, reason=NO_LOSS_SHOWN, needed=None)
+        is_plausible = paired.base.mean() > 0 and stats.ratio_interval(paired.student, paired.base, level).high >= 1
+        if is_plausible:  # the shown interval of the means must include "no loss" too
+            return replace(outcome, status=PASSED, reason=NO_LOSS_SHOWN, needed=None)
     return outcome
 
 

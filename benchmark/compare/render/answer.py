@@ -48,7 +48,7 @@ def _losses(comparison: Comparison) -> list[str]:
     verdict. If it failed, only the failures."""
     verdict, outcomes = comparison.verdict, {outcome.metric: outcome for outcome in comparison.outcomes}
     behind_verdict = [name for name, outcome in outcomes.items() if outcome.status == verdict != PASSED]
-    shares = []
+    shares: list[str] = []
     for noun, change in _by_noun(comparison, TABLE_NOUNS).items():
         kept, outcome = _share_kept(change), outcomes.get(change.metric)
         if kept is None or (verdict == FAILED and change.metric not in behind_verdict):

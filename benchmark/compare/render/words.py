@@ -24,6 +24,7 @@ METRIC_HEAD = ("metric", "base", "student", "change", "n", "p")
 NARROW = 4  # this many of the columns fit on a phone and in a small terminal
 SAME_FILES = "both folders hold the same files: was the student's LoRA applied?"
 MAX_KNOWN_FACTOR = 10  # a change is "unknown" if its interval includes both 0 and this factor
+RATIO_LEGEND = "For changes in percent, p is about the typical prompt, not the means."
 GATE_HEAD = ("gate", "allowed loss", "loss", "catches")
 
 
@@ -348,7 +349,8 @@ def origins(comparison: Comparison) -> list[tuple[str, str]]:
 
 
 def metric_legend(comparison: Comparison) -> str:
-    return f"Change: student against base, with its {100 * comparison.level:g} % interval over {comparison.units}."
+    legend = f"Change: student against base, with its {100 * comparison.level:g} % interval over {comparison.units}."
+    return f"{legend} {RATIO_LEGEND}" if Ratio.name in comparison.scales.values() else legend
 
 
 def gate_legend(comparison: Comparison) -> str:

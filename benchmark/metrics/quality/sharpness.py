@@ -22,6 +22,8 @@ from ..common.spec import MetricSpec, bounded
 MIN_SHARPNESS = 0.25
 #: In pure noise the growth is 0 up to chance. This share of the difference at 1 pixel then takes its place.
 NOISE_SHARE = 0.1
+#: Frames without a lighter pixel are skipped, because a fade from black would hide the blur of the others.
+BLACK = 8
 
 
 def frame_sharpness(frame: np.ndarray) -> float:
@@ -34,7 +36,7 @@ def frame_sharpness(frame: np.ndarray) -> float:
 
 
 def sharpness(sample: SampleView) -> float:
-    return min(frame_sharpness(frame) for frame in sample.frames)
+    return min((frame_sharpness(frame) for frame in sample.frames if frame.max() > BLACK), default=MIN_SHARPNESS)
 
 
 SPEC = MetricSpec(
@@ -44,7 +46,7 @@ SPEC = MetricSpec(
     worse="less sharp",
     interval=bounded(0, math.inf),
     scale="ratio",
-    when_low="frames are blurred or foggy",
+    when_low="frames are blurred, foggy or low in contrast",
     of_sample=sharpness,
     key_frames=True,
 )

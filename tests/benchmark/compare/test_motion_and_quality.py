@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import product
 from pathlib import Path
 
 import cv2
@@ -9,16 +10,16 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark.artefacts.creep import only_creep
+from pdmd.benchmark.artefacts.creep import moves_visibly, only_creep
 from pdmd.benchmark.compare.gate_files import NON_INFERIOR, Gate, Gates
 from pdmd.benchmark.compare.judge.gates import decide
-from pdmd.benchmark.compare.render import formats
+from pdmd.benchmark.compare.render import comparison_page, formats
 from pdmd.benchmark.metrics.quality.sharpness import frame_sharpness
 from pdmd.benchmark.paired_tests import PairedValues
 from pdmd.benchmark.report.flow_plot import flow_plot
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.saved import read_saved
-from pdmd.media import write_video
+from pdmd.media import write_png, write_video
 from tests.benchmark.compare.test_compare import write
 from tests.benchmark.report.test_overview import overview_of, screen
 from tests.scripts.flow_gate import statuses
@@ -101,10 +102,25 @@ def test_creep_fails_no_gate_and_no_artefact_even_if_all_clips_creep(tmp_path) -
 
 
 def test_a_small_moving_object_is_no_creep() -> None:
-    clip = {"height": "480", "width": "832", "interval": "2", FLOW: "0.05"}
+    clip = {"height": "480", "width": "832", "interval": "2", "frames": "81", FLOW: "0.05"}
     frozen = clip | {FLOW: "0", "pair_scores": "0 0"}
     assert only_creep(clip | {"pair_scores": "0.2 0.2"}, frozen)
     assert not only_creep(clip | {"pair_scores": "1.5 1.5"}, frozen)
+    assert moves_visibly(clip | {"pair_scores": "2 2"})
+
+    base, student, ids = np.repeat([0.15, 8], [10, 6]), np.repeat([0.04, 8], [10, 6]), tuple("abcdefghijklmnop")
+    for small_objects, status in (ids[:10], "failed"), ((), "passed"):
+        paired = PairedValues(FLOW, "higher", base, student, ids, moving_visibly=frozenset(small_objects))
+        assert decide(Gates("test", (Gate(FLOW, 0.2),)), {FLOW: paired}, {})[0].status == status
+
+
+def test_sharpness_is_compared_over_the_seeds_that_both_sides_have(tmp_path) -> None:
+    for side, seeds in ("base", 3), ("student", 2):
+        for number, seed in product(range(4), range(seeds)):
+            name = ["cat", "dog", "kite", "boat"][number]
+            write_png(tmp_path / side / f"{name}_seed{seed}.png", scene(3 * number + seed) // (3 - seed))
+    changes = {change.metric: change for change in pdmd.compare("base", "student", quiet=True).changes}
+    assert changes["sharpness"].kept.share == pytest.approx(1)
 
 
 def test_grain_neither_hides_blur_nor_counts_as_sharpness() -> None:
@@ -140,6 +156,7 @@ def test_a_baseline_without_sharpness_still_compares_and_names_it(tmp_path) -> N
     comparison = pdmd.compare(write(tmp_path / "base", {FLOW: MOSTLY_SLOW}), student)
     assert comparison.passed
     assert "sharpness" in formats.markdown(comparison)
+    assert comparison.caveats[0] in comparison_page.page(comparison, None).partition("<h1>")[2]
 
 
 def test_the_distance_to_the_base_tells_another_style_from_another_draw(tmp_path) -> None:
