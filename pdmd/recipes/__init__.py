@@ -108,7 +108,8 @@ def find_recipe(
             check_known(f"{recipe} extends {parent!r}, which is not a built-in recipe", str(parent), shipped)
     named = _shipped(parent) if parent else {}
     model = find(str(teacher or (named | stated).get("teacher") or "sprites"))
-    name = parent or recipe_of(model, [*stated, *overridden])
+    in_tables = [key for table in stated.values() if isinstance(table, dict) for key in table]
+    name = parent or recipe_of(model, [*stated, *in_tables, *overridden])
     base = named or _shipped(name)
     if model.module:
         base = module_defaults(model.module) | base
