@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 import torch
 
+from pdmd.commands.job import Job, run_job
 from pdmd.errors import Interrupted, UserError
 from pdmd.train import checkpoints, loop
 from pdmd.train.preparation import prepare
@@ -91,6 +92,14 @@ def test_a_step_is_saved_before_its_validation_which_a_resumed_run_repeats(whole
     assert weights(run) == weights(whole)
     assert log_of(run) == log_of(whole)
     assert not run.pending_row(step)
+
+
+def test_a_killed_run_cannot_be_made_shorter_than_its_spare_checkpoint(whole, tmp_path):
+    killed = shutil.copytree(whole.folder, tmp_path / "killed", ignore=shutil.ignore_patterns("student"))
+    (killed / "checkpoints/.spare").mkdir()
+    (killed / "checkpoints/step-000006").rename(killed / "checkpoints/.spare/step-000006")
+    with pytest.raises(UserError, match="6 updates"):
+        run_job(Job(None, None, None, {"generator_steps": 5}, killed, resume=True))
 
 
 def test_validation_leaves_no_checkpoints_of_its_own(whole):
