@@ -110,7 +110,7 @@ class Trainer:
 
     @torch.enable_grad()
     def update(self) -> dict[str, float]:
-        """The first half of `step`. `pdmd train` validates between it and `end_stage`."""
+        """The first half of `step`. `pdmd train` measures the critic's lag between it and `end_stage`."""
         if self.done == self.schedule[self.stage].start:
             self.update_ema(0.0)  # the EMA starts here, since weights may have been loaded after the stage began
         self._set_learning_rate()

@@ -6,6 +6,7 @@ import inspect
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import fields
+from difflib import get_close_matches
 from itertools import pairwise
 from numbers import Integral, Real
 from typing import Any
@@ -22,6 +23,8 @@ from pdmd.step import dmd_loss
 HIGHEST_T = 1.001
 #: A plan's default shift gets a warning if it differs from the teacher's by more than this factor.
 MAX_SHIFT_RATIO = 3.0
+#: A name that is this similar to a method to override gets a warning, as `make_optimiser` does.
+MISSPELLING_SIMILARITY = 0.9
 #: The methods that a subclass is meant to override, and whether only a plan with a critic calls them.
 NEEDS_CRITIC = {"loss": True, "student_gradient": True, "draw_batch": False, "make_optimizer": False}
 
@@ -89,9 +92,12 @@ def defines_loss(subclass: type) -> bool:
 
 def check_overrides(subclass: type, base: type, plan: Plan) -> None:
     """Each method that the subclass overrides must take the arguments of the `base`, and be called by this plan."""
+    public_names = [name for name in dir(subclass) if not (name.startswith("_") or hasattr(base, name))]
     for name, needs_critic in NEEDS_CRITIC.items():
         method, original = getattr(subclass, name, None), getattr(base, name)
         if method is original or (name == "loss" and not defines_loss(subclass)):
+            for misspelt in get_close_matches(name, public_names, cutoff=MISSPELLING_SIMILARITY):
+                warn(f"pdmd does not call {subclass.__name__}.{misspelt}; did you mean {name}?")
             continue
         where = f"{subclass.__name__}.{name}"
         if needs_critic and not plan.has_fake:

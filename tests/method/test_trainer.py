@@ -322,3 +322,12 @@ def test_a_method_keeps_its_t_shift_unless_that_is_set(monkeypatch):
     monkeypatch.setitem(METHODS, "shifted", lambda: replace(sgts(), t_shift=3.0))
     assert make_config("shifted", "mixture").plan().t_shift == 3
     assert make_config("shifted", "mixture", None, ["t_shift=1"]).plan().t_shift == 1
+
+
+def test_a_misspelt_override_gets_a_warning(capsys) -> None:
+    class British(Trainer):
+        def make_optimiser(self, role, net, lr):
+            raise AssertionError
+
+    British(load_teacher("mixture"), phased(shift=1.0))
+    assert "British.make_optimiser" in capsys.readouterr().err

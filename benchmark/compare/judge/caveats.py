@@ -65,7 +65,8 @@ def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str])
     if suite.compares_seeds:
         seeds = [len(rows) for rows in results.readable[1].values()]
         if 0 < seeds.count(1) < len(seeds):
-            yield f"diversity between seeds was not judged in {seeds.count(1)} of {len(seeds)} prompts (they have one pair)"
+            prompts = f"{seeds.count(1)} of {len(seeds)} prompts"
+            yield f"diversity between seeds was not judged in {prompts} (each has only one pair of samples)"
         elif seeds.count(1) == len(seeds):
             yield "diversity between seeds was not judged (no two files are known to share a prompt; see --names)"
     elif gates.is_default and suite.name in TOPICS and not set(TOPICS[suite.name]) & set(judged):
