@@ -269,7 +269,7 @@ class PairedValues:
     base_against_itself  whether the base's values come from comparing each of its samples with itself
     other_scenes         whether most pairs show different scenes
     creeping             the prompts whose clips at most creep on both sides (artefacts/creep.py)
-    moving_visibly       the prompts whose motion in the base is visible even if their flow is low
+    moving_visibly       the prompts whose motion is visible on either side, even if their flow is low
     scale_name           the scale that the results record for the metric
     """
 
@@ -313,8 +313,9 @@ class PairedValues:
         """The least flow that counts as visible motion in each prompt (n,), in pixels a frame."""
         mean = self.base.mean() if len(self.base) else 0.0
         floor = np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_CREEP)
-        is_hidden_by_floor = self._among(self.moving_visibly) & (self.base < 2 * floor)
-        return np.where(is_hidden_by_floor, np.maximum(VISIBLE_SHARE * self.base, FLOW_FLOOR), floor)
+        faster = np.maximum(self.base, self.student)  # choosing by the base alone would favour gains
+        is_hidden_by_floor = self._among(self.moving_visibly) & (faster < 2 * floor)
+        return np.where(is_hidden_by_floor, np.maximum(VISIBLE_SHARE * faster, FLOW_FLOOR), floor)
 
     def _among(self, ids: frozenset[str]) -> np.ndarray:
         """Which prompts have one of these ids, bool (n,)."""

@@ -131,8 +131,9 @@ class AlignedResults:
 
     @cached_property
     def moving_visibly(self) -> frozenset[str]:
-        """The prompts with a clip of the base whose motion is visible even if its mean flow is low."""
-        return frozenset(row["id"] for row in self.samples[0].rows if moves_visibly(row))
+        """The prompts with a clip, on either side, whose motion is visible even if its mean flow is low."""
+        base, student = self.samples
+        return frozenset(row["id"] for row in (*base.rows, *student.rows) if moves_visibly(row))
 
     @cached_property
     def show_other_scenes(self) -> bool:
