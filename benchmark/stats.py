@@ -228,17 +228,19 @@ def all_equal(x: np.ndarray) -> bool:
     return bool(np.ptp(x) <= ROUNDING)
 
 
-def holm(p_values: Sequence[float], alpha: float) -> list[Step]:
+def holm(p_values: Sequence[float], alpha: float, weights: Sequence[float] = ()) -> list[Step]:
     """Holm's step-down test of all hypotheses (Scand. J. Statist. 6:65, 1979), in the order of the p-values passed in.
 
-    The chance to reject any true hypothesis is at most alpha.
+    The chance to reject any true hypothesis is at most alpha. The hypotheses share it by their `weights`, or equally.
     """
     steps: list[Step | None] = [None] * len(p_values)
-    adjusted, remaining = 0.0, len(p_values)
-    for i in sorted(range(len(p_values)), key=lambda i: p_values[i]):
-        adjusted = max(adjusted, min(1.0, remaining * p_values[i]))
-        steps[i] = Step(adjusted, 1 - alpha / remaining, adjusted <= alpha)
-        remaining -= 1
+    weights = weights or [1.0] * len(p_values)
+    adjusted, remaining = 0.0, sum(weights)
+    for i in sorted(range(len(p_values)), key=lambda i: p_values[i] / weights[i]):
+        factor = remaining / weights[i]
+        adjusted = max(adjusted, min(1.0, factor * p_values[i]))
+        steps[i] = Step(adjusted, 1 - alpha / factor, adjusted <= alpha)
+        remaining -= weights[i]
     return [step for step in steps if step is not None]
 
 

@@ -110,7 +110,7 @@ def test_raft_takes_the_place_of_dis(renderer, tmp_path, random_weights) -> None
     weights = {"raft": random_weights("raft")}
     (path,) = run_suite(Request(replace(SUITE, frames=2), [renderer], tmp_path, weights=weights, limit=1, quiet=True))
     made = result.load(path)
-    assert {m.name for m in made.metrics} == {"fidelity", "optical_flow", "dynamic_degree"}
+    assert {m.name for m in made.metrics} == {"fidelity", "optical_flow", "dynamic_degree", "sharpness"}
     assert [m.metric for m in made.missing] == ["steadiness", "frechet_sprites"]  # of two frames
     assert made.provenance["flow"]["training"] == "unrecognised"
     assert not made.metric("optical_flow").comparable_with_paper
@@ -140,7 +140,7 @@ def test_weights_that_are_nowhere_are_fetched_where_asked_for(renderer, tmp_path
     [
         ("motion", "open", 1, {"raft", "dinov2", "musiq", "qwen_vl"}),
         ("motion", NO_PROMPTS, 1, {"raft", "dinov2", "musiq"}),
-        ("motion", "sprites", 1, {"raft"}),
+        ("motion", "sprites", 1, {"raft", "dinov2"}),
         ("diversity", NO_PROMPTS, 8, {"dinov3", "lpips_trunk", "dinov2", "musiq"}),
         ("diversity", NO_PROMPTS, 1, {"dinov2", "musiq"}),
     ],

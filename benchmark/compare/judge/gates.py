@@ -17,7 +17,6 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import chain
 from typing import Any
 
 from ... import stats
@@ -41,6 +40,9 @@ STOPPED, MEAN_FLOW, MEAN_LOSS = (
     "the loss of mean flow is shown to exceed the margin",
     "the loss is shown to exceed the margin",
 )
+#: Below FEW_PROMPTS, the tests of mean flow and of sharpness have this weight in Holm's correction, so that the other
+#: tests keep their power. The mean flow then proves little anyway, and clear blur lies far beyond its margin.
+LOW_WEIGHT, FEW_PROMPTS = 0.25, 100
 #: The `content` that is lost if samples have nothing to do with their prompts.
 CONTENT_AT_CHANCE = 0.5
 ARTEFACT_CAVEAT = "artefacts also raise motion and diversity"
@@ -97,10 +99,15 @@ def decide(
         else:
             outcomes[gate.metric] = _non_inferior(gate, paired[gate.metric], gates.level)
 
-    all_p_values = list(chain.from_iterable(p_values.values() for p_values in tested.values()))
-    steps, strictest = iter(stats.holm(all_p_values, alpha)), alpha / max(1, len(all_p_values))
+    all_p_values, weights = list[float](), list[float]()
+    for gate, p_values in tested.items():
+        all_p_values += p_values.values()
+        weights += [_weight(paired[gate.metric], test) for test in p_values]
+    steps = iter(stats.holm(all_p_values, alpha, weights))
     for gate, p_values in tested.items():
         gate_steps = {test: next(steps) for test in p_values}
+        weight = _weight(paired[gate.metric], MEAN_LOSS)
+        strictest = alpha * weight / max(weight, sum(weights))
         outcomes[gate.metric] = _not_worse(gate, paired[gate.metric], gate_steps, strictest, gates.level)
 
     in_order = []
@@ -165,6 +172,11 @@ def _p_values(gate: Gate, paired: PairedValues) -> dict[str, float]:
     if paired.mean_flow:
         p_values[MEAN_FLOW] = paired.mean_flow.losses(gate.margin).margin_p_value(gate.margin)
     return p_values
+
+
+def _weight(paired: PairedValues, test: str) -> float:
+    may_be_low = test == MEAN_FLOW or paired.metric == SHARPNESS
+    return LOW_WEIGHT if may_be_low and len(paired.base) < FEW_PROMPTS else 1.0
 
 
 def _not_worse(gate: Gate, paired: PairedValues, steps: Mapping[str, Step], alpha: float, level: float) -> Outcome:

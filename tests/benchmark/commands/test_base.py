@@ -9,11 +9,11 @@ def test_the_base_is_named_as_in_the_table_or_as_on_the_command_line(cli, capfd,
     write_clips(tmp_path)
     for option, answer in [([], "base against student"), (["--base=base"], "student against base")]:
         assert cli(*BOTH, *option) == 0
-        assert capfd.readouterr().out.startswith(answer)
+        assert f"\n{answer}" in capfd.readouterr().out
     assert cli(*BOTH, "--base=./base/") == 0
-    assert capfd.readouterr().out.startswith("student against base")
+    assert capfd.readouterr().out.startswith("student passed")
     assert cli("bench", "--media=student", "--base=base") == 0  # it was measured before
-    assert capfd.readouterr().out.startswith("student against base")
+    assert capfd.readouterr().out.startswith("student passed")
 
 
 def test_an_unknown_base_is_refused_before_any_work(refused, tmp_path) -> None:

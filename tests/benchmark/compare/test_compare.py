@@ -133,12 +133,12 @@ def test_the_change_is_new_against_old_on_the_metric_s_scale(old, tmp_path) -> N
 
 def test_clips_that_stop_are_a_loss_of_their_own_and_part_of_the_change(old, tmp_path) -> None:
     values = flow(1)
-    stopped = np.flatnonzero(values["optical_flow_dis"] > FLOW_FLOOR)[:22]
+    stopped = np.flatnonzero(values["optical_flow_dis"] > FLOW_FLOOR)[:20]
     values["optical_flow_dis"][stopped] = 0
     comparison = compare(old, write(tmp_path / "new", values))
     change = next(c for c in comparison.changes if c.metric == "optical_flow_dis")
     assert (comparison.failed, change.verdict) == (["optical_flow_dis"], "worse")
-    assert (change.judged.change, change.judged.stopped) == (0, 22)
+    assert (change.judged.change, change.judged.stopped) == (0, 20)
     assert change.change < -0.4
     assert change.kept.share == pytest.approx(change.student / change.base)
 

@@ -216,7 +216,7 @@ def test_a_baseline_keeps_its_embeddings(results, tmp_path) -> None:
     old = outcomes(compare(tmp_path / "baseline", results["astray"]))
     assert old["dinov3_likeness"] == old["content"] == NOT_MEASURED
     (reason,) = [o.reason for o in compare(results["base"], tmp_path / "baseline").outcomes if "likeness" in o.metric]
-    assert "the student was measured without it" in reason
+    assert "dinov3.npz is missing" in reason
 
 
 def test_embeddings_of_another_run_are_refused(results, tmp_path) -> None:

@@ -113,7 +113,7 @@ def test_it_runs_unasked_on_a_large_gpu_only(folder, tmp_path, monkeypatch) -> N
     request = Request(MOTION, [], tmp_path, media=[folder])
     media = Media(folder, "motion", "m", "open", [])
     own = scorers.load_networks(replace(request, weights={"qwen_vl": folder}), [media])
-    assert [*Scorer(MOTION, own).sample_estimators(media)] == ["prompt_match"]
+    assert [*Scorer(MOTION, own).sample_estimators(media)] == ["prompt_match", "sharpness"]
     assert "qwen_vl" not in scorers.load_networks(request, [media])
     missing = next(m for m in Scorer(MOTION, {}, "pdmd bench").absent(media) if m.metric == "prompt_match")
     assert "it needs a GPU of 20 GB" in missing.reason

@@ -335,6 +335,7 @@ def test_a_comparison_shows_what_changed_side_by_side(images, tmp_path, cli, ref
     shutil.rmtree(tmp_path / "two" / "media")  # as a baseline in a repository
     assert cli(*command) == 0
     assert "media/d00-0.png does not exist" in checked(target).text
+    (tmp_path / "pages" / "x.html").unlink()  # no earlier page survives an error
     assert "--html" in refused(*command, "--accept", "--reason", "x")
 
 
