@@ -23,6 +23,9 @@ from pdmd.train import checkpoints
 from pdmd.train.run import Run
 from pdmd.train.run_trainer import RunTrainer
 
+#: The next checkpoint may be this many times as large as the spare one, with a critic and the optimisers' moments.
+MAX_GROWTH = 8
+
 
 class Saver:
     """Writes a run's checkpoints. It first recovers the spare checkpoint of a process that was killed."""
@@ -62,13 +65,24 @@ class Saver:
         """Save the finished updates, unless they are saved already. All ranks must call this."""
         if trainer.done > self.step:
             start = time.monotonic()
-            self.remove_spare()
+            self._make_room()
             processes.barrier()
+            folder, keep = (self.spare_folder, 1) if spare else (self.folder, self.keep)
             with during("saving"):
-                checkpoints.save(trainer, self.spare_folder if spare else self.folder, self.keep, self.critic_steps)
+                checkpoints.save(trainer, folder, keep, self.critic_steps)
+            if not spare:
+                self.remove_spare()
             self.step, self.seconds = trainer.done, time.monotonic() - start
         elif not spare:
             self.keep_spare()
+
+    def _make_room(self) -> None:
+        """Remove the spare checkpoint early if the disk is nearly full: a run asks for room for only `keep` + 1."""
+        if processes.rank() > 0 or not self.spare_folder.is_dir():
+            return
+        size = sum(file.stat().st_size for file in self.spare_folder.rglob("*"))
+        if shutil.disk_usage(self.spare_folder).free < MAX_GROWTH * size:
+            self.remove_spare()
 
     def keep_spare(self) -> None:
         """Make the spare checkpoint, if there is one, the run's newest checkpoint."""

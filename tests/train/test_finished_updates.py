@@ -102,6 +102,22 @@ def test_a_killed_run_cannot_be_made_shorter_than_its_spare_checkpoint(whole, tm
         run_job(Job(None, None, None, {"generator_steps": 5}, killed, resume=True))
 
 
+@pytest.mark.parametrize(("free_bytes", "saved"), [(10**12, 2), (1, 0)], ids=["with room", "on a full disk"])
+def test_the_spare_checkpoint_stays_until_the_next_is_written(tmp_path, monkeypatch, free_bytes, saved):
+    save = checkpoints.save
+
+    def failing_at_the_third_step(trainer, *arguments):
+        if trainer.done == 3:
+            raise UserError("cannot write")
+        monkeypatch.setattr(shutil, "disk_usage", Mock(return_value=Mock(free=free_bytes)))
+        return save(trainer, *arguments)
+
+    monkeypatch.setattr(checkpoints, "save", failing_at_the_third_step)
+    with pytest.raises(UserError, match="cannot write"):
+        run_once(tmp_path / "run", *SETTINGS)
+    assert checkpoints.last_step(tmp_path / "run/checkpoints") == saved
+
+
 def test_validation_leaves_no_checkpoints_of_its_own(whole):
     assert sorted(path.name for path in whole.checkpoints.iterdir()) == ["step-000003", "step-000006"]
 
