@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
+from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from pdmd.errors import UserError, check_known, visible
+from pdmd.errors import UserError, check_known, visible, warn
 from pdmd.io.files import as_json, check_place, json_output, named_files, remove_file, write_text
 
 from ..suites import SUITES
@@ -21,6 +23,8 @@ if TYPE_CHECKING:
     from ..compare.judge.comparison import Comparison
     from ..report.findings import Case
     from ..sets.result import SetComparison
+
+SETS_PAGE = "compare-sets.html"
 
 
 @dataclass(frozen=True)
@@ -146,7 +150,9 @@ def compare(
         settings: dict[str, Any] = {"suite": suite, "clips": clips, "prompts": prompts, "out": out, "device": device}
         settings |= {"weights": named_files("--weights", weights or []), "fetch": fetch, "name_patterns": names or ()}
         needs_pairs, as_sets = bool(blind) or as_ == "pairs", as_ == "sets"
-        comparison = as_pairs_or_sets(baseline, new, gates, not other_noise, ballots, needs_pairs, as_sets, **settings)
+        sides = baseline, new
+        with _removing_default_pages_on_error(sides, out, suite, as_sets):
+            comparison = as_pairs_or_sets(*sides, gates, not other_noise, ballots, needs_pairs, as_sets, **settings)
         if not isinstance(comparison, Comparison):
             _write_set_comparison(comparison, outputs, out)
             raise typer.Exit(int(fail_if_undecided or bool(comparison.failures)))
@@ -165,6 +171,27 @@ def _remove_earlier_answers(answers: Sequence[Path | None], inputs: Sequence[Pat
     for path in filter(None, answers):
         if os.path.realpath(path) not in in_use:
             remove_file(path)
+
+
+@contextmanager
+def _removing_default_pages_on_error(
+    sides: Sequence[Path], out: Path | None, suite: str | None, as_sets: bool
+) -> Iterator[None]:
+    """If the block raises, delete the pages that it would have replaced. Other comparisons keep their own pages."""
+    try:
+        yield
+    except Exception:
+        from ..compare.render.comparison_page import LATEST_PAGE, file_name
+        from ..request import distinct_names
+
+        folders = [out] if out else [Path("bench", name) for name in SUITES if suite in (None, name)]
+        names = [SETS_PAGE] if as_sets else [LATEST_PAGE, file_name(distinct_names(sides))]
+        for folder, name in product(folders, names):
+            try:
+                remove_file(folder / name)
+            except UserError as error:  # it must not hide the comparison's own error
+                warn(f"an earlier page remains: {error}")
+        raise
 
 
 def _check_paths(sides: list[Path], files: dict[str, Path | None], accept: bool) -> None:
@@ -224,7 +251,7 @@ def _write_set_comparison(sets: SetComparison, outputs: Outputs, out: Path | Non
     from ..sets import report
 
     report.show(sets)
-    html = outputs.html or (out or Path("bench/diversity")) / "compare-sets.html"
+    html = outputs.html or (out or Path("bench/diversity")) / SETS_PAGE
     write_text(html, report.page(sets))
     outputs.write_for_ci(sets.verdict, partial(report.markdown, sets), partial(report.junit, sets))
     outputs.write_json(as_json(report.record(sets)))

@@ -7,6 +7,7 @@ shows the answers, and the pair that lost most.
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from pathlib import Path
 
 from markupsafe import Markup
@@ -27,6 +28,7 @@ PICTURE = Markup(
     '<figure style="margin:.3em 0"><figcaption>{}</figcaption>'
     '<img src="{}" alt="first to last frame" style="max-width:100%"></figure>'
 )
+LATEST_PAGE = "compare.html"
 MAX_NAME_BYTES = 100  # of a model's name in a page's file name; file systems allow 255 in all
 SHOWN_PROMPTS = 3  # with the greatest losses of a metric, and as many with the greatest gains
 
@@ -55,12 +57,17 @@ def page(comparison: Comparison, folder: Path | None) -> str:
 def write(comparison: Comparison, folder: Path) -> Path:
     """Write the page into the folder of the results, where it may link to large clips, and return its path. The file is
     named after both results, so each comparison keeps its page. compare.html is a copy of the latest page."""
-    folders = (side.path.resolve().parent for side in (comparison.results.base, comparison.results.student))
-    names = [os.fsencode(path.name)[-MAX_NAME_BYTES:].decode(errors="ignore") for path in folders]
-    named_page, html = folder / f"compare-{'-'.join(names)}.html", page(comparison, folder)
-    for path in (folder / "compare.html", named_page):
+    names = [side.path.resolve().parent.name for side in (comparison.results.base, comparison.results.student)]
+    named_page, html = folder / file_name(names), page(comparison, folder)
+    for path in (folder / LATEST_PAGE, named_page):
         write_text(path, html)
     return named_page
+
+
+def file_name(names: Sequence[str]) -> str:
+    """The name of the page that compares the results with these names."""
+    short_names = [os.fsencode(name)[-MAX_NAME_BYTES:].decode(errors="ignore") for name in names]
+    return f"compare-{'-'.join(short_names)}.html"
 
 
 def failures_first(comparison: Comparison) -> list[Change]:
