@@ -1,12 +1,18 @@
 """Images that tools save beside their samples: grids of several samples, and copies in another size.
 
-A file's name makes it a suspect, and its pixels decide, because a prompt may have the same words.
+A file's name or its unusual size makes it a suspect. Its pixels decide, because a prompt may have the same words, and
+samples may differ in size.
 """
 
 from __future__ import annotations
 
+import math
 import re
+from bisect import bisect
+from collections import Counter
 from collections.abc import Collection, Sequence
+from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path, PurePosixPath
 
 import cv2
@@ -14,6 +20,7 @@ import numpy as np
 
 from pdmd.errors import UserError
 from pdmd.media import path_inside, read_video
+from pdmd.media.image_file import image_size
 
 from .folder_files import FolderFiles, media_files
 from .glimpse import evenly
@@ -31,6 +38,12 @@ COUNTER = re.compile(r"^\d+-")  # a web UI gives a copy its own number
 THUMBNAIL = 8, 8  # pixels
 COPY_CORRELATION = 0.95  # of the thumbnails of an image and its copy
 CHECKED_SIZES = 16  # this many images show how large a folder's samples are
+NEIGHBOURS = 16  # an image of an unusual size is compared with this many samples before it, after it, and at the start
+TILE_SIDE = 48  # pixels: samples are compared at about this size
+TILE_BLUR = 1.5  # pixels; it hides compression, and that a tile may lie between two pixels of a shrunk grid
+TILE_BORDER = 3  # pixels, into which the blur mixes a tile's surroundings
+#: Two images show the same if their difference is below this share of their contrast (both as standard deviations).
+MAX_DIFFERENCE = 0.15
 
 
 def sample_files(folder: Path, images: bool, others: Collection[Path] = ()) -> FolderFiles:
@@ -39,6 +52,7 @@ def sample_files(folder: Path, images: bool, others: Collection[Path] = ()) -> F
     if not images:
         return listing
     extras = _copies(folder, listing.files)
+    extras |= _repeats(folder, [file for file in listing.files if file not in extras])
     extras |= _grids(folder, [file for file in listing.files if file not in extras])
     reasons = {str(file): f"{NOT_A_SAMPLE} but {what}" for file, what in extras.items()}
     return FolderFiles([file for file in listing.files if file not in extras], listing.left_out | reasons)
@@ -77,6 +91,57 @@ def _is_resized(image: np.ndarray, original: np.ndarray) -> bool:
         return False
     first, second = (cv2.resize(pixels, THUMBNAIL, interpolation=cv2.INTER_AREA) for pixels in (image, original))
     return bool(cv2.matchTemplate(first, second, cv2.TM_CCOEFF_NORMED).item() > COPY_CORRELATION)
+
+
+def _repeats(folder: Path, files: Sequence[PurePosixPath]) -> dict[PurePosixPath, str]:
+    """The files of an unusual size that repeat nearby samples, whatever their names."""
+    sizes = {}
+    for file in files:
+        with suppress(UserError):  # an unreadable file stays a sample, so that it is reported
+            sizes[file] = image_size(path_inside(folder, str(file)))
+    counts = Counter(sizes[file] for file in sorted(sizes, key=lambda file: len(str(file))))
+    if len(counts) < 2:
+        return {}
+    usual_size = max(counts, key=lambda size: counts[size])  # in a tie, the originals have the shortest name
+    samples = sorted(file for file, size in sizes.items() if size == usual_size)
+    scale = TILE_SIDE / math.sqrt(math.prod(usual_size))
+
+    @lru_cache(maxsize=4 * NEIGHBOURS)
+    def tile(file: PurePosixPath) -> np.ndarray:
+        return _shrunk(_pixels(folder, file), usual_size, scale)
+
+    repeats = {}
+    for file in sorted(sizes.keys() - samples):
+        index = bisect(samples, file)
+        nearby = dict.fromkeys(samples[max(0, index - NEIGHBOURS) : index + NEIGHBOURS] + samples[:NEIGHBOURS])
+        pixels = _pixels(folder, file)
+        as_copy, as_grid = _shrunk(pixels, usual_size, scale), _shrunk(pixels, sizes[file], scale)
+        original = next((sample for sample in nearby if _shows(as_copy, tile(sample))), None)
+        has_room_for_two = math.prod(sizes[file]) >= 2 * math.prod(usual_size)
+        if original:
+            repeats[file] = f"a copy of {original.name}"
+        elif has_room_for_two and sum(_shows(as_grid, tile(sample)) for sample in nearby) >= 2:
+            repeats[file] = "a grid"
+    return repeats
+
+
+def _shrunk(pixels: np.ndarray, size: tuple[int, int], scale: float) -> np.ndarray:
+    """An image at `scale` times this width and height, but no larger, and blurred: float32 (h, w, 3)."""
+    if not pixels.size:
+        return pixels
+    small_size = [max(1, round(min(scale, 1) * side)) for side in size]
+    small = cv2.resize(pixels, small_size, interpolation=cv2.INTER_AREA).astype(np.float32)
+    return cv2.GaussianBlur(small, (0, 0), TILE_BLUR)
+
+
+def _shows(image: np.ndarray, tile: np.ndarray) -> bool:
+    """Whether some part of an image equals a tile. A blank tile equals nothing."""
+    inner = tile[TILE_BORDER:-TILE_BORDER, TILE_BORDER:-TILE_BORDER]
+    if not inner.size or image.shape[0] < inner.shape[0] or image.shape[1] < inner.shape[1]:
+        return False
+    variance = inner.var(axis=(0, 1)).mean()
+    squared_error = cv2.matchTemplate(image, inner, cv2.TM_SQDIFF).min() / inner.size
+    return bool(variance > 1 and squared_error < MAX_DIFFERENCE**2 * variance)
 
 
 def _pixels(folder: Path, file: PurePosixPath) -> np.ndarray:

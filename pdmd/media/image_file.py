@@ -63,6 +63,12 @@ def image_frames(path: Path) -> Iterator[np.ndarray]:
         yield from _map_frames(image, lambda frame: rgb_pixels(path, frame))
 
 
+def image_size(path: Path) -> tuple[int, int]:
+    """The stored width and height, from the header alone. Raises UserError if the file cannot be read."""
+    with _opened(path) as image:
+        return image.size
+
+
 def is_picture(path: Path) -> bool:
     return _image_passes(path, lambda image: True)
 

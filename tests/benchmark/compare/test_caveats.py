@@ -136,12 +136,24 @@ def test_junit_and_comment_agree_with_the_exit_code(cli) -> None:
     assert not list(Path().glob("ci.*"))
 
 
+def test_an_error_removes_the_default_pages_of_the_same_comparison_only(cli) -> None:
+    images("other", 0.98)
+    for student in "other", "student":
+        assert cli("compare", "base", student) == 0
+    shutil.rmtree("student")
+    assert cli("compare", "base", "student") == 2
+    assert [page.name for page in Path("bench").glob("*/compare*.html")] == ["compare-base-other.html"]
+
+
 def test_grids_and_copies_are_named_and_left_out() -> None:
     extras = {
         "grid-0001.png": np.hstack([picture(0, 0), picture(0, 1)]),
         "cat_seed0-before-highres-fix.png": picture(0, 0, 24),
         "cat_seed1_upscaled.png": picture(0, 1, 96),
         "thumbs/cat_seed2.png": picture(0, 2, 24),
+        "hen.png": np.pad(np.vstack([picture(3, seed) for seed in range(3)]), [(5, 2), (2, 2), (0, 0)]),
+        "overview.png": np.hstack([picture(5, 0), picture(0, 0), picture(2, 0)]),
+        "pig_seed1 for the slides.png": picture(4, 1, 80),
     }
     for name, pixels in extras.items():
         write_png(Path("base", name), pixels)
@@ -151,6 +163,7 @@ def test_grids_and_copies_are_named_and_left_out() -> None:
 
     write_png(Path("base", "a power grid.png"), picture(7, 0))
     write_png(Path("base", "dog_seed0_small.png"), picture(8, 0, 24))
+    write_png(Path("base", "dog_seed3.png"), picture(1, 3, 96))
     assert sample_files(Path("base"), images=True).left_out.keys() == extras.keys()
 
 
