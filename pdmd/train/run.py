@@ -103,7 +103,9 @@ class Run:
         if is_in_memory or (trainer and not trainer.file):
             teacher = "teacher" if is_in_memory else repr(self.config.teacher)
             keywords = "".join(f", {key}={_rounded(value)!r}" for key, value in settings.items())
-            keywords += f", trainer={trainer.name}" if trainer else ""
+            if trainer:
+                argument = repr(f"{trainer.file}:{trainer.name}") if trainer.file else trainer.name
+                keywords += f", trainer={argument}"
             return f"pdmd.distill({teacher}, out={str(self.folder)!r}{keywords})"
         if names_file:  # a run's folder alone never runs code
             words += ["--teacher", self.config.teacher]

@@ -3,6 +3,7 @@
 import json
 import runpy
 import shlex
+from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -20,8 +21,10 @@ from pdmd.plan import phased
 from pdmd.rollout import Rollout
 from pdmd.teachers import load_teacher
 from pdmd.train.own_trainer import code_sha256
+from pdmd.train.run import Run
 from pdmd.trainer import Trainer
 from tests.method.test_trainer import MIXTURE, weights
+from tests.support import own_modules
 from tests.support.forks import DONE, Process, train_together
 
 EXAMPLE = Path(__file__).parents[2] / "examples/projected_dmd.py"
@@ -222,6 +225,17 @@ def test_an_error_in_the_file_names_its_line(cli, capsys):
     Path("mine.py").write_text("from pdmd.trainer import Trainer\nclass Mine(Trainer):\n def loss(*_): 1 / 0")
     assert cli("train", *OPTIONS, "--trainer=./mine.py:Mine") == 2
     assert "mine.py, line 3: ZeroDivisionError" in capsys.readouterr().err
+
+
+def test_the_advised_call_resumes_a_module_whose_trainer_is_in_a_file():
+    """The caller's program has no variable for a class that it named as FILE.py:CLASS."""
+    teacher = own_modules.points()
+    with pytest.raises(InterruptedError):
+        train(f"{EXAMPLE}:Projected", teacher, on_step=stop_in_the_second_phase)
+    with closing(Run.reopen(Path("run"))) as run:
+        call = run.resume_command
+    exec(call, {"pdmd": pdmd, "teacher": teacher})
+    assert Path("run/student/student.json").is_file()
 
 
 @pytest.mark.long
