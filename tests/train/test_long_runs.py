@@ -110,6 +110,6 @@ def test_measuring_many_is_flat(suite, tmp_path):
         media = Media(tmp_path, suite, "renders", "sprites", samples, CLIPS, len(samples) // CLIPS)
         scored = scorer.score(media, lambda *_: call())
         assert all(metric.n == CLIPS for metric in scored.metrics)
-        assert len(scored.metrics) == 4
+        assert len(scored.metrics) == 5
 
     check_flat(measure, tmp_path)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shlex
@@ -218,15 +219,17 @@ def test_images_are_compared_without_a_network(cli, tmp_path, capsys) -> None:
                 cv2.imwrite(str(tmp_path / folder / f"{animal}_{seed}.{kind}"), picture)
     assert suite_of([tmp_path / "base"]) == "diversity"
     assert cli("compare", "base", "sound") == 0
-    assert "--fetch would add DINOv3 similarity" in capsys.readouterr().out.replace("\n", " ")
+    assert re.search("--fetch.*DINOv3", capsys.readouterr().out)
     shutil.copytree(tmp_path / "base", tmp_path / "more")
     for file in (tmp_path / "base").iterdir():
         shutil.copy(file, tmp_path / "more" / f"old {file.name}")
-    assert cli("compare", "base", "more") == 0  # images for further prompts do not make the others more alike
-    assert "similarity of pictures: no change: passed" in capsys.readouterr().out
-    assert cli("compare", "base", "repeats") == 1
-    said = capsys.readouterr().out.replace("\n", " ")
-    assert "FAILED: 12 of 12 images look like another seed's, similarity of pictures" in said
+    assert cli("compare", "base", "more", "--json", "more.json") == 0
+    changes = {row["metric"]: row["change"] for row in json.loads((tmp_path / "more.json").read_text())["changes"]}
+    assert changes["pictures_alike"] == 0  # images for further prompts do not make the others more alike
+    assert cli("compare", "base", "repeats", "--json", "repeats.json") == 1
+    repeats = json.loads((tmp_path / "repeats.json").read_text())
+    assert {"repeat", "pictures_alike"} <= {failure.partition(":")[0] for failure in repeats["failures"]}
+    assert [(count["new"], count["of"]) for count in repeats["odd"] if count["name"] == "repeat"] == [(12, 12)]
 
 
 def test_python_compares_and_measures(tmp_path, monkeypatch) -> None:

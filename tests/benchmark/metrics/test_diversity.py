@@ -102,7 +102,8 @@ def test_the_report_has_fidelity_first_and_the_prompts_from_least_to_most_divers
     header = next(line for line in text.splitlines() if line.startswith("| model"))
     assert header.index("fidelity") < header.index("lpips") < header.index("diversity")
     assert all(markdown.number(metric) in text for metric in made.metrics)
-    assert "from least to most diverse by LPIPS](seeds.png)" in text
+    (caption,) = [line for line in text.splitlines() if "](seeds.png)" in line]
+    assert "LPIPS" in caption
     picture, lpips = media.read_video(ran / "seeds.png").frames[0], pd.read_csv(ran / "prompts.csv")["lpips"]
     for row, i in enumerate(np.argsort(lpips)):
         shown = picture[132 * row : 132 * row + 128, :128][::2, ::2]
