@@ -268,7 +268,7 @@ class PairedValues:
     left_out             the damaged samples, which do not count as a problem
     base_against_itself  whether the base's values come from comparing each of its samples with itself
     other_scenes         whether most pairs show different scenes
-    creeping             the prompts whose clips at most creep on both sides (artefacts/creep.py)
+    creeping             the prompts whose clips creep or stand still on both sides (artefacts/creep.py)
     moving_visibly       the prompts whose motion is visible on either side, even if their flow is low
     scale_name           the scale that the results record for the metric
     """
@@ -351,7 +351,7 @@ class PairedValues:
 
     @cached_property
     def mean_flow(self) -> MeanFlow | None:
-        """None for other metrics than optical flow, and if too few prompts move visibly."""
+        """None for metrics other than optical flow, and if too few prompts move visibly."""
         if not self.is_flow:
             return None
         visible = self._only(self.is_visible)

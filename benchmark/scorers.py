@@ -38,7 +38,7 @@ def load_networks(
     metrics: set[str] = set()
     for domain in domains:
         metrics.update(metrics_for(suite, domain), sample_metrics(suite, domain))
-        # A comparison needs DINOv2. A test world's benchmark would take several times as long, so it has to ask.
+        # A comparison needs DINOv2. In a test world it runs only on request, since it takes several times as long.
         if not domain_of(domain).is_world or request.fetch or "dinov2" in weights:
             metrics.add("content")
     if not request.models and not any(media.has_seeds for media in matched):

@@ -76,7 +76,7 @@ def _check_shift(teacher: Any, plan: Plan) -> None:
 
 
 def hidden_by_arguments(subclass: Any) -> list[str]:
-    """The attributes and methods of a Trainer's subclass that have an argument's name without being its default."""
+    """The attributes and methods of a Trainer's subclass that a constructor argument of the same name would hide."""
     hidden = []
     for field in fields(subclass):
         attribute = getattr(subclass, field.name, field.default)

@@ -30,7 +30,7 @@ STANDS_STILL, STOPS_EARLY = 0.9, 0.2  # shares of a clip after its last change
 #: An artefact that rises by more than this share of the samples needs no statistical test, from this many samples on.
 NEARLY_ALL, MIN_SAMPLES = 0.8, 4
 #: Nobody can see these artefacts in a clip that only creeps.
-OF_MOTION = "still", "halted", "dead", "again", "jerky"
+MOTION_ARTEFACTS = "still", "halted", "dead", "again", "jerky"
 BRIGHT = "bright"
 THUMBNAIL = re.compile("[0-9a-f]{64}")
 NUMBER = re.compile(r"-?\d+(\.\d+)?(e[-+]\d+)?")
@@ -68,7 +68,7 @@ class Samples:
 
     @cached_property
     def creeping(self) -> np.ndarray:
-        """Which samples at most creep, like their partners (n,)."""
+        """Which samples creep or stand still, as their partners do (n,)."""
         return np.array(list(map(only_creep, self.rows, self.partners)), bool)
 
     def _column(self, column: str, of_partners: bool) -> np.ndarray:
@@ -289,7 +289,7 @@ ARTEFACTS = {
 
 def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarray]:
     """Which samples have each artefact (n,), by its name. `student` is False for the base's samples. A sample that is
-    blank or pure noise has no other artefact, and a black partner is no standard to compare with."""
+    blank or pure noise has no other artefact, and no sample is compared with a black partner."""
     detected = {}
     has_black_partner = np.array(list(map(is_black, samples.partners)), bool)
     for name, artefact in ARTEFACTS.items():
@@ -299,7 +299,7 @@ def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarr
     if student:
         detected["stranger"] &= ~detected["twin"]
     both_still = detected["still"] & (samples.partner("stopped") > STANDS_STILL)
-    for name in OF_MOTION:
+    for name in MOTION_ARTEFACTS:
         detected[name] &= ~samples.creeping | both_still
     shows_nothing = detected["blank"] | detected["static"]
     return {

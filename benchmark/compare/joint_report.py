@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -175,15 +174,16 @@ def against_base(by_label: Mapping[str, SavedResult], command: str = "") -> Over
 
 
 def _advice(comparisons: Mapping[str, Comparison], command: str) -> list[str]:
-    """What to try for the models that failed, and how more seeds can decide the undecided ones. Each advice comes once,
-    with all models that it is for."""
+    """What to try for the models that failed, and how more seeds can decide the undecided ones. Models that get the
+    same advice share a line."""
     labels_by_advice: dict[str, list[str]] = {}
     seeds = {}
     for label, comparison in comparisons.items():
         if comparison.verdict == FAILED:
             labels_by_advice.setdefault(next_step(comparison), []).append(label)
         elif comparison.verdict == UNDECIDED and next_seeds(comparison):
-            seeds[label], command = next_seeds(comparison), command or recorded_command(comparison)
+            seeds[label] = next_seeds(comparison)
+            command = command or recorded_command(comparison)
     lines = [f"What to do for {', '.join(labels)}: {advice}" for advice, labels in labels_by_advice.items()]
     if seeds:
         lines.append(f"To decide {', '.join(seeds)}, {how_to_add_seeds(max(seeds.values()), command)}")
@@ -197,24 +197,29 @@ def _judged_row(label: str, base: SavedResult, entry: SavedResult) -> tuple[Row,
         comparison = judge(aligned)
     except UserError as error:
         comparison = judge(aligned, NO_GATES)
-        verdict, remarks = ABSENT, [f"no verdict: {error}", *words.headline_artefacts(comparison)]
+        verdict, with_reason = ABSENT, ""
+        details = [f"no verdict: {error}", *words.headline_artefacts(comparison)]
     else:
         verdict, with_reason = words.word(comparison.verdict), words.verdict_words(comparison)
-        remarks = [with_reason] if with_reason != verdict else []
-    verdict_remarks = [f"{label}: {remark}" for remark in remarks if verdict != ABSENT]
-    remarks += [*beside_the_shares(comparison), *aligned.noise_notes]
+        details = []
+    details += [*beside_the_shares(comparison), *aligned.noise_notes]
     if not is_untrained(entry.result):  # its name has its solver
-        remarks += other_sampling(base.result, entry.result)
+        details += other_sampling(base.result, entry.result)
     if comparison.speedup and comparison.speedup.problem:
-        remarks.append(comparison.speedup.problem)
-    line = [f"{label}: {'; '.join(remarks)}"] if remarks else []
-    row = Row(label, entry, verdict, comparison.speedup, shares_kept(comparison), line, differences(comparison))
-    return replace(
-        row,
-        only_repeats_verdict=line == verdict_remarks,
+        details.append(comparison.speedup.problem)
+    row = Row(
+        label,
+        entry,
+        verdict,
+        speedup=comparison.speedup,
+        kept=shares_kept(comparison),
+        explained_verdict="" if with_reason == verdict else with_reason,
+        details=details,
+        changes=differences(comparison),
         distance=comparison.distance,
         fails_on_quality=comparison.fails_on_quality,
-    ), comparison
+    )
+    return row, comparison
 
 
 def against_untrained(models: Sequence[Row], untrained: Sequence[Row]) -> list[str]:

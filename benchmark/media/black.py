@@ -18,6 +18,11 @@ def is_black(statistics: Mapping[str, Any]) -> bool:
     return is_blank and str(statistics.get("light")).partition(".")[0] in BLACK_LEVELS
 
 
+def is_black_image(row: Mapping[str, str]) -> bool:
+    """Whether a row of items.csv describes a black image, as opposed to a black clip."""
+    return row["frames"] == "1" and is_black(row)
+
+
 def skipped_as_black(statistics: Sequence[Mapping[str, Any]]) -> list[bool]:
     """Which of one prompt's images its metrics skip."""
     black = list(map(is_black, statistics))

@@ -23,7 +23,7 @@ ABSENT = "–"
 NFE, SECONDS, SPEEDUP = "NFE", "seconds", "speed-up"
 #: The topics whose metrics follow the paper's in the table.
 FURTHER_TOPICS = "text", "camera", "prompt accuracy"
-#: More of these is no merit in a model that fails on quality.
+#: If a model fails on quality, a higher value in these topics does not count as a gain.
 RAISED_BY_ARTEFACTS = "motion", "diversity"
 FALSE_GAIN_LEGEND = "* Not a gain: the model fails on quality, and artefacts raise this value too."
 DISTANCE = "distance to the base"
@@ -56,19 +56,30 @@ class Kept:
 
 @dataclass(frozen=True)
 class Row:
-    """One model against the base. `kept` is by topic, such as "motion". `remarks` say what the cells cannot, such as
-    why a gate failed. `changes` has a line for each metric."""
+    """One model against the base. `kept` is by topic, such as "motion". `explained_verdict` is the verdict with its
+    reason, if it has a reason. `details` say what else the cells cannot. `changes` has a line for each metric."""
 
     label: str
     saved: SavedResult
     verdict: str
     speedup: Speedup | None = None
     kept: Mapping[str, Kept] = field(default_factory=dict)
-    remarks: Sequence[str] = ()
+    explained_verdict: str = ""
+    details: Sequence[str] = ()
     changes: Sequence[str] = ()
     distance: Estimate | None = None
     fails_on_quality: bool = False
-    only_repeats_verdict: bool = False  # whether the `remarks` say no more than a student's opening sentence
+
+    @property
+    def remarks(self) -> list[str]:
+        """The model's line below the table, if it needs a line."""
+        text = "; ".join(filter(None, [self.explained_verdict, *self.details]))
+        return [f"{self.label}: {text}"] if text else []
+
+    @property
+    def only_repeats_verdict(self) -> bool:
+        """Whether the `remarks` say no more than a student's opening sentence."""
+        return not self.details
 
     def has_false_gain(self, topic: str) -> bool:
         """Whether the model has more than its base of something that artefacts raise, and fails on quality."""
@@ -156,9 +167,8 @@ class Overview:
         for topic in self.topics:
             kept = row.kept.get(topic)
             if kept:
-                shares.append(
-                    kept.percent + "*" * row.has_false_gain(topic) + interval.format(kept.interval("all alike"))
-                )
+                footnote = "*" if row.has_false_gain(topic) else ""
+                shares.append(kept.percent + footnote + interval.format(kept.interval("all alike")))
             else:
                 shares.append("100 %" if row is self.base else ABSENT)
         if self.distance_head:

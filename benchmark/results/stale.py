@@ -37,9 +37,8 @@ def why_stale(file: Path) -> str:
 
 def _results_in(out: Path) -> list[Path]:
     try:
-        return [
-            file for pattern in ("*/result.json", "*/*/result.json") for file in out.glob(pattern) if file.is_file()
-        ]
+        paths = [*out.glob("*/result.json"), *out.glob("*/*/result.json")]
+        return [path for path in paths if path.is_file()]
     except OSError:  # the benchmark's own check of --out reports it
         return []
 

@@ -96,8 +96,9 @@ class Images(Scorer):
         if problem := incomplete(prompt.items, media.seeds):
             prompt.problems = dict.fromkeys(self.names(media), problem)
             return prompt
-        counts = _counted(prompt.items)
-        items, pixels = list(compress(prompt.items, counts)), np.stack(list(compress(images, counts)))
+        is_counted = _counted(prompt.items)
+        items = list(compress(prompt.items, is_counted))
+        pixels = np.stack(list(compress(images, is_counted)))
         reader = domain_of(media.domain).reader
         for name, estimator in self.prompt_estimators(media).items():
             if compares_seeds(name):

@@ -72,8 +72,8 @@ class Recipe:
 
 
 def recipe_of(teacher: ModelSource, user_keys: Collection[str] = ()) -> str:
-    """The name of a teacher's own recipe. The learning rates of `vectors` work only together, so it is no default if
-    the user sets either."""
+    """The name of a teacher's own recipe. The learning rates of `vectors` work only together, so that recipe is not
+    chosen if the user sets either of them."""
     if teacher.name in EMBEDDED and not teacher.module:
         return teacher.name
     if teacher.module and "domain" in teacher.settings:
@@ -108,8 +108,11 @@ def find_recipe(
             check_known(f"{recipe} extends {parent!r}, which is not a built-in recipe", str(parent), shipped)
     named = _shipped(parent) if parent else {}
     model = find(str(teacher or (named | stated).get("teacher") or "sprites"))
-    in_tables = [key for table in stated.values() if isinstance(table, dict) for key in table]
-    name = parent or recipe_of(model, [*stated, *in_tables, *overridden])
+    user_keys = {*stated, *overridden}
+    for value in stated.values():
+        if isinstance(value, dict):  # a method's table
+            user_keys.update(value)
+    name = parent or recipe_of(model, user_keys)
     base = named or _shipped(name)
     if model.module:
         base = module_defaults(model.module) | base

@@ -333,7 +333,7 @@ class Student(Sampler):
         """A checksum of the experts' layers and weights. For a user's module, it also covers what they compute."""
         states = [[repr(net), weights_sha256(net)] for net in self._experts]
         if isinstance(self.teacher, ModuleTeacher):
-            torch.default_generator.manual_seed(0)  # a condition that draws is no change of the experts
+            torch.default_generator.manual_seed(0)  # a random condition must not change the checksum
             states.append([coarse_sha256(map(self.teacher.projected_velocity, self._experts))])
         return json_sha256(states)
 

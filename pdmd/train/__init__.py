@@ -9,7 +9,7 @@ reporter.py            the callbacks for progress and warnings
 schedule.py            which phase a step belongs to
 run_trainer.py         the Trainer with a run's networks and batches
 own_trainer.py         the user's subclass of Trainer: loading it, and its record in a run
-subclass_checks.py     refuses what a run would not use or save of that subclass
+subclass_checks.py     refuses a subclass with parts that a run would ignore or could not save
 networks.py            the student's and the critic's networks: full copies or LoRA
 experts.py             a network of the student for each of the teacher's experts
 rounding.py            keeps small updates from being rounded away in bfloat16
@@ -20,7 +20,7 @@ prompt_images.py       the images that come with the prompts, and the shape of t
 validation.py          when to validate, the warnings, and the best student so far
 validation_set.py      the fixed prompts and noise for validation
 validation_metrics.py  the metrics of validation
-spread.py              the student's spread against the teacher's, for samples that are no images
+spread.py              the student's spread against the teacher's, for samples that are not images
 checkpoints.py         saving and loading the state
 checkpoint_student.py  the student in a checkpoint
 trained.py, origin.py  finds the student that a name means, and the teacher that it was trained from

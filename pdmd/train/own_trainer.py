@@ -57,7 +57,7 @@ class OwnTrainer:
 
     @contextmanager
     def errors_explained(self) -> Iterator[None]:
-        """Turn an error in the file that the user named into a UserError with its line, since it is no defect of pdmd.
+        """Turn an error in the file that the user named into a UserError with its line, since it is not a bug in pdmd.
         A class that was passed in Python keeps its traceback."""
         try:
             yield

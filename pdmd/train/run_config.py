@@ -131,7 +131,8 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
         if [key, value] not in earlier:
             continue
         now = getattr(config, key)
-        # No requeued job has a new length. But a length among the options does not revive the recipe's values.
+        # A requeued job never has a new length, so a command with a new length is deliberate. But if only its options
+        # set the length, the earlier values in its recipe still do not count as changes.
         is_restated = key in RECORDED_CHANGES and (key in stated.options or "generator_steps" not in stated.options)
         if not (has_new_length and is_restated) and _is_from_first_command(key, stated, config, content):
             del changes[key]

@@ -1,4 +1,4 @@
-"""Compares the student's spread with the teacher's, for samples that are no images and so have no validation."""
+"""Compares the student's spread with the teacher's, for samples that are not images and so have no validation."""
 
 from __future__ import annotations
 
@@ -41,10 +41,11 @@ def spread_share(trainer: RunTrainer) -> float:
     grid, count = teacher.grid(teacher.steps), max(trainer.batch, MIN_SAMPLES)
     run_student = partial(simulate, teacher.velocity, trainer.experts, plan.phases)
     run_teacher = partial(guided_flow, teacher, grid=grid)
-    rng, of_student, of_teacher = random_stream(trainer.seed, Stream.VALIDATION), [], []
+    rng = random_stream(trainer.seed, Stream.VALIDATION)
+    student_stds, teacher_stds = [], []
     for prompt in torch.randint(len(batches.main_prompts.prompts), (PROMPTS,), generator=rng):
         cond = batches.main_prompts.read(prompt.repeat(count))
         z = teacher.initial_noise(count, plan.grid[0], rng)
-        of_student.append(split.sample(run_student, z, cond).std(0))
-        of_teacher.append(split.sample(run_teacher, z, cond).std(0))
-    return float(torch.stack(of_student).mean() / torch.stack(of_teacher).mean())
+        student_stds.append(split.sample(run_student, z, cond).std(0))
+        teacher_stds.append(split.sample(run_teacher, z, cond).std(0))
+    return float(torch.stack(student_stds).mean() / torch.stack(teacher_stds).mean())

@@ -1,4 +1,4 @@
-"""Refuses what a run would not use or save of the user's subclass of Trainer. Each check raises UserError."""
+"""Refuses a subclass of Trainer with parts that a run would ignore or could not save. Each check raises UserError."""
 
 from __future__ import annotations
 
@@ -55,7 +55,9 @@ def watch_optimizer(trainee: Trainee) -> None:
     """Check at each step that a checkpoint can hold the optimiser's state: only tensors for the network's parameters.
     Otherwise a resumed run would differ, or the first checkpoint would fail after hours."""
     name, settings = type(trainee.optimizer).__name__, list[str]()
-    optimised = {weights for group in trainee.optimizer.param_groups for weights in group["params"]}
+    optimised: set[Tensor] = set()
+    for group in trainee.optimizer.param_groups:
+        optimised.update(group["params"])
     if not optimised <= set(trainee.net.parameters()):
         raise UserError(f"{name} has parameters outside its network, which a run cannot save; train in your own loop")
 
@@ -63,8 +65,7 @@ def watch_optimizer(trainee: Trainee) -> None:
         settings[:] = _group_settings(optimizer)
 
     def after_step(optimizer: Any, *_: object) -> None:
-        values = [value for state in optimizer.state.values() for value in state.values()]
-        if settings != _group_settings(optimizer) or not all(isinstance(value, Tensor) for value in values):
+        if settings != _group_settings(optimizer) or not _has_only_tensors(optimizer):
             raise UserError(
                 f"{name} has state besides tensors for each parameter, which a run cannot save; use another "
                 "optimiser, or train in your own loop"
@@ -72,6 +73,13 @@ def watch_optimizer(trainee: Trainee) -> None:
 
     trainee.optimizer.register_step_pre_hook(before_step)
     trainee.optimizer.register_step_post_hook(after_step)
+
+
+def _has_only_tensors(optimizer: Any) -> bool:
+    values: list[object] = []
+    for state in optimizer.state.values():
+        values.extend(state.values())
+    return all(isinstance(value, Tensor) for value in values)
 
 
 def _group_settings(optimizer: Any) -> list[str]:

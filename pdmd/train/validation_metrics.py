@@ -23,7 +23,7 @@ from pdmd.trainees import Nets, nothing
 
 #: One of the 255 steps between black and white. It keeps ratios finite for grey and uniform frames.
 GREY_LEVEL = 1 / 255
-#: A change of a pixel by up to this many grey levels is no motion: an autoencoder makes a still clip flicker that much.
+#: A change of up to this many grey levels does not count as motion: an autoencoder makes still clips flicker that much.
 FLICKER = 16
 #: Below these values of the teacher, a loss of `motion` or of `following` cannot be judged.
 CLEAR_MOTION, CLEAR_FOLLOWING = 0.1 * GREY_LEVEL, 0.3
@@ -61,7 +61,7 @@ LIMITS = {
     "fidelity": Limits("prompt accuracy", 0.75, "ignoring its prompts"),
     "following": Limits("prompt following", 0.5, "ignoring its prompts", 1.5, "exaggerating CFG", CLEAR_FOLLOWING),
 }
-#: Within their limits, more of these than the teacher has does not make a student worse.
+#: A student that exceeds the teacher in these metrics is not worse, as long as it stays within their limits.
 WELCOME_GAINS = ("distance", "motion", "fidelity")
 
 

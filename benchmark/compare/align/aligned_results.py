@@ -12,7 +12,7 @@ import numpy as np
 
 from ...artefacts.creep import moves_visibly
 from ...artefacts.detectors import Row, Samples, looks
-from ...media.black import MIN_REMAINING, is_black
+from ...media.black import MIN_REMAINING, is_black_image
 from ...media.frame_format import format_of
 from ...media.manifest import grouped
 from ...media.matching.pairing import JointTable, without_common_seed
@@ -83,8 +83,8 @@ class AlignedResults:
     @cached_property
     def averaged_with_black(self) -> frozenset[str]:
         """The prompts whose stored values include black images: in a result up to version 0.6.0, or because the base
-        has too few others. If only the student has too few, that is a loss, and the prompt is not among these."""
-        prompts = {row["id"] for row in self.base.items if row["frames"] == "1" and is_black(row)}
+        has too few other images. If only the student has too few, that is a real loss, so the prompt is not listed."""
+        prompts = {row["id"] for row in self.base.items if is_black_image(row)}
         prompts -= {row["id"] for row in self.base.black_images}
         for saved in self.base, self.student:
             if JUDGING not in saved.result.provenance:
@@ -123,7 +123,7 @@ class AlignedResults:
 
     @cached_property
     def creeping(self) -> frozenset[str]:
-        """The prompts whose clips all at most creep, on both sides."""
+        """The prompts whose clips all creep or stand still, on both sides."""
         moving = set[str]()
         for samples in self.samples:
             moving.update(samples.prompts[~samples.creeping].tolist())

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from pdmd.errors import UserError
 
-from ...media.black import is_black
+from ...media.black import is_black_image
 from ...media.frame_format import nearly
 from ...media.matching.file_names import listed
 from ...media.matching.pairing import IN_ORDER
@@ -92,10 +92,12 @@ def _blank_frames(results: AlignedResults) -> Iterator[str]:
 def _not_samples(results: AlignedResults) -> Iterator[str]:
     """Lines that name each side's grids, copies and black images."""
     for side, saved in ("base", results.base), ("student", results.student):
-        if files := list(saved.not_samples):
-            yield f"{len(files)} of the {side}'s files are left out as grids or copies: {listed(files)}"
-        if files := [row["file"] for row in saved.items if row["frames"] == "1" and is_black(row)]:
-            yield f"{len(files)} of the {side}'s images are black: {listed(files)}"
+        left_out = list(saved.not_samples)
+        if left_out:
+            yield f"{len(left_out)} of the {side}'s files are left out as grids or copies: {listed(left_out)}"
+        black = [row["file"] for row in saved.items if is_black_image(row)]
+        if black:
+            yield f"{len(black)} of the {side}'s images are black: {listed(black)}"
 
 
 def _left_out(all_values: Sequence[PairedValues]) -> Iterator[str]:

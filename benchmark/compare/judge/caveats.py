@@ -31,11 +31,7 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
         *_stale_result(results),
         *_open_question(results, gates, judged),
         *_skipped_gates(results, [gate for gate in gates.gates if gate.metric not in judged]),
-        *(
-            f"{title(o.metric)} was judged only roughly (the pairs show different scenes)"
-            for o in outcomes
-            if o.reason == NO_LOSS_SHOWN
-        ),
+        *_rough_gates(outcomes),
         *_skipped_prompts(results),
         *_prompts_without_values(aligned, judged),
         *_changed_metrics(aligned, judged),
@@ -94,6 +90,12 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
             yield f"{titles[0]} was not judged ({cause})"
         else:
             yield f"{', '.join(titles)} were not judged ({cause.replace('without it', 'without them')})"
+
+
+def _rough_gates(outcomes: Sequence[Outcome]) -> Iterator[str]:
+    for outcome in outcomes:
+        if outcome.reason == NO_LOSS_SHOWN:
+            yield f"{title(outcome.metric)} was judged only roughly (the pairs show different scenes)"
 
 
 def _skipped_prompts(results: AlignedResults) -> Iterator[str]:

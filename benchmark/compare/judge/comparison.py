@@ -160,7 +160,7 @@ class Comparison:
 
     @property
     def fails_on_quality(self) -> bool:
-        """Whether a guard or an artefact failed, so that more motion or diversity is no merit."""
+        """Whether a guard or an artefact failed, in which case more motion or diversity does not count as a gain."""
         artefacts = [count for count in self.faults if count.status == FAILED and count.name != MISSING]
         return bool(artefacts or failed_guards(self.outcomes))
 

@@ -11,7 +11,7 @@ from ...metrics.sets.pairs import MIN_IMAGES
 from ..align.aligned_results import AlignedResults
 from ..align.paired_values import content_embeddings, has_dinov2
 
-#: Of more pairs, this many count, evenly spaced, because the time grows with their square.
+#: At most this many evenly spaced pairs are used, because the cost is quadratic in their number.
 MAX_PAIRS = 2000
 
 

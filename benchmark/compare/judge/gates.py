@@ -34,12 +34,10 @@ BY_TYPICAL = "but the typical prompt keeps its motion"
 NO_LOSS_SHOWN = "but no loss is shown, and pairs of different scenes cannot show more"
 NOTHING_VISIBLE = "but no visible motion is lost"
 OTHER_EVIDENCE = BY_FLOW, ABOVE_CHANCE, BY_TYPICAL, NO_LOSS_SHOWN, NOTHING_VISIBLE
-#: The tests of a not-worse gate, and what it means if one rejects. Only a gate on flow has more than the last.
-STOPPED, MEAN_FLOW, MEAN_LOSS = (
-    "too many prompts have lost all motion",
-    "the loss of mean flow is shown to exceed the margin",
-    "the loss is shown to exceed the margin",
-)
+#: The tests of a not-worse gate, by what a rejection means. Only a gate on flow runs STOPPED and MEAN_FLOW.
+STOPPED = "too many prompts have lost all motion"
+MEAN_FLOW = "the loss of mean flow is shown to exceed the margin"
+MEAN_LOSS = "the loss is shown to exceed the margin"
 #: Below FEW_PROMPTS, the tests of mean flow and of sharpness have this weight in Holm's correction, so that the other
 #: tests keep their power. The mean flow then proves little anyway, and clear blur lies far beyond its margin.
 LOW_WEIGHT, FEW_PROMPTS = 0.25, 100

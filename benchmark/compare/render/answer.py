@@ -19,7 +19,7 @@ TOPIC_NOUNS = {
     "text": "readable words",
     "prompt accuracy": "prompt accuracy",
 }
-#: The table of several models has two topics more.
+#: The table of several models has two more topics.
 TABLE_NOUNS = {"camera": "camera moves"} | TOPIC_NOUNS | {"sharpness": "sharpness"}
 VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
 
@@ -57,9 +57,8 @@ def _losses(comparison: Comparison) -> list[str]:
         if (shares and is_whole) or (outcome and outcome.reason == NOTHING_VISIBLE):
             continue
         if outcome and outcome.status == FAILED and words.rests_on_typical_prompt(change, outcome):
-            shares.append(
-                f"{100 * (1 + change.judged.change):.0f} % of the {noun} in the typical prompt ({kept.percent} overall)"
-            )
+            typical_percent = 100 * (1 + change.judged.change)
+            shares.append(f"{typical_percent:.0f} % of the {noun} in the typical prompt ({kept.percent} overall)")
         else:
             shares.append(f"{kept.percent} of the {noun} ({kept.interval()})")
         if verdict == FAILED:
@@ -78,9 +77,9 @@ def _speed(comparison: Comparison) -> str:
     speedup = comparison.speedup
     if base is None or student is None or speedup is None:
         return ""
-    nfe = (
-        f"{student.network_calls} NFE instead of {base.network_calls}" if speedup.network_calls not in (None, 1) else ""
-    )
+    nfe = ""
+    if speedup.network_calls not in (None, 1):
+        nfe = f"{student.network_calls} NFE instead of {base.network_calls}"
     if speedup.end_to_end is None:
         return nfe and f"it takes {nfe}"
     faster = f"it is {'about ' * bool(speedup.doubt)}{rounded(speedup.end_to_end)} times as fast"

@@ -55,7 +55,8 @@ def recorded_command(comparison: Comparison) -> str:
 
 
 def how_to_add_seeds(seeds: int, command: str) -> str:
-    """The advice to repeat a benchmark with this many seeds. It ends with the new command, if `command` is one."""
+    """The advice to repeat a benchmark with this many seeds. If `command` is a `pdmd bench` command, the advice ends
+    with its new form."""
     if BENCH.match(command):
         return f"sample more seeds, which reuses the existing samples: {SEEDS_OPTION.sub('', command)} --seeds {seeds}"
     return f"repeat the benchmark of both models with --seeds {seeds} (in Python, seeds={seeds})"

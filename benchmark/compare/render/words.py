@@ -306,11 +306,14 @@ def _not_judged(comparison: Comparison, judged: Set[str]) -> Iterator[str]:
 def metric_rows(comparison: Comparison) -> list[list[str]]:
     """The table of metrics, under METRIC_HEAD."""
     rows = []
-    for c in (change.of_means for change in comparison.changes):
-        base, student = (f"{c.base:.4g}", f"{c.student:.4g}") if c.n else ("–", "–")
-        change = "unknown" if unknown(c) else with_interval(c.judged.change, c.judged.interval, c.scale)
-        n = str(c.n) if c.judged.n == c.n else f"{c.judged.n} of {c.n}"
-        rows.append([title(c.metric), base, student, change, n, p_text(c.test.p if c.test else None)])
+    for change in comparison.changes:
+        shown = change.of_means
+        judged = shown.judged
+        base, student = (f"{shown.base:.4g}", f"{shown.student:.4g}") if shown.n else ("–", "–")
+        difference = "unknown" if unknown(shown) else with_interval(judged.change, judged.interval, shown.scale)
+        n = str(shown.n) if judged.n == shown.n else f"{judged.n} of {shown.n}"
+        p = p_text(shown.test.p if shown.test else None)
+        rows.append([title(shown.metric), base, student, difference, n, p])
     return rows
 
 

@@ -117,8 +117,8 @@ def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[s
 
 def prompts_by_line(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> tuple[int, dict[str, Prompt]]:
     """The number of a list's first prompt, and the prompt at the place that each of the `texts` states, by the text's
-    key. The count begins at 0 if that number occurs, and otherwise at 1. No prompts unless all texts are numbers,
-    and none if as many of them are the text of a prompt, as in a list of classes."""
+    key. The count begins at 0 if that number occurs, and otherwise at 1. Nothing matches unless all texts are numbers.
+    Nothing matches either if the numbers fit the prompts' texts at least as well, as in a list of classes."""
     if not all(map(is_number, texts.values())):
         return 1, {}
     numbers = {key: int(text) for key, text in texts.items()}

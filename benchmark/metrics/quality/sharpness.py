@@ -22,7 +22,7 @@ from ..common.spec import MetricSpec, bounded
 MIN_SHARPNESS = 0.25
 #: In pure noise the growth is 0 up to chance. This share of the difference at 1 pixel then takes its place.
 NOISE_SHARE = 0.1
-#: Frames without a lighter pixel are skipped, because a fade from black would hide the blur of the others.
+#: Frames with no pixel above this level are skipped, because a fade from black would hide the other frames' blur.
 BLACK = 8
 
 

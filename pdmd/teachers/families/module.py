@@ -247,7 +247,7 @@ class ModuleTeacher(Teacher):
         return cond if isinstance(cond, Tensor) else Conditions(cond)
 
     def _as_trained(self, prompt: Any) -> Any:
-        """The module's own prompt "0" for the class 0, which a condition could take for the empty prompt."""
+        """Turn a class number into the module's own prompt, since a condition could mistake 0 for the empty prompt."""
         return str(prompt) if isinstance(prompt, int) and str(prompt) in self.model.prompts else prompt
 
     @torch.no_grad()
