@@ -227,7 +227,7 @@ def frechet_distance(a: Tensor, b: Tensor) -> float:
 @pytest.mark.long
 @pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.slow)])
 def test_the_student_of_a_noise_predictor_beats_its_undistilled_baseline(seed, tmp_path):
-    """docs/python.md has the figures, which `pytest -s` prints. Samples are compared with the teacher's, because CFG
+    """`pytest -s` prints the Fréchet distances. Samples are compared with the teacher's, because CFG
     takes the teacher itself as far from the real digits as the baseline is."""
     teacher = noise_predictor(seed)
     models = {
