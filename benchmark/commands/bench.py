@@ -81,7 +81,7 @@ def run_bench(options: Options, call: Call | None = None) -> list[Path]:
 
     suite = options.suite or MOTION.name
     with (
-        marking_stale(options.out or Path("bench"), suite, options.model or (), options.media or ()),
+        marking_stale(options.out or Path("bench"), suite, options.model or (), options.media or (), options.json),
         json_output(options.json) as write,
     ):
         measured = _bench(options, call)

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -151,8 +149,12 @@ def compare(
         settings |= {"weights": named_files("--weights", weights or []), "fetch": fetch, "name_patterns": names or ()}
         needs_pairs, as_sets = bool(blind) or as_ == "pairs", as_ == "sets"
         sides = baseline, new
-        with _removing_default_pages_on_error(sides, out, suite, as_sets):
+        try:
             comparison = as_pairs_or_sets(*sides, gates, not other_noise, ballots, needs_pairs, as_sets, **settings)
+        except Exception:
+            if not html:
+                _remove_default_pages(sides, out, suite)
+            raise
         if not isinstance(comparison, Comparison):
             _write_set_comparison(comparison, outputs, out)
             raise typer.Exit(int(fail_if_undecided or bool(comparison.failures)))
@@ -173,25 +175,25 @@ def _remove_earlier_answers(answers: Sequence[Path | None], inputs: Sequence[Pat
             remove_file(path)
 
 
-@contextmanager
-def _removing_default_pages_on_error(
-    sides: Sequence[Path], out: Path | None, suite: str | None, as_sets: bool
-) -> Iterator[None]:
-    """If the block raises, delete the pages that it would have replaced. Other comparisons keep their own pages."""
-    try:
-        yield
-    except Exception:
-        from ..compare.render.comparison_page import LATEST_PAGE, file_name
-        from ..request import distinct_names
+def _remove_default_pages(sides: Sequence[Path], out: Path | None, suite: str | None) -> None:
+    """Delete the pages that a failed comparison would have replaced. Other comparisons keep their named pages."""
+    from ..compare.render.comparison_page import LATEST_PAGE, file_name
+    from ..request import distinct_names
 
-        folders = [out] if out else [Path("bench", name) for name in SUITES if suite in (None, name)]
-        names = [SETS_PAGE] if as_sets else [LATEST_PAGE, file_name(distinct_names(sides))]
-        for folder, name in product(folders, names):
-            try:
-                remove_file(folder / name)
-            except UserError as error:  # it must not hide the comparison's own error
-                warn(f"an earlier page remains: {error}")
-        raise
+    named_page = file_name(distinct_names(sides))
+    if out:
+        pages = [out / named_page, out / LATEST_PAGE, out / SETS_PAGE]
+    else:
+        pages = []
+        for name in SUITES:
+            folder = Path("bench", name)
+            if name == suite or (suite is None and os.path.isfile(folder / named_page)):
+                pages += [folder / named_page, folder / LATEST_PAGE]
+    for page in pages:
+        try:
+            remove_file(page)
+        except UserError as error:  # it must not hide the comparison's own error
+            warn(f"an earlier page remains: {error}")
 
 
 def _check_paths(sides: list[Path], files: dict[str, Path | None], accept: bool) -> None:

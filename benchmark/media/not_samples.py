@@ -94,12 +94,9 @@ def _is_resized(image: np.ndarray, original: np.ndarray) -> bool:
 
 
 def _repeats(folder: Path, files: Sequence[PurePosixPath]) -> dict[PurePosixPath, str]:
-    """The files of an unusual size that repeat nearby samples, whatever their names."""
-    sizes = {}
-    for file in files:
-        with suppress(UserError):  # an unreadable file stays a sample, so that it is reported
-            sizes[file] = image_size(path_inside(folder, str(file)))
-    counts = Counter(sizes[file] for file in sorted(sizes, key=lambda file: len(str(file))))
+    """The files of an unusual size that repeat nearby samples, or whose whole name says that they are grids."""
+    sizes = _sizes(folder, files)
+    counts = Counter(sizes[file] for file in sorted(sizes, key=lambda file: len(file.stem)))
     if len(counts) < 2:
         return {}
     usual_size = max(counts, key=lambda size: counts[size])  # in a tie, the originals have the shortest name
@@ -115,14 +112,30 @@ def _repeats(folder: Path, files: Sequence[PurePosixPath]) -> dict[PurePosixPath
         index = bisect(samples, file)
         nearby = dict.fromkeys(samples[max(0, index - NEIGHBOURS) : index + NEIGHBOURS] + samples[:NEIGHBOURS])
         pixels = _pixels(folder, file)
-        as_copy, as_grid = _shrunk(pixels, usual_size, scale), _shrunk(pixels, sizes[file], scale)
-        original = next((sample for sample in nearby if _shows(as_copy, tile(sample))), None)
-        has_room_for_two = math.prod(sizes[file]) >= 2 * math.prod(usual_size)
+
+        is_rare = 2 * counts[sizes[file]] < counts[usual_size]  # otherwise only a longer name marks the copy
+        candidates = [sample for sample in nearby if is_rare or file.stem[:-1].startswith(sample.stem)]
+        as_copy = _shrunk(pixels, usual_size, scale)
+        original = next((sample for sample in candidates if _shows(as_copy, tile(sample))), None)
+
         if original:
-            repeats[file] = f"a copy of {original.name}"
-        elif has_room_for_two and sum(_shows(as_grid, tile(sample)) for sample in nearby) >= 2:
+            repeats[file] = f"a copy of {original}"
+        elif GRID_WORD.fullmatch(file.stem.strip("0123456789-_ ")):  # it may be shrunk
             repeats[file] = "a grid"
+        elif math.prod(sizes[file]) >= 2 * math.prod(usual_size):
+            as_grid = _shrunk(pixels, sizes[file], scale)
+            if sum(_shows(as_grid, tile(sample)) for sample in nearby) >= 2:
+                repeats[file] = "a grid"
     return repeats
+
+
+def _sizes(folder: Path, files: Sequence[PurePosixPath]) -> dict[PurePosixPath, tuple[int, int]]:
+    """The width and height of each readable image. An unreadable file stays a sample, so that it is reported."""
+    sizes = {}
+    for file in files:
+        with suppress(UserError):
+            sizes[file] = image_size(path_inside(folder, str(file)))
+    return sizes
 
 
 def _shrunk(pixels: np.ndarray, size: tuple[int, int], scale: float) -> np.ndarray:

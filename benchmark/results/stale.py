@@ -3,13 +3,15 @@ they are kept, but a comparison must not present them as the new model's."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from urllib.parse import quote
 
 from pdmd.errors import UserError, first_line, visible, warn
 from pdmd.io.checksums import state
-from pdmd.io.files import write_text
+from pdmd.io.files import remove_file, write_text
 
 from ..suites import ALL
 from .provenance import without_folders
@@ -17,15 +19,18 @@ from .result import STALE, load, media_folder
 
 
 @contextmanager
-def marking_stale(out: Path, suite: str, models: Sequence[str], media: Sequence[Path]) -> Iterator[None]:
-    """If the block raises, mark the results of these models and folders of media in `out` that it has not written."""
+def marking_stale(
+    out: Path, suite: str, models: Sequence[str], media: Sequence[Path], json: Path | None
+) -> Iterator[None]:
+    """If the block raises, mark the results of these models and folders of media in `out` that it has not written.
+    Their joint report and the `json` file are then deleted, because they show the old verdicts."""
     states = {file: state(file) for file in _results_in(out)}
     try:
         yield
     except Exception as error:
         for file in _results_in(out):
             if state(file) == states.get(file) and _is_result_of(file, suite, models, media):
-                _mark(file, error)
+                _mark(file, error, json)
         raise
 
 
@@ -60,8 +65,21 @@ def _is_result_of(file: Path, suite: str, models: Sequence[str], media: Sequence
     return False
 
 
-def _mark(file: Path, error: Exception) -> None:
+def _joint_reports(file: Path) -> list[Path]:
+    """The report of several models that links to this result, as Markdown and as a page."""
+    report = file.parents[1] / "report.md"
+    link = f"]({quote(os.fsencode(file.parent.name))}/report.md)"
+    if report.is_file() and link in report.read_text("utf-8", "replace"):
+        return [report, report.with_suffix(".html")]
+    return []
+
+
+def _mark(file: Path, error: Exception, json: Path | None) -> None:
     try:
         write_text(file.with_name(STALE), f"{visible(without_folders(first_line(error)))}\n")
-    except UserError as failure:
-        warn(f"{file} is from an earlier run, and is not marked as such: {failure}")
+        for report in _joint_reports(file):
+            remove_file(report)
+        if json and json.name not in ("-", file.name):
+            remove_file(json)
+    except (UserError, OSError) as failure:
+        warn(f"{file} and its reports are from an earlier run: {failure}")

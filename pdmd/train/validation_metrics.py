@@ -56,7 +56,7 @@ class Limits:
 LIMITS = {
     "distance": Limits("diversity", 0.6, "collapsing", 1.75, "adding grain"),
     "motion": Limits("motion", 0.6, "slowing down", 3.0, "flickering or adding grain", CLEAR_MOTION),
-    "colour": Limits("colour", 1 / 1.5, "too dark or too pale", 1.5, "over-saturating or adding grain"),
+    "colour": Limits("colour", 1 / 1.5, "too dark, too bright or pale", 1.5, "over-saturating or adding grain"),
     "contrast": Limits("contrast", 1 / 1.5, "too dark, too bright or foggy", 1.5, "over-saturating or adding grain"),
     "fidelity": Limits("prompt accuracy", 0.75, "ignoring its prompts"),
     "following": Limits("prompt following", 0.5, "ignoring its prompts", 1.5, "exaggerating CFG", CLEAR_FOLLOWING),

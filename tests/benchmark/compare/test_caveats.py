@@ -21,7 +21,7 @@ from pdmd.benchmark.media.not_samples import sample_files
 from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
 from pdmd.benchmark.metrics.table import METRICS
 from pdmd.benchmark.results import embeddings
-from pdmd.media import write_png
+from pdmd.media import read_video, write_png
 
 ANIMALS = "cat", "dog", "cow", "hen", "pig", "ant"
 RESULTS = "out/base", "out/student"
@@ -145,6 +145,16 @@ def test_an_error_removes_the_default_pages_of_the_same_comparison_only(cli) -> 
     assert [page.name for page in Path("bench").glob("*/compare*.html")] == ["compare-base-other.html"]
 
 
+def test_a_failed_benchmark_keeps_its_results_but_not_their_verdicts(cli) -> None:
+    command = "bench", "--suite=diversity", "--media=base", "--media=student", "--out=out", "--json=out/report.json"
+    assert cli(*command) == 0
+    assert len(list(Path("out").glob("report.*"))) == 3
+    shutil.rmtree("student")
+    assert cli(*command) == 2
+    assert not list(Path("out").glob("report.*"))
+    assert cli("report", *RESULTS) == 0
+
+
 def test_grids_and_copies_are_named_and_left_out() -> None:
     extras = {
         "grid-0001.png": np.hstack([picture(0, 0), picture(0, 1)]),
@@ -153,6 +163,7 @@ def test_grids_and_copies_are_named_and_left_out() -> None:
         "thumbs/cat_seed2.png": picture(0, 2, 24),
         "hen.png": np.pad(np.vstack([picture(3, seed) for seed in range(3)]), [(5, 2), (2, 2), (0, 0)]),
         "overview.png": np.hstack([picture(5, 0), picture(0, 0), picture(2, 0)]),
+        "contact_sheet.png": cv2.resize(np.hstack([picture(1, 0), picture(1, 1)]), (64, 32)),
         "pig_seed1 for the slides.png": picture(4, 1, 80),
     }
     for name, pixels in extras.items():
@@ -165,6 +176,13 @@ def test_grids_and_copies_are_named_and_left_out() -> None:
     write_png(Path("base", "dog_seed0_small.png"), picture(8, 0, 24))
     write_png(Path("base", "dog_seed3.png"), picture(1, 3, 96))
     assert sample_files(Path("base"), images=True).left_out.keys() == extras.keys()
+
+
+def test_originals_are_not_taken_for_copies_of_their_thumbnails() -> None:
+    images("both/samples")
+    for file in Path("both/samples").iterdir():
+        write_png(Path("both/web", file.name), cv2.resize(read_video(file).frames[0], (32, 32)))
+    assert not any(file.startswith("samples") for file in sample_files(Path("both"), images=True).left_out)
 
 
 def test_black_images_are_named_and_change_no_mean() -> None:
