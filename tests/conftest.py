@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+import typer.main
 
 import pdmd  # noqa: F401
 from tests.support import installation, sandbox
@@ -48,6 +49,14 @@ def no_weights_of_the_user(tmp_path_factory):
         patch.setenv("TORCH_HOME", empty)
         patch.setenv("HF_HUB_CACHE", empty)
         patch.setattr("huggingface_hub.constants.HF_HUB_CACHE", empty)
+        yield
+
+
+@pytest.fixture(autouse=True, scope="session")
+def shared_parser():
+    """typer builds the parser of all commands only once, and not again for each command that a test runs."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(typer.main, "get_command", functools.cache(typer.main.get_command))
         yield
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,7 @@ from pdmd.errors import UserError
 from pdmd.io.files import claim
 from pdmd.memory.passes import BACKWARD, first_pools, passes
 from pdmd.sample import Guided, Sampler, load_model
+from pdmd.teachers.interface import Teacher
 from pdmd.teachers.load import load_teacher
 
 from .. import features
@@ -86,7 +88,7 @@ class Replicate:
         models = {
             TEACHER: Guided(teacher),
             UNTRAINED: Guided(teacher, UNTRAINED_STEPS),
-            UNGUIDED: Guided(load_teacher(self.options.teacher, guidance=1.0), UNGUIDED_STEPS),
+            UNGUIDED: Guided(_unguided_teacher(self.options.teacher), UNGUIDED_STEPS),
         }
         for row, model in models.items():
             model.name = f"{row}-seed{self.seed}"
@@ -105,6 +107,11 @@ class Replicate:
         """Those of these rows that are not saved."""
         saved = self.saved()
         return [row for row in rows if row not in saved]
+
+
+@cache
+def _unguided_teacher(name: str) -> Teacher:
+    return load_teacher(name, guidance=1.0)
 
 
 def training_compute(config: Config) -> float:

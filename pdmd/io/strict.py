@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import MISSING, dataclass, fields, is_dataclass
+from functools import cache
 from types import NoneType, UnionType
 from typing import Annotated, Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
 
@@ -67,10 +68,15 @@ def read(kind: type[T], values: Any, where: str) -> T:
 def check(kind: type, values: Mapping[str, Any], where: str) -> dict[str, Any]:
     """Some fields of the dataclass `kind`, each converted to its type. Raises UserError, beginning with `where`, for an
     unknown key and for a value of the wrong type or out of range."""
-    types = get_type_hints(kind, include_extras=True)
+    types = _field_types(kind)
     if unknown := [key for key in values if key not in types]:
         raise UserError(f"{where}: unknown key {unknown[0]!r}; {suggest(unknown[0], types)}")
     return {key: _checked(value, types[key], key, where) for key, value in values.items()}
+
+
+@cache  # evaluating the annotations takes far longer than the check
+def _field_types(kind: type) -> Mapping[str, Any]:
+    return get_type_hints(kind, include_extras=True)
 
 
 def _checked(value: Any, kind: Any, key: str, where: str) -> Any:
