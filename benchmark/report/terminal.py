@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
 from pathlib import Path
 
 from rich import box
@@ -110,7 +111,9 @@ def show_overview(overview: Overview, console: Console | None = None) -> None:
     base = overview.base.saved.result
     caption = f"{base.suite}: {base.expected} {base.units}"
     parts.append(Text.assemble((visible(caption), "bold"), " (? marks an unreliable time)" if overview.doubts else ""))
-    parts += [_overview_table(overview, console), *map(Text, overview.footnotes), Text()]
+    columns = _columns_for(console, overview)
+    has_asterisk = any("%*" in cell for cell in chain.from_iterable(columns.values()))
+    parts += [_overview_table(columns), *map(Text, overview.footnotes if has_asterisk else ()), Text()]
     remarks: list[str] = []
     for row in overview.rows:  # a pipe keeps all remarks, because scripts read them
         if not (console.is_terminal and row.only_repeats_verdict and not is_untrained(row.saved.result)):
@@ -129,13 +132,17 @@ def show_overview(overview: Overview, console: Console | None = None) -> None:
     print_for_people(Group(*parts), console)
 
 
-def _overview_table(overview: Overview, console: Console) -> Table:
-    """A line for each model. A terminal gets the columns that fit."""
+def _columns_for(console: Console, overview: Overview) -> dict[str, list[str]]:
+    """The cells by head. A terminal gets the columns that fit."""
     columns = _columns(overview)
     if console.is_terminal:
         if _table_width(_widths(columns)) > console.width:
             columns = _columns(overview, interval="")
         columns = _fitted(columns, console.width, _least_needed_first(overview, columns))
+    return columns
+
+
+def _overview_table(columns: Mapping[str, list[str]]) -> Table:
     table = Table(box=box.SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False, show_edge=False)
     for head in columns:
         table.add_column(Text(head), justify="left" if head in ("model", "verdict") else "right", overflow="fold")
@@ -151,13 +158,14 @@ def _columns(overview: Overview, interval: str = " ({})") -> dict[str, list[str]
 
 
 def _least_needed_first(overview: Overview, columns: Mapping[str, list[str]]) -> list[str]:
-    """The heads of the columns that a narrow terminal may leave out. Sharpness has no other column, so it is last."""
+    """The heads of the columns that a narrow terminal may leave out. The share that the suite asks about stays
+    longest, apart from sharpness, which has no other column."""
     accuracy, sharpness = "prompt accuracy", "sharpness kept"
     heads = [f"{accuracy} kept", SECONDS]
     if len(set(columns.get(accuracy, ()))) == 1:
         heads.append(accuracy)
     shares = [head for head in reversed(overview.shares_head) if head != sharpness]
-    return [*heads, SPEEDUP, *overview.distance_head, *shares, sharpness]
+    return [*heads, SPEEDUP, *overview.distance_head, *shares[:-1], accuracy, *shares[-1:], sharpness]
 
 
 def _widths(columns: Mapping[str, list[str]]) -> dict[str, int]:

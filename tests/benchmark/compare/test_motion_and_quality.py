@@ -149,6 +149,15 @@ def test_a_blurred_baseline_does_not_keep_as_much_and_its_motion_is_no_merit(tmp
     assert [row.verdict for row in overview.rows] == ["base", "passed", "FAILED", "passed"]
     assert overview.notes[-1].startswith("No undistilled baseline")
     assert "120 %*" in "".join(screen(overview))
+    assert "*" not in "".join(screen(overview, 36))  # the footnote goes with its column
+
+
+def test_a_narrow_table_keeps_the_share_of_the_motion_longer_than_the_prompt_accuracy(tmp_path) -> None:
+    base = write(tmp_path / "base", {FLOW: MOSTLY_SLOW, "fidelity": np.ones(220)})
+    student = write(tmp_path / "student", {FLOW: 0.93 * MOSTLY_SLOW, "fidelity": np.full(220, 0.987)})
+    (row,) = [line for line in screen(overview_of(base, student), 38) if line.startswith("student  ")]
+    assert "93 %" in row
+    assert "0.987" not in row
 
 
 def test_a_baseline_without_sharpness_still_compares_and_names_it(tmp_path) -> None:
