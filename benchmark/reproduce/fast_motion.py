@@ -63,8 +63,8 @@ These are the teacher's {ANIMATED} fastest clips of {CANDIDATES}, played forward
 {main_table(judged)}
 
 Motion and flow are percentages of the teacher's. A value is the mean over the training seeds, with its 95 % interval.
-The world's own clips have no blur. The last two columns have a value for each seed. The protocol promised RAFT for
-four rows: all students except SGTS on finished rollouts. Where that was not measured, `--fetch` completes the table.
+The world's own clips have no blur. The last two columns have a value for each of two seeds, in the rows for which the
+protocol asks for RAFT.
 
 {costs(judged)}
 
