@@ -3,6 +3,7 @@
 pip install nox
 nox -s demo             distil the built-in teacher with Phased DMD, measure the student against it, write the reports
 nox -s tests            the quick tests; `nox -s tests -- -k flow` passes on to pytest
+nox -s integration      those of several seconds: short trainings, benchmarks, the wheel, what releases stored
 nox -s acceptance       the manual's commands in a terminal, and programs written for earlier releases
 nox -s long             those of ten seconds to a minute or two, which CI runs in a job of their own
 nox -s faults           those of kills, damaged files and simulated GPUs, which CI runs at night
@@ -48,6 +49,8 @@ ENV = {"HF_HUB_OFFLINE": "1"}
 KEEP_BYTECODE = {"PYTHONDONTWRITEBYTECODE": ""}
 #: The options that spread tests over the cores. A process takes up to 4.5 GB.
 ALL_CORES = ["--numprocesses", "auto", "--maxprocesses", "4", "--dist", "worksteal"]
+#: The marks of tests that neither `tests` nor `integration` runs.
+OTHER_SESSIONS = "long or slow or fault or acceptance or released"
 #: What a comparison is written as, and its file's ending.
 REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
 
@@ -188,7 +191,13 @@ def run_tests(session: nox.Session, which: str) -> None:
 @nox.session
 def tests(session: nox.Session) -> None:
     """The quick tests: those that no other session is named for."""
-    run_tests(session, "not (long or slow or fault or acceptance or released)")
+    run_tests(session, f"not integration and not ({OTHER_SESSIONS})")
+
+
+@nox.session
+def integration(session: nox.Session) -> None:
+    """The tests that take several seconds: short trainings, benchmarks, the wheel, and what releases stored."""
+    run_tests(session, f"integration and not ({OTHER_SESSIONS})")
 
 
 @nox.session

@@ -114,6 +114,7 @@ def test_every_documented_command_is_run_or_has_a_reason() -> None:
     assert set(NOT_RUN) <= lines, "the manual no longer has a command of manual.NOT_RUN"
 
 
+@pytest.mark.integration
 def test_the_three_uses_of_readme(cold_terminal, stand_in) -> None:
     lines = [command.line for command in commands_of("README.md") if command.heading == THREE_USES]
     trained, measured, compared = Reader(cold_terminal, stand_in).follow(lines)

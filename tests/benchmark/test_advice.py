@@ -56,6 +56,7 @@ def test_accept_leads_from_clips_to_their_results(measured, cli, refused):
     assert cli("compare", "bench/motion/base", "bench/motion/student", *accept) == 0
 
 
+@pytest.mark.integration
 def test_remedies_follow_the_students_run(cli, refused, wan_folder, tmp_path):
     settings = "--method", "sgts", "--set", "guidance=1"
     assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, *settings, "--out", "run") == 0
@@ -153,6 +154,7 @@ def test_a_blind_vote_on_sets_is_told_to_leave_out_as_sets(cli, refused, tmp_pat
     assert refused("compare", "a.npz", *vote[2:]).endswith("need; give two folders of pairs")
 
 
+@pytest.mark.integration
 def test_checkpoints_are_called_models(cli, refused, tmp_path):
     write_clips(tmp_path)
     assert cli(*MIXTURE.split(), "--set", "checkpoint_every=2") == 0
@@ -167,6 +169,7 @@ def test_the_help_of_compare_ties_the_votes_to_their_page(cli, capfd):
     assert re.search("Write a page for a blind vote.* votes from that page", text)
 
 
+@pytest.mark.integration
 def test_a_teacher_of_one_step_has_no_undistilled_baseline(cli, capsys):
     """Fewer NFE cannot be chosen, so the advice is to do without."""
     words = "bench", "--model", "sprites", "--steps", "1", "--limit", "1", "--quiet"

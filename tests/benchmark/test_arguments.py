@@ -141,6 +141,7 @@ def quick_networks(tmp_path, monkeypatch) -> Iterator[None]:
     api.free_networks()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "function", [pytest.param(name, marks=pytest.mark.long) if "dino" in name else name for name in FUNCTIONS]
 )

@@ -76,6 +76,7 @@ def test_a_part_that_fails_does_not_cost_the_next_one(tmp_path, monkeypatch):
     assert "1 of 2 parts ran to their end" in text
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "part", [pytest.param("losses", marks=pytest.mark.slow), "start", "wan2.1-1.3b", "student", "metrics"]
 )

@@ -157,6 +157,7 @@ def test_diversity_needs_several_images_of_one_size(images) -> None:
         pdmd.lpips(images)
 
 
+@pytest.mark.integration
 def test_diversity_is_the_benchmarks_and_is_in_its_data_frame(cli, tmp_path, random_weights) -> None:
     """The clips of a prompt begin with the same frame, as those of an image-to-video model do."""
     prompts = {"d00": CLIPS.copy(), "d01": CLIPS // 2}
@@ -181,6 +182,7 @@ def test_diversity_is_the_benchmarks_and_is_in_its_data_frame(cli, tmp_path, ran
         assert rows["dinov3_similarity"].tolist() == pytest.approx([similarity] * 3, rel=1e-12)
 
 
+@pytest.mark.integration
 def test_motion_and_prompt_match_are_the_benchmarks(cli, tmp_path, random_weights, monkeypatch) -> None:
     monkeypatch.setattr(raft_module, "ITERATIONS", 2)
     monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))  # other tests must not find these scores

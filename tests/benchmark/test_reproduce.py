@@ -342,6 +342,7 @@ def test_the_sweep_s_prompts_are_none_of_the_benchmark_s() -> None:
     assert not sweep & set().union(*texts.values())
 
 
+@pytest.mark.integration
 def test_figure2_is_judged_over_training_seeds_and_bad_input_is_one_line(tmp_path, monkeypatch, cli, capsys) -> None:
     monkeypatch.setattr(one_dimension, "STEPS", 20)
     monkeypatch.setattr(one_dimension, "EULER_STEPS", 10)

@@ -112,11 +112,13 @@ def reproduced(name: str, tmp_path: Path, cli) -> Path:
     return tmp_path / "out" / f"{name}.md"
 
 
+@pytest.mark.integration
 def test_the_committed_results_give_the_committed_page(tmp_path, cli) -> None:
     page = reproduced("paper-baselines", tmp_path, cli)
     assert without_origin(page) == without_origin(PAPER / page.name)
 
 
+@pytest.mark.integration
 def test_the_first_protocols_tests_are_in_the_index_and_its_values_on_the_baselines_page(tmp_path, cli) -> None:
     rows = [line for line in without_origin(reproduced("three-methods", tmp_path, cli)) if line.startswith("|")]
     tests, values = rows[2:5], rows[5:]
@@ -136,6 +138,7 @@ def test_motion_is_a_share_of_the_teachers_in_the_same_replicate() -> None:
     assert motion.text(motion.of("teacher", lines)) == "100 %"
 
 
+@pytest.mark.integration
 def test_missing_weights_are_named_before_any_training(refused) -> None:
     for name in PROTOCOLS:
         assert "add --fetch, or --weights raft=FILE" in refused("reproduce", name)

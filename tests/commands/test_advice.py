@@ -105,6 +105,7 @@ def test_a_printed_command_keeps_the_processes(tmp_path, monkeypatch, local, com
     run.close()
 
 
+@pytest.mark.integration
 def test_a_setting_that_cannot_change_leads_to_a_new_run(type_in, tmp_path):
     """It starts from the stopped run, unless that has no checkpoint."""
     assert type_in(MIXTURE)[0] == 0
@@ -141,6 +142,7 @@ def test_the_advised_number_of_long_prompts_ends_the_warning():
     assert not short_warning(prompts + [long] * needed)
 
 
+@pytest.mark.integration
 def test_the_dry_run_of_a_resumed_run_offers_what_it_accepts(cli, capfd, wan_folder, monkeypatch):
     monkeypatch.setattr("pdmd.memory.advice.CHEAP_GPU_HOURS", 0)
     assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, "--set=batch=4", "--set=fits=5", "--out=run") == 0

@@ -135,6 +135,7 @@ def test_help_imports_no_slow_library() -> None:
     assert not modules & SLOW
 
 
+@pytest.mark.integration
 def test_bad_input_is_refused_before_torch_is_imported(tmp_path) -> None:
     for name, content in {"there/notes.txt": "mine", "begun/config.json": '{"version": 1, "config": {}}'}.items():
         (tmp_path / name).parent.mkdir()
@@ -180,6 +181,7 @@ def test_a_reader_that_has_enough_changes_no_exit_code() -> None:
         assert process.wait() == 5
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("words", "key"),
     [

@@ -214,12 +214,14 @@ def test_machines_with_their_own_disks_are_refused(tmp_path):
     assert not list(tmp_path.rglob(".shared*"))
 
 
+@pytest.mark.integration
 def test_two_processes_exchange_weights_in_bfloat16(folder, two_processes):
     """As they do by the default recipe. One and two processes round in another order."""
     finish(start(folder, "one-half", "half"))
     same_losses(folder / "two-half", folder / "one-half", within=0.02)
 
 
+@pytest.mark.integration
 def test_two_processes_share_a_warm_start(folder, two_processes):
     """Three experts start as the teacher's two networks, so one of them is copied from another's shards."""
     finish(start(folder, "one-warm", "warm"))

@@ -86,6 +86,7 @@ def rgba(clip: np.ndarray) -> np.ndarray:
     return np.concatenate([clip, np.full((*clip.shape[:-1], 1), 255, np.uint8)], axis=-1)
 
 
+@pytest.mark.integration
 @needs_chromium
 def test_the_ports_write_the_same_prompts_and_read_the_same_factors(tmp_path):
     """Clean scenes, noisy ones, and one of noise alone."""

@@ -20,6 +20,7 @@ DOCS = Path(__file__).resolve().parents[2] / "docs"
 SIMULATED = Path(__file__).with_name("simulated.json")
 
 
+@pytest.mark.integration
 def test_the_page_says_how_pdmd_samples_and_how_much_host_memory_a_run_needs():
     rows = re.findall(r"^\| `(\S+)` \|(.*)\|$", (DOCS / "teachers.md").read_text(encoding="utf-8"), re.MULTILINE)
     cells = {(name, row.count("|")): [cell.strip() for cell in row.split("|")] for name, row in rows}

@@ -84,6 +84,7 @@ def by_its_card(folder: Path, base: Path, teacher) -> Tensor:
     return made["made"][0]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("name", "phases"),
     [("wan2.1", 2), ("wan2.2", 2), ("wan2.2-5b", 1), ("qwen-image", 1), ("z-image", 1), ("flux2-klein", 1)],
@@ -229,6 +230,7 @@ def test_bounds_lie_just_above_the_end_of_a_phase():
     assert StudentFile([*time_grid(4, 5.0)], [0] * 4, {}).bounds == []
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("form", ["diffusers", "lora"])
 def test_an_image_to_video_student_leaves_in_both_forms(tiny, student, tmp_path, form):
     run, images = student("wan2.2-i2v", 2), tiny_pipelines.images(PROMPTS)

@@ -53,6 +53,7 @@ def test_its_samples_are_reused_only_while_its_first_sample_stays(mine, bench, t
     assert min(np.asarray(read_video(file).frames).min() for file in before) >= 150
 
 
+@pytest.mark.integration
 def test_it_shares_a_table_with_its_base(cli, tmp_path, capfd):
     code = "from pdmd.sample import load_model\nmodel = load_model('sprites', steps=1)\n"
     (tmp_path / "mine.py").write_text(

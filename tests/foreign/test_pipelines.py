@@ -48,6 +48,7 @@ def wan_call(pipeline, **arguments):
     return called(pipeline, **IMAGE, num_frames=5, max_sequence_length=length, guidance_scale=3.0, **arguments)
 
 
+@pytest.mark.integration
 def test_a_lora_at_two_strengths_beside_its_base(sd, bench, tmp_path, capfd):
     pipeline = load(sd)
     lora = write_lora(tmp_path / "fast" / "pytorch_lora_weights.safetensors", pipeline.unet, "unet")
@@ -126,6 +127,7 @@ def test_guidance_that_is_not_the_cards_guidance_scale_is_explained(tmp_path, ca
     assert "guidance 4 is ZImagePipeline's guidance_scale=3" in capfd.readouterr().err
 
 
+@pytest.mark.integration
 def test_only_one_model_is_in_memory(sd, bench, tmp_path, monkeypatch):
     networks, whole_pipeline = [], pipeline_model.whole_pipeline
 
@@ -198,6 +200,7 @@ def save_modular(folder: Path, to: Path) -> Path:
     return write_settings(to, **IMAGE, steps=2, guidance=3)
 
 
+@pytest.mark.integration
 def test_a_modular_pipeline_wherever_its_parts_are(tmp_path):
     standard = stock_pipelines.save(stock_pipelines.sdxl, tmp_path / "sdxl")
     folder = save_modular(standard, tmp_path / "modular")

@@ -17,6 +17,8 @@ from tests.support.hub import serving
 
 from .conftest import Reference, called, largest_gap, result_of, write_lora, write_settings
 
+pytestmark = pytest.mark.integration
+
 IMAGE, CLIP = {"height": 32, "width": 32}, {"height": 32, "width": 32, "num_frames": 5}
 WAN = "Wan-AI/Wan2.2-T2V-A14B-Diffusers"
 

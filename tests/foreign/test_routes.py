@@ -108,6 +108,7 @@ def test_an_export_in_bfloat16_has_a_text_encoders_small_lora_whole(cli, tmp_pat
     assert arrived / sum(x.square().sum() for x in changes.values()) == pytest.approx(1, abs=0.15)
 
 
+@pytest.mark.integration
 def test_teacher_lora_may_be_on_the_hub_as_lora_may(wan, cli, tmp_path) -> None:
     file = write_lora(tmp_path / "style/look.safetensors", load_teacher(str(wan)).experts[0], "transformer")
     with serving(tmp_path / "hub") as hub:
@@ -186,6 +187,7 @@ def test_a_pipeline_that_first_draws_for_its_image_is_known_to_have_other_noise(
     assert load_model(folder).noise_order != load_model(folder, scheduler="euler").noise_order
 
 
+@pytest.mark.integration
 def test_in_python_a_function_does_not_change_the_noise_of_a_pipeline(tiny, tmp_path) -> None:
     """Its samples would no longer pair with its baseline."""
 
@@ -197,6 +199,7 @@ def test_in_python_a_function_does_not_change_the_noise_of_a_pipeline(tiny, tmp_
     assert json.loads(result.read_text())["generation"]["noise"] == load_model(klein).noise_order
 
 
+@pytest.mark.integration
 def test_the_answer_says_that_the_samplers_and_the_noises_differ(tiny, bench, cli, tmp_path, capfd) -> None:
     klein = str(tiny("flux2-klein"))
     own_noise = write_settings(tmp_path / "own", base=klein, noise="pipeline", steps=2)
@@ -212,11 +215,13 @@ def test_the_answer_says_that_the_samplers_and_the_noises_differ(tiny, bench, cl
 # A teacher beside its student
 
 
+@pytest.mark.integration
 def test_a_teacher_that_is_also_named_is_measured_once(wan, run, bench) -> None:
     out = bench("motion", "--model", wan, "--model", run, "--with-teacher")
     assert sorted(path.parent.name for path in out.glob("*/result.json")) == ["student", "wan"]
 
 
+@pytest.mark.integration
 def test_a_folder_of_clips_that_is_named_first_is_the_base(wan, bench, tmp_path) -> None:
     shutil.copytree(bench("motion", "--model", wan) / "wan/media", tmp_path / "original")
     media, model = "--media=original", f"--model={wan}"
@@ -236,6 +241,7 @@ def test_two_commands_time_a_pipeline_and_a_student_alike(wan, run, bench, cli, 
     assert [outcome["status"] for outcome in outcomes if outcome["metric"] == "speed"] == ["passed"]
 
 
+@pytest.mark.integration
 def test_each_sampler_finds_its_own_clips_again(wan, run, bench, capfd) -> None:
     """The pipeline and the student's teacher have one name."""
 
@@ -259,6 +265,7 @@ def test_sample_takes_a_size(model, request, cli, tmp_path) -> None:
     assert read_video(tmp_path / "clip.mp4").frames.shape[1:3] == (16, 48)
 
 
+@pytest.mark.integration
 def test_bench_gives_its_size_to_the_teacher_too(run, bench) -> None:
     out = bench("motion", "--model", run, "--with-teacher", "--width=48")
     assert {read_video(file).frames.shape[1:3] for file in out.glob("*/media/*")} == {(32, 48)}

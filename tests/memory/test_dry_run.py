@@ -36,6 +36,7 @@ def tiled_decoding(vae, latent: tuple[int, ...], skip_repeats: bool) -> tuple[to
     return pixels[0].shape, peak, len(calls)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", ["cogvideox", "wan21_i2v"])
 def test_counting_equal_tiles_once_gives_the_same_clip_and_memory(name):
     """CogVideoX's decoder returns the frames that it caches, and Wan's writes them into a list."""

@@ -134,6 +134,7 @@ def test_a_student_whose_critic_is_the_teacher_stands_still(weight):
     assert update.normaliser.shape == (BATCH,)
 
 
+@pytest.mark.integration
 def test_steps_of_stepwise_lead_more_directly_to_the_sample_than_without_their_pull(monkeypatch):
     (phase,), x = stepwise().phases, draw_noise(torch.empty(BATCH, 2), rng(2))
 

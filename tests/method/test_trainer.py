@@ -81,6 +81,7 @@ def weights(nets) -> list[list[float]]:
     return [parameters_to_vector(net.parameters()).tolist() for net in nets]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("teacher", "method", "settings"),
     [
@@ -104,6 +105,7 @@ def test_alone_it_gives_the_losses_and_the_student_of_a_run(tmp_path, teacher, m
     assert weights(trainer.experts) == weights(student.experts)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("method", ["few-step", "phased", "path"])
 def test_a_teacher_of_five_methods_is_distilled_without_any_file(tmp_path, monkeypatch, method):
     """Two undistilled steps lose more than half of the standard deviation."""

@@ -26,6 +26,7 @@ def rows_of(page: Path) -> list[str]:
     return [line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("|")]
 
 
+@pytest.mark.integration
 def test_the_page_comes_from_the_saved_results_without_any_training(cli, tmp_path, capfd):
     (tmp_path / "out/results").mkdir(parents=True)
     for name in "results/fast-motion.jsonl", "fast-motion.webp":

@@ -66,6 +66,7 @@ def test_a_star_import_still_gives_the_earlier_names() -> None:
     assert {"fit_fake", "Networks", "Batch", "update_student", "fake_loss", "along_path"} <= names.keys()
 
 
+@pytest.mark.integration
 def test_the_training_loop_of_the_first_release_learns() -> None:
     """Its `fit_fake` and `update_generator` took bare networks and drew their own batches."""
     teacher, plan, n = Mixture(), METHODS["dmd"](shift=1.0), 256

@@ -18,6 +18,8 @@ from pdmd.version import __version__
 from tests.support.installation import FOLDERS, ROOT, run
 from tests.support.two_folders import write_clips
 
+pytestmark = pytest.mark.integration
+
 ONLY_IN_A_CHECKOUT = "pdmd/docs/live/", "pdmd/docs/website.css"
 
 

@@ -28,6 +28,8 @@ from pdmd.config import Config, make_config
 from pdmd.media import read_video
 from tests.released.store import module_teacher
 
+pytestmark = pytest.mark.integration
+
 HERE = Path(__file__).parent
 SAFELY = {"filter": "data"} if hasattr(tarfile, "data_filter") else {}  # Python has it from 3.11.4 on
 ARCHIVES = sorted(HERE.glob("*.tar.gz"))

@@ -33,6 +33,7 @@ def fidelity(name: str, clips: int, steps: int | None = None) -> float:
     return float(np.mean([reader.fidelity(s, reader.read(clip)) for s, clip in zip(stated, made, strict=True)]))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", SHIPPED)
 def test_a_few_clips_in_a_few_steps_show_what_is_asked_for(name):
     """By chance, a third of the factors would be right."""

@@ -98,6 +98,7 @@ def test_training_never_sees_held_out_prompts():
     assert 0.05 < np.mean([grammar.held_out(w) for w in words]) < 0.25
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("crf", "least"), [(None, 0.99), (23, 0.97)])
 def test_reader_recovers_the_factors(crf, least):
     right = []

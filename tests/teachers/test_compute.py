@@ -51,6 +51,7 @@ def plain(wan_folder, tmp_path_factory) -> list[list[float]]:
     return trace(wan_folder, tmp_path_factory.mktemp("plain") / "run")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("setting", TOLERANCE)
 def test_the_loss_trace_stays(wan_folder, plain, tmp_path, setting):
     found = torch.tensor(trace(wan_folder, tmp_path / "run", *setting.split()))
@@ -133,6 +134,7 @@ def first_phase_on_card(folder: str, *settings: str) -> tuple:
     return teacher, plan, trainer_at(teacher, config)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("setting", "student", "level"),
     [("checkpointing=true", "lora", 0.85), ("offload=true", "full", 0.85), ("checkpointing=true", "lora", None)],

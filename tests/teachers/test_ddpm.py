@@ -98,6 +98,7 @@ def test_larger_images_are_asked_at_higher_noise_levels():
     assert Schedule.read(config, 256).top == Schedule.read(config, 256).levels[-1] == pytest.approx(0.9937, abs=1e-4)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("method", METHODS)
 def test_every_method_trains_for_the_calls_that_it_states(cli, tmp_path, teacher_folder, monkeypatch, method):
     """The race of methods rests on this price. Random stops make the count vary, so those methods get some room."""
@@ -119,6 +120,7 @@ def test_every_method_trains_for_the_calls_that_it_states(cli, tmp_path, teacher
     assert latents(student).isfinite().all()
 
 
+@pytest.mark.integration
 def test_from_the_teacher_to_a_sheet_and_an_export(cli, tmp_path, teacher_folder, capfd):
     assert cli("train", "--teacher", teacher_folder, "--out", "run", *SHORT, "--set=probe_every=2") == 0
     assert "training path from" in capfd.readouterr().out
@@ -146,6 +148,7 @@ def test_the_card_samples_a_student_of_two_experts_in_plain_diffusers(cli, tmp_p
     assert torch.allclose((ours / 2 + 0.5).clamp(0, 1), names["image"], atol=1e-4)
 
 
+@pytest.mark.integration
 def test_a_resumed_run_ends_with_the_same_weights(cli, tmp_path, teacher_folder, monkeypatch):
     """In bfloat16 the weights have their channels last, and the learning rate depends on the step."""
     options = "--teacher", teacher_folder, *SHORT, "--set=dtype=bfloat16", "--set=generator_steps=4"
@@ -165,6 +168,7 @@ def test_a_resumed_run_ends_with_the_same_weights(cli, tmp_path, teacher_folder,
     assert (tmp_path / "whole" / file).read_bytes() == (tmp_path / "resumed" / file).read_bytes()
 
 
+@pytest.mark.integration
 def test_a_run_can_start_from_a_student(cli, tmp_path, teacher_folder):
     """With a learning rate of almost zero, the second student is the first one."""
     assert cli("train", "--teacher", teacher_folder, "--out", "first", *SHORT, "--set=lr=1e-2") == 0
@@ -233,6 +237,7 @@ def test_the_recipe_takes_bfloat16_only_where_the_cpu_has_it(teacher_folder, mon
 published = pytest.mark.skipif(not isinstance(PUBLISHED, str), reason="google/ddpm-cifar10-32 is not in the cache")
 
 
+@pytest.mark.integration
 @published
 def test_the_published_model_trains_and_its_student_runs_in_stock_diffusers(cli, tmp_path):
     """A random U-Net hides what the real one shows: its first step multiplies every rounding error by 27."""

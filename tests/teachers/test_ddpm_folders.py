@@ -38,6 +38,7 @@ def test_a_flow_model_is_not_taken_for_ddpm(model, refused):
     assert "FlowMatchEulerDiscreteScheduler has other noise levels" in refused("train", "--teacher", model)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("timesteps", [300, 100])
 def test_a_short_schedule_gets_steps_that_it_has(model, cli, tmp_path, timesteps):
     DDPMScheduler(timesteps).save_pretrained(model / "scheduler")
@@ -48,6 +49,7 @@ def test_a_short_schedule_gets_steps_that_it_has(model, cli, tmp_path, timesteps
     assert torch.allclose((latents(student) / 2 + 0.5).clamp(0, 1), expected, atol=1e-4)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("options", "spread", "warns"),
     [
@@ -126,6 +128,7 @@ def test_the_published_model_keeps_the_identity_of_its_shipped_samples():
     assert load_teacher(str(Path(PUBLISHED).parent)).identity().keys() == {"kind", "family", "path", "sha256"}
 
 
+@pytest.mark.integration
 def test_a_run_resumes_only_with_its_teachers_configuration(model, cli, tmp_path, capfd):
     """A run of an earlier version has not recorded it, and resumes as before."""
     assert cli("train", "--teacher", model, "--out", "run", *SHORT) == 0

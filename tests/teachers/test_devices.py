@@ -42,6 +42,7 @@ def test_a_model_runs_in_bfloat16_and_says_so(wan_folder, tmp_path, kind):
     assert half.identity == model.identity | {"dtype": "bfloat16"}  # the default says nothing, as ever
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("kind", ["teacher", "full", "lora"])
 def test_experts_change_places_once_in_a_sample(tmp_path, monkeypatch, kind):
     """Never both on the device, and none moved for each of its steps."""

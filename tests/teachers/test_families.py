@@ -84,6 +84,7 @@ STOCK: dict[str, tuple[Callable[..., torch.Tensor], dict[str, object]]] = {
 }
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", STOCK)
 def test_guided_latents_equal_the_stock_pipelines(name, tiny):
     """Same noise, prompts of unlike length, steps and guidance. Wan2.2's grid lies on both sides of its boundary. A
@@ -226,6 +227,7 @@ def test_the_weights_of_guidance_can_be_set_for_each_expert(tiny):
         _ = make_config(None, two, None, ("guidance_2=5.0",)).guidance_weights
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", ["wan2.1", "qwen-image"])
 def test_guidance_steers_away_from_the_negative_prompt(tiny, tmp_path, name):
     """From that of the folder's pdmd.json, or of the run; the family's own is no other model."""

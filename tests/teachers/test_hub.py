@@ -156,6 +156,7 @@ def test_what_the_small_files_show_is_refused_before_the_weights(hub, wan_folder
     assert not [request for request in hub.requests if request.endswith(".safetensors")]
 
 
+@pytest.mark.integration
 def test_later_commands_use_the_commit_of_the_run(hub, wan_folder, tmp_path, cli, capfd) -> None:
     folder = shutil.copytree(wan_folder, tmp_path / "files")
     pin = f"{MODEL}@{hub.publish(MODEL, folder)}"
@@ -199,6 +200,7 @@ def test_the_cache_serves_only_if_it_has_all_that_is_needed(hub, wan_folder, tmp
     assert "warning" not in capfd.readouterr().err
 
 
+@pytest.mark.integration
 def test_a_student_is_known_by_its_id(hub, tiny, tmp_path, monkeypatch) -> None:
     """A fully fine-tuned student, and LoRA files whose base is on the hub, too, with its weights in several files."""
     hub.publish(MODEL, sharded(tiny("wan2.2"), tmp_path / "base"))

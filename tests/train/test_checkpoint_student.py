@@ -50,6 +50,7 @@ def stopped(tmp_path) -> Path:
     return run
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("method", "settings"),
     [("sgts", ()), ("sgts", ("ema=0",)), ("sgts", ("boundary=2",)), ("phased", ("early_steps=2",)), ("trajectory", ())],

@@ -133,6 +133,7 @@ def compiled_inside(compiled: bool) -> pdmd.FlowModel:
     return images(net, forward=lambda net, *inputs: net[0](*inputs))
 
 
+@pytest.mark.integration
 def test_compiled_layers_have_the_same_weights_also_in_a_run_of_0_5(tmp_path, monkeypatch):
     expected = distill(compiled_inside(True), tmp_path / "now").latents(["a"], [0])
     assert torch.equal(pdmd.load_student(tmp_path / "now", compiled_inside(False)).latents(["a"], [0]), expected)

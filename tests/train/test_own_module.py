@@ -114,6 +114,7 @@ def test_a_finished_run_is_not_returned_for_another_teacher(run, changed, what):
         distill(changed, run)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "settings", [{}, {"warm_start": 2}, {"method": "sgts", "accumulate": 2}, {"method": "path", "fits": None}]
 )
@@ -291,6 +292,7 @@ def as_dict(prompts: list[str]) -> dict:
     return {"labels": labels_of(prompts), "scale": torch.ones(len(prompts))}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "teacher",
     [
@@ -359,6 +361,7 @@ def test_a_diverged_run_goes_on_with_the_printed_call(tmp_path):
     assert eval(call, {"pdmd": pdmd, "teacher": teacher}).network_calls == 4
 
 
+@pytest.mark.integration
 def test_bench_measures_clips_of_a_teacher_and_its_student(tmp_path, capsys):
     teacher = own_modules.clips()
     student = distill(teacher, tmp_path / "student")

@@ -96,6 +96,7 @@ def train(trainer, teacher="mixture", method="phased", out="run", on_step=None, 
     run_job(Job(method, teacher, None, SHORT | settings, Path(out), True, on_step, True, trainer))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("subclass", [Reward, Projected, Decoupled, Sgd, LogitNormal])
 def test_an_override_changes_every_phase_and_a_resumed_run_equals_the_class_alone(subclass, capsys):
     with pytest.raises(InterruptedError):

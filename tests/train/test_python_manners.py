@@ -142,6 +142,7 @@ MODES = {
 }
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("mode", MODES)
 def test_the_callers_modes_change_no_result_and_its_generator_is_untouched(mode, run, tmp_path):
     def results(teacher: pdmd.FlowModel, out: Path) -> list:

@@ -33,6 +33,7 @@ def stop_after(run: Path, step: int) -> None:
         shutil.rmtree(checkpoint)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("source", ["--recipe=job.toml", "--set=lr=1e-3"])
 def test_the_same_command_keeps_a_lowered_learning_rate(cli, tmp_path, capsys, source):
     """It would go back to the learning rate that diverged."""
@@ -50,6 +51,7 @@ def test_the_same_command_keeps_a_lowered_learning_rate(cli, tmp_path, capsys, s
     assert settings_of(run)["lr"] == 1e-3
 
 
+@pytest.mark.integration
 def test_the_same_command_keeps_an_extension(cli, tmp_path):
     job, run = (*JOB, "--set=generator_steps=2"), tmp_path / "run"
     assert cli(*job) == cli(*RESUME, "--set=generator_steps=4") == 0
@@ -68,6 +70,7 @@ def test_the_same_command_keeps_the_lowered_learning_rate_of_a_module(cli, tmp_p
     assert settings_of(tmp_path / "run")["lr"] == 1e-4
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("options", "expected"),
     [(["--set=generator_steps=4", "--set=lr=1e-3"], 1e-3), ([], 1e-3), (["--set=generator_steps=5"], 1e-4)],

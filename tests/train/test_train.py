@@ -250,6 +250,7 @@ def test_interrupt_saves_and_exits_130(tmp_path, number, monkeypatch, cli, capsy
     assert checkpoints.step_of(checkpoints.newest(run / "checkpoints")) >= 4
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("name", "saved"),
     [

@@ -47,6 +47,7 @@ def test_only_a_clear_gain_replaces_plain_torch():
     assert tuner.fastest([Trial(plain, 1.0), Trial(other, 0.8)]).compute == other
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("options", "compiled"), [((), True), (("--set=compile=false",), False)])
 def test_a_long_run_keeps_the_choice_unless_the_user_made_one(
     cli, tmp_path, wan_folder, monkeypatch, options, compiled

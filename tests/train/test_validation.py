@@ -160,6 +160,7 @@ def test_metrics_come_back_from_the_log_and_those_of_an_older_run_are_measured_a
     assert ValidationMetrics.read(TEACHER.flat("teacher"), "teacher") is None  # its motion is that of latents
 
 
+@pytest.mark.integration
 def test_a_run_with_motion_in_latents_logs_its_teacher_again_once(tmp_path, cli):
     assert cli("train", "--teacher=mixture", "--method=sgts", "--out=run", *(f"--set={s}" for s in SETTINGS)) == 0
     log = tmp_path / "run/metrics.jsonl"
@@ -213,6 +214,7 @@ IMAGES = (
 SLOW = "student_alpha=8 fake_alpha=8 lr=5e-5 fake_lr=1e-4".split()
 
 
+@pytest.mark.integration
 def test_samples_that_ignore_their_prompts_are_seen_without_a_judge():
     """The teacher's own images, made for the validation prompts and for unrelated ones."""
     teacher = load_teacher("sprites")

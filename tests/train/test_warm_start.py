@@ -100,6 +100,7 @@ def test_a_recipes_warm_start_gives_way_to_the_users_settings(tmp_path):
     assert lengths("phases=4", "generator_steps=4") == (0, 1, 1, 1, 1)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("method", WITH_F)
 def test_every_method_with_a_critic_can_have_one(cli, tmp_path, method, capfd):
     assert cli(*WARM, "--method", method, "--set=generator_steps=8", "--out", "run") == 0
@@ -120,6 +121,7 @@ def test_it_learns_and_every_expert_starts_from_it(cli, tmp_path):
     assert (student - teacher).norm() < 0.7 * (undistilled - teacher).norm()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("student", ["lora", "full"])
 @pytest.mark.parametrize("family", ["wan2.1", "wan2.2"])
 def test_experts_share_it_if_they_start_as_the_same_network_of_the_teacher(tiny, tmp_path, family, student):

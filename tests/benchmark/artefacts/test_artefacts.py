@@ -152,6 +152,7 @@ def test_a_count_without_enough_differences_does_not_hide_another() -> None:
     assert certainly_more({"still": (4, 0)}, 0.05) == set()
 
 
+@pytest.mark.integration
 def test_clips_that_stand_still_are_counted_and_named(tmp_path) -> None:
     for folder, still in (("base", 0), ("student", 5)):
         (tmp_path / folder).mkdir()
@@ -209,6 +210,7 @@ def test_noise_does_not_count_as_motion(tmp_path) -> None:
     assert "optical flow (DIS): no pair can be compared: undecided" in str(compare(base, students[0]))
 
 
+@pytest.mark.integration
 def test_a_single_folder_reports_all_artefacts_that_need_no_base(tmp_path, cli, capsys) -> None:
     """`pdmd bench --media` names them as `pdmd compare` does."""
     (tmp_path / "clips").mkdir()

@@ -1,10 +1,13 @@
 """`pdmd bench --base` chooses the model that the others are judged against."""
 
+import pytest
+
 from tests.support.two_folders import write_clips
 
 BOTH = "bench", "--media", "student", "--media", "base", "--quiet"
 
 
+@pytest.mark.integration
 def test_the_base_is_named_as_in_the_table_or_as_on_the_command_line(cli, capfd, tmp_path) -> None:
     write_clips(tmp_path)
     for option, answer in [([], "base against student"), (["--base=base"], "student against base")]:

@@ -62,6 +62,7 @@ def test_the_interval_of_a_share_that_is_kept_covers_the_truth() -> None:
     assert 0.92 < covered / 500 < 0.98
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("family", tiny_pipelines.FAMILIES)
 def test_the_stated_network_calls_are_those_that_are_made(tiny, family) -> None:
     model, rows = load_model(str(tiny(family)), steps=5, scheduler="euler"), []
@@ -72,6 +73,7 @@ def test_the_stated_network_calls_are_those_that_are_made(tiny, family) -> None:
     assert sum(rows) == 2 * model.network_calls
 
 
+@pytest.mark.integration
 def test_the_parts_are_timed_apart_after_a_warm_up_and_never_from_the_cache(wan_folder, tmp_path, monkeypatch) -> None:
     """The clock only moves when a network runs, and the first call of each takes far longer."""
     model, clock, seen = load_model(str(wan_folder), steps=3, scheduler="euler"), [0.0], set()
@@ -129,6 +131,7 @@ def run(cli, wan_folder, tmp_path, capfd) -> Path:
     return tmp_path / "run"
 
 
+@pytest.mark.integration
 def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the_answer(run, cli, capfd) -> None:
     home = run.parent
     assert cli("bench", "--model", "run", "--limit", 4, "--quiet") == 0
@@ -171,6 +174,7 @@ def test_a_student_that_has_left_its_run_finds_its_teacher_or_says_what_is_missi
     assert teacher.metric("optical_flow_dis").details["size"] == student.metric("optical_flow_dis").details["size"]
 
 
+@pytest.mark.integration
 def test_a_teacher_that_has_changed_is_refused(run, refused) -> None:
     from safetensors.torch import load_file, save_file
 

@@ -29,6 +29,7 @@ def test_untrained_rows_take_the_calls_that_their_names_say(wan_folder) -> None:
             untrained_rows(teacher, [calls])
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", [stand_ins.WAN_A14B, "stabilityai/stable-diffusion-xl-base-1.0"])
 def test_an_unguided_row_is_the_teacher_with_its_guidance_off(tmp_path, name) -> None:
     """With two experts, and with a pipeline that scales its noise. The guided rows share its networks."""
@@ -52,6 +53,7 @@ def test_the_predictor_corrector_converges_faster_than_euler() -> None:
     assert pc < euler / 2
 
 
+@pytest.mark.integration
 def test_a_sweep_and_an_untrained_row_are_measured_against_the_first_steps(wan_folder, cli, capfd, tmp_path) -> None:
     """Of repeated --steps only the last was measured."""
     rows = "--steps=4", "--steps=3", "--untrained-calls=4", "--untrained-solver=euler"

@@ -30,6 +30,7 @@ def names_of(results: list[Path]) -> list[str]:
     return [path.parent.name for path in results]
 
 
+@pytest.mark.integration
 def test_the_student_of_a_module_is_gated_from_the_command_line(run, cli, capfd, tmp_path) -> None:
     """Without --prompts, the module's own are repeated: it knows none of the suite's."""
     options = "bench", "--teacher", TEACHER, "--limit=4", "--batch-size=4", "--out=out", "--quiet"

@@ -22,6 +22,7 @@ def test_more_seeds_extend_fewer_and_no_two_samples_share_one(suite: Suite) -> N
     assert max(seeds) < 2**31
 
 
+@pytest.mark.integration
 def test_the_advised_command_reuses_the_samples_that_exist(cli, tmp_path) -> None:
     (result,) = pdmd.bench("motion", ["pans"], tmp_path / "bench/motion", limit=3, seeds=2, quiet=True)
     written = {file: file.stat().st_mtime_ns for file in result.parent.glob("media/*")}

@@ -131,6 +131,7 @@ def filled(text: str, values: Mapping[str, str]) -> str:
     return re.sub(r"\$\{\{ (\S+) \}\}", lambda found: values[found[1]], text)
 
 
+@pytest.mark.integration
 def test_one_comment_is_updated_and_a_failed_gate_is_an_annotation(act, api, tmp_path) -> None:
     clips(tmp_path / "base", 6, NAMES)
     clips(tmp_path / "my student", 3, NAMES)

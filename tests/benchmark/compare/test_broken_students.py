@@ -91,6 +91,7 @@ def test_default_gates_alarm_as_docs_compare_md_promises(suite: str, monkeypatch
     assert alarms(suite, 2, 50) >= 0.9
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("n", [21, 220])
 def test_the_interval_of_a_result_holds_the_mean_of_all_prompts(n: int) -> None:
     rng = np.random.default_rng(0)

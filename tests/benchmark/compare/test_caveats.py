@@ -136,6 +136,7 @@ def test_junit_and_comment_agree_with_the_exit_code(cli) -> None:
     assert not list(Path().glob("ci.*"))
 
 
+@pytest.mark.integration
 def test_an_error_removes_the_default_pages_of_the_same_comparison_only(cli) -> None:
     images("other", 0.98)
     for student in "other", "student":

@@ -75,6 +75,7 @@ def test_a_student_that_made_the_base_s_files_is_reported(cli, tmp_path, capsys)
     assert "- dynamic degree (DIS): no change: passed" in others
 
 
+@pytest.mark.integration
 def test_a_result_keeps_what_its_clips_had(cli, tmp_path, capsys) -> None:
     """The student writes its clips into the folder that the baseline was measured in."""
     clips(tmp_path / "clips", 6, NAMES)
@@ -110,6 +111,7 @@ def test_what_cannot_be_judged_is_refused_before_it_is_measured(cli, tmp_path, c
     assert not (tmp_path / "bench").exists()
 
 
+@pytest.mark.integration
 def test_flow_is_measured_like_that_of_an_old_result(cli, refused, tmp_path, capfd) -> None:
     clips(tmp_path / "base", 6, NAMES[:3])
     clips(tmp_path / "student", 6, NAMES[:3])
@@ -161,6 +163,7 @@ def test_damaged_clips_and_pairs_of_other_sizes_are_left_out_and_named(tmp_path)
     assert not pdmd.compare(base, student, out=tmp_path / "out", quiet=True).passed
 
 
+@pytest.mark.integration
 def test_seeds_count_one_by_one(tmp_path) -> None:
     """Half of the base's clips move faster, so a seed without its partner would change the mean."""
     base, student, one = (tmp_path / name for name in ("base", "student", "one"))
@@ -295,6 +298,7 @@ def test_a_folder_may_be_called_first_frames(tmp_path) -> None:
     assert request.names == ["mine-first-frames"]
 
 
+@pytest.mark.integration
 def test_every_answer_says_what_to_do_after_a_failure(cli, tmp_path, capfd) -> None:
     clips(tmp_path / "base", 4, NAMES)
     clips(tmp_path / "student", 0, NAMES)

@@ -95,6 +95,7 @@ def test_a_failure_in_slow_clips_is_explained_although_the_mean_is_kept(tmp_path
     assert "45 % of the motion in the typical prompt" in overview.answers[0]
 
 
+@pytest.mark.integration
 def test_creep_fails_no_gate_and_no_artefact_even_if_all_clips_creep(tmp_path) -> None:
     frozen = pans(tmp_path / "frozen", 0)
     assert pdmd.compare(pans(tmp_path / "creeping", 0.1), frozen, flow="dis-2", quiet=True).failed == []

@@ -127,6 +127,7 @@ def test_another_size_or_network_is_refused(network, change, says: str, state, t
     assert says in str(caught.value)
 
 
+@pytest.mark.integration
 def test_dinov2_runs_on_the_cpu_if_the_card_is_full(tmp_path, capsys) -> None:
     """The judge of the prompts comes before it. Hours of measuring ended there."""
     folder, images = stand_ins.dinov2(tmp_path / "dinov2"), np.zeros((1, 32, 32, 3), np.uint8)
@@ -136,6 +137,7 @@ def test_dinov2_runs_on_the_cpu_if_the_card_is_full(tmp_path, capsys) -> None:
     assert "runs on the CPU" in capsys.readouterr().err
 
 
+@pytest.mark.integration
 def test_published_dinov2_sees_what_transformers_own_model_sees(parity) -> None:
     """`nox -s tests` fetches its weights if it can."""
     if DINOV2 is None:

@@ -41,6 +41,7 @@ def test_large_frames_are_shrunk_as_in_vbench() -> None:
     assert musiq.shrunk(small) is small
 
 
+@pytest.mark.integration
 def test_a_clip_scores_the_mean_of_its_frames(network, monkeypatch) -> None:
     clip = frames(64, 96, 2)
     alone = [network.quality(frame[None]) for frame in clip]

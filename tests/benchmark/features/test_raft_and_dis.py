@@ -136,6 +136,7 @@ def test_upscale_factor(size: tuple[int, int], factor: int) -> None:
     assert estimators.upscale_factor(*size) == factor
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("speed", ["slowly", "quickly"])
 def test_dis_is_within_15_percent_of_the_truth(speed: str, tmp_path) -> None:
     """Of ten renders of the built-in world, also after H.264."""

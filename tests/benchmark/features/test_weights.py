@@ -170,6 +170,7 @@ def test_what_cannot_be_fetched_is_one_line_and_leaves_nothing(released, tmp_pat
     assert not [path for path in (tmp_path / "torch").rglob("*") if path.is_file()]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("load", "network", "file"),
     [

@@ -19,6 +19,7 @@ NETWORKS = {
 }
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", NETWORKS)
 def test_a_published_network(name, random_weights):
     network_class, measure = NETWORKS[name]

@@ -107,6 +107,7 @@ def test_samples_of_another_batch_size_are_made_again_and_never_mixed(prompts, m
     assert json.loads((tmp_path / "generation.json").read_text())["media"]["batch_size"] == 1
 
 
+@pytest.mark.integration
 def test_the_text_encoder_comes_to_the_device_once(prompts, tmp_path, monkeypatch) -> None:
     """Not for each batch: it can be as large as the transformer."""
     folder, moves = wan(tmp_path / "wan"), recorded_moves(monkeypatch)
@@ -234,6 +235,7 @@ def test_a_folder_that_cannot_be_written_is_one_clear_line(prompts, renderer, tm
     assert not renderer.asked
 
 
+@pytest.mark.integration
 def test_samples_are_made_again_for_another_configuration_but_not_after_an_upgrade(prompts, tmp_path) -> None:
     folder, out = wan(tmp_path / "wan"), tmp_path / "out"
 

@@ -111,6 +111,7 @@ def test_the_report_has_fidelity_first_and_the_prompts_from_least_to_most_divers
         np.testing.assert_array_equal(shown, image)
 
 
+@pytest.mark.integration
 def test_clips_are_read_whole_and_compared_by_their_middle_frames(tmp_path, make_renderer) -> None:
     again = "pdmd bench --suite diversity --clips --limit 1"
     suite = get_suite("diversity", clips=True)
@@ -127,6 +128,7 @@ def test_clips_are_read_whole_and_compared_by_their_middle_frames(tmp_path, make
     assert missing.command.endswith(f" && {again}")
 
 
+@pytest.mark.integration
 def test_a_missing_sample_takes_its_prompt_and_no_other(copy) -> None:
     scored(copy)
     whole = pd.read_csv(copy / "prompts.csv").set_index("id")

@@ -30,7 +30,7 @@ from pdmd.benchmark.suites import MOTION
 from pdmd.cli import app
 from pdmd.errors import UserError
 
-pytestmark = pytest.mark.filterwarnings("ignore")  # VBench calls PyTorch in old ways
+pytestmark = [pytest.mark.integration, pytest.mark.filterwarnings("ignore")]  # VBench calls PyTorch in old ways
 
 
 @pytest.fixture(scope="module")

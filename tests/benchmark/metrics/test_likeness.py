@@ -103,6 +103,7 @@ def outcomes(comparison: Comparison) -> dict[str, str]:
     return {outcome.metric: outcome.status for outcome in comparison.outcomes}
 
 
+@pytest.mark.integration
 def test_it_sees_a_student_that_ignores_its_prompt_and_neither_another_draw_nor_collapse(results) -> None:
     comparisons = {name: compare(results["base"], results[name]) for name in ("redraw", "collapsed", "astray")}
     changes = {name: {c.metric: c for c in comparison.changes} for name, comparison in comparisons.items()}
@@ -165,6 +166,7 @@ def test_the_network_sees_each_picture_once(tmp_path, monkeypatch) -> None:
         assert comparison.coverage.value == 1  # the student has every picture of the base, under other names
 
 
+@pytest.mark.integration
 def test_coverage_falls_if_the_seeds_of_a_prompt_collapse(tmp_path, monkeypatch) -> None:
     rng = np.random.default_rng(0)
     monkeypatch.setattr(scorers, "load", lambda name, *_: Colours() if name == "dinov2" else None)

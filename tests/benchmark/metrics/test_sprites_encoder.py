@@ -134,6 +134,7 @@ def test_a_clip_says_where_it_goes_and_an_image_does_not(encoder, images) -> Non
     assert np.linalg.norm(there[d : 2 * d]) > 0.1
 
 
+@pytest.mark.integration
 def test_damage_collapse_and_frozen_clips_are_seen_and_another_draw_is_not(encoder) -> None:
     def embedded(
         suite: str, seed: int, change=lambda v: v, one_seed: bool = False, n: int = 60
@@ -165,6 +166,7 @@ def test_damage_collapse_and_frozen_clips_are_seen_and_another_draw_is_not(encod
     assert frozen.interval.low > distance(embedded("motion", 2), base).value
 
 
+@pytest.mark.integration
 def test_a_run_sets_the_others_against_the_first_teacher(make_renderer, tmp_path) -> None:
     class Late(make_renderer):
         """Other seeds than those asked for: another draw of the same model."""

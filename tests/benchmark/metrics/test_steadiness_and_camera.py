@@ -79,6 +79,7 @@ def test_a_single_jump_leads_nowhere_either() -> None:
     assert steadiness([constant(0), constant(2), constant(0), constant(0)]) == pytest.approx(still / (0.5 + still))
 
 
+@pytest.mark.integration
 def test_motion_made_of_artefacts_fails_the_gates_and_a_sound_student_does_not(tmp_path) -> None:
     """As in reports/gates, with eight small clips a side."""
     photo = np.asarray(Image.open(cbook.get_sample_data("grace_hopper.jpg")))

@@ -183,6 +183,7 @@ def test_a_speed_of_an_earlier_version_is_read() -> None:
     assert read_speed(earlier) == TEACHER
 
 
+@pytest.mark.integration
 def test_a_base_that_looks_faster_is_kept_with_a_warning_that_can_be_followed(tmp_path, cli, refused, capfd) -> None:
     """A fast model that is named first reverses every verdict."""
     result(tmp_path / "fast", 4, 0.5, kind="teacher")

@@ -76,6 +76,7 @@ def clips() -> Request:
     return Request(MOTION, (), Path("two"), [Path("clips")], quiet=True)
 
 
+@pytest.mark.integration
 def test_each_rank_measures_half_of_a_folder_of_clips() -> None:
     request = clips()
     on_two_ranks(lambda shard: run_suite(replace(request, shard=shard)))
@@ -146,6 +147,7 @@ def test_a_rank_with_other_libraries_measures_nothing(capfd) -> None:
     assert "only 1 of 2 processes measure clips" in capfd.readouterr().err
 
 
+@pytest.mark.integration
 def test_unequal_cards_agree_on_the_batch_size_and_share_a_models_samples(wan_folder) -> None:
     """The batch size is part of a sample's identity, so rank 0 rejected the samples of the smaller card."""
 

@@ -46,6 +46,7 @@ def numbers(answer: dict) -> list:
     return list(answer["sets"].values())
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("form", ["npz", "compressed", "channels first", "zip"])
 def test_an_archive_gives_the_numbers_of_its_folder(tmp_path, as_sets, form):
     pixels, file = images(1), tmp_path / ("student.zip" if form == "zip" else "student.npz")

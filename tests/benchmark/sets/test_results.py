@@ -31,6 +31,7 @@ def test_the_t_interval_of_the_pseudo_values_is_the_jackknife_s():
     assert (interval.low, interval.high) == pytest.approx((expected.low, expected.high))
 
 
+@pytest.mark.integration
 def test_the_action_fails_a_worse_unconditional_student_against_an_accepted_one(cli, tmp_path, encoder, act, refused):  # noqa: F811
     teacher = unconditional(tmp_path / "teacher", "v_prediction")
     assert cli("train", "--teacher", teacher, "--out", "good", *SHORT, "--set=lr=1e-6") == 0
@@ -71,6 +72,7 @@ def test_the_action_fails_a_worse_unconditional_student_against_an_accepted_one(
     assert "a benchmark's own folder" in refused("compare", "bench/good", "bench/ruined", "--accept", "--reason", "x")
 
 
+@pytest.mark.integration
 def test_students_of_the_mixture_are_gated_by_their_modes(cli, tmp_path):
     assert cli("train", "--teacher", "mixture", "--out", "untrained", *SHORT, "--set=generator_steps=2") == 0
     assert cli("bench", "--model", "untrained", "--with-teacher", "--json", "modes.json") == 0

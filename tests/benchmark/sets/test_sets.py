@@ -138,6 +138,7 @@ def test_a_model_between_two_rungs_is_placed_between_them(order):
     assert ladder.equal_steps(-1.0) == 50
 
 
+@pytest.mark.integration
 def test_bench_measures_a_student_beside_the_ladder_and_caches_its_samples(cli, tmp_path, encoder, monkeypatch, capfd):
     teacher = unconditional(tmp_path / "teacher", "v_prediction")
     short = "--set=generator_steps=1", "--set=batch=2", "--set=probe_every=0"
@@ -191,6 +192,7 @@ def folder_of(path, word: str, count: int, seed: int, colours: int = 6):
         write_png(path / f"{name}.png", pixels.astype(np.uint8).repeat(16, 0).repeat(16, 1))
 
 
+@pytest.mark.integration
 def test_unrelated_folders_are_compared_as_sets(cli, tmp_path, encoder, capfd):
     folder_of(tmp_path / "base", "apple", 90, 1)
     folder_of(tmp_path / "same", "quince", 70, 2)

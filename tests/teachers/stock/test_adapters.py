@@ -95,6 +95,7 @@ LAYERS = [
 ]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("name", "layer", "targets"), LAYERS)
 def test_every_kind_changes_the_layer_that_it_names(tmp_path, name, layer, targets):
     pipeline, rng = built(name), torch.Generator().manual_seed(0)
@@ -150,6 +151,7 @@ def test_diffusers_older_spellings_are_read(tmp_path):
     torch.testing.assert_close(merged(pipeline, tmp_path, tensors), expected)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(2))
 def test_every_tensor_changes_the_model_or_is_named(tmp_path, capsys, seed):
     """Each tensor of a file with all kinds is changed in turn, and each layer gets a tensor that it did not have."""
@@ -199,6 +201,7 @@ def student_of(teacher, to: Path) -> Path:
     return to
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("kind", "layer", "has_code"),
     [

@@ -29,6 +29,7 @@ def assert_close(actual, expected):
     assert (actual - expected).norm() < 1e-4 * expected.norm()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[pytest.mark.long] * (name not in QUICK)) for name in BUILDERS]
 )

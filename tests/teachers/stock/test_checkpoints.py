@@ -45,6 +45,7 @@ def test_scales_of_rows_and_blocks_are_spread():
     assert scaled(ones, torch.tensor([[2.0, 3.0]])).tolist() == [[2, 2, 3, 3]] * 2
 
 
+@pytest.mark.integration
 def test_a_checkpoints_scales_are_applied(checkpoint, tmp_path, capsys):
     file = checkpoint("sd15")
     save_file(quantise(file, "scale_weight"), tmp_path / "true.safetensors")
@@ -54,6 +55,7 @@ def test_a_checkpoints_scales_are_applied(checkpoint, tmp_path, capsys):
     assert true.identity()["sha256"] == single_file.cached_sha256(tmp_path / "true.safetensors")
 
 
+@pytest.mark.integration
 def test_a_folders_scales_are_applied_and_exported(changed, tmp_path):
     """diffusers would drop them, so only the whole model has code for it."""
     folder = changed("sd15")
@@ -68,6 +70,7 @@ def test_a_folders_scales_are_applied_and_exported(changed, tmp_path):
     assert difference(load_model(str(student)), run_card(whole, "", StableDiffusionPipeline)) < 1e-4
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", ["sd15", "sdxl"])
 def test_a_checkpoints_unused_tensors_are_named(checkpoint, capsys, name):
     extra = {"control_model.gate.weight": torch.zeros(8), "first_stage_model.decoder.gate.weight": torch.rand(3)}
@@ -126,6 +129,7 @@ def test_header_and_yaml_say_how_to_sample(tmp_path, header, model, scheduler, c
     assert (sampling.scheduler, sampling.clip_skip, sampling.ignored) == (scheduler, clip_skip, [])
 
 
+@pytest.mark.integration
 def test_a_yaml_makes_another_model_of_a_converted_file(checkpoint):
     file = checkpoint("sd15")
     before = single_file.converted(file)
@@ -135,6 +139,7 @@ def test_a_yaml_makes_another_model_of_a_converted_file(checkpoint):
     assert teacher.identity()["sha256"] != before.name
 
 
+@pytest.mark.integration
 def test_clip_skip_leaves_out_the_last_layer_also_in_the_card(stock, changed, tmp_path):
     """A layer whose outputs are zero changes nothing, as if it were skipped. diffusers does not skip it for the
     negative prompt, so there is no guidance here."""

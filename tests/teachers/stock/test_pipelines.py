@@ -19,6 +19,7 @@ WITHOUT_LORA = {"PixArtSigmaPipeline", "HunyuanVideo15Pipeline"}
 QUICK = {"sd15", "cogvideox", "kontext"}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[pytest.mark.long] * (name not in QUICK)) for name in BUILDERS]
 )
@@ -30,6 +31,7 @@ def test_a_pipeline_makes_the_round_trip(stock, tmp_path, name):
     assert trip.untrained > 1e-3, "the student is too close to its teacher to show anything"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", ["sdxl", "cogvideox", "kontext", "hunyuan_video15", "ltx_i2v"])
 def test_the_guided_teacher_samples_as_its_pipeline_does(stock, name):
     """With the real network, which the proof leaves out."""

@@ -163,6 +163,7 @@ def test_a_pipeline_that_takes_one_image_refuses_two(stock, tmp_path) -> None:
         prompts_of(Config(prompts=str(file)), teacher, [1])
 
 
+@pytest.mark.integration
 def test_portraits_train_a_student_of_portraits_and_an_earlier_run_stays_square(changed, tmp_path) -> None:
     folder = changed("instruct_pix2pix")
     (folder / "pdmd.json").write_text('{"steps": 2}')
@@ -179,6 +180,7 @@ def test_portraits_train_a_student_of_portraits_and_an_earlier_run_stays_square(
     assert student.generate(["make it rain"], [0], None, [picture(0, 64, 128)]).shape == (1, 1, 24, 48, 3)
 
 
+@pytest.mark.integration
 def test_a_size_that_is_set_stays_and_other_shapes_are_named(stock, tmp_path) -> None:
     file = edits_file(tmp_path, {"a.png": picture(0, 128, 64)}, image="a.png")
     config, warnings = config_of(stock("kontext"), tmp_path, f"prompts={file}"), list[str]()

@@ -19,6 +19,7 @@ def refusal_of(folder) -> str:
     return str(error.value)
 
 
+@pytest.mark.integration
 def test_a_run_says_what_was_proved(stock, tmp_path, capsys):
     train(stock("sd15"), tmp_path / "run", method="trajectory")
     assert (

@@ -22,6 +22,7 @@ from tests.support.simulation.card import card
 from tests.support.stock_pipelines import PROMPTS, picture
 
 
+@pytest.mark.integration
 def test_prompts_are_encoded_once_and_the_encoders_dropped(stock, tmp_path, monkeypatch):
     teacher, images = load_teacher(str(stock("wan21_i2v")), embeddings=tmp_path), [picture(0), picture(1)]
     teacher.store(PROMPTS[:2], images, None)
@@ -34,6 +35,7 @@ def test_prompts_are_encoded_once_and_the_encoders_dropped(stock, tmp_path, monk
     assert torch.equal(cached, resident.guided(x, t, resident.encode(PROMPTS[:2], images)))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("cached", [True, False])
 def test_the_denoiser_and_the_encoders_are_never_on_the_device_together(stock, tmp_path, monkeypatch, cached):
     """While the teacher is proved. The card fails if an offloaded network is called."""

@@ -55,6 +55,7 @@ def test_every_setting_is_tried():
     assert {field.name for field in fields(Settings)} - {"base", "call"} == SETTINGS.keys()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", ["flux1", *(pytest.param(name, marks=pytest.mark.long) for name in ("sdxl", "ltx"))])
 def test_any_one_setting_changes_the_teacher_or_is_named(stock, name):
     folder, rng = stock(name), random.Random(name)

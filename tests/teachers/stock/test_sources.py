@@ -49,6 +49,7 @@ def checkpoint(stock, tmp_path, monkeypatch):
     return write
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("name", ["sd15", "sdxl"])
 def test_a_single_file_is_its_pipeline(stock, checkpoint, name):
     file = checkpoint(name)
@@ -162,6 +163,7 @@ def test_the_licence_is_read_from_the_bases_card(tmp_path, card, licence):
     assert stated_licence(tmp_path) == licence
 
 
+@pytest.mark.integration
 def test_the_students_card_has_the_bases_licence(changed, tmp_path):
     folder = changed("flux1")
     (folder / "README.md").write_text("---\nlicense: other\nlicense_name: flux-1-dev-non-commercial-license\n---\n")
