@@ -62,9 +62,9 @@ These are the teacher's {ANIMATED} fastest clips of {CANDIDATES}, played forward
 
 {main_table(judged)}
 
-Motion and flow are percentages of the teacher's. A value is the mean over the training seeds, with its 95 % interval.
-The world's own clips have no blur. The last two columns have a value for each of two seeds, in the rows for which the
-protocol asks for RAFT.
+Motion and flow are percentages of the teacher's. A value is the mean over {len(judged.trials(PHASED, MAIN_SEEDS))}
+training seeds, with its 95 % interval. The world's own clips have no blur. The last two columns have a value for each
+of the first seeds, in the rows for which the protocol asks for RAFT.
 
 {costs(judged)}
 

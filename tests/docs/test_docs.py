@@ -46,7 +46,7 @@ def test_the_reference_has_every_function_with_its_arguments_and_defaults():
 
 
 def test_all_pages_together_stay_short():
-    assert sum(len(path.read_text(encoding="utf-8").split()) for path in PAGES) <= 40_000
+    assert sum(len(path.read_text(encoding="utf-8").split()) for path in PAGES) <= 39_000
 
 
 def anchors(page: Path) -> set[str]:
