@@ -33,9 +33,9 @@ def verdict_sentence(label: str, comparison: Comparison) -> str:
 
 
 def lead(comparison: Comparison) -> str:
-    """The same sentence without the verdict, to follow a headline that has it. Empty if there is nothing to say."""
+    """The same sentence without the verdict, to follow a headline that has it. Empty if it would add nothing."""
     findings = _lost_and_gained(comparison)
-    return findings and f"{findings[0].upper()}{findings[1:]}."
+    return "" if findings in words.headline(comparison) else f"{findings[0].upper()}{findings[1:]}."
 
 
 def _lost_and_gained(comparison: Comparison) -> str:

@@ -16,7 +16,7 @@ import pytest
 import pdmd
 from pdmd.benchmark.compare.judge.comparison import Comparison
 from pdmd.benchmark.compare.render import formats, words
-from pdmd.benchmark.compare.render.answer import verdict_sentence
+from pdmd.benchmark.compare.render.answer import lead, verdict_sentence
 from pdmd.benchmark.media.not_samples import sample_files
 from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
 from pdmd.benchmark.metrics.table import METRICS
@@ -201,6 +201,13 @@ def test_a_prompt_that_is_all_black_in_the_base_is_not_judged() -> None:
     for seed in range(3):
         write_png(Path("base", f"cat_seed{seed}.png"), 0 * picture(0, 0))
     assert "black" in only_caveat(compare())
+
+
+def test_the_sentence_below_the_headline_never_only_repeats_it() -> None:
+    images("base", 0.3)
+    comparison = compare()
+    assert "bright" in words.headline(comparison)
+    assert lead(comparison) == ""
 
 
 def test_too_bright_fails_like_too_dark_except_under_a_user_s_gates() -> None:
