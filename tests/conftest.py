@@ -128,10 +128,10 @@ def cli(tmp_path, monkeypatch) -> Callable[..., int]:
 @pytest.fixture
 def refused(tmp_path, cli, capfd) -> Callable[..., str]:
     """A function that runs a command which must fail with one line besides any warnings, exit code 2 and no new
-    files. Returns the line."""
+    files. It may delete only the pages of an earlier comparison. Returns the line."""
 
     def run(*words: object) -> str:
-        before = sorted(tmp_path.rglob("*"))
+        before = set(tmp_path.rglob("*"))
         capfd.readouterr()
         code = cli(*words)
         out, err = capfd.readouterr()
@@ -139,7 +139,9 @@ def refused(tmp_path, cli, capfd) -> Callable[..., str]:
         line, *more = [line for line in err.splitlines() if not line.startswith("warning: ")]
         assert not more, err
         assert line.startswith("pdmd: ")
-        assert sorted(tmp_path.rglob("*")) == before
+        after = set(tmp_path.rglob("*"))
+        assert after <= before
+        assert [path for path in before - after if not path.match("compare*.html")] == []
         return line
 
     return run
