@@ -39,6 +39,8 @@ THUMBNAIL = 8, 8  # pixels
 COPY_CORRELATION = 0.95  # of the thumbnails of an image and its copy
 CHECKED_SIZES = 16  # this many images show how large a folder's samples are
 NEIGHBOURS = 16  # an image of an unusual size is compared with this many samples before it, after it, and at the start
+MIN_USUAL_SHARE = 1 / 3  # if fewer images share a size, as in a data set of photographs, no size is unusual
+MAX_TILES = 512  # a larger image is not searched for samples, which would take seconds
 TILE_SIDE = 48  # pixels: samples are compared at about this size
 TILE_BLUR = 1.5  # pixels; it hides compression, and that a tile may lie between two pixels of a shrunk grid
 TILE_BORDER = 3  # pixels, into which the blur mixes a tile's surroundings
@@ -101,6 +103,8 @@ def _repeats(folder: Path, files: Sequence[PurePosixPath]) -> dict[PurePosixPath
         return {}
     usual_size = max(counts, key=lambda size: counts[size])  # in a tie, the originals have the shortest name
     samples = sorted(file for file, size in sizes.items() if size == usual_size)
+    if len(samples) < MIN_USUAL_SHARE * len(sizes):
+        return {}
     scale = TILE_SIDE / math.sqrt(math.prod(usual_size))
 
     @lru_cache(maxsize=4 * NEIGHBOURS)
@@ -122,7 +126,7 @@ def _repeats(folder: Path, files: Sequence[PurePosixPath]) -> dict[PurePosixPath
             repeats[file] = f"a copy of {original}"
         elif GRID_WORD.fullmatch(file.stem.strip("0123456789-_ ")):  # it may be shrunk
             repeats[file] = "a grid"
-        elif math.prod(sizes[file]) >= 2 * math.prod(usual_size):
+        elif 2 <= math.prod(sizes[file]) / math.prod(usual_size) <= MAX_TILES:
             as_grid = _shrunk(pixels, sizes[file], scale)
             if sum(_shows(as_grid, tile(sample)) for sample in nearby) >= 2:
                 repeats[file] = "a grid"

@@ -65,20 +65,20 @@ def _is_result_of(file: Path, suite: str, models: Sequence[str], media: Sequence
     return False
 
 
-def _joint_reports(file: Path) -> list[Path]:
-    """The report of several models that links to this result, as Markdown and as a page."""
-    report = file.parents[1] / "report.md"
+def _remove_joint_report(file: Path) -> None:
+    """Delete the report of several models that links to this result, as Markdown and as a page."""
+    report, page = file.parents[1] / "report.md", file.parents[1] / "report.html"
     link = f"]({quote(os.fsencode(file.parent.name))}/report.md)"
-    if report.is_file() and link in report.read_text("utf-8", "replace"):
-        return [report, report.with_suffix(".html")]
-    return []
+    if page.is_file() and report.is_file() and link in report.read_text("utf-8", "replace"):
+        remove_file(report)
+        remove_file(page)
+        warn(f"deleted the earlier {page} and report.md; their results are kept, and pdmd report shows them again")
 
 
 def _mark(file: Path, error: Exception, json: Path | None) -> None:
     try:
         write_text(file.with_name(STALE), f"{visible(without_folders(first_line(error)))}\n")
-        for report in _joint_reports(file):
-            remove_file(report)
+        _remove_joint_report(file)
         if json and json.name not in ("-", file.name):
             remove_file(json)
     except (UserError, OSError) as failure:
