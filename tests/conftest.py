@@ -128,7 +128,7 @@ def cli(tmp_path, monkeypatch) -> Callable[..., int]:
 @pytest.fixture
 def refused(tmp_path, cli, capfd) -> Callable[..., str]:
     """A function that runs a command which must fail with one line besides any warnings, exit code 2 and no new
-    files. It may delete only the pages of an earlier comparison. Returns the line."""
+    files. Only `compare` may delete anything: its earlier pages. Returns the line."""
 
     def run(*words: object) -> str:
         before = set(tmp_path.rglob("*"))
@@ -141,7 +141,9 @@ def refused(tmp_path, cli, capfd) -> Callable[..., str]:
         assert line.startswith("pdmd: ")
         after = set(tmp_path.rglob("*"))
         assert after <= before
-        assert [path for path in before - after if not path.match("compare*.html")] == []
+        for deleted in before - after:
+            assert "compare" in words
+            assert deleted.match("compare*.html")
         return line
 
     return run
