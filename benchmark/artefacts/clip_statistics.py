@@ -18,6 +18,7 @@ import numpy as np
 from pdmd.media import Frames
 
 from ..features.dis import halved
+from ..metrics.common.arithmetic import percentiles
 from .frame_statistics import frame_statistics
 
 MIN_ROWS = 270  # large frames are subsampled to no fewer rows
@@ -103,12 +104,10 @@ class ClipStatistics:
             in_frames = [frame_values[name] for frame_values in self.frame_values if name in frame_values]
             values[name] = max(in_frames) if name in BY_MAXIMUM else statistics.median(in_frames)
         if self.count > 2:
-            pairs = [
-                (self.span_pictures[i], self.span_pictures[i + self.span])
-                for i in self.span_starts
-                if i + self.span in self.span_pictures
-            ]
-            change, unexplained_change = np.sum([unexplained(*pair) for pair in pairs], axis=0)
+            pictures = self.span_pictures
+            starts = [i for i in self.span_starts if i + self.span in pictures]  # in a short clip, they are all 0
+            changes = {i: unexplained(pictures[i], pictures[i + self.span]) for i in set(starts)}
+            change, unexplained_change = np.sum([changes[i] for i in starts], axis=0)
             values |= {
                 "stopped": 1 - self.last_change / (self.count - 1),
                 "repeated": repeated(np.array(self.steps[1:])),
@@ -184,7 +183,7 @@ def unrest(shaken: np.ndarray, moved: np.ndarray) -> float:
     decides."""
     oscillation = cv2.resize(shaken, UNREST_GRID, interpolation=cv2.INTER_AREA)
     progress = cv2.resize(moved, UNREST_GRID, interpolation=cv2.INTER_AREA)
-    return float(np.percentile(oscillation / (progress + UNREST_FLOOR), 25))
+    return percentiles(oscillation / (progress + UNREST_FLOOR), 25)[0]
 
 
 def tiny_colours(frame: np.ndarray) -> np.ndarray:

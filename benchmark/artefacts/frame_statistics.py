@@ -11,7 +11,7 @@ from collections.abc import Sequence
 import cv2
 import numpy as np
 
-from ..metrics.common.arithmetic import squared_difference
+from ..metrics.common.arithmetic import percentiles, squared_difference
 
 CROP = 320  # pixels: the largest side of the middle of a frame, where texture is measured
 VIEWED_SIDE = 256  # pixels: a large frame's texture is measured again with about this short side, where blur shows
@@ -83,9 +83,9 @@ def texture(grey: np.ndarray) -> dict[str, float]:
     level = np.sqrt(_blocks(cv2.filter2D(grey, -1, NOISE_KERNEL) ** 2))[(light > CLIPPED[0]) & (light < CLIPPED[1])]
     slope = cv2.magnitude(*(cv2.Sobel(grey, -1, x, 1 - x, scale=1 / 8) for x in (1, 0)))
     steepest = (slope.size - 1) * (100 - EDGE_PERCENTILE) // 100 + 1
-    edge = slope >= np.sort(slope, axis=None)[-steepest]  # np.percentile is slower
+    edge = slope >= np.sort(slope, axis=None)[-steepest]
     sudden = float(np.abs(cv2.Laplacian(grey, -1))[edge].mean() / (slope[edge].mean() + 1))
-    noise = float(np.percentile(level, 10)) if level.size else 0.0
+    noise = percentiles(level, 10)[0] if level.size else 0.0
     fineness, softness = np.diff(sizes).tolist()
     return {"noise": noise, "fineness": fineness, "softness": softness, "sudden": sudden}
 
@@ -115,12 +115,12 @@ def tone(frame: np.ndarray) -> dict[str, float]:
     lit = high > LIT_LEVEL
     if lit.mean() > 1 / TONE_SAMPLES:
         grey = colour[lit] / high[lit]
-        red, lime, blue = pixels[lit][grey <= np.percentile(grey, 25)].mean(axis=0) + 1
+        red, lime, blue = pixels[lit][grey <= percentiles(grey, 25)[0]].mean(axis=0) + 1
         green = float(np.log2(lime**2 / (red * blue)))
-    dark, light = np.percentile(pixels @ LUMA, (1, 99)).tolist()
+    dark, light = percentiles(pixels @ LUMA, 1, 99)
     return {
         "colour": float(colour.mean()),
-        "hues": float(np.hypot(*(pixels[:, (0, 2)] - pixels[:, 1:2]).std(axis=0))),
+        "hues": float(np.hypot(*(channels[::2] - channels[1]).std(axis=1))),
         "burnt": float((((low <= CLIPPED_CHANNEL[0]) | (high >= CLIPPED_CHANNEL[1])) & (colour > VIVID)).mean()),
         "lost": float(((high <= BLACK) | (low >= WHITE)).mean()),
         "dark": dark,

@@ -168,6 +168,15 @@ def filled(flow: np.ndarray, known: np.ndarray) -> np.ndarray:
     return estimate
 
 
+class GreyFrame:
+    """A frame, uint8 (H, W, 3), as dis-1 needs it: its `luma`, float32 (H, W), and in grey, `upscaled` by `factor`."""
+
+    def __init__(self, frame: np.ndarray) -> None:
+        self.factor = upscale_factor(*frame.shape[:2])
+        self.upscaled = cv2.cvtColor(upscale(frame, self.factor), cv2.COLOR_RGB2GRAY)
+        self.luma = frame @ LUMA
+
+
 class Dis1(Estimator):
     """DIS on upscaled frames: dis-1.
 
@@ -206,8 +215,8 @@ class Dis1(Estimator):
 
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1) -> Iterator[PairFlow]:
         dis = inverse_search()
-        before: dict[int, np.ndarray] = {}  # by stride, the frame that the next flow starts from
-        for number, frame in enumerate(frames):
+        before: dict[int, GreyFrame] = {}  # by stride, the frame that the next flow starts from
+        for number, frame in enumerate(map(GreyFrame, frames)):
             for stride in sorted({1, interval}):
                 if number % stride == 0:
                     if stride in before:
@@ -226,12 +235,11 @@ def inverse_search() -> Any:
     return dis
 
 
-def between(before: np.ndarray, after: np.ndarray, dis: Any) -> np.ndarray:
-    """The flow (H, W, 2) from one frame, uint8 (H, W, 3), to another, in pixels."""
-    factor = upscale_factor(*before.shape[:2])
-    start, end = (cv2.cvtColor(upscale(frame, factor), cv2.COLOR_RGB2GRAY) for frame in (before, after))
-    forward, backward = (shrink(dis.calc(*pair, None), factor) for pair in ((start, end), (end, start)))
-    return consistent_flow(forward, backward, before @ LUMA, after @ LUMA)
+def between(before: GreyFrame, after: GreyFrame, dis: Any) -> np.ndarray:
+    """The flow (H, W, 2) from one frame to another, in pixels."""
+    forward = shrink(dis.calc(before.upscaled, after.upscaled, None), before.factor)
+    backward = shrink(dis.calc(after.upscaled, before.upscaled, None), before.factor)
+    return consistent_flow(forward, backward, before.luma, after.luma)
 
 
 def shrink(flow: np.ndarray, factor: int) -> np.ndarray:
@@ -247,10 +255,10 @@ def consistent_flow(forward: np.ndarray, backward: np.ndarray, luma0: np.ndarray
     `forward` and `backward` are the flows from frame 0 to 1 and from 1 to 0, (H, W, 2) in pixels. The lumas are float32
     (H, W).
     """
-    forward = forward * evident(forward, luma0, luma1)[..., None]
-    backward = backward * evident(backward, luma1, luma0)[..., None]
+    forward = forward * two_channels(evident(forward, luma0, luma1))
+    backward = backward * two_channels(evident(backward, luma1, luma0))
     error = magnitude(forward + warp(backward, forward, cv2.INTER_LINEAR))
-    return forward * (error < AGREEMENT * magnitude(forward))[..., None]
+    return forward * two_channels(error < AGREEMENT * magnitude(forward))
 
 
 def evident(flow: np.ndarray, luma0: np.ndarray, luma1: np.ndarray) -> np.ndarray:

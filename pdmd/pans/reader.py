@@ -35,7 +35,7 @@ def read(frames: np.ndarray) -> Reading:
     """What frames, uint8 (F, SIZE, SIZE, 3), show. Raises ValueError for another size."""
     if frames.shape[1:3] != (SIZE, SIZE):
         raise ValueError(f"frames of pans are {SIZE} x {SIZE}, not {frames.shape[2]} x {frames.shape[1]}")
-    clip = frames.transpose(0, 3, 1, 2) / 255
+    clip = np.ascontiguousarray(frames.transpose(0, 3, 1, 2)) / 255
     errors = np.sqrt(np.square(_row_colours() - clip.mean((0, -1))).mean((1, 2)))
     number = int(errors.argmin())
     if errors[number] > MAX_SCENE_ERROR:

@@ -20,6 +20,8 @@ from pdmd.sprites import world
 #: The reader's name in results. If its readings change, it needs a new name ("... (reader-2)") and new baselines.
 NAME = "pdmd.sprites.reader"
 MIN_AREA = 70.0  # pixels; the smallest object covers 221
+#: A pixel this close to the ground's colour is nearest to it, since every object colour is over twice as far away.
+NEAR_GROUND = 21.0
 MIN_OVERLAP = 0.6  # with the best template; below it the shape is None
 MIN_FRAMES = 0.75  # share of the frames that must show the objects
 STILL_SPREAD = 0.6  # RMS distance from the mean position in pixels; the slowest motion has 1.0
@@ -114,19 +116,23 @@ def _colour_distance(pixels: np.ndarray, others: np.ndarray) -> np.ndarray:
 
 def _nearest_ground(pixels: np.ndarray) -> str:
     """The ground at the smallest median distance. The median ignores the objects."""
-    distances = {name: np.median(_colour_distance(pixels, world.ground(name))) for name in world.GROUNDS}
-    return min(distances, key=lambda name: distances[name])
+    medians = {}
+    for name in world.GROUNDS:
+        distances = np.sort(_colour_distance(pixels, world.ground(name)), axis=None)  # np.median is slower
+        medians[name] = distances[len(distances) // 2 - 1 : len(distances) // 2 + 1].mean()
+    return min(medians, key=lambda name: medians[name])
 
 
 def _nearest_colour(pixels: np.ndarray, ground: str) -> str | None:
     """The object colour that most pixels are nearest to, the ground aside. None if too few pixels are."""
-    distances = [_colour_distance(pixels, world.ground(ground))]
+    from_ground = _colour_distance(pixels, world.ground(ground))
+    candidates, distances = pixels[from_ground > NEAR_GROUND], [from_ground[from_ground > NEAR_GROUND]]
     low = 1 - world.OBJECT_TEXTURE[0]
     for rgb in world.COLOURS.values():
         c = np.asarray(rgb, np.float32)
-        along = np.clip(pixels @ c / (c @ c), low, 1)  # the texture darkens by up to its amplitude
-        distances.append(_colour_distance(pixels, along[..., None] * c))
-    counts = np.bincount(np.argmin(distances, axis=0).ravel(), minlength=len(distances))[1:]
+        along = np.clip(candidates @ c / (c @ c), low, 1)  # the texture darkens by up to its amplitude
+        distances.append(_colour_distance(candidates, along[..., None] * c))
+    counts = np.bincount(np.argmin(distances, axis=0), minlength=len(distances))[1:]
     return list(world.COLOURS)[int(counts.argmax())] if counts.max() >= MIN_AREA * len(pixels) / 2 else None
 
 

@@ -139,3 +139,12 @@ def test_fidelity_is_the_share_of_stated_factors_shown():
     assert np.isnan(reader.fidelity({}, read))
     with pytest.raises(ValueError, match="expected uint8"):
         reader.read(np.zeros((3, 32, 32, 3), np.uint8))
+
+
+def test_a_pixel_near_the_ground_is_never_nearer_to_an_object_s_colour() -> None:
+    """The reader skips such pixels when it looks for the colour."""
+    shades = np.linspace(1 - world.OBJECT_TEXTURE[0], 1, 50)[:, None]
+    for ground in world.GROUNDS:
+        for colour in world.COLOURS.values():
+            distances = np.linalg.norm(world.ground(ground)[:, :, None] - shades * colour, axis=-1)
+            assert distances.min() > 2 * reader.NEAR_GROUND

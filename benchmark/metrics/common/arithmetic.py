@@ -20,6 +20,16 @@ def magnitude(flow: np.ndarray) -> np.ndarray:
     return np.sqrt(flow[..., 0] ** 2 + flow[..., 1] ** 2)
 
 
+def percentiles(values: np.ndarray, *percents: float) -> list[float]:
+    """np.percentile of all values, which is slow on pictures."""
+    ordered, results = np.sort(values, axis=None), []
+    for percent in percents:
+        position = percent / 100 * (len(ordered) - 1)
+        below, above = float(ordered[math.floor(position)]), float(ordered[math.ceil(position)])
+        results.append(below + (above - below) * (position % 1))
+    return results
+
+
 def squared_difference(picture: np.ndarray, distance: int) -> float:
     """The mean squared difference between the pixels of a picture (H, W) at this distance, summed over both axes."""
     pairs = (picture[:, distance:], picture[:, :-distance]), (picture[distance:], picture[:-distance])
