@@ -1,4 +1,4 @@
-"""A metric in two results, prompt by prompt, and the scales on which its loss is measured."""
+"""A metric or an artefact in two results, prompt by prompt, and the scales on which a loss is measured."""
 
 from __future__ import annotations
 
@@ -233,3 +233,41 @@ class PairedValues:
     def _among(self, ids: frozenset[str]) -> np.ndarray:
         """Which prompts have one of these ids, bool (n,)."""
         return np.array([key in ids for key in self.ids]) if self.ids else np.zeros(len(self.base), bool)
+
+
+@dataclass(frozen=True)
+class PairedCounts:
+    """Which samples of the `base` and of the `student` have an artefact, bool (n,), and the numbers of their prompts.
+    `in_twos` says that two prompts with the artefact are only one piece of evidence."""
+
+    base: np.ndarray
+    student: np.ndarray
+    base_prompts: np.ndarray
+    student_prompts: np.ndarray
+    in_twos: bool = False
+
+    @property
+    def rise(self) -> float:
+        """As a share of the samples."""
+        return float(self.student.mean() - self.base.mean())
+
+    @property
+    def worse(self) -> int:
+        """How many prompts have the artefact in a larger share of the student's samples than of the base's."""
+        return self._evidence(self._rises > 0)
+
+    @property
+    def better(self) -> int:
+        return self._evidence(self._rises < 0)
+
+    @property
+    def p(self) -> float:
+        return stats.sign_test(self.worse, self.better)
+
+    @cached_property
+    def _rises(self) -> np.ndarray:
+        before = np.bincount(self.base_prompts, self.base) / np.bincount(self.base_prompts)
+        return np.bincount(self.student_prompts, self.student) / np.bincount(self.student_prompts) - before
+
+    def _evidence(self, prompts: np.ndarray) -> int:
+        return math.ceil(prompts.sum() / 2) if self.in_twos else int(prompts.sum())

@@ -6,7 +6,6 @@ The unit is the prompt, never a pair of frames or seeds. reports/gates says how 
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -56,16 +55,6 @@ class Cells:
         return self.both + self.first + self.second + self.neither
 
 
-@dataclass(frozen=True)
-class Step:
-    """Holm's decision on one hypothesis: its adjusted p-value, the confidence `level` that belongs to this step, and
-    whether the hypothesis is rejected."""
-
-    adjusted: float
-    level: float
-    rejected: bool
-
-
 def t_interval(values: ArrayLike, level: float = LEVEL) -> Interval | None:
     """Student's interval of a mean over prompts; None for fewer than two."""
     x = _checked(values)
@@ -96,14 +85,14 @@ def subset_interval(amounts: np.ndarray, weights: np.ndarray, tails: tuple[float
 
 
 def _subset_sums(terms: np.ndarray, power: int) -> np.ndarray:
-    """The sums of the terms (n, 2) over all subsets of the n rows, or else over 2^power random subsets."""
+    """The sums of the terms (n, ...) over all subsets of the n rows, or else over 2^power random subsets."""
     if len(terms) <= power:
-        sums = np.zeros((1, 2))
+        sums = np.zeros((1, *terms.shape[1:]))
         for term in terms:
             sums = np.concatenate([sums, sums + term])
         return sums
     rng, subsets = np.random.default_rng(SEED), 2**power
-    sums = np.zeros((subsets, 2))
+    sums = np.zeros((subsets, *terms.shape[1:]))
     for block in np.array_split(terms, math.ceil(len(terms) * subsets / BLOCK)):
         bits = np.unpackbits(np.frombuffer(rng.bytes(len(block) * subsets // 8), np.uint8))
         sums += bits.reshape(len(block), subsets).T @ block
@@ -184,11 +173,15 @@ def _wilson_arms(share: float, n: int, z: float) -> tuple[float, float]:
     return share - (middle - half), middle + half - share
 
 
+def sign_test(worse: int, better: int) -> float:
+    """The one-sided p-value of at least `worse` worse prompts, if each difference is a coin flip."""
+    return float(special.bdtr(better, worse + better, 0.5))
+
+
 def mcnemar(cells: Cells) -> PValue:
-    """McNemar's exact test that both shares are equal: prompts whose answers differ are then like flips of a coin."""
-    differ = cells.first + cells.second
-    tail = float(special.bdtr(min(cells.first, cells.second), differ, 0.5))
-    return PValue(min(1.0, 2 * tail), "McNemar, exact")
+    """McNemar's exact test that both shares are equal."""
+    more, fewer = max(cells.first, cells.second), min(cells.first, cells.second)
+    return PValue(min(1.0, 2 * sign_test(more, fewer)), "McNemar, exact")
 
 
 def sign_flip(differences: ArrayLike) -> PValue:
@@ -216,47 +209,9 @@ def _exact_sign_flip(x: np.ndarray) -> float:
     The sums of both halves are sorted and matched, which needs 2^(n/2) numbers instead of 2^n.
     """
     observed = abs(x.sum()) - TIE * abs(x).sum()
-    left, right = _signed_sums(x[: len(x) // 2]), np.sort(_signed_sums(x[len(x) // 2 :]))
-    as_extreme = (len(right) - np.searchsorted(right, observed - left)).sum()
+    left, right = (2 * _subset_sums(half, len(half)) - half.sum() for half in np.array_split(x, 2))
+    as_extreme = (len(right) - np.searchsorted(np.sort(right), observed - left)).sum()
     return min(1.0, 2 * int(as_extreme) / 2 ** len(x))  # the sums are symmetric about zero
-
-
-def _signed_sums(x: np.ndarray) -> np.ndarray:
-    sums = np.zeros(1)
-    for value in x:
-        sums = np.concatenate([sums - value, sums + value])
-    return sums
-
-
-def t_margin_p_value(differences: ArrayLike, margin: float) -> float:
-    """p-value of "the mean difference is <= margin" by Student's one-sided test, n >= 2.
-
-    Equal differences have no spread. If they exceed a positive margin, p is the chance to draw nothing else while
-    enough prompts with a difference of 0 exist to bring the mean down to the margin.
-    """
-    x = _checked(differences)
-    mean = float(x.mean())
-    if all_equal(x):
-        return (margin / mean) ** len(x) if mean > margin > 0 else float(mean <= margin)
-    return float(special.stdtr(len(x) - 1, (margin - mean) / x.std(ddof=1) * np.sqrt(len(x))))
-
-
-def all_equal(x: np.ndarray) -> bool:
-    """Whether values are equal but for rounding."""
-    return bool(np.ptp(x) <= ROUNDING)
-
-
-def holm(p_values: Sequence[float], alpha: float) -> list[Step]:
-    """Holm's step-down test of all hypotheses (Scand. J. Statist. 6:65, 1979), in the order of the p-values passed in.
-
-    The chance to reject any true hypothesis is at most alpha.
-    """
-    steps, adjusted = {}, 0.0
-    for rank, i in enumerate(sorted(range(len(p_values)), key=lambda i: p_values[i])):
-        remaining = len(p_values) - rank
-        adjusted = max(adjusted, min(1.0, remaining * p_values[i]))
-        steps[i] = Step(adjusted, 1 - alpha / remaining, adjusted <= alpha)
-    return [steps[i] for i in range(len(p_values))]
 
 
 def _checked(values: ArrayLike) -> np.ndarray:

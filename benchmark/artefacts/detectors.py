@@ -32,7 +32,7 @@ STANDS_STILL, STOPS_EARLY = 0.9, 0.2  # shares of a clip after its last change
 NEARLY_ALL, MIN_SAMPLES = 0.8, 4
 #: Nobody can see these artefacts in a clip that only creeps.
 MOTION_ARTEFACTS = "still", "halted", "dead", "again", "jerky"
-BRIGHT = "bright"
+BRIGHT, MISSING = "bright", "missing"  # the latter is counted in compare/judge/missing_samples.py
 #: A sample with one of these artefacts cannot show all of its others.
 RUINED = "blank", "static", "still"
 THUMBNAIL = re.compile("[0-9a-f]{64}")
@@ -55,6 +55,9 @@ class Samples:
 
     def partner(self, column: str) -> np.ndarray:
         return self._column(column, of_partners=True)
+
+    def has(self, column: str) -> bool:
+        return any(row.get(column) for row in self.rows)
 
     @cached_property
     def prompts(self) -> np.ndarray:
@@ -109,7 +112,7 @@ class Artefact:
     sure: bool = False
     rare: bool = False
     in_twos: bool = False
-    needs: str = ""
+    needs: str = "look"
 
 
 def blank(samples: Samples) -> np.ndarray:
@@ -318,15 +321,7 @@ def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarr
     }
 
 
-def of_nearly_all(in_base: Mapping[str, np.ndarray], in_student: Mapping[str, np.ndarray]) -> list[str]:
-    """The artefacts that nearly all of the student's samples have, alone or together, and that the base lacks. This
-    counts samples and not prompts, so it does not depend on how the files' names were read."""
-
-    def rise(names: Sequence[str]) -> float:
-        before = np.any([in_base[name] for name in names], axis=0)
-        after = np.any([in_student[name] for name in names], axis=0)
-        return round(float(after.mean() - before.mean()), 9) if len(after) >= MIN_SAMPLES else 0.0
-
-    risen = [name for name in in_student if rise([name]) > 0]
-    alone = [name for name in risen if rise([name]) > NEARLY_ALL]
-    return alone or (risen if risen and rise(risen) > NEARLY_ALL else [])
+def of_nearly_all(in_base: np.ndarray, in_student: np.ndarray) -> bool:
+    """Whether nearly all of the student's samples (n,) have an artefact that the base's lack. This counts samples and
+    not prompts, so it does not depend on how the files' names were read."""
+    return len(in_student) >= MIN_SAMPLES and round(float(in_student.mean() - in_base.mean()), 9) > NEARLY_ALL

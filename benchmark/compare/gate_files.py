@@ -14,6 +14,7 @@ from pdmd.io.files import parse_toml
 from pdmd.io.strict import Positive, Range, read
 
 from .. import stats
+from ..artefacts.detectors import ARTEFACTS, BRIGHT, MISSING
 from ..metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, UNKNOWN_METRIC, spec
 
 #: The margin of the gates on fidelity to the prompt, unless a gates file sets it. Every gates file gets these gates,
@@ -48,10 +49,8 @@ class Gates:
     """The content of a gates file.
 
     `level` is the joint confidence of all gates, including those against the first baseline, and these gates may use
-    `share` of the false-alarm rate. The artefact counts get the same rate again. Artefacts in `allow` never fail;
-    without that list, as in files older than the counts, no artefact fails. Artefacts in `forbid` can always fail,
-    and `bright` fails only there. `min_speedup` is how many times as fast as the base the student has to denoise; with
-    None, speed is not gated. `is_default` marks the package's own gates.
+    `share` of the false-alarm rate. The artefact counts get the same rate again. The student has to denoise
+    `min_speedup` times as fast as the base, if that is given. `is_default` marks the package's own gates.
     """
 
     source: str
@@ -63,6 +62,12 @@ class Gates:
     min_speedup: Positive | None = None
     is_default: bool = False
     forbid: tuple[str, ...] = ()
+
+    def allows(self, artefact: str) -> bool:
+        """Whether an artefact never fails. A file gets no new gate: one without `allow` is older than the counts, and
+        any file may be older than `bright`."""
+        allowed = ARTEFACTS if self.allow is None else (*self.allow, BRIGHT)
+        return artefact in allowed and artefact not in self.forbid
 
 
 def read_gates(path: Path) -> Gates:
@@ -118,6 +123,10 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
     for name, row in file.gate.items():
         if spec(name) is not UNKNOWN_METRIC or row.margin <= 0:  # else the results say how large it may be
             check_margin(where, name, row.margin, spec(name).max_margin)
+    for name in file.allow or ():
+        check_known(f"gates {where}: allow names no artefact {name!r}", name, [*ARTEFACTS, MISSING])
+    for name in file.forbid:
+        check_known(f"gates {where}: forbid names no artefact {name!r}", name, ARTEFACTS)
     companions = [Gate(name, COMPANION_MARGIN, optional=name != "fidelity") for name in PROMPT_FIDELITY_METRICS]
     gates = [gate for gate in companions if gate.metric not in file.gate]
     gates += [Gate(name, **vars(row)) for name, row in file.gate.items()]

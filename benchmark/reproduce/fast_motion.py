@@ -25,7 +25,7 @@ from .pans_worlds import PANS, World
 from .paper_page import origin
 from .students import ReproduceOptions
 from .tables import FAST_MOTION
-from .verdict import ALPHA, t_test
+from .verdict import ALPHA, holm, t_test
 
 TEACHER, UNDISTILLED = Teacher(), Teacher(steps=4)
 #: A lead in motion counts if the leader's blur is at most this many times the other's.
@@ -122,18 +122,18 @@ def verdicts(judged: Judged) -> str:
     ours = outcomes.pop(PHASED)
     if len(ours.motion) < MAIN_SEEDS:
         return f"**No verdict:** the protocol tests {MAIN_SEEDS} seeds, and this page has {len(ours.motion)}."
-    steps = stats.holm([t_test(ours.motion - other.motion) or 0.0 for other in outcomes.values()], ALPHA)
+    p_values = holm([t_test(ours.motion - other.motion) or 0.0 for other in outcomes.values()])
     lines = []
-    for (row, other), step in zip(outcomes.items(), steps, strict=True):
+    for (row, other), p in zip(outcomes.items(), p_values, strict=True):
         lead, blur = ours.motion - other.motion, ours.blur.mean() / other.blur.mean()
         leaders_blur = blur if lead.mean() > 0 else 1 / blur
-        if not step.rejected:
+        if p > ALPHA:
             verdict = "no difference shown"
         elif leaders_blur > EQUAL_BLUR:
             verdict = "no verdict: the leader has more blur"
         else:
             verdict = "**more motion**" if lead.mean() > 0 else "**less motion**"
-        lines.append([row.label, verdict, _with_interval(lead, "+.0f"), f"{step.adjusted:.2g}", f"{blur:.2f}"])
+        lines.append([row.label, verdict, _with_interval(lead, "+.0f"), f"{p:.2g}", f"{blur:.2f}"])
     return grid(["Phased DMD against", "test", "difference in points", "p after Holm", "ratio of blur"], lines)
 
 

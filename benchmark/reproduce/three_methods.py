@@ -33,7 +33,7 @@ from .replicates import (
 )
 from .students import ReproduceOptions
 from .tables import PAPER_BASELINES, THREE_METHODS
-from .verdict import ALPHA, t_test, unequal
+from .verdict import ALPHA, holm, t_test, unequal
 
 #: The saved line of each row, for each replicate.
 Replicates = Sequence[Mapping[str, Mapping[str, Any]]]
@@ -100,7 +100,7 @@ class Measure:
         style = f"{sign}z.{self.digits}f"
         mean = f"{values.mean():{style}}{self.unit if unit is None else unit}"
         interval = stats.t_interval(values)
-        if interval is None or stats.all_equal(values):
+        if interval is None or np.ptp(values) <= stats.ROUNDING:
             return mean
         return f"{mean} ({interval.low:{style}} to {interval.high:{style}})"
 
@@ -187,15 +187,15 @@ def verdicts(replicates: Replicates, comparisons: Sequence[tuple[str, str]]) -> 
         return f"**No verdict:** the protocol tests {REPLICATES} replicates, and this page has {len(replicates)}."
     tests = list(product(comparisons, TESTED))
     leads = [measure.of(first, replicates) - measure.of(second, replicates) for (first, second), measure in tests]
-    steps = stats.holm([t_test(lead) or 0.0 for lead in leads], ALPHA)
+    p_values = holm([t_test(lead) or 0.0 for lead in leads])
     lines = []
-    for ((first, second), measure), lead, step in zip(tests, leads, steps, strict=True):
+    for ((first, second), measure), lead, p in zip(tests, leads, p_values, strict=True):
         verdict = "no difference shown"
-        if step.rejected:
+        if p <= ALPHA:
             verdict = "**higher**" if lead.mean() > 0 else "**lower**"
         fidelity = _fidelity_gap(FIDELITY_OF[measure], first, second, replicates) if measure in FIDELITY_OF else ""
         models = [LABELS[first], LABELS[second]]
-        lines.append([*models, measure.title, verdict, measure.difference_text(lead), f"{step.adjusted:.2g}", fidelity])
+        lines.append([*models, measure.title, verdict, measure.difference_text(lead), f"{p:.2g}", fidelity])
     columns = ["model", "against", "measure", "test", "difference", "p after Holm", "difference in prompt accuracy"]
     return grid(columns, lines)
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 import pandas as pd
+from scipy import special
 
 from .. import stats
 from ..metrics.table import spec
@@ -87,7 +88,19 @@ def t_test(differences: np.ndarray) -> float | None:
     """
     if len(differences) < 2:
         return None
-    return min(1.0, 2 * stats.t_margin_p_value(differences * np.sign(differences.mean()), 0.0))
+    if np.ptp(differences) <= ROUNDING:
+        return float(differences.mean() == 0)
+    t = abs(differences.mean()) / differences.std(ddof=1) * np.sqrt(len(differences))
+    return float(2 * special.stdtr(len(differences) - 1, -t))
+
+
+def holm(p_values: Sequence[float]) -> list[float]:
+    """The p-values, adjusted by Holm's step-down method (Scand. J. Statist. 6:65, 1979), in the same order."""
+    adjusted, largest = [1.0] * len(p_values), 0.0
+    for rank, i in enumerate(np.argsort(p_values, kind="stable")):
+        largest = max(largest, min(1.0, (len(p_values) - rank) * p_values[i]))
+        adjusted[i] = largest
+    return adjusted
 
 
 def unequal(first: float, second: float, base: float, with_base: bool = False) -> str:
@@ -110,8 +123,7 @@ def with_verdicts(family: Sequence[Ordering], looks: int = 1) -> list[Ordering]:
     larger = [
         1.0 if x.over_prompts is None or x.over_seeds is None else max(x.over_prompts, x.over_seeds) for x in family
     ]
-    steps = stats.holm(larger, ALPHA)
-    return [_judged(x, min(1.0, looks * step.adjusted)) for x, step in zip(family, steps, strict=True)]
+    return [_judged(x, min(1.0, looks * p)) for x, p in zip(family, holm(larger), strict=True)]
 
 
 def _judged(ordering: Ordering, adjusted: float) -> Ordering:

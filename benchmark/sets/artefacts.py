@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import statistics
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import numpy as np
 
@@ -26,8 +26,19 @@ def artefacts_of_nearly_all(base: Sequence[np.ndarray], student: Sequence[np.nda
     in_base = find_artefacts(Samples(base_rows, [typical] * len(base_rows)), student=False)
     in_student = find_artefacts(Samples(student_rows, [typical] * len(student_rows)))
     lines = []
-    for name in of_nearly_all(in_base, in_student):
+    for name in _widespread(in_base, in_student):
         says = "look like another image of their set" if name == "twin" else ARTEFACTS[name].says
         counted = f"{in_student[name].sum()} of {len(student)} checked images"
         lines.append(f"{name}: {counted} {says} (base: {in_base[name].sum()} of {len(base)}): FAILED")
     return lines
+
+
+def _widespread(in_base: Mapping[str, np.ndarray], in_student: Mapping[str, np.ndarray]) -> list[str]:
+    """The artefacts that nearly all of the student's images have, alone or else together."""
+    risen = [name for name in in_student if in_student[name].mean() > in_base[name].mean()]
+    alone = [name for name in risen if of_nearly_all(in_base[name], in_student[name])]
+    if alone or not risen:
+        return alone
+    any_in_base = np.any([in_base[name] for name in risen], axis=0)
+    any_in_student = np.any([in_student[name] for name in risen], axis=0)
+    return risen if of_nearly_all(any_in_base, any_in_student) else []

@@ -13,7 +13,9 @@ from hypothesis import strategies as st
 from scipy import stats as reference
 
 from pdmd.benchmark import stats
+from pdmd.benchmark.metrics.common.arithmetic import percentiles
 from pdmd.benchmark.metrics.table import spec
+from pdmd.benchmark.reproduce.verdict import holm, t_test
 from pdmd.benchmark.stats import Cells
 
 RNG = np.random.default_rng(0)
@@ -126,13 +128,9 @@ def test_sampled_sign_flip_is_near_the_exact_one_and_never_zero() -> None:
 
 
 def test_holm_by_hand() -> None:
-    steps = stats.holm([0.04, 0.01, 0.02], 0.05)
-    assert [s.adjusted for s in steps] == pytest.approx([0.04, 0.03, 0.04])
-    assert [s.level for s in steps] == pytest.approx([0.95, 1 - 0.05 / 3, 0.975])
-    assert all(s.rejected for s in steps)
-    stopped = stats.holm([0.03, 0.01, 0.03], 0.05)
-    assert [s.rejected for s in stopped] == [False, True, False]
-    assert stats.holm([], 0.05) == []
+    assert holm([0.04, 0.01, 0.02]) == pytest.approx([0.04, 0.03, 0.04])
+    assert holm([0.03, 0.01, 0.03]) == pytest.approx([0.06, 0.03, 0.06])
+    assert holm([]) == []
 
 
 @given(st.lists(st.floats(0, 1), min_size=1, max_size=5))
@@ -142,7 +140,7 @@ def test_holm_is_bonferroni_closed(p_values) -> None:
     indices = range(len(p_values))
     sets = [s for k in indices for s in itertools.combinations(indices, k + 1)]
     closed = [all(min(p_values[j] for j in s) * len(s) <= 0.05 for s in sets if i in s) for i in indices]
-    assert [s.rejected for s in stats.holm(p_values, 0.05)] == closed
+    assert [p <= 0.05 for p in holm(p_values)] == closed
 
 
 def test_an_interval_ends_where_its_metric_ends() -> None:
@@ -186,10 +184,9 @@ def test_newcombe_turns_round(table) -> None:
     assert -1 - 1e-9 <= low <= (cells.first - cells.second) / cells.n <= high <= 1 + 1e-9
 
 
-def test_the_t_test_of_a_margin_is_scipy_s() -> None:
-    expected = reference.ttest_1samp(SKEWED, 1.2, alternative="greater").pvalue
-    assert stats.t_margin_p_value(SKEWED, 1.2) == pytest.approx(expected)
-    assert stats.t_margin_p_value([0.3, 0.3], 0.4) == 1
+def test_the_t_test_is_scipy_s() -> None:
+    assert t_test(SKEWED - 1.2) == pytest.approx(reference.ttest_1samp(SKEWED, 1.2).pvalue)
+    assert (t_test(np.array([0.3, 0.3])), t_test(np.zeros(2))) == (0, 1)
 
 
 def test_the_subset_interval_inverts_the_sign_flip_test() -> None:
@@ -212,3 +209,9 @@ def test_a_prompt_without_weight_does_not_count() -> None:
     x = SKEWED[:8]
     padded = stats.subset_interval(np.append(x, [0, 0]), np.repeat([1.0, 0.0], [8, 2]), TAILS)
     assert ends(padded) == pytest.approx(ends(stats.subset_interval(x, np.ones(8), TAILS)))
+
+
+@given(st.lists(st.floats(-1e3, 1e3), min_size=1, max_size=40), st.floats(0, 100))
+@settings(max_examples=60, deadline=None)
+def test_percentiles_are_numpy_s(values, percent) -> None:
+    assert percentiles(np.array(values), percent) == pytest.approx([np.percentile(values, percent)], abs=1e-9)

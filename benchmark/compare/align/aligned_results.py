@@ -76,6 +76,10 @@ class AlignedResults:
         base, student = self.in_both(_readable(self.rows[0]), _readable(self.rows[1]))
         return grouped(base.values(), itemgetter("id")), grouped(student.values(), itemgetter("id"))
 
+    @property
+    def has_seeds(self) -> bool:
+        return any(len(rows) > 1 for rows in self.readable[1].values())
+
     @cached_property
     def black_pairs(self) -> frozenset[Key]:
         """The pairs with a black image on either side, as long as their prompt has enough other pairs."""
@@ -124,8 +128,7 @@ class AlignedResults:
         empty."""
         if not (all(sample.only_named for sample in self.student.samples) and self.show_other_scenes):
             return ""
-        has_images = all(row["frames"] in ("0", "1") for row in self.student.items)
-        or_sets = ", or compare the images with --as sets" if has_images else ""
+        or_sets = ", or compare the images with --as sets" if self.what == "images" else ""
         return f"most pairs show different scenes; if they are of different prompts, pair them with --names{or_sets}"
 
     @cached_property
@@ -150,6 +153,12 @@ class AlignedResults:
             return False
         correlations = (student.looks * looks(student.partners)).sum(axis=1)
         return bool(np.median(correlations) < OTHER_SCENE)
+
+    @property
+    def what(self) -> str:
+        """The word for the samples."""
+        rows = *self.base.items, *self.student.items
+        return "images" if all(row["frames"] in ("0", "1") for row in rows) else "clips"
 
     @property
     def has_small_frames(self) -> bool:

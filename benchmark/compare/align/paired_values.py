@@ -21,7 +21,7 @@ import numpy as np
 from pdmd.errors import UserError
 from pdmd.io.strict import ANY
 
-from ...artefacts.detectors import PURE_NOISE, Row, Samples, blank, looks, static
+from ...artefacts.detectors import PURE_NOISE, Row, Samples, blank, static
 from ...media.manifest import MAX_DAMAGED_SHARE
 from ...media.matching.file_names import listed
 from ...metrics.diversity.pictures_alike import nearest
@@ -84,9 +84,9 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
     base, student = results.base, results.student
     shared = [m.name for m in base.result.metrics if student.result.metric(m.name) and spec(m.name).by_prompt]
     shared.sort(key=lambda name: name not in PROMPT_FIDELITY_METRICS)
-    by_sample = {PICTURES_ALIKE: pair_pictures_alike, "factor_diversity": pair_entropy}
+    by_sample = {PICTURES_ALIKE: pair_over_shared_samples, "factor_diversity": pair_entropy}
     if not is_custom(base.result, SHARPNESS):
-        by_sample[SHARPNESS] = pair_sharpness
+        by_sample[SHARPNESS] = pair_over_shared_samples
     paired = [by_sample.get(name, pair_values)(results, name) for name in shared]
     if can_compare(base, CONTENT[0]) and can_compare(student, CONTENT[0]):
         paired += pair_content(results)
@@ -159,21 +159,35 @@ def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
     return 0 if has_fewer_seeds or (unreadable and saved is results.student) else unreadable or len(rows)
 
 
-def pair_pictures_alike(results: AlignedResults, metric: str) -> PairedValues:
-    """`pictures_alike`, recomputed on the images that both results have, because the nearest neighbour is closer in a
-    folder with more images."""
+def pair_over_shared_samples(results: AlignedResults, metric: str) -> PairedValues:
+    """`sharpness` or `pictures_alike`, computed again on the samples that both results have. Sharpness differs much
+    between seeds, and the nearest picture is closer in a folder with more images."""
     paired = pair_values(results, metric)
+    before, after = statistic_by_prompt(results, metric)
+    base = np.array([before.get(key, stored) for key, stored in zip(paired.ids, paired.base, strict=True)])
+    student = np.array([after.get(key, stored) for key, stored in zip(paired.ids, paired.student, strict=True)])
 
-    def similarity_to_nearest(samples: Samples) -> np.ndarray:
-        is_counted = [key_of(row) not in results.black_pairs for row in samples.rows]
-        rows = list(compress(samples.rows, is_counted))
-        is_ruined = (_is_pure_noise(samples) | blank(samples))[is_counted]  # such an image adds no diversity
-        similarities = np.where(is_ruined, 1.0, nearest(looks(rows))).tolist()
-        means = prompt_means(dict(zip(map(key_of, rows), similarities, strict=True)))
-        return np.array([means[key] for key in paired.ids])
+    before, after = statistic_by_prompt(results, CONTRAST)
+    if metric != SHARPNESS or not (before and after):
+        return replace(paired, base=base, student=student)
+    contrast_gain = [max(after.get(key, 1), 1) / max(before.get(key, 1), 1) for key in paired.ids]
+    return replace(paired, base=base, student=student, contrast_gain=np.array(contrast_gain))
 
-    base, student = results.samples
-    return replace(paired, base=similarity_to_nearest(base), student=similarity_to_nearest(student))
+
+def statistic_by_prompt(results: AlignedResults, column: str) -> tuple[dict[str, float], dict[str, float]]:
+    """Each prompt's mean of a column of items.csv, in the base and the student, over the samples that both have."""
+    means = []
+    for samples in results.samples:
+        is_counted = np.array([key_of(row) not in results.black_pairs for row in samples.rows], bool)
+        values = samples.own(column)[is_counted]
+        if column == SHARPNESS:  # pure noise has no detail
+            values = np.where(_is_pure_noise(samples)[is_counted], MIN_SHARPNESS, values)
+        elif column == PICTURES_ALIKE and is_counted.any():  # a ruined image adds no diversity
+            is_ruined = _is_pure_noise(samples) | blank(samples)
+            values = np.where(is_ruined[is_counted], 1.0, nearest(samples.looks[is_counted]))
+        by_sample = zip(map(key_of, compress(samples.rows, is_counted)), values.tolist(), strict=True)
+        means.append(prompt_means({key: value for key, value in by_sample if value in ANY}))
+    return means[0], means[1]
 
 
 def _is_pure_noise(samples: Samples) -> np.ndarray:
@@ -201,46 +215,22 @@ def pair_entropy(results: AlignedResults, metric: str) -> PairedValues:
     return replace(paired, ids=(), base=np.zeros(0), student=np.zeros(0), left_out=(reason,))
 
 
-def pair_sharpness(results: AlignedResults, metric: str) -> PairedValues:
-    """`sharpness`, averaged over the samples that both results have, because it differs much between seeds."""
-    paired = pair_values(results, metric)
-    before, after = statistic_by_prompt(results, metric)
-    base = np.array([before.get(key, stored) for key, stored in zip(paired.ids, paired.base, strict=True)])
-    student = np.array([after.get(key, stored) for key, stored in zip(paired.ids, paired.student, strict=True)])
-
-    before, after = statistic_by_prompt(results, CONTRAST)
-    if not (before and after):
-        return replace(paired, base=base, student=student)
-    contrast_gain = [max(after.get(key, 1), 1) / max(before.get(key, 1), 1) for key in paired.ids]
-    return replace(paired, base=base, student=student, contrast_gain=np.array(contrast_gain))
-
-
-def statistic_by_prompt(results: AlignedResults, column: str) -> tuple[dict[str, float], dict[str, float]]:
-    """Each prompt's mean of a column of items.csv, in the base and the student, over the samples that both have."""
-    means = []
-    for samples in results.samples:
-        values, by_sample = {}, samples.own(column)
-        if column == SHARPNESS:  # pure noise has no detail
-            by_sample = np.where(_is_pure_noise(samples), MIN_SHARPNESS, by_sample)
-        for row, value in zip(samples.rows, by_sample.tolist(), strict=True):
-            if value in ANY and key_of(row) not in results.black_pairs:
-                values[key_of(row)] = value
-        means.append(prompt_means(values))
-    return means[0], means[1]
-
-
 def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]:
-    """DINOv2's embeddings of the base and of the student, for the samples that both have."""
+    """DINOv2's embeddings of the base and of the student, for the samples that both have and that are not black. Both
+    have the same prompts, and none if either result has no embeddings."""
+    if not (has_dinov2(results.base) and has_dinov2(results.student)):
+        return {}, {}
     base = _shared_embeddings(results.base, results.readable[0], results.black_pairs)
     student = _shared_embeddings(results.student, results.readable[1], results.black_pairs)
-    return base, student
+    shared = [key for key in base if key in student]
+    return {key: base[key] for key in shared}, {key: student[key] for key in shared}
 
 
 def pair_content(results: AlignedResults) -> list[PairedValues]:
     """The metrics of CONTENT for which there are enough prompts or seeds. Missing samples are skipped here, since the
     other metrics report them."""
     base, student = content_embeddings(results)
-    shared = [key for key in base if key in student]
+    shared = list(base)
     with_several_seeds = [key for key in shared if min(len(base[key]), len(student[key])) > 1]
 
     def paired(metric: str, measure: Callable[..., np.ndarray], ids: list[str]) -> PairedValues:

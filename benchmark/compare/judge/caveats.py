@@ -79,13 +79,12 @@ def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str])
 
 
 def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator[str]:
-    has_seeds = any(len(rows) > 1 for rows in results.readable[1].values())
     failures = {m.metric: m.reason for m in results.student.result.missing if m.command == CORRECT_FILES}
     titles_by_cause: dict[str, list[str]] = {}
     for gate in skipped:
         metric = gate.metric
         needs_seeds = metric == "seeds_alike" or compares_seeds(MISSING_REASON_FROM.get(metric, metric))
-        if gate.optional and needs_seeds and not has_seeds:
+        if gate.optional and needs_seeds and not results.has_seeds:
             continue
         cause = why_one_sided(results, metric) or failures.get(metric)
         if not cause and metric in CONTENT and can_compare(results.base, metric):
@@ -104,9 +103,8 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
 def _rough_gates(aligned: Aligned, judged: Sequence[str]) -> Iterator[str]:
     """The gates that lack a part of their evidence."""
     results = aligned.results
-    has_seeds = any(len(rows) > 1 for rows in results.readable[1].values())
     compares_by_network = any(metric == "seeds_alike" or compares_seeds(metric) for metric in judged)
-    if has_seeds and PICTURES_ALIKE in judged and not compares_by_network:
+    if results.has_seeds and PICTURES_ALIKE in judged and not compares_by_network:
         yield "only thumbnails judged the diversity (--fetch downloads LPIPS and DINOv3)"
     if SHARPNESS in judged and not is_custom(results.base.result, SHARPNESS):
         for side, saved in ("base", results.base), ("student", results.student):

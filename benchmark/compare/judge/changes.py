@@ -1,4 +1,4 @@
-"""How a metric changed from the base to the student: its means, its rows as changes, and the change of each prompt."""
+"""How the metrics and the tone changed from the base to the student: means, rows, and the change of each prompt."""
 
 from __future__ import annotations
 
@@ -7,14 +7,19 @@ from dataclasses import replace
 
 import numpy as np
 
-from ...paired_tests import FLOW_FLOOR, PairedValues, RatioOfMeans
+from ...paired_tests import FLOW_FLOOR, PairedValues, Ratio, RatioOfMeans
 from ...report.overview import Kept
 from ...stats import Interval
 from ..align.aligned_results import AlignedResults
+from ..align.paired_values import CONTRAST, statistic_by_prompt
 from .comparison import Change, Judged, PromptChange, as_change
 from .gates import MEAN, TYPICAL, UNDECIDED, Outcome, Row, rows_of
 
 BETTER, SAME, WORSE = "better", "same within margin", "worse"
+#: The column of items.csv behind each aspect of tone. All are in grey levels.
+TONE_COLUMNS = {"contrast": CONTRAST, "colour": "colour", "brightness": "grey_mean"}
+#: Less than this many grey levels can hardly be seen, such as the colour of a grey picture.
+LEAST_VISIBLE = 4.0
 
 
 def change_of(values: PairedValues, level: float, outcome: Outcome | None = None) -> Change:
@@ -41,6 +46,20 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
         kept=_kept(values, rows, tails),
         rows=tuple(_as_change(row, values) for row in rows),
     )
+
+
+def tone_of(results: AlignedResults, level: float) -> tuple[Judged, ...]:
+    """A row for each aspect of tone that both results have. Sound students change the tone too, so it has no gate."""
+    tone = []
+    for name, column in TONE_COLUMNS.items():
+        before, after = statistic_by_prompt(results, column)
+        ids = [key for key in before if key in after]
+        base = np.maximum([before[key] for key in ids], LEAST_VISIBLE)
+        student = np.maximum([after[key] for key in ids], LEAST_VISIBLE)
+        if ids and max(base.max(), student.max()) > LEAST_VISIBLE:
+            values = PairedValues(name, "higher", base, student, scale_name=Ratio.name)
+            tone.append(replace(change_of(values, level).judged, name=name))
+    return tuple(tone)
 
 
 def direction_of(loss: Interval | None, margin: float | None) -> str:

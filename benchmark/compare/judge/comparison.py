@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from operator import attrgetter
 
+from ...artefacts.detectors import MISSING
 from ...metrics.sets.jackknife import Estimate
 from ...paired_tests import MAX_GAIN, Ratio
 from ...report.overview import Kept
@@ -12,10 +13,9 @@ from ...speed import Speedup
 from ...stats import Interval, PValue
 from ..align.aligned_results import AlignedResults
 from ..voting.votes import Preference
-from .artefact_counts import MISSING, ArtefactCount
+from .artefact_counts import ArtefactCount
 from .coverage import Coverage
 from .gates import FAILED, PASSED, UNDECIDED, Outcome, failed_guards, worst
-from .tone import Tone
 
 SCHEMA_VERSION = 1
 DECIMALS = 6  # of a change; later digits are rounding errors
@@ -144,7 +144,7 @@ class Comparison:
     distance: Estimate | None = None  # to the base, by DINOv2; has no gate
     caveats: tuple[str, ...] = ()  # what the verdict does not cover, each with its cause
     background: tuple[str, ...] = ()  # those `notes` that do not change the answer
-    tone: tuple[Tone, ...] = ()  # has no gate
+    tone: tuple[Judged, ...] = ()  # contrast, colour and brightness; they have no gate
 
     old, new = property(attrgetter("base")), property(attrgetter("student"))
     odd = property(attrgetter("faults"))

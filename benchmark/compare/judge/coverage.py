@@ -34,18 +34,15 @@ class Coverage:
 def coverage_of(results: AlignedResults) -> Coverage | None:
     """The student's coverage of the base. None if a result has no DINOv2 embeddings, or if there are too few
     prompts."""
-    if not (can_compare(results.base, CONTENT[0]) and can_compare(results.student, CONTENT[0])):
-        return None
     base, student = content_embeddings(results)
-    prompts = [key for key in base if key in student]
-    if len(prompts) < MIN_CONTENT_PROMPTS:
+    if len(base) < MIN_CONTENT_PROMPTS or not can_compare(results.base, CONTENT[0]):
         return None
-    reference = np.concatenate([list(base[key].values()) for key in prompts])
-    samples = np.concatenate([list(student[key].values()) for key in prompts])
-    counts = [len(base[key]) for key in prompts]
+    reference = np.concatenate([list(by_seed.values()) for by_seed in base.values()])
+    samples = np.concatenate([list(by_seed.values()) for by_seed in student.values()])
+    counts = [len(by_seed) for by_seed in base.values()]
     seeds = int(np.median(counts))
     neighbours = min(NEIGHBOURS, max(1, seeds // 2))  # a wider neighbourhood would hold all seeds of its prompt
     by_prompt = np.split(covered(reference, samples, neighbours), np.cumsum(counts)[:-1])
     shares = [float(reached.mean()) for reached in by_prompt]
     expected = expected_coverage(seeds, seeds, neighbours) if seeds > 1 else None
-    return Coverage(float(np.mean(shares)), share(shares), len(prompts), neighbours, expected)
+    return Coverage(float(np.mean(shares)), share(shares), len(base), neighbours, expected)

@@ -10,7 +10,7 @@ from ...metrics.sets.kernel_distance import paired_kernel_distance
 from ...metrics.sets.pairs import MIN_IMAGES
 from ...stats import t_interval
 from ..align.aligned_results import AlignedResults
-from ..align.paired_values import MIN_CONTENT_PROMPTS, content_embeddings, has_dinov2
+from ..align.paired_values import MIN_CONTENT_PROMPTS, content_embeddings
 
 #: At most this many evenly spaced pairs are used, because the cost is quadratic in their number.
 MAX_PAIRS = 2000
@@ -19,11 +19,9 @@ MAX_PAIRS = 2000
 def distance_to_base(results: AlignedResults) -> Estimate | None:
     """The paired kernel distance of DINOv2's embeddings, with its 95 % interval. None if a result has no such
     embeddings, or if there are too few pairs."""
-    if not (has_dinov2(results.base) and has_dinov2(results.student)):
-        return None
     base, student = content_embeddings(results)
     pairs = []
-    for number, prompt in enumerate(sorted(base.keys() & student.keys())):
+    for number, prompt in enumerate(sorted(base)):
         for base_seed, student_seed in zip(sorted(base[prompt]), sorted(student[prompt]), strict=False):
             pairs.append((number, base[prompt][base_seed], student[prompt][student_seed]))
     if len(pairs) < MIN_IMAGES:

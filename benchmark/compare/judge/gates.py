@@ -5,6 +5,8 @@
    undecided. A gate has the status of its worst row. A non-inferior gate fails unless it passes.
 3. The verdict is the worst status of all gates and counts of artefacts. An undecided secondary gate that shows no loss
    does not count.
+4. A count of an artefact fails if it is proven to have risen, and by more than is allowed. An unproven rise by more
+   than half of the samples is undecided.
 
 One row is enough to fail, so the rows share the rate of false alarms, 1 - level, in the lower ends of their intervals
 (Bonferroni). All rows have to pass, so each upper end has the full rate (intersection-union). Neither end falls if a
@@ -16,8 +18,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from ...artefacts.detectors import ARTEFACTS, RUINED, of_nearly_all
 from ...metrics.table import DIS, SHARPNESS, spec
-from ...paired_tests import MIN_PROMPTS, Difference, PairedValues, RatioOfMeans
+from ...paired_tests import MIN_PROMPTS, Difference, PairedCounts, PairedValues, RatioOfMeans
 from ...speed import SPEED, Speedup
 from ...stats import ROUNDING, Interval
 from ..gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
@@ -30,6 +33,15 @@ REASONS = {FAILED: "the loss is shown to exceed the margin", UNDECIDED: "the los
 MEAN, TYPICAL, AT_EQUAL_CONTRAST = "mean", "typical prompt", "at equal contrast"
 #: These metrics back up the suite's own question, and need far more prompts than it does.
 SECONDARY = "dynamic_degree", "steadiness", "content", "prompts_alike", "dinov3_likeness", "imaging_quality"
+#: The student may have an artefact in this share of the samples more than the base has. If that is more, it may have
+#: ALLOWED_GROWTH times the base's count more: what a base often shows is a part of its style.
+ALLOWED_RISE, ALLOWED_GROWTH = 0.05, 0.5
+#: A rise by more than this share of the samples is too rare by chance to need a correction for the number of artefacts.
+OBVIOUS_RISE = 0.5
+#: Artefacts that are detected against a partner get this share of the false-alarm rate, and the others get the rest.
+PAIRED_ALPHA_SHARE = 0.2
+#: An artefact comes and goes by chance if the base alone has it in this many prompts.
+CHANCE_PROMPTS = 3
 
 
 @dataclass(frozen=True)
@@ -180,6 +192,47 @@ def _is_secondary_without_loss(outcome: Outcome, paired: PairedValues) -> bool:
     if outcome.status != UNDECIDED or outcome.metric.removesuffix(DIS) not in SECONDARY:
         return False
     return outcome.bound is None or outcome.bound <= 0 or paired.base_against_itself
+
+
+def decide_artefacts(gates: Gates, counts: Mapping[str, PairedCounts]) -> dict[str, str]:
+    """The status of each artefact's count, before the gates' `allow` applies."""
+    alpha = gates.share * (1 - gates.level)
+    proven = [name for name in counts if _is_proven(name, counts, alpha)]
+    if not proven:  # a ruined sample hides its other artefacts, and must not excuse the most frequent of them
+        with_ruined = {name: _with_ruined(paired, counts) for name, paired in counts.items()}
+        proven = [name for name in counts if _is_proven(name, with_ruined, alpha)]
+        proven = sorted(proven, key=lambda name: (-counts[name].rise, name))[:1]
+    statuses = {}
+    for name, paired in counts.items():
+        is_obvious = paired.rise > OBVIOUS_RISE
+        exceeds_allowance = paired.rise > max(ALLOWED_RISE, ALLOWED_GROWTH * paired.base.mean()) - ROUNDING
+        if exceeds_allowance and (name in proven or (is_obvious and ARTEFACTS[name].sure)):
+            statuses[name] = FAILED
+        else:
+            statuses[name] = UNDECIDED if is_obvious else PASSED
+    return statuses
+
+
+def _is_proven(name: str, counts: Mapping[str, PairedCounts], alpha: float) -> bool:
+    """Whether nearly all samples have an artefact, or a sign test over prompts shows that it has risen.
+
+    The tests share `alpha` (Bonferroni), but only with the artefacts of their kind that come and go by chance. So a
+    further artefact of the student never makes another test stricter.
+    """
+    paired, is_paired = counts[name], ARTEFACTS[name].paired
+    if paired.rise <= OBVIOUS_RISE:
+        of_its_kind = [other for other in counts if other != name and ARTEFACTS[other].paired == is_paired]
+        by_chance = sum(counts[other].better >= CHANCE_PROMPTS for other in of_its_kind)
+        alpha *= (PAIRED_ALPHA_SHARE if is_paired else 1 - PAIRED_ALPHA_SHARE) / (1 + by_chance)
+    return paired.p <= alpha or of_nearly_all(paired.base, paired.student)
+
+
+def _with_ruined(paired: PairedCounts, counts: Mapping[str, PairedCounts]) -> PairedCounts:
+    """An artefact that has risen, counted as if each ruined sample had it too."""
+    if paired.worse > paired.better:
+        for ruined in (counts[name] for name in RUINED if name in counts):
+            paired = replace(paired, base=paired.base | ruined.base, student=paired.student | ruined.student)
+    return paired
 
 
 def failed_guards(outcomes: Sequence[Outcome]) -> list[str]:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from ...artefacts.detectors import MISSING
 from ...media.manifest import MAX_DAMAGED_SHARE
+from ...stats import sign_test
 from ..align.aligned_results import AlignedResults
 from ..gate_files import Gates
-from .artefact_counts import MISSING, ArtefactCount, chance
+from .artefact_counts import ArtefactCount
 from .gates import FAILED, PASSED
 
 
@@ -24,17 +26,16 @@ def count_missing(results: AlignedResults, gates: Gates) -> tuple[ArtefactCount,
     if not absent and len(damaged) <= MAX_DAMAGED_SHARE * total * results.student.may_lack_prompts:
         return ()
     missing = len(absent) + len(damaged)
-    return (
-        ArtefactCount(
-            name=MISSING,
-            what="clips" if any(row["frames"] not in ("0", "1") for row in results.base.items) else "images",
-            says=" or ".join(["are missing"] * bool(absent) + ["cannot be read"] * bool(damaged)),
-            of=total,
-            base=0,
-            student=missing,
-            prompts=tuple(dict.fromkeys([*absent, *damaged])),
-            p=chance(missing, 0),
-            notable=True,
-            status=PASSED if MISSING in (gates.allow or ()) else FAILED,
-        ),
+    count = ArtefactCount(
+        name=MISSING,
+        what=results.what,
+        says=" or ".join(["are missing"] * bool(absent) + ["cannot be read"] * bool(damaged)),
+        of=total,
+        base=0,
+        student=missing,
+        prompts=tuple(dict.fromkeys([*absent, *damaged])),
+        p=sign_test(missing, 0),
+        notable=True,
+        status=PASSED if gates.allows(MISSING) else FAILED,
     )
+    return (count,)

@@ -18,13 +18,12 @@ from ..gate_files import NOT_WORSE, Gates, check_margin, check_suite, default_ga
 from ..voting.votes import Ballots, count_votes
 from .artefact_counts import count_artefacts
 from .caveats import WITHOUT_FIRST_BASELINE, caveats_of, why_one_sided
-from .changes import by_loss, change_of
+from .changes import by_loss, change_of, tone_of
 from .comparison import SCHEMA_VERSION, Change, Comparison, ResultOrigin
 from .coverage import coverage_of
 from .distance import distance_to_base
 from .gates import Outcome, decide, decide_speed
 from .missing_samples import count_missing
-from .tone import tone_of
 
 
 def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None = None) -> Comparison:

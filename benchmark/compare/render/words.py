@@ -20,6 +20,7 @@ UNGUARDED = "nothing here checks that the samples show their prompts: look at th
 ARTEFACT_CAVEAT = "artefacts also raise motion and diversity"
 SAME_FILES = "both folders hold the same files: was the student's LoRA applied?"
 DIGITS = 2  # significant digits of a change
+LARGE_CHANGE = 1.2  # the factor from which the headline names a clear change of tone
 MAX_KNOWN_FACTOR = 10  # a change is "unknown" if its interval includes both 0 and this factor
 #: How a sentence says which of a metric's two rows it is about.
 ROW_WORDS = {TYPICAL: "in the typical prompt ", AT_EQUAL_CONTRAST: "at equal contrast "}
@@ -76,7 +77,11 @@ def verdict_words(comparison: Comparison) -> str:
 
 def tone_words(comparison: Comparison) -> str:
     """The clear and large changes of tone, such as "it has 32 % more colour"; empty if there is none."""
-    changes = [str(tone) for tone in comparison.tone if tone.is_notable]
+    changes = []
+    for tone in comparison.tone:
+        is_clear = tone.interval is not None and (tone.interval.low > 0 or tone.interval.high < 0)
+        if is_clear and not 1 / LARGE_CHANGE < 1 + tone.change < LARGE_CHANGE:
+            changes.append(f"{100 * abs(tone.change):.0f} % {'more' if tone.change > 0 else 'less'} {tone.name}")
     return f"it has {with_and(changes)}" if changes else ""
 
 

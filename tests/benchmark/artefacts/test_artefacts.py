@@ -12,12 +12,13 @@ import cv2
 import numpy as np
 import pytest
 
+import pdmd
 from pdmd.benchmark.artefacts.clip_statistics import ClipStatistics
 from pdmd.benchmark.artefacts.detectors import ARTEFACTS, Samples, find_artefacts
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.compare.align.comparable import with_same_ids
 from pdmd.benchmark.compare.gate_files import default_gates
-from pdmd.benchmark.compare.judge.artefact_counts import certainly_more, chance, count_artefacts
+from pdmd.benchmark.compare.judge.artefact_counts import count_artefacts
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_video
@@ -145,13 +146,6 @@ def test_portraits_that_look_alike_are_no_strangers() -> None:
     assert not ARTEFACTS["stranger"].find(Samples(student, base)).any()
 
 
-def test_a_count_without_enough_differences_does_not_hide_another() -> None:
-    assert chance(5, 0) == 1 / 32
-    assert certainly_more({"still": (5, 0), "cut": (1, 0), "noisy": (2, 2)}, 0.05) == {"still"}
-    assert certainly_more({"still": (5, 0), "cut": (3, 4)}, 0.05) == set()
-    assert certainly_more({"still": (4, 0)}, 0.05) == set()
-
-
 @pytest.mark.integration
 def test_clips_that_stand_still_are_counted_and_named(tmp_path) -> None:
     for folder, still in (("base", 0), ("student", 5)):
@@ -183,8 +177,10 @@ def test_clips_that_stand_still_are_counted_and_named(tmp_path) -> None:
     answer = compare(*files, lenient)
     assert not answer.failed
     assert "5 of 8 clips stand still" in answer.summary[0]
+    lenient.write_text('allow = ["stil"]\n[gate.optical_flow_dis]\nmargin = 0.95\n')
     with pytest.raises(UserError, match="did you mean 'still'"):
-        count_artefacts(both, replace(gates, allow=("stil",)))
+        pdmd.compare(tmp_path / "base", tmp_path / "student", gates=lenient, out=tmp_path / "refused")
+    assert not (tmp_path / "refused").exists()
     older = replace(old, items=[{key: value for key, value in row.items() if key != "look"} for row in old.items])
     assert count_artefacts(with_same_ids(older, new), gates) == ()
 

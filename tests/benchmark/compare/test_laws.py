@@ -17,11 +17,10 @@ from rich.console import Console
 
 import pdmd
 from pdmd.benchmark.compare.gate_files import NON_INFERIOR, default_gates
-from pdmd.benchmark.compare.judge.artefact_counts import certainly_more
 from pdmd.benchmark.compare.judge.distance import distance_over_prompts
-from pdmd.benchmark.compare.judge.gates import FAILED, PASSED, UNDECIDED, WORST_FIRST, decide, worst
+from pdmd.benchmark.compare.judge.gates import FAILED, PASSED, UNDECIDED, WORST_FIRST, decide, decide_artefacts, worst
 from pdmd.benchmark.compare.render import comparison_page, formats, tables
-from pdmd.benchmark.paired_tests import PairedValues
+from pdmd.benchmark.paired_tests import PairedCounts, PairedValues
 from pdmd.media import write_png
 from tests.benchmark.compare.test_compare import write
 
@@ -129,10 +128,24 @@ def test_more_contrast_never_improves_a_verdict() -> None:
         assert verdict(base, with_contrast, contrast_gain=gain) == before
 
 
+def failed_artefacts(**worse_and_better: tuple[int, int]) -> set[str]:
+    """Which artefacts fail, if so many of 20 prompts have them only in the student and only in the base."""
+    prompts, counts = np.arange(20), {}
+    for name, (worse, better) in worse_and_better.items():
+        counts[name] = PairedCounts(prompts >= 20 - better, prompts < worse, prompts, prompts)
+    return {name for name, status in decide_artefacts(MOTION, counts).items() if status == FAILED}
+
+
 def test_a_further_artefact_never_excuses_another() -> None:
-    assert certainly_more({"still": (5, 0)}, 0.04) == {"still"}
-    assert certainly_more({"still": (5, 0), "flicker": (5, 0)}, 0.04) == {"still", "flicker"}
-    assert certainly_more({"still": (5, 0), "cut": (4, 4)}, 0.04) == set()  # cuts come and go by chance
+    assert failed_artefacts(still=(4, 0)) == set()
+    assert failed_artefacts(still=(5, 0)) == {"still"}
+    assert failed_artefacts(still=(5, 0), flicker=(5, 0)) == {"still", "flicker"}
+    assert failed_artefacts(still=(5, 0), cut=(1, 0), noisy=(2, 2)) == {"still"}
+    assert failed_artefacts(still=(5, 0), cut=(4, 4)) == set()  # cuts come and go by chance
+
+
+def test_an_artefact_that_is_detected_against_a_partner_needs_more_prompts() -> None:
+    assert (failed_artefacts(soft=(6, 0)), failed_artefacts(soft=(7, 0))) == (set(), {"soft"})
 
 
 def scene(number: int, side: int = 128) -> np.ndarray:
