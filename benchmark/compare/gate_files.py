@@ -121,6 +121,8 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
     if not file.gate and file.min_speedup is None:
         raise UserError(f"gates {where}: there is no gate; write [gate.METRIC] and a margin")
     for name, row in file.gate.items():
+        if not spec(name).by_prompt:
+            raise UserError(f"gates {where}: {name} is not a mean over prompts, and a gate can only judge such means")
         if spec(name) is not UNKNOWN_METRIC or row.margin <= 0:  # else the results say how large it may be
             check_margin(where, name, row.margin, spec(name).max_margin)
     for name in file.allow or ():

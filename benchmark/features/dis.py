@@ -22,6 +22,7 @@ PATCH_SIZE, PATCH_STRIDE = 8, 5  # pixels
 #: Of dis-1.
 NOISE_FLOOR = 0.5  # of 255 levels: the effect of rounding to 8 bits
 AGREEMENT = 0.5  # share of the flow's length
+MAJORITY = 5  # of 3 x 3 pixels
 LUMA = np.array([0.299, 0.587, 0.114], np.float32)  # Rec. 601
 #: Of dis-2.
 SIZE = 240  # pixels: the short side is less
@@ -266,7 +267,8 @@ def evident(flow: np.ndarray, luma0: np.ndarray, luma1: np.ndarray) -> np.ndarra
     |I1(x+u) - I0(x)| + NOISE_FLOOR < |I1(x) - I0(x)|."""
     moved = abs(warp(luma1, flow, cv2.INTER_CUBIC) - luma0)
     better = moved + NOISE_FLOOR < abs(luma1 - luma0)
-    return cv2.medianBlur(better.astype(np.uint8), 3) > 0
+    votes = cv2.boxFilter(better.astype(np.uint8), -1, (3, 3), normalize=False, borderType=cv2.BORDER_REPLICATE)
+    return votes >= MAJORITY
 
 
 #: The versions of DIS by name.

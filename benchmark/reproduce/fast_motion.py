@@ -11,7 +11,7 @@ from pathlib import Path
 
 import numpy as np
 
-from pdmd.io.files import write_text
+from pdmd.io.outputs import write_output
 from pdmd.pans.world import speed_and_blur
 
 from .. import features, stats
@@ -98,7 +98,7 @@ Here each prompt also says where the camera starts.
 
 {origin(options)}
 """
-    write_text(page, text)
+    write_output(page, text)
     return page
 
 

@@ -11,7 +11,7 @@ import numpy as np
 from matplotlib.figure import Figure
 
 from pdmd.errors import UserError
-from pdmd.io.files import write_text, write_whole
+from pdmd.io.outputs import write_output, write_plot
 from pdmd.media import contact_sheet, path_inside, read_video
 
 from ..metrics.world.frechet_sprites import MIN_PROMPTS
@@ -77,7 +77,7 @@ are not the benchmark's; `results/{SWEEP}.jsonl` has them.
 
 {origin(options)}
 """
-    write_text(options.out / f"{SWEEP}.md", text)
+    write_output(options.out / f"{SWEEP}.md", text)
     return chosen
 
 
@@ -162,7 +162,7 @@ def plot(table: str, result: PartResult, options: ReproduceOptions) -> Path:
         line[0].set_ylabel(label, rotation=0, ha="right", va="center", fontsize=11)
     for axis, text in zip(axes[0], prompts.values(), strict=True):
         axis.set_title(text, fontsize=11, parse_math=False)
-    write_whole(path, lambda part: figure.savefig(part))
+    write_plot(path, figure)
     return path
 
 

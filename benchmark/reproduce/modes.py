@@ -12,7 +12,7 @@ from pathlib import Path
 import numpy as np
 from matplotlib.figure import Figure
 
-from pdmd.io.files import write_whole
+from pdmd.io.outputs import write_plot
 from pdmd.sample import Guided, load_model
 from pdmd.sample.modes import SAMPLES, measure
 from pdmd.teachers.families.mixture import WEIGHTS, Modes
@@ -119,7 +119,7 @@ def make(options: ReproduceOptions) -> Path:
     for title, pairs in PAIRS.items():
         verdicts.append(Section(title, orderings=judge_seeds(nearness, pairs, MODES), csv_only=title != PAPERS_CLAIMS))
     path = options.out / "modes.md"
-    write_whole(path.with_suffix(".png"), lambda part: plot(results, part))
+    plot(results, path.with_suffix(".png"))
     sections = [*verdicts, means_section(results, options), other_mixtures_section(others, options)]
     return publish(path, TITLE, NOTE, sections, origin(options))
 
@@ -189,4 +189,4 @@ def plot(rows: Results, to: Path) -> None:
     ticks = (-2, -1, 0, 1, 2)
     bar = figure.colorbar(image, ax=axes, ticks=ticks, fraction=0.02)
     bar.ax.set_yticklabels([f"x {2.0**tick:g}" for tick in ticks])
-    figure.savefig(to)
+    write_plot(to, figure)

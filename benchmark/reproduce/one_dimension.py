@@ -16,7 +16,7 @@ from matplotlib.figure import Figure
 from torch import Tensor, nn
 
 from pdmd import flow
-from pdmd.io.files import write_whole
+from pdmd.io.outputs import write_plot
 from pdmd.teachers.families.mixture import MLP, Mixture
 
 from ..report.markdown import grid
@@ -102,7 +102,7 @@ def plot(paths: Mapping[str, Tensor], from_flow: Mapping[str, Sequence[float]], 
         axis.spines[["top", "right"]].set_visible(False)
     axes[0].set_xlim(1, S)
     axes[0].set_ylabel(r"$x_t$")
-    figure.savefig(to)
+    write_plot(to, figure)
 
 
 def make(options: ReproduceOptions) -> Path:
@@ -125,7 +125,7 @@ def make(options: ReproduceOptions) -> Path:
 
     judged = judge_seeds(from_flow, ORDERINGS, FROM_FLOW)
     path = options.out / "figure2.md"
-    write_whole(path.with_suffix(".png"), lambda part: plot(paths, from_flow, part))
+    plot(paths, from_flow, path.with_suffix(".png"))
 
     def cell(distances: Sequence[float]) -> str:
         if not any(distances):

@@ -11,6 +11,7 @@ from matplotlib.figure import Figure
 from PIL import Image, ImageDraw, ImageFont
 
 from pdmd.io.files import write_whole
+from pdmd.io.outputs import write_plot
 from pdmd.pans.world import FPS
 
 from .pans_protocol import Outcome
@@ -41,7 +42,7 @@ def _axes(x_label: str) -> tuple[Figure, Axes]:
 def _save(figure: Figure, axes: Axes, path: Path) -> None:
     axes.set_ylim(bottom=0)
     figure.legend(loc="outside right upper", frameon=False, fontsize=8)
-    write_whole(path, lambda part: figure.savefig(part))
+    write_plot(path, figure)
 
 
 def plot_blur(curves: Mapping[str, Sequence[Outcome]], references: Mapping[str, Outcome], path: Path) -> None:

@@ -154,7 +154,7 @@ def publish(path: Path, title: str, note: str, sections: Sequence[Section], made
     blocks = [f"# {title}", verdict_text(orderings), note]
     blocks += [part.markdown() for part in sections if not part.csv_only]
     write_output(path, "\n\n".join([*blocks, f"{made_by} {links}"]) + "\n")
-    write_text(tests, tests_csv(sections))
+    write_output(tests, tests_csv(sections))
     update_readme(path, title, orderings)
     return path
 

@@ -11,7 +11,7 @@ import pandas as pd
 from matplotlib.figure import Figure
 from scipy import stats
 
-from pdmd.io.files import write_whole
+from pdmd.io.outputs import write_plot
 from pdmd.sprites import grammar
 
 from . import freeze
@@ -118,7 +118,7 @@ def curves(results: Sequence[PartResult], options: ReproduceOptions) -> list[Sec
         judged = judge_part(replace(result.part, rows=methods, claims=CURVE_CLAIMS), means)
         sections.append(Section(title, orderings=judged))
     picture = options.out / "curves.png"
-    write_whole(picture, lambda part: plot_curves(plotted, part))
+    plot_curves(plotted, picture)
     text = f"""![diversity and motion against prompt accuracy]({picture.name})
 
 The numbers are the CFG scales. The bars are standard errors over training seeds."""
@@ -155,7 +155,7 @@ def plot_curves(curves: Mapping[str, Mapping[str, Sequence[Row]]], to: Path) -> 
         axis.set(xlabel=f"prompt accuracy of {media}", ylabel=y_label)
         axis.spines[["top", "right"]].set_visible(False)
     figure.legend(*axis.get_legend_handles_labels(), loc="outside lower center", ncols=len(rows), frameon=False)
-    figure.savefig(to)
+    write_plot(to, figure)
 
 
 #: The additional sections of a table, by its name.

@@ -15,7 +15,7 @@ from typing import Any
 import numpy as np
 from matplotlib.figure import Figure
 
-from pdmd.io.files import write_text, write_whole
+from pdmd.io.outputs import write_output, write_plot
 
 from .. import stats
 from ..report.markdown import grid
@@ -168,7 +168,7 @@ The unit is a forward pass of one sample. A backward pass counts as two.
 
 {origin(options)}
 """
-    write_text(page, text)
+    write_output(page, text)
     return page
 
 
@@ -245,4 +245,4 @@ def plot(replicates: Replicates, rows: Sequence[str], path: Path) -> None:
         axis.set_ylim(len(rows) - 0.5, -0.5)
         axis.tick_params(labelsize=9, left=False)
         axis.spines[["top", "right", "left"]].set_visible(False)
-    write_whole(path, lambda part: figure.savefig(part))
+    write_plot(path, figure)

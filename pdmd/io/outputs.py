@@ -15,10 +15,13 @@ import sys
 from collections.abc import Callable, Iterator
 from itertools import count
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, warn
-from pdmd.io.files import check_place, is_device, parse_json, temporary_path, write_text
+from pdmd.io.files import check_place, is_device, parse_json, temporary_path, write_text, write_whole
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
 
 EARLIER = "earlier"
 #: The metadata by which pdmd knows its plots.
@@ -36,13 +39,15 @@ COMPARISONS = (
     PAGE + rb'.*<p class="quiet">pdmd compare ',
     PAGE + rb".*<title>[^<]*, as sets of \d+ and \d+ images",
 )
-#: Every page and plot, and the Markdown of results, of unconditional models and of the paper's tables.
+#: Every page and plot, the Markdown of results and of unconditional models, and the paper's tables.
 OTHER_REPORTS = (
     PAGE,
     rb"\x89PNG.{,64}tEXtSoftware\0pdmd",
     rb"# .*\n\| model \| n \|.*\nBrackets: 95 % confidence intervals over ",
     rb"## \d+ images of each model against ",
     rb"# .*\[Legend\]\(README\.md#how-to-read-the-pages\)",
+    rb"# .*\n`[^\n]*pdmd reproduce [^\n]*`, commit [^\n]*\.\s*\Z",
+    rb"section,ordering,metric,n,lead \(95 % interval\),d,p over prompts,",
 )
 #: Keys by which JSON is known.
 COMPARISON_KEYS = {"schema_version", "outcomes", "changes"}
@@ -173,6 +178,12 @@ def write_output(path: Path, text: str) -> None:
     """Write text where a user may have a file of the same name. Raises UserError if it cannot be written."""
     with keeping_earlier(path) as file:
         write_text(file, text)
+
+
+def write_plot(path: Path, figure: Figure) -> None:
+    """Write a PNG where a user may have a file of the same name. Raises UserError if it cannot be written."""
+    with keeping_earlier(path) as file:
+        write_whole(file, lambda part: figure.savefig(part, metadata=PLOT_METADATA))
 
 
 @contextlib.contextmanager

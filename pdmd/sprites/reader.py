@@ -154,9 +154,11 @@ def _objects(cover: np.ndarray) -> list[_Object]:
         inside = labels == i
         if inside.sum() < MIN_AREA:
             continue
-        near = ndimage.binary_dilation(inside) & ((labels == i) | (labels == 0))
+        padded = np.pad(inside, 1)  # SciPy's dilation and erosion are slow on small pictures
+        neighbours = padded[:-2, 1:-1], padded[2:, 1:-1], padded[1:-1, :-2], padded[1:-1, 2:]
+        near = inside | (np.any(neighbours, axis=0) & (labels == 0))
         weight = np.where(near, cover, 0)
-        weight[ndimage.binary_erosion(inside)] = 1.0  # the texture lowers the coverage inside
+        weight[inside & np.all(neighbours, axis=0)] = 1.0  # the texture lowers the coverage inside
         area = weight.sum()
         y, x = ndimage.center_of_mass(weight)
         centre, radius = np.array([x, y]) + 0.5, float(np.sqrt(area / np.pi))

@@ -38,6 +38,20 @@ def test_the_page_comes_from_the_saved_results_without_any_training(cli, tmp_pat
     assert re.search("trained: 0.*redrew", capfd.readouterr().out)
 
 
+@pytest.mark.integration
+def test_a_user_s_files_move_aside_and_the_table_s_own_files_are_replaced(cli, tmp_path):
+    out = tmp_path / "out"
+    (out / "results").mkdir(parents=True)
+    for name in "results/fast-motion.jsonl", "fast-motion.webp", "fast-motion-blur.png":
+        shutil.copy(PAPER / name, out / name)
+    for name in "fast-motion.md", "fast-motion-speed.png":
+        (out / name).write_text("# My own\n")
+    for runs in "runs", "other-runs":  # the page names its command, so the second page differs
+        assert cli("reproduce", "fast-motion", "--out", "out", "--runs", runs) == 0
+    kept = {file.name: file.read_text() for file in out.glob("*.earlier*")}
+    assert kept == {"fast-motion.md.earlier": "# My own\n", "fast-motion-speed.png.earlier": "# My own\n"}
+
+
 def test_readme_has_the_pages_figures():
     """README's columns are the page's motion and blur, without intervals."""
     cells = [line[2:-2].split(" | ") for line in rows_of(PAPER / "fast-motion.md")]

@@ -37,7 +37,7 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
     results = aligned.results
     judged = [outcome.metric for outcome in outcomes if outcome.status != NOT_MEASURED]
     return (
-        *_stale_result(results),
+        *_stale_results(results),
         *_open_question(results, gates, judged),
         *_skipped_gates(results, [gate for gate in gates.gates if gate.metric not in judged]),
         *_rough_gates(aligned, judged),
@@ -57,9 +57,10 @@ def why_one_sided(results: AlignedResults, metric: str) -> str:
     return f"the {lacking[0]} was measured without it" if len(lacking) == 1 else ""
 
 
-def _stale_result(results: AlignedResults) -> Iterator[str]:
-    if error := why_stale(results.student.path):
-        yield f"the student's result is from an earlier run (its last benchmark ended with: {error})"
+def _stale_results(results: AlignedResults) -> Iterator[str]:
+    for side, saved in ("base", results.base), ("student", results.student):
+        if error := why_stale(saved.path):
+            yield f"the {side}'s result is from an earlier run (its last benchmark ended with: {error})"
 
 
 def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str]) -> Iterator[str]:

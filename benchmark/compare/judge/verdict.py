@@ -116,10 +116,6 @@ def _check_gates(gates: Gates, results: AlignedResults) -> None:
     computed |= {name for name in MISSING_REASON_FROM if can_compare(results.base, name)}
     others = [gate for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
     for gate in others:
-        if not spec(gate.metric).by_prompt:
-            raise UserError(
-                f"gates {gates.source}: {gate.metric} is not a mean over prompts, and a gate can only judge such means"
-            )
         if gate.metric not in computed and not gate.optional:
             raise UserError(
                 f"gates {gates.source}: neither result has {gate.metric!r}; {suggest(gate.metric, sorted(computed))}"

@@ -116,7 +116,8 @@ def test_a_failed_benchmark_marks_its_earlier_result_until_it_succeeds(cli) -> N
     Path("student").rename("away")
     command = "bench", "--suite", "diversity", "--media", "student", "--out", "out"
     assert cli(*command) == 2
-    assert "earlier run" in only_caveat(compare(*RESULTS))
+    assert "the student's result is from an earlier run" in only_caveat(compare(*RESULTS))
+    assert "the base's result is from an earlier run" in only_caveat(compare(*reversed(RESULTS)))
     Path("away").rename("student")
     assert compare().caveats == (THUMBNAILS,)
 
