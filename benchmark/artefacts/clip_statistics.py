@@ -144,7 +144,7 @@ def image_statistics(image: np.ndarray) -> dict[str, float | str]:
 
 def nearby(values: np.ndarray, reach: int) -> tuple[np.ndarray, np.ndarray]:
     """The largest of up to `reach` values before each one, and after it: both (n,)."""
-    padded = np.pad(values, reach)
+    padded = np.concatenate([np.zeros(reach), values, np.zeros(reach)])
     windows = np.stack([padded[i : i + len(values)] for i in range(2 * reach + 1)])
     return windows[:reach].max(axis=0), windows[reach + 1 :].max(axis=0)
 

@@ -114,8 +114,9 @@ def tone(frame: np.ndarray) -> dict[str, float]:
     colour, green = high - low, 0.0
     lit = high > LIT_LEVEL
     if lit.mean() > 1 / TONE_SAMPLES:
-        grey = colour[lit] / high[lit]
-        red, lime, blue = pixels[lit][grey <= percentiles(grey, 25)[0]].mean(axis=0) + 1
+        saturation = colour / np.maximum(high, 1)
+        is_grey = lit & (saturation <= percentiles(saturation[lit], 25)[0])
+        red, lime, blue = channels @ is_grey / is_grey.sum(dtype=np.float32) + 1
         green = float(np.log2(lime**2 / (red * blue)))
     dark, light = percentiles(pixels @ LUMA, 1, 99)
     return {
@@ -146,8 +147,7 @@ def grid(steps: Sequence[np.ndarray]) -> float:
     for along_axis in steps:
         profile = np.minimum(along_axis, MAX_STEP).mean(axis=0, dtype=np.float32)
         above = profile[1:-1] - (profile[:-2] + profile[2:]) / 2
-        border = np.arange(2, len(profile))
-        wider.append([above[border % side == 0].mean() for side in CELLS])
+        wider.append([above[side - 2 :: side].mean() for side in CELLS])
     return float(np.mean(wider, axis=0).max())
 
 

@@ -36,11 +36,11 @@ def read(frames: np.ndarray) -> Reading:
     if frames.shape[1:3] != (SIZE, SIZE):
         raise ValueError(f"frames of pans are {SIZE} x {SIZE}, not {frames.shape[2]} x {frames.shape[1]}")
     clip = np.ascontiguousarray(frames.transpose(0, 3, 1, 2)) / 255
-    errors = np.sqrt(np.square(_row_colours() - clip.mean((0, -1))).mean((1, 2)))
+    errors = np.sqrt(np.square(_row_colours() - clip.mean((0, -1)).astype(np.float32)).mean((1, 2)))
     number = int(errors.argmin())
     if errors[number] > MAX_SCENE_ERROR:
         return Reading(dict.fromkeys(FACTORS), None)
-    cross_spectrum = (np.fft.rfft(panoramas()[number]) * np.fft.rfft(clip).conj()).sum((1, 2))
+    cross_spectrum = np.einsum("cyk,fcyk->fk", np.fft.rfft(panoramas()[number]), np.fft.rfft(clip).conj())
     positions = np.fft.irfft(cross_spectrum, SUBPIXELS * SIZE).argmax(-1) / SUBPIXELS
     heading = FACTORS["heading"][int(positions[0] / SIZE * len(FACTORS["heading"]))]
     steps = (np.diff(positions) + SIZE / 2) % SIZE - SIZE / 2

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import cache
 
 import numpy as np
+from numpy.typing import ArrayLike
 
 from pdmd.pans.grammar import SCENES
 
@@ -34,11 +35,15 @@ LANDS = {
 RIDGES = (33, 43, 54)
 
 
+@cache
+def _spectrum(rows: float, columns: float) -> np.ndarray:
+    cycles = np.fft.fftfreq(SIZE, 1 / SIZE)
+    return np.exp(-((cycles[:, None] / rows) ** 2) - (cycles / columns) ** 2)
+
+
 def _noise(rng: np.random.Generator, rows: float, columns: float) -> np.ndarray:
     """Periodic noise (SIZE, SIZE) of variance 1, with up to about this many cycles down and across."""
-    cycles = np.fft.fftfreq(SIZE, 1 / SIZE)
-    weights = np.exp(-((cycles[:, None] / rows) ** 2) - (cycles / columns) ** 2)
-    noise = np.fft.ifft2(np.fft.fft2(rng.standard_normal((SIZE, SIZE))) * weights).real
+    noise = np.fft.ifft2(np.fft.fft2(rng.standard_normal((SIZE, SIZE))) * _spectrum(rows, columns)).real
     return (noise - noise.mean()) / noise.std()
 
 
@@ -53,20 +58,25 @@ def _outline(land: str, peaks: int, rng: np.random.Generator) -> np.ndarray:
     return heights * (1 - np.abs(2 * (position % 1) - 1))
 
 
+def _colour(rgb: ArrayLike) -> np.ndarray:
+    """A colour that broadcasts over a picture: (3, 1, 1)."""
+    return np.reshape(rgb, (3, 1, 1))
+
+
 def _paint(picture: np.ndarray, colour: np.ndarray, opacity: np.ndarray) -> np.ndarray:
-    return picture + opacity.clip(0, 1)[..., None] * (colour - picture)
+    return picture + opacity.clip(0, 1) * (colour - picture)
 
 
 def panorama(number: int) -> np.ndarray:
-    """The scene with this number, (SIZE, SIZE, 3) from 0 to 1. Its left edge continues its right edge."""
+    """The scene with this number, (3, SIZE, SIZE) from 0 to 1. Its left edge continues its right edge."""
     scene, rng = SCENES[number], np.random.default_rng(number)
-    zenith, horizon, tint, sun = map(np.array, LIGHT[scene["time"]])
+    zenith, horizon, tint, sun = map(_colour, LIGHT[scene["time"]])
     own_colour, own_share, peaks, height = LANDS[scene["land"]]
-    ground = tint * (own_share * np.array(own_colour) + (1 - own_share) * np.array(SEASONS[scene["season"]]))
-    y, x = np.mgrid[:SIZE, :SIZE]
+    ground = tint * (own_share * _colour(own_colour) + (1 - own_share) * _colour(SEASONS[scene["season"]]))
+    y, x = np.ogrid[:SIZE, :SIZE]
     cloud, mist = 0.55 * horizon + 0.45 * tint, 0.5 * horizon + 0.35 * tint
 
-    picture = _paint(np.broadcast_to(zenith, (SIZE, SIZE, 3)), horizon, y / RIDGES[0])
+    picture = _paint(np.broadcast_to(zenith, (3, SIZE, SIZE)), horizon, y / RIDGES[0])
     if scene["time"] == "night":
         picture = _paint(picture, sun, 0.7 * (rng.random((SIZE, SIZE)) > 0.985))
     from_sun = np.hypot(x - SIZE / 2, y - rng.uniform(8, 15))
@@ -76,7 +86,7 @@ def panorama(number: int) -> np.ndarray:
     for depth, row in enumerate(RIDGES):
         top = row + height * (0.35 - _outline(scene["land"], peaks + depth % 2, rng)) * (1 - 0.15 * depth)
         shade = 1.05 - 0.14 * depth - 0.012 * (y - top).clip(0) + 0.045 * _noise(rng, 14, 9)
-        colour = _paint(ground * shade[..., None], horizon, np.array(0.4 - 0.2 * depth))
+        colour = _paint(ground * shade, horizon, np.array(0.4 - 0.2 * depth))
         if scene["land"] == "rooftops":
             windows = (x % 4 == 1) & (y % 4 == 1) & (y > top + 1) & (rng.random((SIZE, SIZE)) > 0.5)
             colour = _paint(colour, sun, 0.6 * windows)
@@ -89,4 +99,4 @@ def panorama(number: int) -> np.ndarray:
 @cache
 def panoramas() -> np.ndarray:
     """All scenes, (len(SCENES), 3, SIZE, SIZE)."""
-    return np.stack([panorama(number).transpose(2, 0, 1) for number in range(len(SCENES))]).astype(np.float32)
+    return np.stack([panorama(number) for number in range(len(SCENES))]).astype(np.float32)
