@@ -20,7 +20,7 @@ if TYPE_CHECKING:  # `import pdmd` needs no torch
     from pdmd.teachers.sources.names import ModelSource
 
 #: Fields of a Request that no option of the command has.
-REQUEST_SETTINGS = ("codec", "command", "media_first", "name_patterns", "needed", "reports", "shard")
+REQUEST_SETTINGS = ("codec", "command", "gated", "media_first", "name_patterns", "needed", "reports", "shard")
 
 
 def bench(

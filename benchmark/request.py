@@ -59,6 +59,7 @@ class Request:
     media_first: bool = False  # whether the table of all results begins with `media`, and not with the models
     reports: bool = True  # report.md and report.html beside the numbers
     needed: Sequence[str] = ()  # the metrics with gates; the run fails early if one cannot be measured
+    gated: Sequence[str] = ()  # these and the optional ones; the run fails early if none can be measured
     shard: Shard = ALONE  # the samples that this rank generates
     command: str = field(default_factory=provenance.command)  # the command that repeats the run, for reports
 

@@ -98,11 +98,12 @@ def announce(request: Request, networks: Mapping[str, Any], folders: Sequence[Me
     """Log how each folder's files were matched. Raises UserError if a gate's metric cannot be measured."""
     for media in folders:
         names = make_scorer(request, networks, media.domain).names(media)
-        for name in request.needed:
-            if name not in names:
-                raise UserError(
-                    f"{media.folder}: there is a gate for {name!r}, but no such metric; {suggest(name, names)}"
-                )
+        lacking = [name for name in request.needed if name not in names]
+        if set(request.gated).isdisjoint(names):
+            lacking += request.gated
+        if lacking:
+            name = lacking[0]
+            raise UserError(f"{media.folder}: there is a gate for {name!r}, but no such metric; {suggest(name, names)}")
     if request.reports and not request.quiet:  # a comparison has logged it already
         for media in folders:
             log(f"{media.name}: {how_matched(media)}")

@@ -32,7 +32,8 @@ STANDS_STILL, STOPS_EARLY = 0.9, 0.2  # shares of a clip after its last change
 NEARLY_ALL, MIN_SAMPLES = 0.8, 4
 #: Nobody can see these artefacts in a clip that only creeps.
 MOTION_ARTEFACTS = "still", "halted", "dead", "again", "jerky"
-BRIGHT, MISSING = "bright", "missing"  # the latter is counted in compare/judge/missing_samples.py
+BRIGHT = "bright"
+MISSING = "missing"  # is counted like an artefact, in compare/judge/missing_samples.py
 #: A sample with one of these artefacts cannot show all of its others.
 RUINED = "blank", "static", "still"
 THUMBNAIL = re.compile("[0-9a-f]{64}")
@@ -102,7 +103,7 @@ class Artefact:
     sure           no good sample looks like this, so it needs no statistical test if most samples have it
     rare           good samples hardly ever have it, so two cases are reported if the base has none
     in_twos        samples have it in pairs, so two of them are only one piece of evidence
-    needs          a column that older results lack. Unless both results have it, the artefact is not counted
+    needs          a column that older results lack, by default the thumbnail. It is counted if both results have that
     """
 
     says: str

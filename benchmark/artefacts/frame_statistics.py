@@ -81,7 +81,8 @@ def texture(grey: np.ndarray) -> dict[str, float]:
     sizes = [np.log2(squared_difference(grey, pixels) + EPSILON) for pixels in (1, 2, 4)]
     light = _blocks(grey)
     level = np.sqrt(_blocks(cv2.filter2D(grey, -1, NOISE_KERNEL) ** 2))[(light > CLIPPED[0]) & (light < CLIPPED[1])]
-    slope = cv2.magnitude(*(cv2.Sobel(grey, -1, x, 1 - x, scale=1 / 8) for x in (1, 0)))
+    across, down = (cv2.Sobel(grey, -1, x, 1 - x, scale=1 / 8) for x in (1, 0))
+    slope = np.sqrt(across**2 + down**2)  # cv2.magnitude does not always round equal slopes alike
     steepest = (slope.size - 1) * (100 - EDGE_PERCENTILE) // 100 + 1
     edge = slope >= np.sort(slope, axis=None)[-steepest]
     sudden = float(np.abs(cv2.Laplacian(grey, -1))[edge].mean() / (slope[edge].mean() + 1))
@@ -147,7 +148,7 @@ def grid(steps: Sequence[np.ndarray]) -> float:
     for along_axis in steps:
         profile = np.minimum(along_axis, MAX_STEP).mean(axis=0, dtype=np.float32)
         above = profile[1:-1] - (profile[:-2] + profile[2:]) / 2
-        wider.append([above[side - 2 :: side].mean() for side in CELLS])
+        wider.append([above[side - 2 :: side].mean() for side in CELLS])  # above[i] is the step into pixel i + 2
     return float(np.mean(wider, axis=0).max())
 
 

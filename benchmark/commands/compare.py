@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -11,8 +12,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from pdmd.errors import UserError, check_known, visible
-from pdmd.io.files import as_json, named_files
+from pdmd.errors import UserError, check_known, visible, warn
+from pdmd.io.files import as_json, is_device, named_files
 from pdmd.io.outputs import check_output, json_output, write_output
 
 from ..suites import SUITES
@@ -136,6 +137,7 @@ def compare(
             print(f"--without-fidelity {UNNEEDED}", file=sys.stderr)
         _check_options(as_, names, accept, reason)
         _check_paths(sides, {"--markdown": markdown, "--html": html, "--blind": blind, "--junit": junit}, accept)
+        _warn_of_shared_files({"--markdown": markdown, "--junit": junit, "--json": json, "--html": html})
         ballots = read_ballots(votes) if votes else None
         outputs = Outputs(markdown, html, blind, junit, write_json, fail_if_undecided and not accept)
         if reason is not None:
@@ -147,6 +149,8 @@ def compare(
         needs_pairs, as_sets = bool(blind) or as_ == "pairs", as_ == "sets"
         comparison = as_pairs_or_sets(*sides, gates, not other_noise, ballots, needs_pairs, as_sets, **settings)
         if isinstance(comparison, Comparison):
+            if blind:
+                _check_can_vote(comparison)
             _write_answer(comparison, outputs, has_page=bool(html or _measured_now(comparison, sides)))
             _write_pages(comparison, [baseline, new], outputs, question)
             fails = bool(comparison.failed) or (fail_if_undecided and comparison.verdict == UNDECIDED)
@@ -180,6 +184,24 @@ def _check_paths(sides: Sequence[Path], files: dict[str, Path | None], accept: b
         if side.is_file() and side.suffix.lower() not in (".json", ".npz", ".zip"):
             advice = "put the clips of each model into a folder, and name both folders"
             raise UserError(f"{side} is a single file; {advice}")
+
+
+def _warn_of_shared_files(files: dict[str, Path | None]) -> None:
+    """Warn if two options name one file. `files` are in the order in which they are written."""
+    written: dict[str, str] = {}
+    for option, path in files.items():
+        if path and not is_device(path):
+            place = os.path.abspath(path)
+            if place in written:
+                warn(f"{option} replaces what {written[place]} writes to {path}; name two files to keep both")
+            written[place] = option
+
+
+def _check_can_vote(comparison: Comparison) -> None:
+    """Raises UserError if there is nothing to vote on, so that no answer is written by a command that fails."""
+    from ..compare.voting.blind import blind_pairs
+
+    blind_pairs(comparison.results)
 
 
 def _accept(baseline: Path, new: Path, reason: str, gates: Path | None, same_noise: bool, outputs: Outputs) -> None:

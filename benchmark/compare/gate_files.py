@@ -64,8 +64,8 @@ class Gates:
     forbid: tuple[str, ...] = ()
 
     def allows(self, artefact: str) -> bool:
-        """Whether an artefact never fails. A file gets no new gate: one without `allow` is older than the counts, and
-        any file may be older than `bright`."""
+        """Whether an artefact may pass. A file without `allow` is older than the counts, so only missing samples fail
+        it. Any file may be older than `bright`, which only fails if it is forbidden."""
         allowed = ARTEFACTS if self.allow is None else (*self.allow, BRIGHT)
         return artefact in allowed and artefact not in self.forbid
 

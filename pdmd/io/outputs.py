@@ -46,8 +46,9 @@ OTHER_REPORTS = (
     rb"# .*\n\| model \| n \|.*\nBrackets: 95 % confidence intervals over ",
     rb"## \d+ images of each model against ",
     rb"# .*\[Legend\]\(README\.md#how-to-read-the-pages\)",
-    rb"# .*\n`[^\n]*pdmd reproduce [^\n]*`, commit [^\n]*\.\s*\Z",
-    rb"section,ordering,metric,n,lead \(95 % interval\),d,p over prompts,",
+    rb"# (The methods on fast motion|Learning rates|One-step DMD, SGTS and Phased DMD|Phased DMD against the paper's)"
+    rb".*\n\| --- \|.*\n`[^\n]*pdmd reproduce [^\n]*`, commit [^\n]*\.\s*\Z",
+    rb"section,ordering,metric,n,lead \(95 % interval\),d,[\w ,]*,p after Holm,verdict,reason\r?\n",
 )
 #: Keys by which JSON is known.
 COMPARISON_KEYS = {"schema_version", "outcomes", "changes"}

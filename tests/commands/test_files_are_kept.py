@@ -185,7 +185,7 @@ def before(full_folder, monkeypatch) -> Iterator[Files]:
     """The files of the full folder, which is the working folder."""
     folder, files = full_folder
     monkeypatch.chdir(folder)
-    for name, value in {"STEPS": 3, "EULER_STEPS": 2, "plot": lambda *arguments: arguments[-1].touch()}.items():
+    for name, value in {"STEPS": 3, "EULER_STEPS": 2, "plot": lambda *arguments: None}.items():
         monkeypatch.setattr(f"pdmd.benchmark.reproduce.one_dimension.{name}", value)
     yield files
     restore(files)
@@ -351,6 +351,25 @@ def test_a_failing_model_marks_its_own_result_and_no_other(code: str, marked: st
     Path("models.py").write_text(MODELS + code)
     assert type_in(*shlex.split(OF_MODELS)) == 2
     assert list(Path().rglob("stale.txt")) == [Path(f"sampled/models-{marked}/stale.txt")]
+
+
+def test_optional_gates_of_which_none_can_be_measured_are_refused_before_measuring(before: Files) -> None:
+    gates = "[gate.sharpnes]\nmargin = 0.3\noptional = true\n[gate.optical_flow]\nmargin = 0.2\noptional = true\n"
+    Path("optional.toml").write_text(gates)
+    assert type_in("compare", "base", "student", "--gates", "optional.toml", "--out", "anew") == 2
+    assert changes(before, files_here(), []) == ["optional.toml is new"]
+    Path("optional.toml").write_text(gates.replace("sharpnes", "sharpness"))
+    works("compare base student --gates optional.toml --out anew")
+
+
+def test_a_comparison_with_nothing_to_vote_on_writes_no_answer(before: Files) -> None:
+    assert type_in("compare", "base", "base", "--blind", "same.html", "--markdown", "same.md") == 2
+    assert not Path("same.md").exists()
+
+
+def test_two_outputs_in_one_file_are_named(before: Files, capfd) -> None:
+    works("compare base student --markdown both --json both")
+    assert "--json replaces what --markdown writes to both" in capfd.readouterr().err
 
 
 def test_the_numbers_of_a_dry_run_are_replaced(before: Files) -> None:

@@ -44,12 +44,13 @@ def test_a_user_s_files_move_aside_and_the_table_s_own_files_are_replaced(cli, t
     (out / "results").mkdir(parents=True)
     for name in "results/fast-motion.jsonl", "fast-motion.webp", "fast-motion-blur.png":
         shutil.copy(PAPER / name, out / name)
+    notes = "# My notes\n\n| motion |\n| --- |\n\n`pdmd reproduce fast-motion`, commit 1234abc.\n"
     for name in "fast-motion.md", "fast-motion-speed.png":
-        (out / name).write_text("# My own\n")
+        (out / name).write_text(notes)
     for runs in "runs", "other-runs":  # the page names its command, so the second page differs
         assert cli("reproduce", "fast-motion", "--out", "out", "--runs", runs) == 0
     kept = {file.name: file.read_text() for file in out.glob("*.earlier*")}
-    assert kept == {"fast-motion.md.earlier": "# My own\n", "fast-motion-speed.png.earlier": "# My own\n"}
+    assert kept == {"fast-motion.md.earlier": notes, "fast-motion-speed.png.earlier": notes}
 
 
 def test_readme_has_the_pages_figures():

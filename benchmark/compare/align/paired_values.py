@@ -166,16 +166,19 @@ def pair_over_shared_samples(results: AlignedResults, metric: str) -> PairedValu
     before, after = statistic_by_prompt(results, metric)
     base = np.array([before.get(key, stored) for key, stored in zip(paired.ids, paired.base, strict=True)])
     student = np.array([after.get(key, stored) for key, stored in zip(paired.ids, paired.student, strict=True)])
+    gain = _contrast_gain(results, paired.ids) if metric == SHARPNESS else None
+    return replace(paired, base=base, student=student, contrast_gain=gain)
 
+
+def _contrast_gain(results: AlignedResults, ids: Sequence[str]) -> np.ndarray | None:
     before, after = statistic_by_prompt(results, CONTRAST)
-    if metric != SHARPNESS or not (before and after):
-        return replace(paired, base=base, student=student)
-    contrast_gain = [max(after.get(key, 1), 1) / max(before.get(key, 1), 1) for key in paired.ids]
-    return replace(paired, base=base, student=student, contrast_gain=np.array(contrast_gain))
+    gains = [max(after.get(key, 1), 1) / max(before.get(key, 1), 1) for key in ids]
+    return np.array(gains) if before and after else None
 
 
 def statistic_by_prompt(results: AlignedResults, column: str) -> tuple[dict[str, float], dict[str, float]]:
-    """Each prompt's mean of a column of items.csv, in the base and the student, over the samples that both have."""
+    """Each prompt's mean of a column of items.csv, in the base and the student, over the samples that both have.
+    `pictures_alike` is computed anew from their thumbnails."""
     means = []
     for samples in results.samples:
         is_counted = np.array([key_of(row) not in results.black_pairs for row in samples.rows], bool)

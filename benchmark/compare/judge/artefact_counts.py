@@ -14,14 +14,14 @@ from ...paired_tests import PairedCounts
 from ...stats import ROUNDING
 from ..align.aligned_results import AlignedResults
 from ..gate_files import Gates
-from .gates import PASSED, decide_artefacts
+from .gates import ALLOWED_RISE, PASSED, decide_artefacts
 
 #: Sound pairs differ in a paired artefact by chance. It is listed if the sign test's p is at most the first value (four
 #: prompts against none), or at most the second (three against none) if it rose by LISTED_RISE.
 LISTED_P, LISTED_P_IF_FREQUENT, LISTED_RISE = 0.07, 0.13, 1 / 6
 #: The headline also names a rise that is not significant, if the base does not have the artefact at all: from this many
-#: prompts and this share of the samples on. See reports/artefacts.
-HEADLINE, HEADLINE_IF_RARE = (4, 0.25), (2, 0.05)
+#: prompts and this share of the samples on, or from two prompts on for a rare artefact. See reports/artefacts.
+HEADLINE_PROMPTS, HEADLINE_RISE, HEADLINE_PROMPTS_IF_RARE = 4, 0.25, 2
 
 
 @dataclass(frozen=True)
@@ -100,5 +100,5 @@ def _detect(base: Samples, student: Samples) -> dict[str, PairedCounts]:
 
 
 def _is_frequent_and_new(paired: PairedCounts, is_rare: bool) -> bool:
-    prompts, rise = HEADLINE_IF_RARE if is_rare else HEADLINE
+    prompts, rise = (HEADLINE_PROMPTS_IF_RARE, ALLOWED_RISE) if is_rare else (HEADLINE_PROMPTS, HEADLINE_RISE)
     return not paired.base.any() and paired.worse >= prompts and paired.rise > rise - ROUNDING

@@ -52,8 +52,8 @@ class PromptChange:
 @dataclass(frozen=True)
 class Judged:
     """A row of a metric as a change, student minus base, over `n` prompts. `name` tells the two rows of flow or of
-    sharpness apart, and `status` is empty without a gate. `stopped` is how many more prompts stand still in the student
-    than in the base."""
+    sharpness apart, or names an aspect of tone. `status` is empty without a gate. `stopped` is how many more prompts
+    stand still in the student than in the base."""
 
     n: int
     change: float

@@ -6,7 +6,7 @@
 3. The verdict is the worst status of all gates and counts of artefacts. An undecided secondary gate that shows no loss
    does not count.
 4. A count of an artefact fails if it is proven to have risen, and by more than is allowed. An unproven rise by more
-   than half of the samples is undecided.
+   than half of the samples is undecided, or fails if no sound sample looks like that.
 
 One row is enough to fail, so the rows share the rate of false alarms, 1 - level, in the lower ends of their intervals
 (Bonferroni). All rows have to pass, so each upper end has the full rate (intersection-union). Neither end falls if a

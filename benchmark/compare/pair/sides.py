@@ -15,6 +15,7 @@ from ...features.weights import find
 from ...media.folder_files import has_numbered_folders, has_videos
 from ...media.matching.file_names import listed
 from ...media.sample_folder import Media, read_record
+from ...metrics.table import MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS
 from ...report.terminal import log
 from ...results import result
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
@@ -97,6 +98,7 @@ def pair(
         name_patterns=name_patterns,
         reports=False,
         needed=_gated_but_unknown(gates, saved),
+        gated=_gated_unless_known(gates, saved),
         **{"flow": flow} | settings,
     )
     if downscale and request.dynamic_degree == "vbench":
@@ -134,6 +136,16 @@ def _gated_but_unknown(gates: Gates | None, saved: Mapping[Path, SavedResult]) -
     if gates is None:
         return []
     return [name for name in needed(gates) if not any(side.result.metric(name) for side in saved.values())]
+
+
+def _gated_unless_known(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
+    """The metrics of a user's gates. Empty if a saved result has one, or if one compares embeddings, which only
+    measuring shows."""
+    names = [gate.metric for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS] if gates else []
+    for name in names:
+        if name in MISSING_REASON_FROM or any(side.result.metric(name) for side in saved.values()):
+            return []
+    return names
 
 
 def flow_of(saved: SavedResult) -> str | None:

@@ -21,7 +21,7 @@ def magnitude(flow: np.ndarray) -> np.ndarray:
 
 
 def percentiles(values: np.ndarray, *percents: float) -> list[float]:
-    """np.percentile of all values, which is slow on pictures."""
+    """Percentiles of all values, interpolated linearly. On pictures, this is faster than np.percentile."""
     ordered, results = np.sort(values, axis=None), []
     for percent in percents:
         position = percent / 100 * (len(ordered) - 1)
