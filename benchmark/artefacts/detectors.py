@@ -58,7 +58,7 @@ class Samples:
         return self._column(column, of_partners=True)
 
     def has(self, column: str) -> bool:
-        return any(row.get(column) for row in self.rows)
+        return any(row.get(column) or row.get(column + DIS) for row in self.rows)
 
     @cached_property
     def prompts(self) -> np.ndarray:
@@ -103,7 +103,7 @@ class Artefact:
     sure           no good sample looks like this, so it needs no statistical test if most samples have it
     rare           good samples hardly ever have it, so two cases are reported if the base has none
     in_twos        samples have it in pairs, so two of them are only one piece of evidence
-    needs          a column that older results lack, by default the thumbnail. It is counted if both results have that
+    needs          a column that older results lack. Unless both results have it, the artefact is not counted
     """
 
     says: str
@@ -113,7 +113,7 @@ class Artefact:
     sure: bool = False
     rare: bool = False
     in_twos: bool = False
-    needs: str = "look"
+    needs: str = ""
 
 
 def blank(samples: Samples) -> np.ndarray:

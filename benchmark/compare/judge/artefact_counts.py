@@ -91,7 +91,8 @@ def _detect(base: Samples, student: Samples) -> dict[str, PairedCounts]:
     in_base, in_student = find_artefacts(base, student=False), find_artefacts(student)
     detected = {}
     for name, artefact in ARTEFACTS.items():
-        if base.has(artefact.needs) and student.has(artefact.needs) and (in_base[name].any() or in_student[name].any()):
+        is_measured = not artefact.needs or (base.has(artefact.needs) and student.has(artefact.needs))
+        if is_measured and (in_base[name].any() or in_student[name].any()):
             prompts = base.prompt_numbers, student.prompt_numbers
             paired = PairedCounts(in_base[name], in_student[name], *prompts, artefact.in_twos)
             if name != BRIGHT or paired.worse > paired.better:  # else these pairs are counted as `dim`
