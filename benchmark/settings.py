@@ -62,7 +62,7 @@ _SETTINGS_BY_CONVERTER: dict[Callable[[str, Any], Any], str] = {
     as_device: "device",
     as_dtype: "dtype",
     _as_weights: "weights",
-    partial(_one_or_more, convert=as_text): "needed untrained_solver",
+    partial(_one_or_more, convert=as_text): "needed gated untrained_solver",
     partial(_one_or_more, convert=_as_pattern): "name_patterns names",
     partial(_one_or_more, convert=as_name): "lora",
     partial(_one_or_more, convert=as_path): "media",
