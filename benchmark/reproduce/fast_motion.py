@@ -231,7 +231,7 @@ def leads_table(judged: Judged) -> str:
         wins = result.motion.mean() >= AIM and result.blur.mean() <= phased.blur.mean()
         verdict = "yes" if wins else "no"
         lines.append([row.label, *_cells(result), "" if row == PHASED else verdict])
-    return grid(["", "motion", "blur", f"{AIM} % with no more blur"], lines)
+    return grid(["", "motion", "blur", f"{AIM} % of the motion, and no more blur than Phased DMD"], lines)
 
 
 def _sources(judged: Judged) -> str:

@@ -81,7 +81,8 @@ def tone_words(comparison: Comparison) -> str:
     for tone in comparison.tone:
         is_clear = tone.interval is not None and (tone.interval.low > 0 or tone.interval.high < 0)
         if is_clear and not 1 / LARGE_CHANGE < 1 + tone.change < LARGE_CHANGE:
-            changes.append(f"{100 * abs(tone.change):.0f} % {'more' if tone.change > 0 else 'less'} {tone.name}")
+            size = amount(abs(tone.change), Ratio.name, DIGITS)
+            changes.append(f"{size} {'more' if tone.change > 0 else 'less'} {tone.name}")
     return f"it has {with_and(changes)}" if changes else ""
 
 
