@@ -14,8 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError, suggest, visible
-from pdmd.io.files import write_whole
-from pdmd.io.outputs import PLOT_METADATA, keeping_earlier, write_output
+from pdmd.io.outputs import write_output, write_plot
 from pdmd.io.strict import read
 
 from ..media.glimpse import evenly
@@ -231,8 +230,7 @@ def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None
     write_output(paths[0], page)
     if find_spec("matplotlib"):  # an installation for comparing alone lacks it
         paths.append(out / "history.png")
-        with keeping_earlier(paths[1]) as file:
-            write_whole(file, lambda part: plot(by_suite, part))
+        plot(by_suite, paths[1])
     return paths
 
 
@@ -311,4 +309,4 @@ def plot(points: Mapping[str, Sequence[Point]], path: Path) -> None:
         ax.set_title(f"{suite}: {title(curve.name)}" if len(points) > 1 else title(curve.name), fontsize=10, loc="left")
         ax.tick_params(axis="y", labelsize=8)
         ax.spines[["top", "right"]].set_visible(False)
-    figure.savefig(path, metadata=PLOT_METADATA)
+    write_plot(path, figure)

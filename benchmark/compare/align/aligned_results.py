@@ -154,7 +154,7 @@ class AlignedResults:
         correlations = (student.looks * looks(student.partners)).sum(axis=1)
         return bool(np.median(correlations) < OTHER_SCENE)
 
-    @property
+    @cached_property
     def what(self) -> str:
         """The word for the samples."""
         rows = *self.base.items, *self.student.items

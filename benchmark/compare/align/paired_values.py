@@ -225,8 +225,9 @@ def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]
         return {}, {}
     base = _shared_embeddings(results.base, results.readable[0], results.black_pairs)
     student = _shared_embeddings(results.student, results.readable[1], results.black_pairs)
-    shared = [key for key in base if key in student]
-    return {key: base[key] for key in shared}, {key: student[key] for key in shared}
+    base = {prompt: by_seed for prompt, by_seed in base.items() if prompt in student}
+    student = {prompt: student[prompt] for prompt in base}  # in the base's order
+    return base, student
 
 
 def pair_content(results: AlignedResults) -> list[PairedValues]:

@@ -24,7 +24,7 @@ LEAST_VISIBLE = 4.0
 
 def change_of(values: PairedValues, level: float, outcome: Outcome | None = None) -> Change:
     """How a metric changed, with `prompts` left empty. With a gate, it has the intervals that decided the `outcome`."""
-    tails = (1 - level) / 2, (1 - level) / 2
+    tails = _equal_tails(level)
     rows = outcome.rows if outcome and outcome.rows else rows_of(values, tails)
     plain = _as_change(next(row for row in rows if row.name in ("", TYPICAL)), values)
     margin = outcome.margin if outcome else None
@@ -58,8 +58,13 @@ def tone_of(results: AlignedResults, level: float) -> tuple[Judged, ...]:
         student = np.maximum([after[key] for key in ids], LEAST_VISIBLE)
         if ids and max(base.max(), student.max()) > LEAST_VISIBLE:
             values = PairedValues(name, "higher", base, student, scale_name=Ratio.name)
-            tone.append(replace(change_of(values, level).judged, name=name))
+            (row,) = rows_of(values, _equal_tails(level))
+            tone.append(_as_change(replace(row, name=name), values))
     return tuple(tone)
+
+
+def _equal_tails(level: float) -> tuple[float, float]:
+    return (1 - level) / 2, (1 - level) / 2
 
 
 def direction_of(loss: Interval | None, margin: float | None) -> str:

@@ -34,8 +34,10 @@ class Coverage:
 def coverage_of(results: AlignedResults) -> Coverage | None:
     """The student's coverage of the base. None if a result has no DINOv2 embeddings, or if there are too few
     prompts."""
+    if not (can_compare(results.base, CONTENT[0]) and can_compare(results.student, CONTENT[0])):
+        return None
     base, student = content_embeddings(results)
-    if len(base) < MIN_CONTENT_PROMPTS or not can_compare(results.base, CONTENT[0]):
+    if len(base) < MIN_CONTENT_PROMPTS:
         return None
     reference = np.concatenate([list(by_seed.values()) for by_seed in base.values()])
     samples = np.concatenate([list(by_seed.values()) for by_seed in student.values()])

@@ -229,10 +229,14 @@ def _is_proven(name: str, counts: Mapping[str, PairedCounts], alpha: float) -> b
 
 def _with_ruined(paired: PairedCounts, counts: Mapping[str, PairedCounts]) -> PairedCounts:
     """An artefact that has risen, counted as if each ruined sample had it too."""
-    if paired.worse > paired.better:
-        for ruined in (counts[name] for name in RUINED if name in counts):
-            paired = replace(paired, base=paired.base | ruined.base, student=paired.student | ruined.student)
-    return paired
+    if paired.worse <= paired.better:
+        return paired
+    in_base, in_student = paired.base, paired.student
+    for name in RUINED:
+        if name in counts:
+            in_base = in_base | counts[name].base
+            in_student = in_student | counts[name].student
+    return replace(paired, base=in_base, student=in_student)
 
 
 def failed_guards(outcomes: Sequence[Outcome]) -> list[str]:

@@ -129,7 +129,8 @@ def test_more_contrast_never_improves_a_verdict() -> None:
 
 
 def failed_artefacts(**worse_and_better: tuple[int, int]) -> set[str]:
-    """Which artefacts fail, if so many of 20 prompts have them only in the student and only in the base."""
+    """The artefacts that fail in a comparison of 20 prompts. Each argument gives two counts for an artefact: the
+    prompts in which only the student has it, and the prompts in which only the base has it."""
     prompts, counts = np.arange(20), {}
     for name, (worse, better) in worse_and_better.items():
         counts[name] = PairedCounts(prompts >= 20 - better, prompts < worse, prompts, prompts)
