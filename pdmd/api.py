@@ -84,6 +84,8 @@ def distill(
     )
     # While a module trains, only the user's code draws from the global generators.
     with restoring_bars(), ordinary_modes(undo_draws=not isinstance(teacher, FlowModel)) as caller:
+        if trainer is not None:
+            job = replace(job, autocast=caller.modes.autocast)
         if on_step is not None:
             job = replace(job, on_step=caller.resumed()(on_step))
         run = run_job(job)[0]

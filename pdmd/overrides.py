@@ -59,8 +59,14 @@ class Overrides:
         """
         enabled = filter(torch.is_autocast_enabled, AUTOCAST_DEVICES)
         self._callers_autocast = {device: torch.get_autocast_dtype(device) for device in enabled}
+        keeps_autocast = not checks.is_built_in(teacher)
+        if keeps_autocast and torch.float16 in self._callers_autocast.values():
+            self.warn_once(
+                "under float16 autocast the gradient of a large latent underflows, since pdmd does not scale the loss; "
+                "use torch.autocast(device, torch.bfloat16), or no autocast"
+            )
         try:
-            with torch.enable_grad(), _autocast(self._callers_autocast, enabled=not checks.is_built_in(teacher)):
+            with torch.enable_grad(), _autocast(self._callers_autocast, enabled=keeps_autocast):
                 yield
         finally:
             self._callers_autocast = {}
@@ -103,7 +109,8 @@ class Overrides:
 
     def _override(self, trainer: Any, name: str) -> Callable[..., Any] | None:
         """The user's method of this name, if any. A subclass may be older than the name, and mean something else."""
-        method, original = getattr(trainer, name), getattr(self._base, name)
+        method = getattr(trainer, name)
+        original = dmd_loss if name == "loss" else getattr(self._base, name)  # a loss may be patched onto the base
         if getattr(method, "__func__", method) is original:
             return None
         arguments = checks.arguments_of(original)

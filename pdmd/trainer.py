@@ -114,7 +114,7 @@ class Trainer:
         if self.done == self.schedule[self.stage].start:
             self.update_ema(0.0)  # the EMA starts here, since weights may have been loaded after the stage began
         self._set_learning_rate()
-        with self._overrides.training_modes(self.teacher):
+        with self._pdmd_overrides.training_modes(self.teacher):
             metrics = self._warm_start_update() if self.stage == WARM_START else self._phase_update()
         self.done += 1
         return metrics
@@ -136,7 +136,7 @@ class Trainer:
 
         # 2. The student descends the difference between the teacher and the critic.
         batch = self._next_batch(plan, phase, rng)
-        loss, gradient = self._overrides.loss(self), self._overrides.student_gradient(self)
+        loss, gradient = self._pdmd_overrides.loss(self), self._pdmd_overrides.student_gradient(self)
         update = update_student(nets, plan, phase, batch, self.accumulate, self._before_micro_batch, loss, gradient)
         if reuse:  # as in DMD2, the last critic update saves a rollout
             gaps.append(update_critic(nets, plan, phase, reused_samples(update)))
@@ -247,18 +247,18 @@ class Trainer:
 
     def state_dict(self) -> dict[str, Any]:
         """A copy of everything that training has changed, for `torch.save`. A subclass can add its own keys."""
-        return self._base_state()
+        return self._pdmd_state()
 
     def load_state_dict(self, state: Mapping[str, Any]) -> None:
         """Resume exactly. Raises UserError if the state is of a trainer with other arguments or networks."""
-        self._load_base_state(state)
+        self._pdmd_load_state(state)
 
-    def _base_state(self) -> dict[str, Any]:
+    def _pdmd_state(self) -> dict[str, Any]:
         state = {name: part.state_dict() for name, part in self._stateful_parts().items()}
         progress = {"done": self.done, "stage": self.stage, "arguments": checks.fixed_arguments(self)}
         return deepcopy({**state, **progress, "ema": self.ema})
 
-    def _load_base_state(self, state: Mapping[str, Any]) -> None:
+    def _pdmd_load_state(self, state: Mapping[str, Any]) -> None:
         checks.check_state(state, self)
         with explained("Trainer: the state does not fit"):
             self.done = self.schedule[state["stage"]].start
@@ -286,10 +286,10 @@ class Trainer:
     def _trainee(self, role: Literal["student", "critic"], net: nn.Module, lr: float) -> Trainee:
         if not any(weights.requires_grad for weights in net.parameters()):
             raise UserError(f"the {role} has no trainable parameters; unfreeze the network that the teacher copies")
-        return Trainee(net, self._overrides.make_optimizer(self, role, net, lr))
+        return Trainee(net, self._pdmd_overrides.make_optimizer(self, role, net, lr))
 
     def _next_batch(self, plan: Plan, phase: Phase, rng: torch.Generator) -> Batch:
-        return self._overrides.draw_batch(self, plan, phase, rng)
+        return self._pdmd_overrides.draw_batch(self, plan, phase, rng)
 
     def _nets(self, phase: Phase) -> Nets:
         return Nets(self.teacher, self.student, self.critic)
@@ -305,7 +305,7 @@ class Trainer:
             updates = self.schedule[self.stage]
             done = self.done - updates.start
             factor = min(1.0, (done + 1) / WARM_UP) * (1 - done / len(updates))
-            with self._overrides.setting_rates(self.student.optimizer, self.stage):
+            with self._pdmd_overrides.setting_rates(self.student.optimizer, self.stage):
                 for group in self.student.optimizer.param_groups:
                     group["lr"] = factor * group.setdefault("initial_lr", group["lr"])
 
@@ -331,12 +331,14 @@ class Trainer:
         return metrics
 
     @cached_property
-    def _overrides(self) -> Overrides:
+    def _pdmd_overrides(self) -> Overrides:
         return Overrides(Trainer)
 
     @cached_property
     def _conditions(self) -> Cond:
-        return self._overrides.in_callers_mode(self.teacher.training_conditions) if self.cond is None else self.cond
+        return (
+            self._pdmd_overrides.in_callers_mode(self.teacher.training_conditions) if self.cond is None else self.cond
+        )
 
     def _check_arguments(self) -> None:
         checks.check_arguments(self)

@@ -10,7 +10,7 @@ import signal
 import sys
 import threading
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -41,6 +41,7 @@ class Job:
     on_step   is called after each update with its metrics and its number
     quiet     prints only warnings
     trainer   a subclass of Trainer, or FILE.py:CLASS
+    autocast  the caller's autocast by type of device, in which that subclass's updates run
     """
 
     method: str | None
@@ -52,6 +53,7 @@ class Job:
     on_step: Callable[[dict[str, float], int], object] | None = None
     quiet: bool = False
     trainer: str | type | None = None
+    autocast: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def continues(self) -> bool:
@@ -286,7 +288,7 @@ def _load(
         job.log(f"the teacher's scheduler puts the student's steps at t = {levels}, whatever shift says")
     if size:
         task.teacher.roomy = advice.fits_all_experts(size, config)
-    return replace(task, trainer=job.own_trainer.cls)
+    return replace(task, trainer=job.own_trainer.cls, autocast=job.autocast)
 
 
 def _check_same_weights(task: Task, name: str) -> None:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import re
 import sys
+import traceback
 import weakref
 from collections.abc import Callable
+from itertools import islice
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -23,10 +25,18 @@ class _WeakModule(ModuleType):
         vars(module)["_pdmd_module"] = module  # so it lives as long as any function that has its globals
 
     def __getattr__(self, name: str) -> Any:
+        if _is_called_by_cloudpickle():  # it then sends the code, and not a name that no worker can import
+            raise AttributeError(name)
         return getattr(self._pdmd_module(), name)
 
     def __setattr__(self, name: str, value: object) -> None:
         setattr(self._pdmd_module(), name, value)
+
+
+def _is_called_by_cloudpickle() -> bool:
+    """joblib, Ray and others have their own copies of it, which may not be imported before the user's function runs."""
+    callers = islice(traceback.walk_stack(sys._getframe(2)), 2)  # it may look a name up through pickle's helper
+    return any("cloudpickle" in frame.f_globals.get("__name__", "") for frame, _ in callers)
 
 
 def _module_name(file: Path) -> str:

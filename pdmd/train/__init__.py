@@ -12,7 +12,7 @@ own_trainer.py         the user's subclass of Trainer: loading it, and its recor
 subclass_checks.py     refuses a subclass with parts that a run would ignore or could not save
 subclass_state.py      a subclass's part of a checkpoint
 subclass_watch.py      logs a subclass's learning rates, and names the state that it does not save
-subclass_values.py     finds the values inside an attribute, for that comparison
+subclass_values.py     the numbers in an attribute, for that comparison
 networks.py            the student's and the critic's networks: full copies or LoRA
 experts.py             a network of the student for each of the teacher's experts
 rounding.py            keeps small updates from being rounded away in bfloat16

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import time
-from contextlib import closing, suppress
+from contextlib import closing, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 
 from pdmd.distributed import processes
 from pdmd.errors import Interrupted, UserError, during
+from pdmd.io.modes import Modes
 from pdmd.io.progress import Bars
 from pdmd.plan import WARM_START
 from pdmd.train import advice, checkpoints, compat
@@ -79,6 +80,7 @@ class _Loop:
         self.trainer = _resumed(run, task, saver) if step else _new_trainer(task)
         self.watch = SubclassWatch(self.trainer)
         self.saved_at = time.monotonic()
+        self.longest_update = 0.0  # in seconds
         task.start.clear()
 
     def all_steps(self) -> RunTrainer:
@@ -108,8 +110,10 @@ class _Loop:
 
         # Train.
         try:
-            with during("a training step"), self.saver.watching(trainer), self.watch.update() as learning_rates:
+            saving = self.saver.watching(trainer, is_short=self.longest_update < GRACE)
+            with during("a training step"), saving, self.watch.update() as learning_rates:
                 row = train_step(trainer)
+            self.longest_update = max(self.longest_update, row["seconds"])
             row = learning_rates | row
             with suppress(Interrupted):  # the update is finished, so the run logs it before it stops
                 row |= monitor.after_step(row)
@@ -172,7 +176,9 @@ class _Loop:
 def train_step(trainer: RunTrainer) -> dict[str, float]:
     """Make the trainer's next update. Returns its metrics, with the seconds that it took."""
     start, done = time.perf_counter(), trainer.done
-    return checked_metrics(trainer, trainer.update(), done) | {"seconds": time.perf_counter() - start}
+    with Modes(autocast=trainer.task.autocast).applied() if trainer.task.autocast else nullcontext():
+        metrics = trainer.update()
+    return checked_metrics(trainer, metrics, done) | {"seconds": time.perf_counter() - start}
 
 
 def _let_signals_stop(task: Task, signals: Signals, saver: Saver) -> None:

@@ -31,12 +31,14 @@ class RunTrainer(Trainer):
     that the stage starts from, for each bucket.
 
     If the task has the user's subclass, that class comes between this one and Trainer. So the methods that users
-    override must not be defined here.
+    override must not be defined here, and a new name begins with `_pdmd_`, since a subclass may have any other.
     """
 
     teacher: Teacher
     #: Set while a checkpoint takes or restores the subclass's state (subclass_state.py).
-    saves_subclass_only = False
+    _pdmd_saves_subclass_only = False
+    #: Whether the subclass has set up attributes in its first update, as it would a scheduler (subclass_watch.py).
+    _pdmd_sets_up_late = False
 
     def __new__(cls, task: Task, done: int = 0) -> RunTrainer:
         combined: Any = cls if task.trainer is Trainer else type(task.trainer.__name__, (cls, task.trainer), {})
@@ -115,11 +117,11 @@ class RunTrainer(Trainer):
         self.pools: dict[Bucket, Pool] = {}
         super().begin_stage()
         check_has_networks(self)
-        self.initial_groups = {}
+        self._pdmd_initial_groups = {}
         if self.task.trainer is not Trainer:
             for role, trainee in self.trainees.items():
                 watch_optimizer(trainee)
-                self.initial_groups[role] = group_settings(trainee.optimizer)
+                self._pdmd_initial_groups[role] = group_settings(trainee.optimizer)
 
     def _next_batch(self, plan: Plan, phase: Phase, rng: torch.Generator) -> Batch:
         """This rank's rows of the batch."""
@@ -181,12 +183,12 @@ class RunTrainer(Trainer):
         batch = self._draw_batch(self.plan, phase, rng, Bucket(self.teacher.frames))
         return self._nets(phase), self.task.batches.own_rows(batch)
 
-    def _base_state(self) -> dict[str, Any]:
-        return {"done": self.done, "stage": self.stage} if self.saves_subclass_only else super()._base_state()
+    def _pdmd_state(self) -> dict[str, Any]:
+        return {"done": self.done, "stage": self.stage} if self._pdmd_saves_subclass_only else super()._pdmd_state()
 
-    def _load_base_state(self, state: Mapping[str, Any]) -> None:
-        if not self.saves_subclass_only:
-            super()._load_base_state(state)
+    def _pdmd_load_state(self, state: Mapping[str, Any]) -> None:
+        if not self._pdmd_saves_subclass_only:
+            super()._pdmd_load_state(state)
 
     @property
     def trainees(self) -> dict[str, Trainee]:

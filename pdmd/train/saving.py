@@ -27,6 +27,8 @@ from pdmd.train.subclass_checks import Group, changed_settings, group_settings
 
 #: The next checkpoint may be this many times as large as the spare one, with a critic and the optimisers' moments.
 MAX_GROWTH = 8
+#: Copying a subclass's state takes about a second per GB. Above this many bytes, it is not done for a short update.
+LARGE_STATE = 2**24
 
 
 class Saver:
@@ -45,11 +47,17 @@ class Saver:
         self.must_finish_update = False
         #: The subclass's state before the current update.
         self._of_subclass = b""
+        self._has_large_state = False
 
     @contextmanager
-    def watching(self, trainer: RunTrainer) -> Iterator[None]:
-        """Follow the optimiser steps of the update in this block."""
-        self._of_subclass = subclass_state.packed(trainer, verify=False) if trainer.done > self.step else b""
+    def watching(self, trainer: RunTrainer, is_short: bool) -> Iterator[None]:
+        """Follow the optimiser steps of the update in this block. If it `is_short`, a signal leaves it time to end."""
+        self._of_subclass = b""
+        if trainer.done > self.step:
+            self.must_finish_update = processes.any_rank(is_short and self._has_large_state)
+            if not self.must_finish_update:
+                self._of_subclass = subclass_state.packed(trainer, verify=False)
+                self._has_large_state = len(self._of_subclass) > LARGE_STATE
         critic_settings: list[Group] = []
         depth = 0  # torch calls the hooks again if an optimiser's step calls that of its parent class
 

@@ -100,7 +100,7 @@ def check_stage_ended(trainer: Trainer) -> None:
 
 
 def group_settings(optimizer: Optimizer) -> list[Group]:
-    """A copy of the settings of each group, with Python's numbers for numpy's."""
+    """A copy of the settings of each group, with Python's numbers and lists for numpy's."""
     return [_copied({**group, "params": None}) for group in optimizer.param_groups]
 
 
@@ -111,7 +111,7 @@ def _copied(value: Any) -> Any:
         return type(value)(map(_copied, value))
     if isinstance(value, Tensor):
         return value.detach().clone()
-    return value.item() if isinstance(value, np.generic) else value
+    return value.tolist() if isinstance(value, np.generic | np.ndarray) else value
 
 
 def changed_settings(optimizer: Optimizer, earlier: Sequence[Group]) -> list[Group]:

@@ -13,7 +13,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import torch
+from torch import Tensor
+from torch.optim import Optimizer
 from torch.utils._pytree import tree_leaves
 
 from pdmd.distributed import processes
@@ -42,11 +45,11 @@ def has_state_dict(trainer: RunTrainer) -> bool:
 @contextmanager
 def _without_base_state(trainer: RunTrainer) -> Iterator[None]:
     """In this block, Trainer's own `state_dict` and `load_state_dict` leave the networks to the checkpoint."""
-    trainer.saves_subclass_only = True
+    trainer._pdmd_saves_subclass_only = True
     try:
         yield
     finally:
-        trainer.saves_subclass_only = False
+        trainer._pdmd_saves_subclass_only = False
 
 
 def added_state(trainer: RunTrainer) -> dict[str, Any]:
@@ -73,19 +76,36 @@ def packed(trainer: RunTrainer, verify: bool = True) -> bytes:
     if trainer.task.trainer is Trainer:
         return b""
     groups, base_rates = {}, {}
-    for role, initial_groups in trainer.initial_groups.items():
-        groups[role] = changed_settings(trainer.trainees[role].optimizer, initial_groups)
+    for role, initial_groups in trainer._pdmd_initial_groups.items():
+        changes = changed_settings(trainer.trainees[role].optimizer, initial_groups)
+        groups[role] = [_plain_settings(trainer, changed) for changed in changes]
         base_rates[role] = [_base_rate(group) for group in initial_groups]
     state = added_state(trainer)
+    content: dict[str, object] = {"state": state, "groups": groups, "base_rates": base_rates}
+    if trainer._pdmd_sets_up_late and not state:
+        content["sets_up_late"] = True
     try:
-        return _stored({"state": state, "groups": groups, "base_rates": base_rates}, verify)
+        return _stored(content, verify)
     except NOT_STORABLE as error:
-        name = type(trainer).__name__
-        where = _unstorable(state, f"{name}.state_dict()") or _unstorable(groups, "param_groups")
+        where = _unstorable(state, f"{type(trainer).__name__}.state_dict()")
         raise UserError(
             f"a checkpoint cannot hold {where or first_line(error)}; convert it to tensors, Python's numbers, strings, "
             "lists or dicts, or give its state_dict()"
         ) from error
+
+
+def _plain_settings(trainer: RunTrainer, group: Group) -> Group:
+    """The settings that a file can hold. Warns of the others."""
+    plain = {}
+    for key, value in group.items():
+        if all(isinstance(leaf, int | float | str | Tensor | None) for leaf in tree_leaves(value)):
+            plain[key] = value
+        else:
+            trainer._pdmd_overrides.warn_once(
+                f"checkpoints do not save {key!r} in an optimiser's group, so a resumed run may differ; keep numbers, "
+                "strings or tensors there"
+            )
+    return plain
 
 
 def _stored(value: object, verify: bool = True) -> bytes:
@@ -115,14 +135,25 @@ def _unstorable(value: object, path: str) -> str:
 
 def restore(trainer: RunTrainer, checkpoint: Path) -> None:
     """Give a trainer, whose networks are loaded, the rest of its state. Warns of anything that is not restored."""
-    name, warn = type(trainer).__name__, trainer._overrides.warn_once
+    name, warn = type(trainer).__name__, trainer._pdmd_overrides.warn_once
     count = len(list(checkpoint.glob("trainer-*.pt")))
     content = _read(checkpoint / file_name(processes.rank() % count), trainer.teacher.device) if count else {}
     state = content.get("state")
 
     has_changed_rate = False
     for role, groups in content.get("groups", {}).items():
-        has_changed_rate |= _restore_groups(trainer, role, groups, content["base_rates"][role])
+        optimizer, initial_groups = trainer.trainees[role].optimizer, trainer._pdmd_initial_groups[role]
+        old_rates = content["base_rates"][role]
+        if not len(optimizer.param_groups) == len(groups) == len(old_rates):
+            warn("an optimiser has other groups than in the checkpoint, so its settings start over")
+            continue
+        for changed, initial_group, old_rate in zip(groups, initial_groups, old_rates, strict=True):
+            is_rescaled = _rescale_rates(changed, old_rate, _base_rate(initial_group))
+            has_changed_rate |= is_rescaled and "initial_lr" in initial_group
+        if content.get("sets_up_late"):
+            _restore_at_first_step(optimizer, groups, initial_groups)
+        else:
+            _restore_groups(optimizer, groups)
     if not state:
         if has_state_dict(trainer):
             warn(f"{checkpoint} was saved without {name}.state_dict, so that state starts over")
@@ -137,12 +168,12 @@ def restore(trainer: RunTrainer, checkpoint: Path) -> None:
         )
     if has_changed_rate:
         warn(f"if {name} restores a scheduler, that may keep the earlier learning rate; metrics.jsonl shows the rates")
-    saved_values = {key: values_in(value) for key, value in state.items()}
+    saved_values = {key: values_in(value, is_saved=True) for key, value in state.items()}
     if has_state_dict(trainer):
         with _without_base_state(trainer):
             trainer.load_state_dict(state)
     restored = added_state(trainer)
-    lost = [repr(key) for key, values in saved_values.items() if values != values_in(restored.get(key))]
+    lost = [repr(key) for key, values in saved_values.items() if values != values_in(restored.get(key), is_saved=True)]
     if lost:
         warn(f"{name}.load_state_dict has not restored {', '.join(lost)} from {checkpoint}; the run continues without")
 
@@ -155,21 +186,36 @@ def _read(file: Path, device: torch.device) -> dict[str, Any]:
         raise UserError(f"checkpoint {file} is damaged: {first_line(error)}; delete its folder, and resume") from error
 
 
-def _restore_groups(trainer: RunTrainer, role: str, changes: list[Group], old_rates: list[Any]) -> bool:
-    """Restore the settings that training has changed in an optimiser's groups. The others stay as `make_optimizer`
-    gives them now, because the user may have changed them. Returns whether a scheduled learning rate was changed."""
-    groups, initial_groups = trainer.trainees[role].optimizer.param_groups, trainer.initial_groups[role]
-    if not len(groups) == len(changes) == len(old_rates):
-        trainer._overrides.warn_once("an optimiser has other groups than in the checkpoint, so its settings start over")
+def _rescale_rates(changed: Group, old_rate: Any, new_rate: Any) -> bool:
+    """If the user resumes with a new learning rate, scale the saved rates with it. Returns whether it is new."""
+    if not old_rate or new_rate == old_rate:
         return False
-    has_changed_rate = False
-    for group, initial_group, changed, old_rate in zip(groups, initial_groups, changes, old_rates, strict=True):
-        new_rate = _base_rate(initial_group)
-        is_new_rate = bool(old_rate and new_rate != old_rate)
-        has_changed_rate |= is_new_rate and "initial_lr" in initial_group
+    for key in changed.keys() & RATES:
+        changed[key] = changed[key] / old_rate * new_rate
+    return True
+
+
+def _restore_groups(optimizer: Optimizer, changes: list[Group]) -> None:
+    """Restore the settings that training has changed. The others stay as `make_optimizer` gives them now."""
+    for group, changed in zip(optimizer.param_groups, changes, strict=False):
         for key, value in changed.items():
-            group[key] = value / old_rate * new_rate if is_new_rate and key in RATES else value
-    return has_changed_rate
+            group[key] = np.array(value) if isinstance(group.get(key), np.ndarray) else value
+
+
+def _restore_at_first_step(optimizer: Optimizer, changes: list[Group], initial_groups: list[Group]) -> None:
+    """Restore only what the subclass has not set by then. If it makes a schedule in its first update, and winds it
+    forward to `done`, it would take a restored learning rate for the initial one, and decay it twice."""
+
+    def restore_once(*_: object) -> None:
+        if not changes:
+            return
+        for changed, set_again in zip(changes, changed_settings(optimizer, initial_groups), strict=False):
+            for key in set_again:
+                changed.pop(key, None)
+        _restore_groups(optimizer, changes)
+        changes.clear()
+
+    optimizer.register_step_pre_hook(restore_once)
 
 
 def _base_rate(group: Group) -> Any:

@@ -1,76 +1,79 @@
-"""Finds the values that an object holds, in a form that can be compared with those in a `state_dict`."""
+"""The numbers in a subclass's attribute and in its `state_dict`, as sets that can be compared.
+
+Only the types below are read, and only a few elements of each tensor. So no data set and no frozen network is loaded.
+"""
 
 from __future__ import annotations
 
-import inspect
-import random
-import sys
-import zlib
 from collections import deque
-from collections.abc import Hashable, Iterable, Mapping, Set
-from contextlib import suppress
+from collections.abc import Hashable, Iterable, Set
 from numbers import Number
-from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
 import torch
 from torch import Tensor, nn
+from torch.optim import Optimizer
+from torch.optim.lr_scheduler import LRScheduler
 
-#: Objects are searched to this depth, which is enough for an optimiser's moments inside a helper class.
-MAX_DEPTH = 7
-#: A tensor with at most this many elements counts as its numbers, since a `state_dict` may hold it as a list.
-MAX_NUMBERS = 64
+#: In an attribute, a longer list or a larger tensor is taken for data, and is not read.
+MAX_ITEMS, MAX_ELEMENTS = 1000, 2**16
+#: About this many elements of a tensor are read.
+SAMPLED_ELEMENTS = 64
 
 
-def values_in(value: object, skipped: Iterable[object] = ()) -> Set[Hashable]:
-    """The numbers, strings and checksums of tensors inside a value, at any depth. `skipped` objects are left out."""
+def values_in(value: object, skipped: Iterable[object] = (), is_saved: bool = False) -> Set[Hashable]:
+    """The numbers inside a value, without the `skipped` objects. What `is_saved` is read whatever its size."""
     values: set[Hashable] = set()
     seen = {id(item): item for item in skipped}  # it keeps temporary objects alive, so that no id is used twice
-    waiting = deque([(value, 0)])
+    waiting: list[Any] = [value]
     while waiting:
-        item, depth = waiting.popleft()
-        if isinstance(item, Number | str | bytes):
-            values.add(item if item == item else "nan")
-        elif id(item) not in seen and depth <= MAX_DEPTH:
+        item = waiting.pop()
+        if isinstance(item, Number):
+            if item == item:  # NaN would differ from itself
+                values.add(item)
+        elif id(item) not in seen and (is_saved or not _is_data(item)):
             seen[id(item)] = item
-            with suppress(Exception):  # a foreign object that cannot be searched must not end the run
-                waiting.extend((part, depth + 1) for part in _parts_of(item))
+            waiting += _parts_of(item)
     return values
 
 
-def _parts_of(item: Any) -> list[object]:
-    """What an object holds directly."""
+def _is_data(item: object) -> bool:
     if isinstance(item, Tensor):
-        return _parts_of_tensor(item)
-    if isinstance(item, np.ndarray | np.generic):
-        return item.ravel().tolist() if item.size <= MAX_NUMBERS else [zlib.crc32(item.tobytes())]
-    if isinstance(item, Mapping):
-        return list(item.values())
-    if isinstance(item, list | tuple | Set | deque):
-        return list(item)
+        return item.numel() > MAX_ELEMENTS and not item.requires_grad
+    if isinstance(item, np.ndarray):
+        return item.size > MAX_ELEMENTS or isinstance(item, np.memmap)
+    return len(_items_of(item)) > MAX_ITEMS
+
+
+def _parts_of(item: object) -> list[object]:
+    if isinstance(item, Tensor):
+        return _sampled_elements(item)
+    if isinstance(item, np.ndarray):
+        return item.flat[:: _stride(item.size)].tolist()
     if isinstance(item, nn.Module):
-        return [*item.parameters(), *item.buffers()]
-    if isinstance(item, torch.Generator):
-        return [item.get_state()]
-    if isinstance(item, np.random.Generator):
-        return [item.bit_generator.state]
-    if type(item) is random.Random:
-        return [item.getstate()]
-    if inspect.isclass(item) or inspect.ismodule(item):
-        return []
-    if hasattr(type(item), "state_dict") and hasattr(type(item), "load_state_dict"):
+        return [weights for weights in item.parameters() if weights.requires_grad]
+    if isinstance(item, Optimizer):
+        return list(values_in(item.state, is_saved=True))  # the moments, which are as large as the weights
+    if isinstance(item, LRScheduler):
         return [item.state_dict()]
-    is_standard = type(item).__module__.partition(".")[0] in sys.stdlib_module_names  # such as a file or a logger
-    if is_standard and not isinstance(item, SimpleNamespace):
-        return []
-    return list(getattr(item, "__dict__", {}).values())
+    return list(_items_of(item))
 
 
-def _parts_of_tensor(x: Tensor) -> list[object]:
+def _items_of(item: Any) -> Any:
+    """The items of a plain container. A subclass of dict gives what it has stored, so a lazy one loads nothing."""
+    if isinstance(item, dict):
+        return dict.values(item)
+    return item if type(item) in (list, tuple, deque) else ()
+
+
+def _sampled_elements(x: Tensor) -> list[object]:
     x = getattr(x, "_local_tensor", x).detach()  # this rank's shard, if x is sharded
-    if x.is_meta or x.is_quantized or x.layout != torch.strided or type(x) is not Tensor:
+    if x.is_meta or x.is_quantized or x.is_nested or x.layout != torch.strided or type(x) is not Tensor:
         return []
-    if x.numel() <= MAX_NUMBERS:
-        return x.flatten().tolist()
-    return [zlib.crc32(x.cpu().contiguous().flatten().view(torch.uint8).numpy().data)]
+    return x.flatten()[:: _stride(x.numel())].tolist()
+
+
+def _stride(size: int) -> int:
+    """It is odd, so that the sampled elements do not all lie in one column of a matrix."""
+    return size // SAMPLED_ELEMENTS | 1

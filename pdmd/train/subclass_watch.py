@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import random
 from collections.abc import Hashable, Iterator, Set
 from contextlib import ExitStack, contextmanager
@@ -10,7 +9,6 @@ from functools import partial
 
 import numpy as np
 import torch
-from torch import Tensor, nn
 from torch.optim import Optimizer
 
 from pdmd.overrides import learning_rates_of
@@ -19,10 +17,10 @@ from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.subclass_values import values_in
 from pdmd.trainer import Trainer
 
-#: The attributes that a run saves, or makes again when it resumes.
+#: The attributes that a run saves, or makes again when it resumes. Newer ones begin with `_pdmd_`.
 RUN_ATTRIBUTES = (
     "teacher", "cond", "task", "config", "done", "stage", "schedule", "experts", "student", "critic", "ema", "pools",
-    "initial_groups", "saves_subclass_only", "_conditions", "_overrides",
+    "_conditions",
 )  # fmt: skip
 #: The name in the log of each trainee's learning rate. It is that of the setting.
 RATE_NAMES = {"expert": "lr", "fake": "fake_lr"}
@@ -36,6 +34,8 @@ class SubclassWatch:
         self._first_done = trainer.done
         self._initial_values = self._values() if self.is_active else {}
         self._reported: set[str] = set()
+        #: The attributes that the first update of this stage has assigned, and no later update.
+        self._set_up_late: dict[str, object] = {}
 
     @contextmanager
     def update(self) -> Iterator[dict[str, float]]:
@@ -49,40 +49,51 @@ class SubclassWatch:
             for index, lr in enumerate(learning_rates_of(optimizer)):
                 rates[f"{name}/{index}" if index else name] = lr
 
-        generators = _global_generators(trainer.teacher.device)
+        generators, attributes = _global_generators(trainer.teacher.device), _attributes(trainer)
+        is_first_update = trainer.done in (self._first_done, trainer.schedule[trainer.stage].start)
         with ExitStack() as hooks:
             for role, trainee in trainer.trainees.items():
                 hooks.enter_context(trainee.optimizer.register_step_pre_hook(partial(note_rates, RATE_NAMES[role])))
             yield rates
         for library, state in _global_generators(trainer.teacher.device).items():
             if state != generators[library]:
-                trainer._overrides.warn_once(
+                trainer._pdmd_overrides.warn_once(
                     f"an update of {type(trainer).__name__} draws from the global generator of {library}, so neither "
                     "the seed nor resuming would repeat it; draw in draw_batch, from its rng"
                 )
+        self._note_late_setup(attributes, is_first_update)
         if trainer.done == self._first_done + 1:
             subclass_state.packed(trainer)  # refuses now what the first checkpoint would refuse after hours
+
+    def _note_late_setup(self, before: dict[str, object], is_first_update: bool) -> None:
+        """A subclass that sets itself up in its first update will do so again when the run resumes."""
+        now = _attributes(self.trainer)
+        if is_first_update:
+            self._set_up_late |= {name: value for name, value in now.items() if before.get(name) is not value}
+        self._set_up_late = {name: value for name, value in self._set_up_late.items() if now.get(name) is value}
+        self.trainer._pdmd_sets_up_late = bool(self._set_up_late)
 
     def warn_of_unsaved_state(self) -> None:
         """Name the attributes that training has changed, and whose new values are not in the subclass's state_dict."""
         if not self.is_active:
             return
-        saved_values, unsaved = values_in(subclass_state.added_state(self.trainer)), []
+        saved_values, unsaved = values_in(subclass_state.added_state(self.trainer), is_saved=True), []
         for name, values in self._values().items():
             new_values = values - self._initial_values.get(name, set())
             if name not in self._reported and not new_values <= saved_values:
                 unsaved.append(name)
         if unsaved:
             self._reported.update(unsaved)
-            self.trainer._overrides.warn_once(
+            self.trainer._pdmd_overrides.warn_once(
                 f"{type(self.trainer).__name__} changes {', '.join(unsaved)}, which checkpoints do not save; if "
-                "training depends on that, a resumed run differs, so add it to state_dict and load_state_dict"
+                "the loss or the learning rate depends on that, a resumed run may differ, so add it to state_dict and "
+                "load_state_dict"
             )
 
     def _values(self) -> dict[str, Set[Hashable]]:
         """The values in each of the subclass's attributes, without those that only refer to what the run saves."""
         trainer = self.trainer
-        skipped: list[object] = [trainer, *map(vars(trainer).get, RUN_ATTRIBUTES), *trainer.ema.values()]
+        skipped: list[object] = [*map(vars(trainer).get, RUN_ATTRIBUTES), *trainer.ema.values()]
         networks = [*trainer.experts]
         for trainee in trainer.trainees.values():
             skipped += [trainee.optimizer, *trainee.optimizer.param_groups]
@@ -93,19 +104,14 @@ class SubclassWatch:
 
 
 def _attributes(trainer: RunTrainer) -> dict[str, object]:
-    """What a subclass may keep state in: its attributes, and the global containers that its methods name."""
+    """The attributes that a subclass and its instance have added, by names such as `self.scheduler`."""
     members: dict[str, object] = {}
     for cls in reversed(trainer.task.trainer.__mro__):
         if cls not in Trainer.__mro__:
-            members |= {name: value for name, value in vars(cls).items() if not name.startswith("__")}
-
-    attributes: dict[str, object] = {}
-    for function in filter(inspect.isfunction, members.values()):
-        for name in function.__code__.co_names:
-            if isinstance(function.__globals__.get(name), nn.Module | Optimizer | Tensor | dict | list):
-                attributes[name] = function.__globals__[name]
+            members |= vars(cls)
+    attributes = {}
     for name, value in (members | vars(trainer)).items():
-        if name not in RUN_ATTRIBUTES:
+        if name not in RUN_ATTRIBUTES and not name.startswith(("__", "_pdmd_")):
             attributes[f"self.{name}"] = value
     return attributes
 
@@ -115,6 +121,8 @@ def _global_generators(device: torch.device) -> dict[str, object]:
     of_torch = [torch.get_rng_state()]
     if device.type == "cuda" and torch.cuda.is_initialized():
         of_torch.append(torch.cuda.get_rng_state(device))
+    elif device.type == "mps":
+        of_torch.append(torch.mps.get_rng_state())
     _, keys, *position = np.random.get_state()
     return {
         "torch": [state.numpy().tobytes() for state in of_torch],

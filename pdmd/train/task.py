@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -28,7 +28,7 @@ class Task:
     """What a configuration asks for, loaded and ready to train. `start` has the weights of `start_from` until the
     experts have taken them. `source` is the teacher's resolved name. `changes` are for the student's record. With
     `earlier_rules`, the run goes on as version 0.5.0 or an earlier one began it. `trainer` may be the user's
-    subclass."""
+    subclass, whose updates run in the caller's `autocast`."""
 
     config: Config
     teacher: Teacher
@@ -38,6 +38,7 @@ class Task:
     changes: Sequence[Change] = ()
     earlier_rules: bool = False
     trainer: type[Trainer] = Trainer
+    autocast: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def keeps_small_updates(self) -> bool:
