@@ -12,18 +12,20 @@ from torch import Tensor
 
 from pdmd.teachers.sources.headers import QUANTISATION_MARK, scales_in
 
-#: The side of a block that shares a scale, if the blocks do not divide the matrix evenly.
+#: The side of a block that shares a scale, unless the number of scales says otherwise. The last block may be short.
 BLOCK = 128
 
 
 def scaled(x: Tensor, scale: Tensor) -> Tensor:
-    """A stored weight times its scale, in float32. Raises ValueError if the scale's shape does not fit."""
+    """A stored weight times its scale, in float32. Raises ValueError if the scale's type or shape does not fit."""
+    if scale.dtype == torch.uint8 and x.dtype != torch.uint8:  # exponents, which programs store in different orders
+        raise ValueError("its weights are in MXFP8; give the model in plain FP8, or in 16 or 32 bits")
     scale = scale.float().reshape(*scale.shape, *[1] * (x.ndim - scale.ndim))
     if x.dtype == torch.uint8:
         raise ValueError("its weights are packed into fewer than eight bits; give the model in 8, 16 or 32 bits")
     for dim, (size, blocks) in enumerate(zip(x.shape, scale.shape, strict=True)):
         if blocks not in (1, size):
-            side = size // blocks if size % blocks == 0 else BLOCK
+            side = BLOCK if size % blocks or math.ceil(size / BLOCK) == blocks else size // blocks
             if math.ceil(size / side) != blocks:
                 raise ValueError(f"a scale of shape {tuple(scale.shape)} does not fit a weight of {tuple(x.shape)}")
             scale = scale.repeat_interleave(side, dim).narrow(dim, 0, size)

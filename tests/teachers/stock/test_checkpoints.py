@@ -45,6 +45,22 @@ def test_scales_of_rows_and_blocks_are_spread():
     assert scaled(ones, torch.tensor([[2.0, 3.0]])).tolist() == [[2, 2, 3, 3]] * 2
 
 
+@pytest.mark.parametrize("rows", [256, 320, 960])
+def test_the_last_block_of_128_rows_may_be_short(rows):
+    """So says README_WEIGHTS.md of DeepSeek-V3, which defines `weight_scale_inv`. 960 rows have eight blocks, and could
+    be taken for blocks of 120."""
+    block_of_row = torch.arange(rows)[:, None] // 128
+    scales = torch.arange(1.0, block_of_row.max() + 2)[:, None]
+    assert torch.equal(scaled(torch.ones(rows, 1).to(torch.float8_e4m3fn), scales), block_of_row + 1.0)
+
+
+def test_exponents_are_not_taken_for_scales():
+    """MXFP8 stores a byte for 32 weights, which stands for 2 ** (byte - 127): `Fp8Dequantize` in transformers."""
+    exponents = torch.full((128, 4), 127, dtype=torch.uint8)
+    with pytest.raises(ValueError, match="MXFP8"):
+        scaled(torch.ones(128, 128).to(torch.float8_e4m3fn), exponents)
+
+
 @pytest.mark.integration
 def test_a_checkpoints_scales_are_applied(checkpoint, tmp_path, capsys):
     file = checkpoint("sd15")
