@@ -81,7 +81,7 @@ class ParameterChange:
         if self.norms is not None:
             by_row = self.norms.ndim == 1 or len(self.norms) == len(after)
             dims = [d for d in range(after.ndim) if d != (0 if by_row else 1)]
-            current_norms = after.norm(dim=dims, keepdim=True) + torch.finfo(after.dtype).eps
+            current_norms = torch.linalg.vector_norm(after, dim=dims, keepdim=True) + torch.finfo(after.dtype).eps
             after = after * (self.norms.reshape(current_norms.shape) / current_norms)
         return after - before
 
@@ -139,7 +139,8 @@ def _by_layer(tensors: Mapping[str, Tensor]) -> dict[str, dict[str, Tensor]]:
             raise ValueError(f"it changes {layer} twice")
         if not x.numel():  # DeepSpeed saves empty tensors unless the shards were gathered
             raise ValueError(f"{stored} is empty: a sharded model must be gathered before its LoRA is saved")
-        layers[layer][role] = x
+        # PEFT's magnitudes always belong to rows, although a convolution's have the shape (1, rows, 1, 1).
+        layers[layer][role] = x.flatten() if "lora_magnitude_vector" in stored else x
     return layers
 
 

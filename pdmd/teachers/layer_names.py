@@ -22,7 +22,7 @@ TEXT_ENCODER = re.compile(r"lora_te(\d?)_|text_encoder(?:_(\d))?\.|text_encoders
 #: What stands before an encoder's layers or not, depending on its class and on the version of transformers.
 ENCODER_WRAPPERS = re.compile(r"^((text_|language_)?model_)+")
 #: What diffusers' converters raise for a name that they do not know, or because they need a whole file.
-NOT_CONVERTED = (LookupError, TypeError, ValueError, StopIteration, RuntimeError, AssertionError)
+NOT_CONVERTED = (LookupError, TypeError, ValueError, StopIteration, RuntimeError, AssertionError, UnboundLocalError)
 #: A pipeline's `lora_state_dict`, which translates the tensors of a plain LoRA into diffusers' names.
 Convert = Callable[[dict[str, Tensor]], Any]
 #: The parameters that a file's layer maps to, each with the indices of its rows in that layer.

@@ -50,6 +50,24 @@ def test_a_published_model_is_sampled_as_its_makers_do(name):
 
 
 @pytest.mark.parametrize(
+    ("name", "frames", "fps", "steps", "shift", "guidance", "boundary"),
+    [
+        ("wan2.1-1.3b", 81, 16, 50, 8.0, 6.0, None),
+        ("wan2.1-14b", 81, 16, 50, 3.0, 5.0, None),
+        ("wan2.2-t2v-a14b", 81, 16, 40, 12.0, (4.0, 3.0), 0.875),
+        ("wan2.2-i2v-a14b", 81, 16, 40, 3.0, 3.5, 0.9),
+        ("wan2.2-ti2v-5b", 121, 24, 50, 5.0, 5.0, None),
+    ],
+)
+def test_the_table_has_wans_own_settings(name, frames, fps, steps, shift, guidance, boundary):
+    """From `wan/configs`, `generate.py` and the README of Wan-Video/Wan2.1 and Wan2.2. A shift of 3 is their advice for
+    480p. They list the guidance for low noise first, and pdmd that for high noise."""
+    settings = PUBLISHED[name].settings
+    assert (settings.frames, settings.fps, settings.steps) == (frames, fps, steps)
+    assert (settings.shift, settings.guidance, PUBLISHED[name].blueprint.boundary) == (shift, guidance, boundary)
+
+
+@pytest.mark.parametrize(
     ("name", "steps"), [("wan2.2-t2v-a14b", {12.0: 26, FOLDER_SHIFT: 12}), ("wan2.2-i2v-a14b", {3.0: 10, 5.0: 15})]
 )
 def test_how_many_steps_wan22s_expert_for_high_noise_makes(name, steps):

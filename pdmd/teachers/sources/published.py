@@ -179,6 +179,7 @@ PUBLISHED = {
             {},
             {"_class_name": "ZImageTransformer2DModel", "n_layers": 30},
             {"_class_name": "AutoencoderKL", "latent_channels": 16, "shift_factor": 0.1159}
+            | {"layers_per_block": 2, "use_quant_conv": False, "use_post_quant_conv": False}
             | _blocks(128, 256, 512, 512),
             {"_class_name": "FlowMatchEulerDiscreteScheduler", "shift": 6.0},
             QWEN3_4B,
