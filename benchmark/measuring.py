@@ -12,16 +12,18 @@ from pdmd.domains import domain_of
 from pdmd.errors import OutOfMemory, UserError, during, out_of_memory, warn
 from pdmd.io.files import claim, write_text
 from pdmd.io.modes import ordinary_modes
-from pdmd.io.outputs import remove_report, write_output
+from pdmd.io.outputs import remove_output, write_output
 from pdmd.io.progress import Update, add_bar, add_joint_bar, no_progress, progress_bars
 
+from .features.estimators import HAS_FAILED
+from .features.optional import NetworkError, failures_in
 from .features.weights import can_run
 from .media.earlier import RESULT_FILES, set_aside
 from .media.first_frames import unused_sources, with_first_frames
 from .media.generate import Generation
 from .media.sample_folder import Media, read_media
 from .media.timed import generate_and_time
-from .media.unloaded import loaded, takes_no_batches, unload
+from .media.unloaded import can_unload, give_back_memory, loaded, takes_no_batches, unload
 from .metrics.table import spec
 from .report.markdown import markdown
 from .report.pictures import write_picture
@@ -30,10 +32,10 @@ from .report.terminal import log
 from .request import Request
 from .results import embeddings, provenance, result
 from .results.judging import judging_record
-from .results.result import Result
+from .results.result import MEND_NETWORK, Missing, Result
 from .results.saved import has_own_items, with_rows
 from .results.stale import working_on
-from .scorers import announce, check_sizes, load_networks, make_scorer
+from .scorers import announce, check_sizes, load_networks, make_scorer, try_networks, warn_of_failure
 from .scores import world
 from .scores.content import embed_middles
 from .scores.images import Images
@@ -134,8 +136,9 @@ def _generate_model(generation: Generation, request: Request, progress: Update, 
         warned.add(warning)
     generation = replace(generation, model=model, batch_size=1 if takes_no_batches(model) else generation.batch_size)
     earlier = _earlier_result(folder)
+    speed, note = earlier.speed if earlier else None, (lambda text: None) if request.quiet else log
     try:
-        return generate_and_time(generation, folder, progress, request.shard, earlier.speed if earlier else None)
+        return generate_and_time(generation, folder, progress, request.shard, speed, note)
     except Exception as error:
         activity = error.activity if isinstance(error, OutOfMemory) else "sampling" if out_of_memory(error) else None
         if activity not in ("sampling", "decoding"):
@@ -182,10 +185,16 @@ def score(
         if not (out / "result.json").exists():  # else items.csv belongs to it
             write_text(out / "items.csv", items_csv(scored.items))
         raise UserError(f"{media.folder}: {nothing_measured(scored, scorer.names(media), media.folder == out)}")
+    _warn_of_failures(media, scored)
     estimators = scorer.provenance(media)
     if dinov2:
-        embed_middles(media, scored.items, dinov2, half(1), scorer.gathered)
-        estimators["content"] = dinov2.provenance()
+        try:
+            embed_middles(media, scored.items, dinov2, half(1), scorer.gathered)
+            estimators["content"] = dinov2.provenance()
+        except NetworkError as error:
+            warn_of_failure("dinov2", str(error))
+            content = Missing("content", provenance.without_folders(str(error)), MEND_NETWORK)
+            scored = replace(scored, outcomes=[*scored.outcomes, content])
     encoder = scorer.world_encoder(media)
     if encoder and out != base:
         distance = world.against_base(scored, media, encoder, base, scorer.command)
@@ -205,6 +214,17 @@ def score(
         problems=scored.problems | {name: {"left out": reason} for name, reason in left_out.items()},
     )
     return measured, scored
+
+
+def _warn_of_failures(media: Media, scored: Scored) -> None:
+    """Name each metric whose optional network has failed on some samples, with the first cause."""
+    reasons: dict[str, list[str]] = {}
+    for item in scored.items:
+        for metric, reason in item.problems.items():
+            if HAS_FAILED in reason:
+                reasons.setdefault(metric, []).append(reason)
+    for metric, failed in reasons.items():
+        warn(f"{failed[0]}; {media.name} lacks {metric} in {len(failed)} of {len(scored.items)} samples")
 
 
 def nothing_measured(scored: Scored, tried: Sequence[str], generated: bool = False) -> str:
@@ -257,23 +277,28 @@ def write_reports(measured: Result, folder: Path) -> None:
 def delete_reports(folder: Path) -> None:
     """Delete report.md and report.html, if pdmd wrote them."""
     for name in ("report.md", "report.html"):
-        remove_report(folder / name)
+        remove_output(folder / name)
 
 
 # Checks, devices, locks and progress bars
 
 
 def _prepare(request: Request, folders: Sequence[Media]) -> tuple[list[Generation], dict[str, Any]]:
-    """What each model has to generate, and the metrics' networks on rank 0. Raises UserError for bad input."""
+    """What each model has to generate, and the metrics' networks on rank 0. If the models need the GPU first, only the
+    networks' failures are kept. Raises UserError for bad input."""
     suite, shard = request.suite, request.shard
-    networks = load_networks(request, folders, "cpu" if _shares_gpu(request) else None) if shard.rank == 0 else {}
+    networks = load_networks(request, folders, _device_for_trial(request)) if shard.rank == 0 else {}
     generations = []
     for model in request.models:
         prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
         generations.append(Generation(suite, prompts, model, request.batch_size, request.codec))
     if shard.rank == 0:
         check_sizes(request, networks)
+        networks |= try_networks(request, networks) if request.models else {}
         announce(request, networks, folders)
+    if _shares_gpu(request):
+        networks = failures_in(networks)
+        give_back_memory()
     if suite.first_frames:
         edits = any(model.frames == 1 for model in request.models)
         if edits and request.prompts and shard.rank == 0 and (warning := unused_sources(request.prompts)):
@@ -286,8 +311,17 @@ def _prepare(request: Request, folders: Sequence[Media]) -> tuple[list[Generatio
 
 
 def _shares_gpu(request: Request) -> bool:
-    """Whether the models need the GPU first. Until they have left it, the metrics' networks stay on the CPU."""
+    """Whether the models need the GPU first. The metrics' networks are then loaded again once they have left it."""
     return bool(request.models) and request.device != "cpu"
+
+
+def _device_for_trial(request: Request) -> str:
+    """Where the metrics' networks are tried: on their GPU, if the models can leave it meanwhile."""
+    if _shares_gpu(request):
+        if not all(map(can_unload, request.models)):
+            return "cpu"
+        unload(request.models)
+    return request.device
 
 
 def _networks_after_generating(request: Request, folders: Sequence[Media], networks: dict[str, Any]) -> dict[str, Any]:
@@ -296,8 +330,9 @@ def _networks_after_generating(request: Request, folders: Sequence[Media], netwo
     if _shares_gpu(request):
         unload(request.models)
     shard.wait()  # rank 0 has written the manifests
+    failures = shard.gather(failures_in(networks))[0]
     if _shares_gpu(request) or shard.rank > 0:
-        networks = load_networks(request, folders, fetch=False)
+        networks = load_networks(request, folders, earlier=failures)
     of_first_rank = shard.gather(list(networks))[0]  # a larger GPU may have room for more
     return {name: network for name, network in networks.items() if name in of_first_rank}
 

@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError
+from pdmd.errors import OptionError, UserError
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import without_path
 from pdmd.io.modes import sampling_modes
@@ -279,7 +279,7 @@ def _load_in_memory(source: InMemory, compute: Compute) -> Model:
     from pdmd.sample import load_model
 
     if source.options:
-        raise UserError(f"{source.name} is handed in ready to sample, so it takes no {' or '.join(source.options)}")
+        raise OptionError(f"{source.name} is handed in ready to sample, so it takes no {' or '.join(source.options)}")
     return load_model(source.model, compute=compute) if source.kind == FUNCTION else source.model
 
 
@@ -314,7 +314,7 @@ def _with_untrained(models: Sequence[Model], untrained: Untrained) -> list[Model
 
     teacher, *others = models
     if not isinstance(teacher, Guided):
-        raise UserError(
+        raise OptionError(
             f"--with-untrained needs a teacher with pdmd's own steps as the first model, not {teacher.name}"
         )
     return [teacher, *untrained_rows(teacher, untrained.calls, untrained.solvers), *others]

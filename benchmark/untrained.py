@@ -7,7 +7,7 @@ from typing import Any
 
 from torch import Tensor
 
-from pdmd.errors import UserError
+from pdmd.errors import OptionError
 from pdmd.sample import WARM_UP_STEPS, Guided, expert_flow
 from pdmd.teachers import Cond, expert_at
 
@@ -50,14 +50,14 @@ def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence
     solvers = solvers or (UNTRAINED_SOLVERS if has_cfg and not calls else SOLVERS)
     calls = sorted(set(calls)) or [default for default in DEFAULT_CALLS if default < teacher.network_calls]
     if teacher.steps == 1 and not calls:
-        raise UserError(f"--with-untrained: {teacher.name} takes one step already; leave it out")
+        raise OptionError(f"--with-untrained: {teacher.name} takes one step already; leave it out")
     if not calls:
-        raise UserError(
+        raise OptionError(
             f"--with-untrained: {teacher.name} takes only {teacher.network_calls} NFE; "
             "choose fewer with --untrained-calls N"
         )
     if UNGUIDED in solvers and not has_cfg:
-        raise UserError(f"--untrained-solver {UNGUIDED}: {teacher.name} has no CFG to leave out; choose euler")
+        raise OptionError(f"--untrained-solver {UNGUIDED}: {teacher.name} has no CFG to leave out; choose euler")
     guided_steps = sorted({_steps_within(teacher, wanted) for wanted in calls})
     rows = []
     for solver in dict.fromkeys(solvers):
@@ -76,7 +76,7 @@ def _steps_within(teacher: Guided, calls: int) -> int:
     """The most steps that take an NFE of at most `calls`."""
     calls_of = teacher.teacher.network_calls
     if not calls_of(1) <= calls < teacher.network_calls:
-        raise UserError(
+        raise OptionError(
             f"--untrained-calls {calls}: {teacher.name} takes {calls_of(1)} NFE for one step and "
             f"{teacher.network_calls} for all; choose at least the first and fewer than the second"
         )

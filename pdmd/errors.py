@@ -22,6 +22,10 @@ class UserError(Exception):
     with code 2."""
 
 
+class OptionError(UserError):
+    """A model cannot follow an option, such as --steps. Nothing is wrong with the model itself."""
+
+
 #: What helps when the memory runs out, by what the program was doing. Once a run has begun, train/advice.py knows
 #: better, from the run's settings.
 OUT_OF_MEMORY_ADVICE = {

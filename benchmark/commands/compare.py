@@ -14,6 +14,7 @@ import typer
 
 from pdmd.errors import UserError, check_known, visible, warn
 from pdmd.io.files import as_json, is_device, named_files
+from pdmd.io.markers import COMPARISON
 from pdmd.io.outputs import check_output, json_output, write_output
 
 from ..suites import SUITES
@@ -45,9 +46,9 @@ class Outputs:
         if self.markdown:
             headline, _, body = markdown().partition("\n")
             remark = f"\n**{UNDECIDED_FAILS.message}**\n" if fails else ""
-            write_output(self.markdown, f"{headline}\n{remark}{body}")
+            write_output(self.markdown, f"{headline}\n{remark}{body}", COMPARISON)
         if self.junit:
-            write_output(self.junit, junit([UNDECIDED_FAILS] if fails else []))
+            write_output(self.junit, junit([UNDECIDED_FAILS] if fails else []), COMPARISON)
 
 
 def compare(
@@ -241,7 +242,7 @@ def _write_pages(comparison: Comparison, sides: list[Path], outputs: Outputs, qu
 
     measured = _measured_now(comparison, sides)
     if outputs.html:
-        write_output(outputs.html, comparison_page.page(comparison, None))
+        write_output(outputs.html, comparison_page.page(comparison, None), COMPARISON)
         print(f"page: {visible(outputs.html)}")
     elif measured:
         print(f"page: {visible(comparison_page.write(comparison, measured[0].parents[1]))}")
@@ -256,7 +257,7 @@ def _write_set_comparison(sets: SetComparison, outputs: Outputs, out: Path | Non
 
     report.show(sets)
     html = outputs.html or (out or Path("bench/diversity")) / SETS_PAGE
-    write_output(html, report.page(sets))
+    write_output(html, report.page(sets), COMPARISON)
     outputs.write_for_ci(sets.verdict, partial(report.markdown, sets), partial(report.junit, sets))
     outputs.write_json(as_json(report.record(sets)))
     print(f"page: {visible(html)}")

@@ -9,7 +9,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from pdmd.errors import UserError, warn
-from pdmd.io.outputs import is_comparison, remove_report
+from pdmd.io.markers import COMPARISON, owned
+from pdmd.io.outputs import remove_output
 
 from ..suites import DIVERSITY, SUITES
 
@@ -20,7 +21,7 @@ def remove_answers(paths: Sequence[Path | None]) -> None:
     """Delete those of these files that a comparison wrote. Call this first, since the job may also be killed."""
     for path in paths:
         if path and path != Path("-"):
-            remove_report(path, is_comparison)
+            remove_output(path, COMPARISON)
 
 
 @contextmanager
@@ -81,4 +82,4 @@ def _is_saved(side: Path) -> bool:
 
 
 def _text(page: Path) -> str:
-    return page.read_text("utf-8", "replace") if is_comparison(page) else ""
+    return page.read_text("utf-8", "replace") if owned(page).kind == COMPARISON else ""

@@ -41,7 +41,7 @@ def prompts(
         print(text, end="")
         return
     check_output("--out", out)
-    write_output(out, text)
+    write_output(out, text, kind="")
     sample = f"{chosen[0].id}_0.png" if SUITES[suite].frames == 1 else f"{chosen[0].id}.mp4"
     command = f"pdmd bench --suite {suite} --media samples" + f" --domain {domain}" * (domain != "open")
     print(f"{len(chosen)} prompts: {visible(out)}")

@@ -15,10 +15,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn
 from pdmd.io.checksums import sha256
 from pdmd.io.files import write_whole
-from pdmd.io.outputs import EARLIER, unused_path
+from pdmd.io.outputs import EARLIER, free_place, move_aside
 
 from ..media.folder_files import has_images, has_videos
 from ..report.history import summary
@@ -105,15 +105,18 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
 
 
 def _compare(old: Path, new: Path, same_noise: bool, gates: Gates | None) -> tuple[Comparison | None, str]:
-    """The comparison and its outcome in words, or None and why there is none. Raises UserError if the user's own gates
-    do not fit two results that can be compared."""
-    aligned = None
+    """The comparison and its outcome in words, or None and why there is none. If the user's own gates do not fit, the
+    default gates decide whether the first baseline stays."""
     try:
         aligned = align(old, new, same_noise)
-        comparison = with_summary(judge(aligned, gates))
+        try:
+            comparison = with_summary(judge(aligned, gates))
+        except UserError as error:
+            if gates is None:
+                raise
+            warn(f"{error}; the default gates are used instead")
+            comparison = with_summary(judge(aligned))
     except UserError as error:
-        if aligned and gates:
-            raise
         return None, str(error)
     return comparison, ": ".join(filter(None, [f"gates {comparison.verdict}", ", ".join(comparison.failed)]))
 
@@ -157,16 +160,14 @@ def _keep_earlier(baseline: Path, comparison: Comparison | None) -> dict[str, Pa
     becomes_first = passed and comparison is not None and comparison.first is None
     places = {}
     if (becomes_first and _files_of(first)) or (not passed and first.is_file()):
-        place = places["the first baseline until now"] = unused_path(earlier / FIRST_BASELINE)
-        _copy_result(first, place / first.name)
-        for file in _files_of(first):
-            file.unlink()
+        place = places["the first baseline until now"] = free_place(earlier / FIRST_BASELINE)
+        move_aside({file: place / file.name for file in _files_of(first)})
         if not any(first.parent.iterdir()):
             first.parent.rmdir()
     if becomes_first:
         _copy_result(baseline, first)
     elif _files_of(baseline):
-        place = places["what it replaces"] = unused_path(earlier / "baseline")
+        place = places["what it replaces"] = free_place(earlier / "baseline")
         _copy_result(baseline, place / baseline.name)
     return places
 

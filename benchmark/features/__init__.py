@@ -8,6 +8,7 @@ qwen_vl.py         a vision-language model that checks the prompt
 ocr.py             reads text in images
 sprites.py         the built-in world's encoder
 estimators.py      the interfaces of all these
+optional.py        keeps the failure of an optional network from ending a benchmark
 weights.py         finds, downloads and reads their weights
 """
 

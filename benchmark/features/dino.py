@@ -82,6 +82,12 @@ class Dinov2(Network):
     def provenance(self) -> dict[str, Any]:
         return self.record("dinov2-small", preprocessing=PREPROCESSING.format(SIDE2))
 
+    def load(self) -> None:
+        _ = self.net
+
+    def try_on(self, frames: np.ndarray) -> None:
+        self.embed(frames)
+
     @cached_property
     def net(self) -> torch.nn.Module:
         """The network. It comes last, so it stays on the CPU if the others have filled the GPU. Raises UserError if the
@@ -138,6 +144,9 @@ class Dinov3(Network):
     def provenance(self) -> dict[str, Any]:
         name = f"vit_{self.size}_patch16_dinov3"
         return self.record(name, timm=version("timm"), preprocessing=PREPROCESSING.format(SIDE3))
+
+    def try_on(self, frames: np.ndarray) -> None:
+        self.embed(frames)
 
     def _released(self) -> bool:
         return RELEASED.get(self.digest[:8]) == self.size

@@ -16,8 +16,8 @@ from ..metrics.common.inputs import PairFlow
 
 #: A network holds this lock while it runs, since it uses all cores or the GPU. Other threads decode clips meanwhile.
 NETWORK_LOCK = Lock()
-#: In the reason why a sample has no value. Such a score is not cached, because more memory would give a value.
-LACK_OF_MEMORY = "has too little memory"
+#: Words in the reason why a sample has no value. Such a score is not cached, because the next run may get a value.
+LACK_OF_MEMORY, HAS_FAILED = "has too little memory", "has failed"
 #: Pixels. RAFT's correlation pyramid degenerates if a side is shorter.
 MIN_SIDE = 128
 
@@ -33,6 +33,10 @@ class Estimator(Protocol):
 
     def load(self) -> None:
         """Load the network, if it waits until it is needed. Raises UserError if its files do not hold it."""
+        return
+
+    def try_on(self, frames: np.ndarray) -> None:
+        """Run once on two frames, uint8 (2, H, W, 3), so that a fault shows before hours of sampling."""
         return
 
 

@@ -67,6 +67,10 @@ class Lpips(Network):
         record["trunk_weights"] = record.pop("weights")
         return record
 
+    def try_on(self, frames: np.ndarray) -> None:
+        if min(frames.shape[1:3]) >= MIN_IMAGE_SIDE:
+            self.distances(frames)
+
     def _released(self) -> bool:
         return RELEASED.get(self.digest[:8]) == self.trunk
 

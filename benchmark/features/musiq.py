@@ -69,6 +69,9 @@ def prepared(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
     """The network's tensors by name, with convolutions standardised and in torch's order. Raises ValueError if they are
     not MUSIQ's."""
     state = {name.removeprefix(PREFIX): t.float() for name, t in tensors.items() if name.startswith(PREFIX)}
+    for name in state:
+        if name.startswith(("gn_root", "block1/unit1/gn")):  # flax stores a group norm's vectors as (1, 1, 1, C)
+            state[name] = state[name].flatten()
     with torch.device("meta"):
         check(state, {name: torch.empty(shape) for name, shape in SHAPES.items()})
     for name in [name for name in state if "conv" in name]:
@@ -111,7 +114,7 @@ class Musiq(Network):
     """The network behind `imaging_quality`."""
 
     def __init__(self, weights: Path, device: str = "cpu") -> None:
-        file = read(weights, "musiq")
+        file = read(weights, "musiq", PREFIX)
         self.path, self.digest, self.device = file.path, file.sha256, device
         with weights_errors("musiq", file.path):
             tensors = prepared(file.tensors)
@@ -122,6 +125,9 @@ class Musiq(Network):
 
     def provenance(self) -> dict[str, Any]:
         return self.record("musiq")
+
+    def try_on(self, frames: np.ndarray) -> None:
+        self.quality(frames)
 
     @torch.no_grad()
     def quality(self, frames: Frames) -> float:

@@ -43,6 +43,9 @@ class Ocr(Estimator):
     def provenance(self) -> dict[str, Any]:
         return {"name": "PP-OCRv6 small", "rapidocr": version("rapidocr")}
 
+    def try_on(self, frames: np.ndarray) -> None:
+        self.read(frames[0])
+
     def read(self, image: np.ndarray) -> list[str]:
         """The text in an image, uint8 (H, W, 3): a line for each box that it finds."""
         return list(self.engine(np.ascontiguousarray(image[..., ::-1])).txts or ())

@@ -6,6 +6,7 @@ t2v_metrics 3.1 for `qwen2.5-vl-7b`.
 
 from __future__ import annotations
 
+import gc
 import hashlib
 import math
 import re
@@ -20,6 +21,7 @@ from safetensors import safe_open
 from torchvision.transforms.v2 import InterpolationMode
 from torchvision.transforms.v2 import functional as tvf
 
+from pdmd.errors import first_line, out_of_memory
 from pdmd.io.checksums import sha256
 from pdmd.io.files import parse_json
 from pdmd.media import Frames
@@ -61,6 +63,7 @@ class QwenVL(Network):
             self.name = model_name(folder)
             self.processor, self.yes = load_processor(folder)
             self.digest = folder_digest(folder)
+        self.failure = f"{device} {LACK_OF_MEMORY} for {self.name}"
 
     def label(self, height: int, width: int) -> str:
         return f"VQAScore ({VERSION}) by {self.name}, weights {self.digest[:8]}"
@@ -68,26 +71,33 @@ class QwenVL(Network):
     def provenance(self) -> dict[str, Any]:
         return self.record(self.name, question=QUESTION, version=VERSION)
 
-    def load(self) -> None:
+    def try_on(self, frames: np.ndarray) -> None:
+        self.shows("a test", frames)
+
+    def give_way(self) -> None:
+        """Leave the device's memory to the other networks, for good."""
         with NETWORK_LOCK:
-            _ = self.net
+            self.net = None
+            gc.collect()
 
     @cached_property
     def net(self) -> torch.nn.Module | None:
-        """The network; None if the device has too little memory for it."""
+        """The network; None if it cannot be loaded, and `failure` then says why. That is not tried for each sample."""
         from transformers import AutoModelForImageTextToText
         from transformers.utils import logging
 
         logging.disable_progress_bar()
-        with weights_errors("qwen_vl", self.path):
-            net, info = AutoModelForImageTextToText.from_pretrained(
-                self.path, dtype="auto", local_files_only=True, use_safetensors=True, output_loading_info=True
-            )
-            if info["missing_keys"]:
-                raise ValueError(f"it has no {min(info['missing_keys'])}")
         try:
+            with weights_errors("qwen_vl", self.path):
+                net, info = AutoModelForImageTextToText.from_pretrained(
+                    self.path, dtype="auto", local_files_only=True, use_safetensors=True, output_loading_info=True
+                )
+                if info["missing_keys"]:
+                    raise ValueError(f"it has no {min(info['missing_keys'])}")
             return net.to(self.device).eval().requires_grad_(False)
-        except torch.OutOfMemoryError:
+        except Exception as error:
+            if not out_of_memory(error):
+                self.failure = first_line(error)
             return None
 
     @torch.no_grad()
@@ -95,12 +105,12 @@ class QwenVL(Network):
         """The probability of ANSWER, out of the whole vocabulary, for an image or a clip.
 
         These are the model's own logits: `generate` would change them by its repetition penalty. Raises ValueError if
-        the device has too little memory, or the answer is not finite.
+        the network cannot be loaded, the device has too little memory, or the answer is not finite.
         """
         with NETWORK_LOCK:
             net = self.net
         if net is None:
-            raise ValueError(f"{self.device} {LACK_OF_MEMORY} for {self.name}")
+            raise ValueError(self.failure)
         inputs = self.inputs(text, frames, fps).to(self.device)
         try:
             with NETWORK_LOCK:

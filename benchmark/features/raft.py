@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -38,6 +39,7 @@ CONTEXT = 128  # channels of the context encoder's output beside the hidden stat
 BATCH_BYTES = 2**30  # target for the pairs that run together; a single pair may need more
 GPU_BATCH_FACTOR = 4  # a GPU is fast only with larger batches
 CELL_BYTES = 40_000  # of activations per pair and 8 x 8 cell, without the correlation volumes; measured
+CUDNN_BATCH = 2**16  # cuDNN's grid_sample refuses a batch of this size (pytorch/pytorch#88380)
 RAFT_THINGS_SHA256 = "fcfa4125d6418f4de95d84aec20a3c5f4e205101715a79f193243c186ac9a7e1"
 
 #: RAFT's own module names -> torchvision's, applied in this order.
@@ -164,6 +166,9 @@ class Raft(Network):
     def provenance(self) -> dict[str, Any]:
         return self.record("raft_large", training=self.training, iterations=ITERATIONS)
 
+    def try_on(self, frames: np.ndarray) -> None:
+        next(self.pairs(frames))
+
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1, max_batch: int = 0) -> Iterator[PairFlow]:
         """The flow between consecutive frames, and between every `interval`-th frame. Pairs run in batches of about
         BATCH_BYTES, ordered by their later frame and then by their earlier frame. A caller that may stop early can
@@ -231,12 +236,24 @@ class Raft(Network):
         grid = make_coords_grid(n, h, w, device=str(hidden.device))
         x = grid
         for _ in range(ITERATIONS):
-            correlation = net.corr_block.index_pyramid(centroids_coords=x)
+            with _cudnn_only_if(n * h * w < CUDNN_BATCH):  # each cell of each pair is a row of grid_sample's batch
+                correlation = net.corr_block.index_pyramid(centroids_coords=x)
             motion = net.update_block.motion_encoder(x - grid, correlation)
             for gru, context_term in zip(self.grus, fixed, strict=True):
                 hidden = gru.step(hidden, motion, context_term)
             x = x + net.update_block.flow_head(hidden)
         return upsample_flow(flow=x - grid, up_mask=net.mask_predictor(hidden))
+
+
+@contextmanager
+def _cudnn_only_if(fits: bool) -> Iterator[None]:
+    """Without cuDNN, torch's own kernel interpolates in the same way."""
+    was_enabled = torch.backends.cudnn.enabled
+    torch.backends.cudnn.enabled = was_enabled and fits
+    try:
+        yield
+    finally:
+        torch.backends.cudnn.enabled = was_enabled
 
 
 def batch_size(height: int, width: int, memory_factor: int = 1) -> int:

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from pdmd.errors import UserError, causes, first_line, out_of_memory, suggest, visible
+from pdmd.errors import UserError, causes, first_line, out_of_memory, suggest
 from pdmd.io import hub
 from pdmd.io.checksums import hub_sha256, sha256
 from pdmd.io.files import refuse_pointers
@@ -40,7 +40,7 @@ class WeightsSource:
     what           the name of its default variant, such as "DINOv3 ViT-L/16"
     network        its class, as MODULE:CLASS in this folder
     size           the size of the download, in words
-    required       whether a failed download ends a run with --fetch, because the paper's metrics need the network
+    required       whether its failure ends a run, because the paper's metrics need the network
     accepted       the files that can be used, in words
     torch_file     the name of the weights on torch's server and in torch hub's cache
     url            the address of weights that come from another server
@@ -115,7 +115,7 @@ SOURCES = {
         network="musiq:Musiq",
         accepted="google-research's spaq_ckpt.npz",
         url="https://storage.googleapis.com/gresearch/musiq/spaq_ckpt.npz",
-        size="109 MB of weights",
+        size="163 MB",
     ),
 }
 HUB_FILE = "model.safetensors"
@@ -152,26 +152,23 @@ def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | No
     return path
 
 
-def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str, Path]:
-    """Download the networks whose weights are neither in `paths` nor cached, and return their paths by name.
+def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str, Path | UserError]:
+    """Download the networks whose weights are neither in `paths` nor cached. Returns their paths by name, or the error
+    of an optional network.
 
-    Their names and sizes are printed first. Raises UserError if a required network cannot be downloaded; for any other
-    network it warns and continues.
+    Their names and sizes are printed first. Raises UserError if a required network cannot be downloaded.
     """
     missing = [name for name in names if find(name, paths) is None]
     missing.sort(key=lambda name: not SOURCES[name].required)  # so that a failure comes before gigabytes
-    if missing:
-        _announce(missing)
-    fetched = {}
+    _announce(missing)
+    fetched: dict[str, Path | UserError] = {}
     for name in missing:
         try:
             fetched[name] = download(name)
         except UserError as error:
             if SOURCES[name].required:
                 raise UserError(f"--fetch: {error}, or leave out --fetch to measure without them") from error
-            reason = visible(first_line(error.__cause__ or error)[:200])
-            consequence = f"continuing without {_metrics_of(name)}"
-            print(f"warning: cannot fetch {SOURCES[name].what} ({reason}); {consequence}", file=sys.stderr)
+            fetched[name] = error
     return fetched
 
 
@@ -182,12 +179,12 @@ def with_size(name: str) -> str:
 
 def _announce(names: Collection[str]) -> None:
     for name in names:
-        print(f"downloading {with_size(name)}, for {_metrics_of(name)}", file=sys.stderr, flush=True)
+        print(f"downloading {with_size(name)}, for {metrics_of(name)}", file=sys.stderr, flush=True)
         if licence := SOURCES[name].licence:
             print(f"  by fetching it you accept {licence}", file=sys.stderr, flush=True)
 
 
-def _metrics_of(name: str) -> str:
+def metrics_of(name: str) -> str:
     """The metrics that need a network, in words."""
     metrics = ", ".join(metric for metric, row in METRICS.items() if row.network == name)
     return " and ".join(metrics.rsplit(", ", 1))
@@ -250,14 +247,14 @@ def overview() -> list[str]:
     lines = []
     for name, source in SOURCES.items():
         path = find(name, {})
-        lines.append(f"{'ok  ' if path else 'none'}  {name:12} {source.what}, for {_metrics_of(name)}")
+        lines.append(f"{'ok  ' if path else 'none'}  {name:12} {source.what}, for {metrics_of(name)}")
         lines.append(f"{'':18} {path or fetch_command(name)}")
     return lines
 
 
-def read(path: Path, network: str) -> WeightsFile:
+def read(path: Path, network: str, prefix: str = "") -> WeightsFile:
     """Read a network's .safetensors, .pth or .npz file, or the only such file in a folder. Nothing but tensors is
-    unpickled.
+    unpickled. Of an .npz file, only the arrays whose names have the `prefix` are read.
 
     Raises UserError if there is no such file, it does not hold weights, or its sha256 is not the one in its name.
     """
@@ -280,7 +277,7 @@ def read(path: Path, network: str) -> WeightsFile:
             tensors = load_file(file)
         elif file.suffix == ".npz":
             with np.load(file, allow_pickle=False) as arrays:
-                tensors = {name: torch.from_numpy(array) for name, array in arrays.items()}
+                tensors = {name: torch.from_numpy(arrays[name]) for name in arrays.files if name.startswith(prefix)}
         else:
             tensors = torch.load(file, map_location="cpu", weights_only=True)
         if not isinstance(tensors, dict) or not all(isinstance(t, torch.Tensor) for t in tensors.values()):

@@ -9,14 +9,13 @@ from __future__ import annotations
 import re
 import shutil
 from collections.abc import Mapping, Sequence
-from itertools import count
 from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError, warn
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import parse_json, without_path
-from pdmd.io.outputs import EARLIER, unused_path
+from pdmd.io.outputs import EARLIER, free_place, move_aside
 from pdmd.teachers.sources.model_files import PIN
 
 RECORD = "generation.json"
@@ -32,19 +31,19 @@ FILES = (*RESULT_FILES, *MANIFESTS, "media")
 def set_aside(out: Path, patterns: Sequence[str], name: str, what: str) -> None:
     """Move those of these files that a folder has into a new folder earlier/NAME, and warn that it had `what`. Raises
     UserError if they cannot be moved."""
-    entries: list[Path] = []
-    for pattern in patterns:
-        entries += out.glob(pattern)
+    entries = _entries(out, patterns)
     if not entries:
         return
-    place = unused_path(out / EARLIER / name)
-    try:
-        place.mkdir(parents=True)
-        for entry in entries:
-            entry.rename(place / entry.name)
-    except OSError as error:
-        raise UserError(f"cannot move the earlier files in {out}: {error.strerror}; give another --out") from error
+    place = free_place(out / EARLIER / name)
+    move_aside({entry: place / entry.name for entry in entries})
     warn(f"{out} had {what}; see {place}")
+
+
+def _entries(folder: Path, patterns: Sequence[str]) -> list[Path]:
+    entries: list[Path] = []
+    for pattern in patterns:
+        entries += folder.glob(pattern)
+    return entries
 
 
 def make_room(out: Path, record: Mapping[str, Any]) -> None:
@@ -85,9 +84,7 @@ def _name_of(record: Mapping[str, Any]) -> str:
 
 
 def _set_samples_aside(out: Path, record: Mapping[str, Any]) -> None:
-    name = _name_of(record)
-    places = (out / EARLIER / (f"{name}-{number}" if number > 1 else name) for number in count(1))
-    place = next(place for place in places if not (place / "media").exists())
+    place = free_place(out / EARLIER / _name_of(record), may_go=lambda place: not (place / "media").exists())
     _move(out, place)
     warn(f"{out} had the samples of another model, sampler, precision, batch size or prompts; they are now in {place}")
 
@@ -105,7 +102,5 @@ def _move(folder: Path, to: Path) -> None:
     to.mkdir(parents=True, exist_ok=True)
     if (folder / RECORD).is_file():
         shutil.copyfile(folder / RECORD, to / RECORD)
-    for pattern in FILES:
-        for entry in list(folder.glob(pattern)):
-            entry.replace(to / entry.name)
+    move_aside({entry: to / entry.name for entry in _entries(folder, FILES)})
     (folder / RECORD).unlink(missing_ok=True)

@@ -9,6 +9,7 @@ from pathlib import Path, PurePosixPath
 
 from pdmd.errors import UserError
 from pdmd.io.files import LFS_PROBLEM, is_clutter, is_pointer, readable_name
+from pdmd.io.outputs import is_set_aside
 from pdmd.media import (
     STILL_CLIPS,
     VIDEOS,
@@ -39,9 +40,9 @@ class FolderFiles:
 def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> FolderFiles:
     """The images of a folder and its subfolders, or its videos if `images` is false.
 
-    Links are followed. Hidden files, text and audio are skipped, and so are the `others`: folders that are measured
-    separately and may be inside this one. A folder that holds only frames is one clip, named ".". Raises UserError if
-    there are no such files.
+    Links are followed. Hidden files, text, audio and what pdmd has moved aside are skipped. So are the `others`:
+    folders that are measured separately and may be inside this one. A folder that holds only frames is one clip, named
+    ".". Raises UserError if there are no such files.
     """
     wanted = "image" if images else "video"
     unusable: dict[Path, str] = {}
@@ -144,9 +145,9 @@ def _walk(
         return
     seen.add(identity)
     for entry in entries:
-        if is_clutter(entry.name):
-            continue
         path = folder / entry.name
+        if is_clutter(entry.name) or is_set_aside(path):
+            continue
         try:
             descend = entry.is_dir() and not (clips and frame_files(path))
         except OSError as error:

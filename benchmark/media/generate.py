@@ -26,11 +26,12 @@ from datetime import timedelta
 from functools import partial
 from inspect import signature
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import OptionError, UserError, warn
 from pdmd.io.checksums import digest, json_sha256, sha256
 from pdmd.io.files import PART, parse_json, without_path, write_text
 from pdmd.io.modes import autocast_dtypes
@@ -43,7 +44,7 @@ from pdmd.teachers.sources.model_files import pin_record
 from pdmd.teachers.sources.names import FUNCTION
 
 from ..suites import SEED_BLOCK, FirstFrame, Prompt, PromptSet, Suite, first_frames_record, prompts_record
-from .earlier import make_room
+from .earlier import FILES, make_room, set_aside
 from .manifest import Sample, is_file, line, read_manifest
 
 if TYPE_CHECKING:
@@ -54,6 +55,8 @@ BATCH_SIZE = 8
 BATCHES_ENCODED_AHEAD = 16
 #: How a model's networks ran, unless its identity says otherwise.
 DEFAULT_COMPUTE = {"device": "cpu", "dtype": "float32"}
+#: In grey levels, on average. A sample that is made again may differ by this much, as on another kernel.
+MAX_REDRAW_DIFFERENCE = 4
 MANIFEST_SHARDS, OTHER_SAMPLES = "manifest-[0-9]*.jsonl", "others.jsonl"
 BARRIER_TIMEOUT = timedelta(days=30)  # other ranks may have hours of clips left to make
 
@@ -185,6 +188,7 @@ def generate(
     out: Path,
     progress: Update = no_progress,
     shard: Shard = ALONE,
+    log: Callable[[str], object] = lambda text: None,
 ) -> list[Sample]:
     """Generate the samples that `out` does not hold yet. Returns the manifest, in the order of the prompts.
 
@@ -192,7 +196,8 @@ def generate(
     number of finished samples and the total that this rank expects. Raises UserError if a file cannot be written.
     """
     model, size = generation.model, generation.batch_size
-    if model.identity.get("kind") == FUNCTION:  # its first sample is part of its identity
+    is_function = model.identity.get("kind") == FUNCTION
+    if is_function:  # its first sample is part of its identity
         _call(model.warm_up, generation, generation.samples()[:1])  # type: ignore[attr-defined]
         _check_length(generation, getattr(model, "first_length", 0))
     wanted = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
@@ -203,7 +208,14 @@ def generate(
         write_text(out / "generation.json", json.dumps(generation.record(), indent=2) + "\n")
         for half_written in (out / "media").glob(PART):
             half_written.unlink()
-        _gather(out, wanted, lambda sample: is_file(out, sample.file) and digest(out / sample.file) == sample.sha256)
+        old = _gather(out, wanted, lambda row: is_file(out, row.file) and digest(out / row.file) == row.sha256)
+        if old and is_function and not _still_makes(generation, out, list(old.values()), wanted):
+            set_aside(
+                out, FILES, "samples", f"samples that {model.name} no longer makes, although its file is the same"
+            )
+            _gather(out, wanted)
+        elif old and is_function:
+            log(f"{model.name}: reusing {len(old)} samples of an earlier run; to make them again, choose another --out")
     shard.wait()
     if shard.rank > 0:
         _check_same_model(generation, out, shard.rank)
@@ -227,10 +239,7 @@ def generate(
             if key not in samples:
                 file = f"media/{prompt.id}-{seed}{'.png' if len(video) == 1 else generation.codec.suffix}"
                 with keeping_earlier(out / file) as path:
-                    if len(video) == 1:
-                        write_png(path, video[0])
-                    else:
-                        write_video(path, video, model.fps, generation.codec)
+                    _write_sample(path, video, generation)
                 samples[key] = Sample(prompt.id, prompt.text, seed, file, sha256(out / file), key)
                 _append(out / f"manifest-{shard.rank}.jsonl", line(samples[key]))
         progress(len(samples), total)
@@ -240,6 +249,32 @@ def generate(
         if lost := [f"{prompt.id}-{seed}" for key, (prompt, seed) in wanted.items() if key not in samples]:
             raise UserError(f"{out} lacks sample {lost[0]}: the processes do not share one folder")
     return [samples[key] for key in wanted if key in samples]
+
+
+def _write_sample(path: Path, video: np.ndarray, generation: Generation) -> None:
+    if len(video) == 1:
+        write_png(path, video[0])
+    else:
+        write_video(path, video, generation.model.fps, generation.codec)
+
+
+def _still_makes(
+    generation: Generation, out: Path, samples: Sequence[Sample], wanted: Mapping[str, tuple[Prompt, int]]
+) -> bool:
+    """Whether a function makes its second, middle and last stored sample again. The engine behind it may have changed,
+    and a cache that leaks from call to call still gets the first sample right."""
+    checked = [samples[index] for index in sorted({min(1, len(samples) - 1), len(samples) // 2, len(samples) - 1})]
+    batches = [[wanted[str(sample.identity)]] for sample in checked]
+    for sample, (video,) in zip(checked, generate_batches(replace(generation, batch_size=1), batches), strict=True):
+        stored = read_video(out / sample.file).frames
+        if stored.shape != video.shape:
+            return False
+        with TemporaryDirectory() as folder:  # so that both have the same loss from compression
+            _write_sample(Path(folder, Path(sample.file).name), video, generation)
+            again = read_video(Path(folder, Path(sample.file).name)).frames
+        if (np.maximum(again, stored) - np.minimum(again, stored)).mean() > MAX_REDRAW_DIFFERENCE:
+            return False
+    return True
 
 
 def _check_same_model(generation: Generation, out: Path, rank: int) -> None:
@@ -279,7 +314,7 @@ def _check_length(generation: Generation, frames: int) -> None:
     """Raises UserError if the suite needs clips, and a model of unknown length has made an image."""
     model, suite = generation.model, generation.suite
     if suite.frames is None and frames == 1 and model.frames == 0:
-        raise UserError(f"model {model.name} makes single images, but suite {suite.name} needs clips")
+        raise OptionError(f"model {model.name} makes single images, but suite {suite.name} needs clips")
 
 
 def _texts(rows: Sequence[tuple[Prompt, int]]) -> list[str]:

@@ -37,6 +37,8 @@ LOSSLESS = (".png", ".tif", ".tiff", ".bmp")
 NEIGHBOURS = 16  # an image of an unusual size is compared with this many samples before it, after it, and at the start
 MIN_USUAL_SHARE = 1 / 3  # if fewer images share a size, as in a data set of photographs, no size is unusual
 MAX_TILES = 512  # a larger image is not searched for samples, which would take seconds
+#: If the tiles were resized, the image is tried at the areas of this many samples, in steps of 6 % in length.
+RESIZED_TILES = np.geomspace(2, 100, 35)
 TILE_SIDE = 48  # pixels: samples are compared at about this size
 TILE_BLUR = 1.5  # pixels; it hides compression, and that a tile may lie between two pixels of a shrunk grid
 TILE_BORDER = 3  # pixels, into which the blur mixes a tile's surroundings
@@ -69,7 +71,8 @@ class _Pictures:
     """The readable images of a folder with their `sizes`, and what their pixels say."""
 
     def __init__(self, folder: Path, sizes: Mapping[File, Size]) -> None:
-        self.folder, self.sizes = folder, sizes
+        self.sizes = sizes
+        self._pixels = lru_cache(maxsize=2)(lambda file: read_video(path_inside(folder, str(file))).frames[0])
         self._small = lru_cache(maxsize=8 * NEIGHBOURS)(self._shrunk)
 
     def area(self, file: File) -> int:
@@ -84,9 +87,21 @@ class _Pictures:
         fitting = [sample for sample in samples if 2 <= self.area(file) / self.area(sample) <= MAX_TILES]
         return sum(self._shows(file, self.sizes[file], sample) for sample in fitting) >= 2
 
-    def _shows(self, file: File, size: Size, sample: File, named: bool = False) -> bool:
+    def is_resized_grid(self, file: File, samples: Sequence[File]) -> bool:
+        """Whether an image shows at least two of the `samples`, all at another size."""
+        for tiles in RESIZED_TILES:
+            shown = 0
+            for sample in samples:
+                factor = math.sqrt(tiles * self.area(sample) / self.area(file))
+                width, height = (round(factor * side) for side in self.sizes[file])
+                shown += self._shows(file, (width, height), sample, side=TILE_SIDE // 2)
+            if shown >= 2:
+                return True
+        return False
+
+    def _shows(self, file: File, size: Size, sample: File, named: bool = False, side: int = TILE_SIDE) -> bool:
         """Whether some part of an image equals a sample, if the image is resized to `size`."""
-        scale = min(1, TILE_SIDE / math.sqrt(self.area(sample)))
+        scale = min(1, side / math.sqrt(self.area(sample)))
         image = self._small(file, size, scale)
         tile = self._small(sample, self.sizes[sample], scale)[TILE_BORDER:-TILE_BORDER, TILE_BORDER:-TILE_BORDER]
         if not tile.size or image.shape[0] < tile.shape[0] or image.shape[1] < tile.shape[1]:
@@ -100,7 +115,7 @@ class _Pictures:
     def _shrunk(self, file: File, size: Size, scale: float) -> np.ndarray:
         """An image at `scale` times this size, and blurred: float32 (h, w, 3). It is empty for a damaged file."""
         try:
-            pixels = read_video(path_inside(self.folder, str(file))).frames[0]
+            pixels = self._pixels(file)
         except UserError:
             return np.empty((0, 0, 3), np.float32)
         small = cv2.resize(pixels, [max(1, round(scale * side)) for side in size], interpolation=cv2.INTER_AREA)
@@ -168,6 +183,7 @@ def _of_unusual_size(pictures: _Pictures, files: Sequence[File]) -> dict[File, s
     has_usual_size = usual_count >= MIN_USUAL_SHARE * counts.total()
     largest_area = max(map(math.prod, counts))
     in_order, usual = sorted(files), sorted(file for file in files if sizes[file] == usual_size)
+    plain = [file for file in in_order if sizes[file] == usual_size or not GRID_WORD.search(str(file))]
 
     extras = {}
     for file in in_order:
@@ -181,7 +197,11 @@ def _of_unusual_size(pictures: _Pictures, files: Sequence[File]) -> dict[File, s
         may_be_shrunk_grid = _is_called_grid(file) and (is_unusual or pictures.area(file) >= 2 * largest_area)
         if original := next((sample for sample in originals if pictures.is_copy(file, sample)), None):
             extras[file] = f"a copy of {original}"
-        elif may_be_shrunk_grid or pictures.is_grid(file, nearby):
+        elif (
+            may_be_shrunk_grid
+            or pictures.is_grid(file, nearby)
+            or (has_grid_word and sizes[file] != usual_size and pictures.is_resized_grid(file, _nearby(file, plain)))
+        ):
             extras[file] = "a grid"
     return extras
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -41,7 +41,12 @@ class Timed(Protocol):
 
 
 def generate_and_time(
-    generation: Generation, out: Path, progress: Update, shard: Shard, earlier: Speed | None = None
+    generation: Generation,
+    out: Path,
+    progress: Update,
+    shard: Shard,
+    earlier: Speed | None = None,
+    log: Callable[[str], object] = lambda text: None,
 ) -> Speed | None:
     """Generate the missing samples and return the model's speed. `earlier` is the speed in the folder's last result.
 
@@ -51,11 +56,11 @@ def generate_and_time(
 
     model = generation.model
     if not isinstance(model, Timed) or shard.rank > 0:
-        generate(generation, out, progress, shard)
+        generate(generation, out, progress, shard, log)
         return None
     first_batch = generation.samples()[: generation.batch_size]
     with timing(model) as stopwatch:
-        generate(generation, out, progress, shard)
+        generate(generation, out, progress, shard, log)
         first_sample, device = generation.identity(*first_batch[0]), hardware(model.device)
         if not stopwatch.samples:
             still_holds = earlier and (earlier.first_sample, earlier.hardware) == (first_sample, device)

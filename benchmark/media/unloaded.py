@@ -57,8 +57,7 @@ class Memory:
 
         had_models, self.group, self.models = bool(self.models), None, ()
         if had_models or torch.cuda.is_available():
-            gc.collect()  # pipelines have reference cycles
-            torch.cuda.empty_cache()
+            give_back_memory()
 
 
 @dataclass(eq=False)
@@ -93,10 +92,22 @@ def takes_no_batches(model: Model) -> bool:
     return getattr(model, "one_at_a_time", False)
 
 
+def can_unload(model: Model) -> bool:
+    """Whether a model can be loaded again without running a user's code, which may not expect a second run."""
+    return isinstance(model, Unloaded) and not model.group.runs_user_code
+
+
 def unload(models: Sequence[Model]) -> None:
     """Free those of the models that can be loaded again."""
     for memory in {model.memory for model in models if isinstance(model, Unloaded)}:
         memory.free()
+
+
+def give_back_memory() -> None:
+    import torch
+
+    gc.collect()  # pipelines have reference cycles
+    torch.cuda.empty_cache()
 
 
 def loaded(model: Model) -> Model:

@@ -8,6 +8,7 @@ import math
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from pdmd.io.files import write_text
@@ -154,7 +155,7 @@ def publish(path: Path, title: str, note: str, sections: Sequence[Section], made
     blocks = [f"# {title}", verdict_text(orderings), note]
     blocks += [part.markdown() for part in sections if not part.csv_only]
     write_output(path, "\n\n".join([*blocks, f"{made_by} {links}"]) + "\n")
-    write_output(tests, tests_csv(sections))
+    write_output(tests, tests_csv(sections), kind="")
     update_readme(path, title, orderings)
     return path
 
@@ -184,7 +185,7 @@ def update_readme(page: Path, title: str, orderings: Sequence[Ordering]) -> None
         rows[line[2]] = line[1].split(" | ")
     rows[page.name] = [f"[{title}]({page.name})", *count_verdicts(orderings)]
     counts = grid(COUNTS_COLUMNS, rows.values())
-    write = write_text if heading else write_output  # without the heading, it is the user's own README.md
+    write = write_text if heading else partial(write_output, kind="")  # without the heading, it is the user's own
     write(readme, f"{opening if heading else README_TITLE}{COUNTS_HEADING}\n{counts}\n\n{LEGEND}")
 
 

@@ -24,6 +24,7 @@ SCHEMA_VERSION = 1
 NOT_AVERAGED = "not averaged"
 STALE = "stale.txt"  # beside a result that a later benchmark failed to replace (stale.py)
 CORRECT_FILES = "none: correct the files that Problems lists"  # instead of a command that measures a metric
+MEND_NETWORK = "none: remove that cause, and repeat the command"  # likewise, if an optional network has failed
 
 
 @dataclass(frozen=True)

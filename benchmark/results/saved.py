@@ -14,7 +14,7 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import digest
 from pdmd.io.csv_file import read_csv
 from pdmd.io.files import parse_json, refuse_pointers
-from pdmd.io.outputs import EARLIER
+from pdmd.io.outputs import is_set_aside
 from pdmd.media import path_inside
 
 from ..media.black import skipped_as_black
@@ -186,16 +186,9 @@ def saved_in(folder: Path) -> list[Path]:
     if not _results_of(folder / SETS_FILE) and is_result(folder):
         return [locate(folder)]
     files = [file for file in folder.rglob("result.json") if file.parent.name != FIRST_BASELINE]
-    files = [file for file in files if not _is_set_aside(file, folder)]
+    files = [file for file in files if not (folder in file.parents[2:] and is_set_aside(file.parents[1]))]
     earlier_sets = [file for file in folder.rglob(SETS_FILE) if _results_of(file) == []]
     return sorted([file for file in files if is_result(file.parent)] + earlier_sets)
-
-
-def _is_set_aside(file: Path, folder: Path) -> bool:
-    """Whether a result lies in the `earlier` of a model's folder or of a baseline, somewhere below this folder."""
-    earlier = file.parent.parent
-    is_of_result = any((earlier.parent / name).is_file() for name in ("generation.json", "items.csv"))
-    return earlier.name == EARLIER and folder in earlier.parents and is_of_result
 
 
 def read_saved(path: Path) -> SavedResult:

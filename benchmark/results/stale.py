@@ -9,10 +9,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import quote
 
-from pdmd.errors import UserError, causes, first_line, visible, warn
+from pdmd.errors import OptionError, UserError, causes, first_line, visible, warn
 from pdmd.io.checksums import state
 from pdmd.io.files import write_text
-from pdmd.io.outputs import is_benchmark_json, is_report, remove_report
+from pdmd.io.markers import NUMBERS, owned
+from pdmd.io.outputs import remove_output
 from pdmd.teachers.sources.names import CHECKPOINTS, STUDENT
 
 from .provenance import without_folders
@@ -25,13 +26,12 @@ FAILED_MODEL = "pdmd_failed_model"
 
 @contextmanager
 def working_on(model: str | Path, has_options: bool = False) -> Iterator[None]:
-    """An error in this block is the failure of this model or folder. If the model `has_options`, pdmd's own refusal
-    may be about one of them, so only an error that began in a library or in the user's code counts."""
+    """An error in this block is the failure of this model or folder, unless the model `has_options` from the command
+    line and refuses one."""
     try:
         yield
     except Exception as error:
-        is_refusal = all(isinstance(cause, UserError) for cause in causes(error))
-        if not (has_options and is_refusal):
+        if not (has_options and any(isinstance(cause, OptionError) for cause in causes(error))):
             setattr(error, FAILED_MODEL, str(model))
         raise
 
@@ -116,7 +116,7 @@ def _mark(file: Path, error: Exception, json: Path | None, is_joint: bool) -> No
         if is_joint:
             _remove_joint_report(file)
         if json:
-            remove_report(json, is_benchmark_json)
+            remove_output(json, NUMBERS)
     except (UserError, OSError) as failure:
         warn(f"{file} and its reports are from an earlier run: {failure}")
 
@@ -125,7 +125,7 @@ def _remove_joint_report(file: Path) -> None:
     """Delete the report of several models that links to this result, as Markdown and as a page."""
     report, page = file.parents[1] / "report.md", file.parents[1] / "report.html"
     link = f"]({quote(os.fsencode(file.parent.name))}/report.md)"
-    if is_report(page) and is_report(report) and link in report.read_text("utf-8", "replace"):
-        remove_report(report)
-        remove_report(page)
+    if owned(page).kind and owned(report).kind and link in report.read_text("utf-8", "replace"):
+        remove_output(report)
+        remove_output(page)
         warn(f"deleted the earlier {page} and report.md; their results are kept, and pdmd report shows them again")

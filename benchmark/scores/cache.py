@@ -22,7 +22,7 @@ from pdmd.io.checksums import digest, json_sha256, state
 from pdmd.io.files import cache_folder, parse_json, read_cached, write_cached
 from pdmd.io.progress import Update
 
-from ..features.estimators import LACK_OF_MEMORY
+from ..features.estimators import HAS_FAILED, LACK_OF_MEMORY
 from ..media.manifest import Sample
 from ..media.sample_folder import Media
 from ..metrics.table import spec
@@ -105,13 +105,13 @@ class ScoreCache:
     ) -> list[PromptScore]:
         """The score of each group of samples, in order. Scores that are not cached are measured in parallel.
 
-        A new score is cached if all its files could be read and the device had enough memory. Any problem that it
+        A new score is cached if all its files could be read and no network has failed. Any problem that it
         reports then lies in the files' content, and would occur again.
         """
 
         def score(i: int, task: TaskProgress) -> PromptScore:
             new_score = measure(groups[i], task)
-            if all(item.frames for item in new_score.items) and not _lacked_memory(new_score):
+            if all(item.frames for item in new_score.items) and not _may_improve(new_score):
                 self._write(cache_files[i], {**vars(new_score), "items": [row_of(item) for item in new_score.items]})
             return new_score
 
@@ -120,7 +120,7 @@ class ScoreCache:
         for i, cache_file in enumerate(cache_files):
             stored = self._read(cache_file)
             restored = _restored(groups[i], stored) if stored else None
-            if restored and not _lacked_memory(restored):  # version 0.4.0 cached those too
+            if restored and not _may_improve(restored):  # version 0.4.0 cached those too
                 scores[i] = restored
         uncached, cached_count = [i for i in range(len(groups)) if i not in scores], len(scores)
         measured = in_parallel(
@@ -142,11 +142,11 @@ class ScoreCache:
             self.in_memory[cache_file.key] = json.loads(json.dumps(row))
 
 
-def _lacked_memory(score: PromptScore) -> bool:
+def _may_improve(score: PromptScore) -> bool:
     problems = list(score.problems.values())
     for item in score.items:
         problems += item.problems.values()
-    return any(LACK_OF_MEMORY in problem for problem in problems)
+    return any(LACK_OF_MEMORY in problem or HAS_FAILED in problem for problem in problems)
 
 
 def read(cache_file: CacheFile | None) -> dict[str, Any] | None:

@@ -10,6 +10,7 @@ import numpy as np
 from pdmd.io.progress import Update
 
 from ..features.dino import Dinov2
+from ..features.optional import guarded
 from ..media.manifest import Sample
 from ..media.sample_folder import Media
 from ..results.embeddings import DINOV2
@@ -22,13 +23,15 @@ def embed_middles(
     media: Media, items: Sequence[Item], encoder: Dinov2, progress: Update, gathered: Rows | None = None
 ) -> None:
     """Give every readable item the embedding of its middle frame. The embeddings are cached apart from the other
-    scores, so that downloading DINOv2 later does not invalidate those."""
+    scores, so that downloading DINOv2 later does not invalidate those. Raises NetworkError if DINOv2 fails, and then
+    no item has an embedding."""
     readable = {(item.id, item.seed): item for item in items if item.frames}
 
     def measure(samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
         item = Item.of(samples[0])
         item.frames, frame = media.middle(samples[0])
-        item.vectors[DINOV2] = encoder.embed(np.stack([frame]))[0]
+        with guarded("dinov2"):
+            item.vectors[DINOV2] = encoder.embed(np.stack([frame]))[0]
         return PromptScore([item])
 
     groups = [[sample] for sample in media.samples if (sample.id, sample.seed) in readable]

@@ -64,7 +64,7 @@ class Images(Scorer):
     def score_groups(self, media: Media, groups: Sequence[Sequence[Sample]], progress: Update) -> list[PromptScore]:
         """The score of each of these groups, from the cache or measured."""
         scores = cache.ScoreCache(self.provenance(media), self.names(media), media.seeds, self.gathered)
-        return scores.complete(media, groups, partial(self.measure, media), progress, workers=2)
+        return scores.complete(media, groups, partial(self.with_room, self.measure, media), progress, workers=2)
 
     def score(self, media: Media, progress: Update = no_progress) -> Scored:
         """Every prompt's numbers, and the suite's. A file that cannot be read is a problem; the run continues."""

@@ -11,12 +11,13 @@ import numpy as np
 
 from pdmd.io.csv_file import spreadsheet_text
 
+from ..features.estimators import HAS_FAILED
 from ..media.frame_format import frame_format, usual_format
 from ..media.manifest import Sample
 from ..metrics.common.arithmetic import mean
 from ..metrics.table import spec
 from ..results.embeddings import Embeddings
-from ..results.result import CORRECT_FILES, NOT_AVERAGED, Metric, Missing
+from ..results.result import CORRECT_FILES, MEND_NETWORK, NOT_AVERAGED, Metric, Missing
 
 
 @dataclass
@@ -111,7 +112,9 @@ def outcome(
     values = [prompt.values[name] for prompt in prompts if name in prompt.values]
     if not values:
         reason = next((prompt.problems[name] for prompt in prompts if name in prompt.problems), "there is no sample")
-        return Missing(name, f"no {what} could be scored ({reason})", CORRECT_FILES)
+        return Missing(
+            name, f"no {what} could be scored ({reason})", MEND_NETWORK if HAS_FAILED in reason else CORRECT_FILES
+        )
     row = spec(name)
     assert row.interval is not None
     return Metric(

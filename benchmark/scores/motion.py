@@ -69,7 +69,7 @@ class Motion(Scorer):
         scores = cache.ScoreCache(self.provenance(media), self.names(media), in_memory=self.gathered)
         on_gpu = getattr(self.flow, "device", "cpu") != "cpu"
         workers = max(cores(), MIN_WORKERS_OF_GPU if on_gpu else 1)
-        return scores.complete(media, groups, partial(self.measure, media), progress, workers)
+        return scores.complete(media, groups, partial(self.with_room, self.measure, media), progress, workers)
 
     def score(self, media: Media, progress: Update = no_progress) -> Scored:
         """Every clip's numbers, and the suite's. A file that cannot be read is a problem; the run continues."""
@@ -82,8 +82,6 @@ class Motion(Scorer):
 
     def measure(self, media: Media, samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
         """The numbers of a single clip. Progress is reported to `task`."""
-        for network in self.sample_estimators(media).values():
-            network.load()  # a failure here has nothing to do with the clip, so it ends the run
         (sample,) = samples
         try:
             measure_clip = partial(self._measure_clip, media, sample, task)

@@ -8,11 +8,13 @@ little memory for.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 
 from pdmd.errors import warn
 from pdmd.io.progress import Update, no_progress
 
+from ..features.optional import NetworkError
 from ..media.generate import Shard
 from ..media.sample_folder import Media
 from ..results import provenance
@@ -32,7 +34,8 @@ def score_on_all_ranks(media: Media, scorer: Motion | Images, shard: Shard, prog
         scores = replace(scorer, gathered=own_rows).score_groups(media, groups, progress)
         if dinov2 := scorer.content_encoder():
             items = [item for score in scores for item in score.items]
-            embed_middles(media, items, dinov2, no_progress, own_rows)
+            with suppress(NetworkError):  # rank 0 tries again, and names a failure
+                embed_middles(media, items, dinov2, no_progress, own_rows)
     gathered: Rows = {}
     for rows in shard.gather(own_rows):
         gathered |= rows

@@ -5,31 +5,37 @@ These are the metrics with `of_sample`, such as whether a sample shows its promp
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from fractions import Fraction
 from functools import partial
 from typing import Any
 
 from pdmd.domains import domain_of
+from pdmd.errors import UserError, out_of_memory
 from pdmd.media import Frames
+from pdmd.media.video_file import OtherTimesError
 
 from ..features import weights
 from ..features.estimators import Estimator
+from ..features.optional import NetworkError, guarded
 from ..media.sample_folder import Media
 from ..metrics.common.inputs import SampleView
 from ..metrics.table import METRICS, compares_seeds
 from ..results import provenance
-from ..results.result import Missing
+from ..results.result import MEND_NETWORK, Missing
 from ..suites import NO_PROMPTS, Suite
 from .cache import Rows
-from .items import Item, record
+from .items import Item, PromptScore, record
+from .workers import StoppedError
 
 GPU_BYTES = 20e9  # on a GPU with this much memory, the vision-language model runs by default
 #: The metrics that a test world's reader computes.
 BY_READER = ("fidelity", "factor_diversity")
 #: What results call the formulas of other metrics that need no network, unless that is pdmd.METRIC.
 FORMULAS = {"pictures_alike": "pdmd.thumbnails"}
+#: What reading a sample's frames may raise while a network looks at them.
+READING_ERRORS = UserError, OtherTimesError, StoppedError
 
 
 @dataclass(frozen=True)
@@ -76,12 +82,14 @@ def sample_metrics(suite: Suite, domain: str) -> list[str]:
 @dataclass(frozen=True)
 class Scorer:
     """Measures the samples of a suite. `networks` are keyed by the `network` of the metrics' rows. `command` repeats
-    the run, and appears in reports. `gathered` has the scores that the ranks of a distributed run have measured."""
+    the run, and appears in reports. `gathered` has the scores that the ranks of a distributed run have measured.
+    `failures` says why optional networks cannot be used."""
 
     suite: Suite
     networks: Mapping[str, Any]
     command: str = field(default_factory=provenance.command)
     gathered: Rows | None = None
+    failures: Mapping[str, NetworkError] = field(default_factory=dict)
 
     def suite_metrics(self, media: Media) -> list[str]:
         """The metrics that the suite names and the media's domain can have, with or without weights. Metrics of a
@@ -123,7 +131,7 @@ class Scorer:
             unknown = "the prompts of these files are not known"
             missing.append(Missing("fidelity", unknown if media.domain == NO_PROMPTS else reason, "none"))
         names += sample_metrics(self.suite, media.domain)
-        if not domain_of(media.domain).is_world:
+        if not domain_of(media.domain).is_world or "dinov2" in self.failures:
             names.append("content")  # a comparison needs its network
         measurable = self.estimators(names, media)
         return missing + [self._why_absent(name, media) for name in names if name not in measurable]
@@ -134,12 +142,24 @@ class Scorer:
             return Missing(metric, "a single image has no pair", "none: make several images of each prompt")
         network = METRICS[metric].network
         assert network is not None
+        if network in self.failures:
+            return Missing(metric, provenance.without_folders(str(self.failures[network])), MEND_NETWORK)
         reason, command = weights.absence(network), f"{weights.fetch_command(network)} && {self.command}"
         if network == "qwen_vl" and "--device cuda" not in self.command:
             command += " --device cuda"
         if network == "qwen_vl" and weights.find(network, {}):
             reason = f"it needs a GPU of {GPU_BYTES / 1e9:.0f} GB, or --weights {network}=FOLDER for another device"
         return Missing(metric, reason, provenance.without_home(command))
+
+    def with_room(self, measure: Callable[..., PromptScore], *arguments: object) -> PromptScore:
+        """Call `measure`. If the memory runs out, repeat that once the vision-language model has freed its own."""
+        try:
+            return measure(*arguments)
+        except Exception as error:
+            if not (out_of_memory(error) and "qwen_vl" in self.networks):
+                raise
+        self.networks["qwen_vl"].give_way()
+        return measure(*arguments)
 
     def provenance(self, media: Media) -> dict[str, Any]:
         """The estimators behind the metrics, JSON-able."""
@@ -159,7 +179,9 @@ def measure_sample(
         assert row.of_sample is not None
         if not text and row.needs_prompt:
             raise ValueError("its prompt is not known")
-        return row.of_sample(SampleView(text, key_frames if row.key_frames else frames, fps, metrics[name], item.facts))
+        sample = SampleView(text, key_frames if row.key_frames else frames, fps, metrics[name], item.facts)
+        with guarded(row.network, *READING_ERRORS):
+            return row.of_sample(sample)
 
     for name in metrics:
         record(item, name, partial(measure, name))

@@ -18,6 +18,7 @@ import numpy as np
 
 from pdmd.errors import UserError, first_line, out_of_memory
 from pdmd.io.files import is_clutter
+from pdmd.io.outputs import EARLIER_FILE
 from pdmd.media import VIDEOS, kind_of, read_video
 
 from ..media.matching.file_names import listed
@@ -70,7 +71,9 @@ class Zipped:
         self.left_out: list[str] = []
         to_open = []
         for member in sorted(archive.infolist(), key=lambda member: member.filename):
-            if member.is_dir() or any(map(is_clutter, PurePosixPath(member.filename).parts)):
+            if member.is_dir() or EARLIER_FILE.fullmatch(member.filename):
+                continue
+            if any(map(is_clutter, PurePosixPath(member.filename).parts)):
                 continue
             if _suffix(member) in VIDEOS:
                 self.left_out.append(f"{member.filename} is a video")

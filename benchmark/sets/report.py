@@ -12,7 +12,8 @@ import cv2
 import numpy as np
 
 from pdmd.io.files import as_json
-from pdmd.io.outputs import is_report, keeping_earlier, write_output
+from pdmd.io.markers import owned
+from pdmd.io.outputs import keeping_earlier, write_output
 from pdmd.media import image_grid, write_png
 
 from ..report import findings, markup
@@ -102,9 +103,9 @@ def write(comparison: SetComparison, out: Path) -> None:
     """Write sets.json, report.md with samples.png, and report.html into a folder."""
     rows = [row.images for row in comparison.rows]
     picture = out / "samples.png"  # beside an earlier sets.json, it is pdmd's own
-    with nullcontext(picture) if is_report(out / SETS_FILE) else keeping_earlier(picture) as file:
+    with nullcontext(picture) if owned(out / SETS_FILE).kind else keeping_earlier(picture) as file:
         write_png(file, sheet([image for images in rows for image in images.shown[:16]], 16))
     caption = f"The same noise in each column. From the top: {escape('; '.join(images.name for images in rows))}."
     write_output(out / "report.md", f"{markdown(comparison)}\n![samples](samples.png)\n\n{caption}\n")
     write_output(out / "report.html", page(comparison))
-    write_output(out / SETS_FILE, as_json(record(comparison)))
+    write_output(out / SETS_FILE, as_json(record(comparison)), kind="")

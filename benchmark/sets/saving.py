@@ -7,6 +7,7 @@ pseudo-value for each group.
 from __future__ import annotations
 
 import re
+import shutil
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
@@ -18,6 +19,8 @@ import numpy as np
 from pdmd.errors import UserError
 from pdmd.io.csv_file import spreadsheet_text
 from pdmd.io.files import claim, readable_name, write_text
+from pdmd.io.markers import SAMPLE, add_marker, owned
+from pdmd.io.outputs import EARLIER
 from pdmd.media import read_video, write_png
 
 from ..measuring import make_room_for_result, write_reports
@@ -78,6 +81,7 @@ def save(measured: MeasuredSet, folder: Path) -> None:
     with claim(folder, log):
         make_room_for_result(folder)
         if _has_other_images(folder, measured):
+            _remove_earlier_copy(folder)
             set_aside(folder, FILES, "samples", "other samples")
         files = _write_images(measured, folder)
         write_text(folder / "items.csv", _items_csv(measured, files))
@@ -125,12 +129,21 @@ def _has_other_images(folder: Path, measured: MeasuredSet) -> bool:
     return False
 
 
+def _remove_earlier_copy(folder: Path) -> None:
+    """The images only illustrate a result, so one earlier set of them is enough. A set with other files stays."""
+    for place in (folder / EARLIER).glob("samples*"):
+        has_only_own_images = {owned(file).kind for file in place.glob("media/*")} == {SAMPLE}
+        if has_only_own_images and all(any(map(entry.match, FILES)) for entry in place.iterdir()):
+            shutil.rmtree(place)
+
+
 def _write_images(measured: MeasuredSet, folder: Path) -> list[str]:
     """Write the images, and return their paths in the folder."""
     files = []
     for seed, image in zip(measured.seeds, measured.images, strict=False):
         files.append(IMAGE_FILE.format(seed))
         write_png(folder / files[-1], image)
+        add_marker(folder / files[-1], SAMPLE)
     return files
 
 

@@ -10,6 +10,7 @@ import typer
 
 from pdmd.errors import UserError, check_number, visible, warn
 from pdmd.io.files import check_place, write_bytes
+from pdmd.io.markers import SAMPLE
 from pdmd.io.outputs import keeping_earlier
 from pdmd.teachers.sources.sampling import (
     HEIGHT_HELP,
@@ -135,7 +136,7 @@ def sample(
             loaded.progress = add_bar(bars, f"sampling {loaded.name}, step")
         pixels = loaded.generate([prompt] * len(seeds), seeds, frames, images)
     path = _output_path(loaded, prompt, image, pixels.shape[1], len(seeds), out)  # a function's length is known now
-    with keeping_earlier(path) as file:
+    with keeping_earlier(path, SAMPLE) as file:
         if len(seeds) > 1:
             scale = max(1, 128 // pixels.shape[2])  # small frames are enlarged, to be seen
             write_png(file, contact_sheet(list(pixels), columns=min(5, pixels.shape[1]), scale=scale))
@@ -168,7 +169,7 @@ def _write_array(model: Sampler, prompt: str, seeds: list[int], frames: int | No
     samples, content = model.latents([prompt], seeds, frames), BytesIO()
     check_finite(samples, model.name, seeds)
     np.save(content, samples.cpu().numpy())
-    with keeping_earlier(path) as file:
+    with keeping_earlier(path, SAMPLE) as file:
         write_bytes(file, content.getvalue())
     return path
 
@@ -206,7 +207,7 @@ def _write_sheet(model: Model, seeds: list[int], frames: int | None, path: Path)
             row = seeds[start : start + SHEET_COLUMNS]
             images += list(model.generate([""] * len(row), row, frames)[:, 0])
         progress(len(seeds), len(seeds))
-    with keeping_earlier(path) as file:
+    with keeping_earlier(path, SAMPLE) as file:
         write_png(file, image_grid(images, min(SHEET_COLUMNS, len(seeds)), scale=max(1, 96 // len(images[0]))))
 
 

@@ -2,6 +2,7 @@
 
 files.py        atomic writes, locked folders, the cache folder, decoding of text
 outputs.py      which files a command may delete or overwrite, and how the others move aside
+markers.py      how pdmd knows its own files; compat.py knows those of earlier versions
 strict.py       JSON and TOML into dataclasses, with one-line errors
 arguments.py    converts the arguments of public functions
 modes.py        torch's modes and the global random generators

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import OptionError, UserError, warn
 from pdmd.flow_model import FlowModel
 from pdmd.io.arguments import (
     as_device,
@@ -101,7 +101,7 @@ def load_source(source: ModelSource, compute: Compute | None = None) -> Model:
     Raises UserError if it cannot be loaded, or cannot follow a setting.
     """
     if source.options.get("steps", 1) < 1:
-        raise UserError(f"{source.options['steps']} steps: sampling takes at least one")
+        raise OptionError(f"{source.options['steps']} steps: sampling takes at least one")
     compute = compute or Compute()
     if source.kind == FUNCTION:
         _refuse_options(source.name, *source.options, *source.sampling.stated)
@@ -118,7 +118,7 @@ def _load_networks(source: ModelSource, compute: Compute) -> Model:
         return _load_student(source, compute)
     if source.kind != PIPELINE:
         if source.sampling.stated:
-            raise UserError(f"{source.name} is not a pipeline, and takes no {' or '.join(source.sampling.stated)}")
+            raise OptionError(f"{source.name} is not a pipeline, and takes no {' or '.join(source.sampling.stated)}")
         return _load_guided(source, compute)
 
     from pdmd.sample.foreign.choice import (  # they load diffusers
@@ -145,14 +145,16 @@ def _load_networks(source: ModelSource, compute: Compute) -> Model:
 
 def _refuse_options(function: str, *options: object) -> None:
     if any(option is not None for option in options):
-        raise UserError(f"{function} samples by its own code, so it takes no steps, guidance, size, LoRA or scheduler")
+        raise OptionError(
+            f"{function} samples by its own code, so it takes no steps, guidance, size, LoRA or scheduler"
+        )
 
 
 def _load_guided(source: ModelSource, compute: Compute) -> Guided:
     """A teacher with pdmd's Euler steps."""
     sampling, options = source.sampling, source.options
     if sampling.timesteps:
-        raise UserError(f"{source.name} has timesteps, which the scheduler {EULER} does not take; remove either")
+        raise OptionError(f"{source.name} has timesteps, which the scheduler {EULER} does not take; remove either")
     teacher = load_teacher(
         replace(source, sampling=Sampling()),
         options.get("guidance"),
@@ -191,9 +193,11 @@ def _load_student(source: ModelSource, compute: Compute) -> Student:
     student, size = source.student, source.size_options
     assert student
     if source.options.keys() - size.keys():
-        raise UserError(f"{source.name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
+        raise OptionError(
+            f"{source.name} is a student: its steps are fixed, and it takes no guidance or negative prompt"
+        )
     if source.sampling.stated:
-        raise UserError(f"{source.name} is a student, which takes no {' or '.join(source.sampling.stated)}")
+        raise OptionError(f"{source.name} is a student, which takes no {' or '.join(source.sampling.stated)}")
     teacher, experts, identity = load_student(source, compute)
     if size:
         teacher.resize(size)

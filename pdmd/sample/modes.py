@@ -18,8 +18,7 @@ from matplotlib.lines import Line2D
 from torch import Tensor
 
 from pdmd.errors import UserError
-from pdmd.io.files import write_whole
-from pdmd.io.outputs import PLOT_METADATA, keeping_earlier
+from pdmd.io.outputs import write_plot
 from pdmd.sample.load import load_model
 from pdmd.sample.samplers import Model, Sampler, check_finite
 from pdmd.teachers.families.mixture import WEIGHTS, Mixture, Modes, lattice
@@ -99,8 +98,7 @@ def _save(figure: Figure, path: Path, title: str, colours: Mapping[str, tuple[st
     dots = [Line2D([], [], ls="", marker="o", ms=14, mfc=fill, mec=edge, mew=2) for fill, edge in colours.values()]
     text = dict(title=title, fontsize=20, title_fontsize=20, handletextpad=0.1)
     figure.legend(dots, list(colours), loc="outside lower center", ncols=len(dots), frameon=False, **text)
-    with keeping_earlier(path) as file:
-        write_whole(file, lambda part: figure.savefig(part, metadata=PLOT_METADATA))
+    write_plot(path, figure)
 
 
 def plot_run(run: Path) -> str:

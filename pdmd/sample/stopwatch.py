@@ -7,8 +7,9 @@ import re
 import statistics
 import time
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from itertools import dropwhile
 from pathlib import Path
 from typing import NamedTuple
 
@@ -17,6 +18,8 @@ import torch
 TEXT_ENCODER, DENOISING, DECODER = PARTS = ("text_encoder", "denoising", "decoder")
 #: If the parts cannot be told apart, as in a function, all the time counts as denoising.
 WHOLE_SAMPLE = DENOISING
+#: A batch that takes this many times as long as the median batch is a stall.
+STALL = 3
 
 
 class Moment(NamedTuple):
@@ -57,8 +60,9 @@ class Stopwatch:
         self.add(part, start, self.now(), samples)
 
     def seconds_a_sample(self) -> dict[str, float]:
-        """The mean seconds of one sample in each part that was timed."""
-        return {part: self.seconds[part] / self.samples[part] for part in PARTS if self.samples[part]}
+        """The mean seconds of one sample in each part that was timed. Denoising is without its stalls."""
+        means = {part: self.seconds[part] / self.samples[part] for part in PARTS if self.samples[part]}
+        return means | ({DENOISING: statistics.mean(without_stalls(self.batches))} if self.batches else {})
 
     def waiting_share(self) -> float | None:
         """The share of the denoising time in which this thread had no CPU. None on a GPU, for which it has to wait."""
@@ -74,6 +78,14 @@ class Stopwatch:
         accelerator = torch.accelerator.current_accelerator(check_available=True)
         if accelerator and accelerator.type == self.device.type:
             torch.accelerator.synchronize(self.device)
+
+
+def without_stalls(batches: Sequence[float]) -> list[float]:
+    """The batches' seconds without the stalls at the start, where a model may still compile, and without one later
+    stall. Further stalls are a part of the model's speed."""
+    limit = STALL * statistics.median_low(batches)
+    steady = sorted(dropwhile(lambda seconds: seconds > limit, batches))
+    return steady[:-1] if steady[-1] > limit else steady
 
 
 def hardware(device: torch.device) -> str:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError
+from pdmd.errors import OptionError, UserError
 from pdmd.teachers.interface import Compute, Guidance, Teacher
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.sampling import Strength
@@ -30,9 +30,9 @@ class TeacherOptions:
     def refuse_conditions(self, name: str) -> None:
         """Raises UserError for the options that a teacher without prompts cannot use."""
         if self.lora:
-            raise UserError(f"teacher {name} takes no LoRA files")
+            raise OptionError(f"teacher {name} takes no LoRA files")
         if self.guidance is not None:
-            raise UserError(f"teacher {name} has no conditions and takes no guidance")
+            raise OptionError(f"teacher {name} has no conditions and takes no guidance")
         if self.settings:
             raise UserError(
                 f"teacher {name} has no conditions and takes no settings; remove {', '.join(self.settings)}"

@@ -12,7 +12,7 @@ import torch
 from safetensors import SafetensorError, safe_open
 from torch import nn
 
-from pdmd.errors import UserError, first_line, out_of_memory, warn
+from pdmd.errors import OptionError, UserError, first_line, out_of_memory, warn
 from pdmd.io.checksums import sha256
 from pdmd.teachers.adapter_files import ParameterChange, peft_config_of, read_changes
 from pdmd.teachers.families.pipeline import PipelineTeacher
@@ -77,7 +77,9 @@ def _with_strengths(files: Sequence[str], strength: Strength) -> list[tuple[Path
     """Each file with its strength. Raises UserError if a list of strengths has another length than the files."""
     strengths = strength if isinstance(strength, Sequence) else [strength] * len(files)
     if len(strengths) != len(files):
-        raise UserError(f"{len(strengths)} strength(s) for {len(files)} LoRA file(s); give one for each, or one number")
+        raise OptionError(
+            f"{len(strengths)} strength(s) for {len(files)} LoRA file(s); give one for each, or one number"
+        )
     return list(zip(map(Path, files), strengths, strict=True))
 
 
@@ -98,7 +100,7 @@ def _merge_denoisers(
 
 def _check_count(denoisers: Sequence[nn.Module], files: Sequence[str], name: str) -> None:
     if len(files) % len(denoisers):
-        raise UserError(
+        raise OptionError(
             f"{name} has {len(denoisers)} transformers and got {len(files)} LoRA file(s); give one for each, "
             "beginning with the transformer for high noise, and further files in the same order"
         )

@@ -11,7 +11,7 @@ from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, get_args
 
 from pdmd import protocol
-from pdmd.errors import UserError, check_choices, check_known, first_line
+from pdmd.errors import OptionError, UserError, check_choices, check_known, first_line
 from pdmd.io.arguments import as_device, as_dtype
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
@@ -47,7 +47,7 @@ WITH_CUDA = "if there is a GPU, pip uninstall torch torchvision, unset PIP_EXTRA
 #: Advice for a driver that is too old for the installed torch's CUDA version.
 OLD_DRIVER = (
     "if nvidia-smi shows an older CUDA than torch.version.cuda, update the driver, or install torch and torchvision "
-    "from PyTorch's wheel index for an older CUDA, such as cu126"
+    "for an older CUDA, such as cu126 (docs/install.md#an-older-driver)"
 )
 
 
@@ -304,7 +304,7 @@ class Teacher(protocol.Teacher, Protocol):
 
     def set_negative_prompt(self, prompt: str) -> None:
         """Use this negative prompt. Raises UserError if the family takes none."""
-        raise UserError(f"teacher {self.name} has no conditions and takes no negative prompt")
+        raise OptionError(f"teacher {self.name} has no conditions and takes no negative prompt")
 
     @abstractmethod
     def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> Any:
@@ -354,11 +354,11 @@ class Teacher(protocol.Teacher, Protocol):
 
     def resize(self, size: Mapping[str, int]) -> None:
         """Make samples of another `height`, `width`, number of `frames` or `fps`. Raises UserError if it cannot."""
-        raise UserError(f"{self.name} makes samples of one size; leave out {' and '.join(size)}")
+        raise OptionError(f"{self.name} makes samples of one size; leave out {' and '.join(size)}")
 
     def at_size(self, height: int, width: int) -> Teacher:
         """A teacher on the same networks, whose latents and conditions are for samples of this size in pixels."""
-        raise UserError(f"teacher {self.name} cannot change its size")
+        raise OptionError(f"teacher {self.name} cannot change its size")
 
     def set_aspect_ratio(self, ratio: float) -> None:
         """Make samples of about this width / height and of the present area, if the teacher `edits` at any size."""

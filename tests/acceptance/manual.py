@@ -23,6 +23,8 @@ NOT_RUN = {
     "pdmd train --resume --processes 8 --recipe paper-wan2.1-t2i --device cuda --out runs/job &": (
         "tests/train/test_scheduler.py runs its whole script"
     ),
+    "pip install --force-reinstall -c constraints.txt torch==2.13.0+cu126 torchvision==0.28.0+cu126 "
+    "--extra-index-url https://download.pytorch.org/whl/cu126": NEEDS_INDEX,
     "pip install --no-deps -e .": f"{NEEDS_INDEX}; the workflow systems.yml runs it",
     "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14": f"{NEEDS_INDEX}; `nox -s tests` runs it",
 }

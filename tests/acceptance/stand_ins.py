@@ -9,12 +9,9 @@ from functools import partial
 from pathlib import Path
 
 import numpy as np
-import timm
 import torch
 from diffusers import StableDiffusionPipeline
 from safetensors.torch import load_file, save_file
-from torchvision.models import alexnet
-from torchvision.models.optical_flow import raft_large
 from transformers import Dinov2Config, Dinov2Model
 
 from pdmd.media import write_png, write_video
@@ -98,18 +95,6 @@ MODELS: dict[str, Callable[[Path], Path]] = {
     CIFAR: partial(tiny_pipelines.unconditional, prediction="v_prediction"),
     "facebook/dinov2-small": dinov2,
 }
-
-
-def write_metric_networks(folder: Path) -> dict[str, Path]:
-    """RAFT, AlexNet and the small DINOv3 with random weights, by the names that `--weights` takes."""
-    with torch.random.fork_rng():
-        torch.manual_seed(0)
-        vit = timm.create_model("vit_small_patch16_dinov3", num_classes=0, global_pool="token")
-        nets = {"raft": raft_large(), "lpips_trunk": alexnet(), "dinov3": vit}
-    folder.mkdir()
-    for name, net in nets.items():
-        torch.save(net.state_dict(), folder / f"{name}.pth")
-    return {name: folder / f"{name}.pth" for name in nets}
 
 
 def copy_from_checkout(folder: Path, *paths: str) -> None:

@@ -14,7 +14,7 @@ import subprocess
 import sys
 import xml.etree.ElementTree as ET
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -25,6 +25,7 @@ from pdmd.benchmark import scorers
 from pdmd.benchmark.features import weights
 from pdmd.benchmark.media.manifest import read_manifest
 from pdmd.media import read_video
+from tests.support import published_networks
 from tests.support.hub import serving
 from tests.support.simulation.card import card
 from tests.support.simulation.cuda import NAME
@@ -75,20 +76,16 @@ def model_folder(tmp_path_factory) -> Callable[[str], Path | None]:
 
 @pytest.fixture(scope="module")
 def judge(tmp_path_factory) -> Path:
-    folder = write_judge(tmp_path_factory.mktemp("judge") / "model")
-    enlarge_vocabulary(folder, JUDGE)
-    stand_ins.in_bfloat16(folder.parent)
-    return folder
+    return write_judge(tmp_path_factory.mktemp("judge") / "model", JUDGE)
 
 
 @dataclass
 class Machine:
-    """A machine with a card of `size` bytes. `downloads` has the weights that `--fetch` gets, by network."""
+    """A machine with a card of `size` bytes."""
 
     folder: Path
     cli: Callable[..., int]
     model_folder: Callable[[str], Path]
-    downloads: dict[str, Path]
     size: float = CARD
 
     def run(self, line: str, **names: str) -> int:
@@ -146,10 +143,10 @@ class Machine:
 @pytest.fixture
 def machine(tmp_path, monkeypatch, cli, model_folder, judge) -> Iterator[Machine]:
     """Its hub has the stand-ins. Of the metrics' networks, `--fetch` gets only the judge, because RAFT is slow here."""
-    machine, fetched = Machine(tmp_path, cli, model_folder, {"qwen_vl": judge}), {}
+    machine, fetched = Machine(tmp_path, cli, model_folder), {}
 
     def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str, Path]:
-        downloads = {name: path for name, path in machine.downloads.items() if name in names}
+        downloads = {"qwen_vl": judge} if "qwen_vl" in names else {}
         fetched.update({weights.SOURCES[name]: path for name, path in downloads.items()})
         return downloads
 
@@ -208,16 +205,29 @@ def test_the_recipe_for_ci_judges_the_speed(machine) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("suite", "metrics"),
-    [("motion", ("optical_flow", "dynamic_degree")), ("diversity", ("lpips", "dinov3_similarity"))],
-)
-def test_the_networks_of_the_papers_metrics_run_on_the_card(machine, suite, metrics) -> None:
-    """They have their real sizes, so the card has too."""
-    machine.size = CARD / SCALE
-    machine.downloads |= stand_ins.write_metric_networks(machine.folder / "weights")
-    machine.train_sample_and_export(WAN)
-    machine.bench_and_gate(readme_bench(suite), "wan", (*metrics, "prompt_match"))
+def test_readmes_commands_with_every_network_in_its_published_layout(cli, model_folder, judge, tmp_path, monkeypatch):
+    """`--fetch` downloads them itself, from a hub and from a folder of files. They have their real sizes, apart from
+    the judge and DINOv3, so the card has too."""
+    files = tmp_path / "server"
+    repositories = {"Qwen/Qwen2.5-VL-7B-Instruct": judge}
+    repositories["timm/vit_large_patch16_dinov3.lvd1689m"] = published_networks.write_dinov3(files / "dinov3")
+    changes = {
+        "raft": {"torch_file": published_networks.write_torchvision(files, "raft_large", "raft_large_C_T_V1").name},
+        "lpips_trunk": {"torch_file": published_networks.write_torchvision(files, "alexnet", "alexnet-owt").name},
+        "musiq": {"url": published_networks.write_musiq(files / "spaq_ckpt.npz").as_uri()},
+    }
+    for name, change in changes.items():
+        monkeypatch.setitem(weights.SOURCES, name, replace(weights.SOURCES[name], **change))
+    monkeypatch.setattr(weights, "TORCH_HUB_URL", f"{files.as_uri()}/")
+    for variable in "TORCH_HOME", "PDMD_CACHE":
+        monkeypatch.setenv(variable, str(tmp_path / variable))
+
+    machine, extras = Machine(tmp_path, cli, model_folder, CARD / SCALE), ("prompt_match", "imaging_quality")
+    with serving(tmp_path / "hub", lambda name: repositories.get(name) or model_folder(name)):
+        machine.train_sample_and_export(WAN)
+        machine.bench_and_gate(readme_bench("motion"), "wan", ("optical_flow", "dynamic_degree", *extras))
+        machine.bench_and_gate(readme_bench("diversity"), "wan", ("lpips", "dinov3_similarity", *extras))
+    assert len(list(tmp_path.glob("bench/*/*/dinov2.npz"))) == 4
 
 
 @pytest.mark.acceptance

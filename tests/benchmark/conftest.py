@@ -11,6 +11,7 @@ import numpy as np
 import pytest
 import torch
 
+from tests.support.published_networks import musiq_shapes
 from tests.support.renderer import Renderer
 
 
@@ -33,15 +34,13 @@ def random_tensors(network: str) -> dict[str, torch.Tensor]:
     import timm
     import torchvision
 
-    from pdmd.benchmark.features import musiq
-
     with torch.device("meta"):
         if network == "raft":
             shapes = torchvision.models.optical_flow.raft_large(weights=None).state_dict()
         elif network == "dinov3":
             shapes = timm.create_model("vit_small_patch16_dinov3_qkvb", num_classes=0).state_dict()
         elif network == "musiq":
-            shapes = {musiq.PREFIX + name: torch.empty(shape) for name, shape in musiq.SHAPES.items()}
+            shapes = {f"opt/target/{name}": torch.empty(shape) for name, shape in musiq_shapes().items()}
         else:  # a trunk of LPIPS
             trunk = getattr(torchvision.models, network)().features.state_dict()
             shapes = {f"features.{name}": tensor for name, tensor in trunk.items()}

@@ -34,6 +34,7 @@ from pdmd.cli import app
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
+from pdmd.io.markers import owned
 from pdmd.media import write_png
 from pdmd.plan import sgts
 from pdmd.teachers import load_teacher
@@ -330,13 +331,13 @@ def test_a_function_with_one_spoilt_argument(name: str, before: Files) -> None:
     "line", [line for line in LINES if not line.startswith(("train", "export"))], ids=lambda line: line[:70]
 )
 def test_a_repeated_command_knows_its_own_files(line: str, before: Files) -> None:
-    """pdmd knows its reports by their content, so a change of their wording could make it set them aside."""
+    """A report without its marker would be set aside."""
     words = shlex.split(line)
     assert [type_in(*words), type_in(*words)] == [0, 0]
     for name, content in files_here().items():
         is_report = fnmatch(name, "*report.*") or name.startswith(("ci.", "history/", "numbers")) or "compare" in name
         if is_report and content and not name.startswith("mine/"):
-            Path(name).write_bytes(content.replace(b"student", b"another"))  # equal files are never set aside
+            assert owned(Path(name)).is_disposable, name  # equal files would never be set aside
     assert type_in(*words) == 0
     assert not list(Path().rglob("*.earlier"))
 

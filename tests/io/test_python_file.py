@@ -1,8 +1,12 @@
 """Code in a user's FILE.py works as in an imported module, but does not outlive its model."""
 
 import gc
+import pickle
+import subprocess
+import sys
 import weakref
 
+import cloudpickle
 import pytest
 
 from pdmd.io.python_file import function_in
@@ -42,3 +46,11 @@ def test_the_networks_of_a_file_are_freed_with_its_function(tmp_path):
     net = weakref.ref(function_in(tmp_path / "model.py", "make")())
     gc.collect()
     assert net() is None
+
+
+def test_cloudpickle_sends_the_code_and_pickle_the_name(tmp_path) -> None:
+    (tmp_path / "my.py").write_text("class Tile:\n    size = 3\n\ndef make():\n    return 2 * Tile.size\n")
+    make = function_in(tmp_path / "my.py", "make")
+    assert pickle.loads(pickle.dumps(make)) is make  # as a forked process needs it
+    worker = [sys.executable, "-c", "import pickle, sys; print(pickle.load(sys.stdin.buffer)())"]
+    assert subprocess.run(worker, input=cloudpickle.dumps(make), capture_output=True).stdout.strip() == b"6"

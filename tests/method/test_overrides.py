@@ -121,3 +121,17 @@ def test_noise_levels_from_numpy_train_in_float32():
             return replace(batch, t=batch.t.double())
 
     assert weights(trained(InFloat64).experts) == weights(trained().experts)
+
+
+def test_a_loss_that_is_patched_onto_the_trainer_is_used(monkeypatch):
+    plain = weights(trained().experts)
+    monkeypatch.setattr(Trainer, "loss", staticmethod(lambda *inputs: dmd_loss(*inputs) + inputs[2].mean()))
+    assert weights(trained().experts) != plain
+
+
+def test_float16_gets_a_warning_only_if_the_users_teacher_computes_in_it(capsys):
+    with torch.autocast("cpu", torch.float16):
+        trained()
+        assert not capsys.readouterr().err
+        finish(Trainer(Gaussians(), sgts(), updates=2))
+    assert capsys.readouterr().err.count("float16 autocast") == 1

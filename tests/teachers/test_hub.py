@@ -234,7 +234,7 @@ def test_half_of_a_metrics_network_does_not_count_as_fetched(hub, tmp_path) -> N
         (tmp_path / "judge" / file).write_text("{}")
     hub.publish(weights.SOURCES["qwen_vl"].repositories[0], tmp_path / "judge")
     hub.faults = {"tokenizer": 503}
-    assert weights.fetch_missing(["qwen_vl"], {}) == {}
+    assert "503" in str(weights.fetch_missing(["qwen_vl"], {})["qwen_vl"])
     assert weights.find("qwen_vl", {}) is None
     hub.faults = {}
     assert weights.fetch_missing(["qwen_vl"], {}) == {"qwen_vl": weights.find("qwen_vl", {})}

@@ -16,7 +16,7 @@ import torch.distributed.checkpoint  # once, and not in each fork
 import pdmd
 from pdmd.draw import random_stream
 from pdmd.errors import Interrupted, UserError
-from pdmd.train import checkpoints, loop
+from pdmd.train import checkpoints, loop, saving
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.trainer import Trainer
 from tests.method.test_overrides import class_in_the_manual
@@ -201,6 +201,105 @@ def test_groups_may_hold_numbers_from_numpy_and_functions():
     for out in "run", "whole":
         train(ByHand, out=out, **SETTINGS)
     assert log_of("run") == log_of("whole")
+
+
+class Wound(Trainer):
+    """It makes a scheduler in the first update of each stage, and winds it forward."""
+
+    scheduler = None
+
+    def update(self):
+        if self.scheduler is None or self.scheduler.optimizer is not self.student.optimizer:
+            self.scheduler = torch.optim.lr_scheduler.ExponentialLR(self.student.optimizer, 0.5)
+            for _ in range(self.steps_to_wind()):
+                self.scheduler.step()
+        metrics = super().update()
+        self.scheduler.step()
+        return metrics
+
+    def steps_to_wind(self):
+        return self.done - self.schedule[self.stage].start
+
+
+class NotWound(Wound):
+    def steps_to_wind(self):
+        return 0
+
+
+class ByHandWithALog(Trainer):
+    def update(self):
+        self.student.optimizer.param_groups[0]["lr"] *= 0.5
+        self.last_metrics = super().update()
+        return self.last_metrics
+
+
+class WithArrays(Trainer):
+    def make_optimizer(self, role, net, lr):
+        return torch.optim.SGD([{"params": net.parameters(), "factors": np.ones(2)}], lr)
+
+    def update(self):
+        group = self.student.optimizer.param_groups[0]
+        group["factors"] *= 0.5
+        group["lr"] = self.lr * float(group["factors"].sum())
+        return super().update()
+
+
+@pytest.mark.filterwarnings("ignore:Detected call of")
+@pytest.mark.parametrize("subclass", [Wound, NotWound, ByHandWithALog, WithArrays])
+def test_a_schedule_without_a_state_dict_resumes_exactly(subclass):
+    stopped(subclass)
+    for out in "run", "whole":
+        train(subclass, out=out, **SETTINGS)
+    assert log_of("run") == log_of("whole")
+
+
+def test_a_subclass_may_use_any_name_without_the_prefix():
+    names = dict.fromkeys(["initial_groups", "saves_subclass_only", "_overrides", "_base_state"], "mine")
+    seen = []
+
+    def update(self):
+        seen.extend(getattr(self, name) for name in names)
+        return Trainer.update(self)
+
+    train(subclass_with(update=update, **names))
+    assert set(seen) == {"mine"}
+
+
+def test_data_sets_and_frozen_networks_are_not_read():
+    class Lazy(dict):
+        def values(self):
+            pytest.fail("the data set was loaded")
+
+    class Unreadable(torch.Tensor):
+        def detach(self):
+            pytest.fail("the data set was read")
+
+    frozen = torch.nn.Linear(2, 2).requires_grad_(False)
+    frozen.register_buffer("table", torch.zeros(3).as_subclass(Unreadable))
+    many = [torch.zeros(3).as_subclass(Unreadable)] * 5000
+    train(subclass_with(lazy=Lazy(), frozen=frozen, many=many, large=torch.zeros(10**5).as_subclass(Unreadable)))
+
+
+def test_a_large_state_is_not_copied_before_short_updates(monkeypatch):
+    calls = []
+    methods = {"state_dict": lambda self: calls.append(self.done) or {"a": 1}, "load_state_dict": lambda *_: None}
+    monkeypatch.setattr(saving, "LARGE_STATE", 0)
+    train(subclass_with(**methods), method="sgts", generator_steps=8, checkpoint_every=100)
+    assert set(calls) == {1, 8}
+
+
+def test_the_callers_autocast_reaches_a_subclass_in_distill():
+    modes = set()
+
+    def loss(self, *inputs):
+        modes.add(torch.is_autocast_enabled("cpu"))
+        return Trainer.loss(*inputs)
+
+    with torch.autocast("cpu", torch.bfloat16):
+        pdmd.distill("mixture", "sgts", out="inside", trainer=subclass_with(loss=loss), **SHORT)
+    pdmd.distill("mixture", "sgts", out="plain", **SHORT)
+    assert modes == {True}
+    assert student_of("inside") == student_of("plain")
 
 
 def test_state_that_is_not_saved_is_named_once(capsys):

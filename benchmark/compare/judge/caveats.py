@@ -1,6 +1,7 @@
 """What a verdict does not cover, and why. Every headline, report and file takes its caveats from here.
 
-A caveat never changes the verdict or the exit code. An optional gate that was measured on neither side gets no caveat.
+A caveat never changes the verdict or the exit code. An optional gate that was measured on neither side gets no caveat,
+unless its network has failed.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from ...metrics.table import (
 )
 from ...report.answer import TOPICS
 from ...results.judging import is_custom, recorded_judging
-from ...results.result import CORRECT_FILES
+from ...results.result import CORRECT_FILES, MEND_NETWORK
 from ...results.stale import why_stale
 from ...suites import SUITES
 from ..align.aligned_results import AlignedResults
@@ -80,14 +81,17 @@ def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str])
 
 
 def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator[str]:
-    failures = {m.metric: m.reason for m in results.student.result.missing if m.command == CORRECT_FILES}
+    failures = {m.metric: m.reason for m in results.base.result.missing if m.command == MEND_NETWORK}
+    failures |= {
+        m.metric: m.reason for m in results.student.result.missing if m.command in (CORRECT_FILES, MEND_NETWORK)
+    }
     titles_by_cause: dict[str, list[str]] = {}
     for gate in skipped:
         metric = gate.metric
         needs_seeds = metric == "seeds_alike" or compares_seeds(MISSING_REASON_FROM.get(metric, metric))
         if gate.optional and needs_seeds and not results.has_seeds:
             continue
-        cause = why_one_sided(results, metric) or failures.get(metric)
+        cause = why_one_sided(results, metric) or failures.get(MISSING_REASON_FROM.get(metric, metric))
         if not cause and metric in CONTENT and can_compare(results.base, metric):
             cause = "too few samples"
         if not (cause or gate.optional or spec(metric).world):

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import numpy as np
 
-from ...paired_tests import FLOW_FLOOR, PairedValues, Ratio, RatioOfMeans
+from ...paired_tests import FLOW_FLOOR, PairedValues, Ratio, RatioOfMeans, Share
 from ...report.overview import Kept
-from ...stats import Interval
+from ...stats import Interval, t_interval
 from ..align.aligned_results import AlignedResults
 from ..align.paired_values import CONTRAST, statistic_by_prompt
 from .comparison import Change, Judged, PromptChange, as_change
@@ -26,7 +26,8 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
     """How a metric changed, with `prompts` left empty. With a gate, it has the intervals that decided the `outcome`."""
     tails = _equal_tails(level)
     rows = outcome.rows if outcome and outcome.rows else rows_of(values, tails)
-    plain = _as_change(next(row for row in rows if row.name in ("", TYPICAL)), values)
+    plain_row = next(row for row in rows if row.name in ("", TYPICAL))
+    plain = _as_change(replace(plain_row, interval=plain_row.interval or _rough_interval(values, level)), values)
     margin = outcome.margin if outcome else None
     return Change(
         metric=values.metric,
@@ -46,6 +47,16 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
         kept=_kept(values, rows, tails),
         rows=tuple(_as_change(row, values) for row in rows),
     )
+
+
+def _rough_interval(values: PairedValues, level: float) -> Interval | None:
+    """An interval of the loss for prompts that are too few for a gate. It decides nothing. None for a single prompt."""
+    losses = values.losses
+    inner = t_interval(losses.drops[losses.counted] if losses.n > 1 else losses.drops, level)
+    if inner is None or isinstance(losses, Share):  # equal answers would give Student's interval no width
+        return inner and losses.interval(_equal_tails(level))
+    low, high = losses.stated(inner.low), losses.stated(inner.high)
+    return replace(inner, low=min(low, losses.loss), high=max(high, losses.loss))
 
 
 def tone_of(results: AlignedResults, level: float) -> tuple[Judged, ...]:

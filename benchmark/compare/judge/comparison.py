@@ -15,7 +15,7 @@ from ..align.aligned_results import AlignedResults
 from ..voting.votes import Preference
 from .artefact_counts import ArtefactCount
 from .coverage import Coverage
-from .gates import FAILED, PASSED, UNDECIDED, Outcome, failed_guards, worst
+from .gates import FAILED, MEAN, PASSED, UNDECIDED, Outcome, failed_guards, worst
 
 SCHEMA_VERSION = 1
 DECIMALS = 6  # of a change; later digits are rounding errors
@@ -94,6 +94,10 @@ class Change:
     def by_row(self, name: str) -> Change:
         """The change with its row of this name as `judged`, if it has such a row."""
         return replace(self, judged=next((row for row in self.rows if row.name == name), self.judged))
+
+    @property
+    def of_means(self) -> Change:
+        return self.by_row(MEAN)
 
     @property
     def losses(self) -> tuple[float, float]:

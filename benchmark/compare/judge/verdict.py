@@ -9,6 +9,7 @@ from pdmd.errors import UserError, suggest
 
 from ...metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, spec
 from ...results.judging import is_custom, judging_of
+from ...results.result import MEND_NETWORK
 from ...results.saved import SavedResult
 from ...speed import speedup
 from ..align.aligned_results import AlignedResults
@@ -115,11 +116,13 @@ def _check_gates(gates: Gates, results: AlignedResults) -> None:
     computed = {metric.name for metric in (*results.base.result.metrics, *results.student.result.metrics)}
     computed |= {name for name in MISSING_REASON_FROM if can_compare(results.base, name)}
     others = [gate for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
+    failures = {m.metric: m.reason for m in results.student.result.missing if m.command == MEND_NETWORK}
     for gate in others:
         if gate.metric not in computed and not gate.optional:
-            raise UserError(
-                f"gates {gates.source}: neither result has {gate.metric!r}; {suggest(gate.metric, sorted(computed))}"
+            why = failures.get(MISSING_REASON_FROM.get(gate.metric, gate.metric)) or suggest(
+                gate.metric, sorted(computed)
             )
+            raise UserError(f"gates {gates.source}: neither result has {gate.metric!r}; {why}")
         judging = judging_of(gate.metric, results.base.result, results.student.result)
         check_margin(gates.source, gate.metric, gate.margin, max(judging.max_margin, spec(gate.metric).max_margin))
     if others and not computed & {gate.metric for gate in others}:

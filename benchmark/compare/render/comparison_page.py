@@ -13,6 +13,7 @@ from pathlib import Path
 from markupsafe import Markup
 
 from pdmd.errors import visible
+from pdmd.io.markers import COMPARISON
 from pdmd.io.outputs import write_output
 
 from ...metrics.table import spec, title
@@ -60,7 +61,7 @@ def write(comparison: Comparison, folder: Path) -> Path:
     names = [side.path.resolve().parent.name for side in (comparison.results.base, comparison.results.student)]
     named_page, html = folder / file_name(names), page(comparison, folder)
     for path in (folder / LATEST_PAGE, named_page):
-        write_output(path, html)
+        write_output(path, html, COMPARISON)
     return named_page
 
 

@@ -130,8 +130,9 @@ def name_of(file: str, signed: bool = False) -> Name:
     return Name("/".join(parts), tuple(all_words), COUNTED.fullmatch(stem) is not None, wan is not None)
 
 
-def names_of(files: Sequence[str], signed: bool = False) -> list[Name]:
-    """The names of a folder's files. Only together do they show whether a long number is a Unix time."""
+def names_of(files: Sequence[str], signed: bool = False, others: Iterable[str] = ()) -> list[Name]:
+    """The names of a folder's files. Only together do they show whether a long number is a Unix time. If the `others`,
+    which are the files that they are compared with, have the same numbers, these are seeds or ids."""
     names = [name_of(file, signed) for file in files]
     times = {}
     for row, name in enumerate(names):
@@ -139,7 +140,8 @@ def names_of(files: Sequence[str], signed: bool = False) -> list[Name]:
             time = UNIX_TIME.fullmatch(name.spelling(index))
             if time and index not in name.marked_seeds():
                 times[row, index] = time
-    if 2 * len(times) > len(names) and _are_of_one_run(list(times.values())):
+    matches = list(times.values())
+    if 2 * len(times) > len(names) and _are_of_one_run(matches) and not _are_shared(matches, others):
         for row, index in times:
             marked = list(names[row].words)
             marked[index] = replace(marked[index], kind="time")
@@ -153,6 +155,12 @@ def _are_of_one_run(times: Sequence[re.Match[str]]) -> bool:
         return False
     seconds = [int(time["seconds"]) for time in times]
     return MIN_SECONDS_PER_FILE * (len(times) - 1) <= max(seconds) - min(seconds) <= MAX_SECONDS_PER_RUN
+
+
+def _are_shared(times: Sequence[re.Match[str]], others: Iterable[str]) -> bool:
+    """Whether most such numbers of the smaller side are on the other side too. Two runs may share a few by chance."""
+    own, of_others = {time[0] for time in times}, {time[0] for time in UNIX_TIME.finditer(" ".join(others))}
+    return 2 * len(own & of_others) > min(len(own), len(of_others))
 
 
 def _split(part: str, compounds: re.Pattern[str]) -> Iterator[tuple[str, int, int, str]]:

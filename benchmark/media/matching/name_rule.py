@@ -47,14 +47,19 @@ class NameLabels:
 
 
 def read_names(
-    folders: Sequence[Sequence[str]], known: Sequence[Collection[str]] = ((), ()), grouped: bool = False
+    folders: Sequence[Sequence[str]],
+    known: Sequence[Collection[str]] = ((), ()),
+    grouped: bool = False,
+    others: Sequence[str] = (),
 ) -> NameLabels:
     """Read the file names of one folder, or of two. `known` has the ids and texts of each folder's prompts, where a
-    manifest or a suite states them. With `grouped`, the last number is known to tell samples of one prompt apart."""
+    manifest or a suite states them. With `grouped`, the last number is known to tell samples of one prompt apart.
+    `others` are the files with which a single folder will be compared."""
     signed = any(_signs_matter(files) for files in folders)
     sides = []
-    for files, texts in zip(folders, known, strict=False):
-        sides.append(Side(FolderNames(names_of(files, signed)), texts))
+    for index, (files, texts) in enumerate(zip(folders, known, strict=False)):
+        names = names_of(files, signed, folders[1 - index] if len(folders) == 2 else others)
+        sides.append(Side(FolderNames(names), texts))
     by_order, doubt = False, ""
     if len(sides) == 2:
         _ignore_constants(*sides)

@@ -43,9 +43,9 @@ class _Parts:
     seed: int | None = None
 
 
-def named_after(files: Sequence[str], prompts: Sequence[Prompt]) -> dict[str, Named]:
-    """What each file is named after. Files that fit no prompt are left out."""
-    names = dict(zip(files, names_of(files), strict=True))
+def named_after(files: Sequence[str], prompts: Sequence[Prompt], others: Sequence[str] = ()) -> dict[str, Named]:
+    """What each file is named after, without the files that fit no prompt. `others` is as in `names_of`."""
+    names = dict(zip(files, names_of(files, others=others), strict=True))
     texts = [_parts(name).words for name in names.values()]
     by_id = {prompt: words(prompt.id) for prompt in prompts}
     by_text = {prompt: words(prompt.text) for prompt in prompts}

@@ -70,13 +70,13 @@ class JointTable:
         return count
 
 
-def own_table(samples: Sequence[Sample], max_samples: int = 1) -> list[Sample]:
+def own_table(samples: Sequence[Sample], max_samples: int = 1, others: Sequence[str] = ()) -> list[Sample]:
     """The samples of one folder, with the prompts and seeds that their names give them. Up to `max_samples` files whose
-    names differ only in their last number count as samples of one prompt."""
+    names differ only in their last number count as samples of one prompt. `others` is as in `read_names`."""
     files = [sample.file for sample in samples]
-    reading = read_names([files])
+    reading = read_names([files], others=others)
     if len(samples) <= max_samples:
-        as_samples = read_names([files], grouped=True)
+        as_samples = read_names([files], grouped=True, others=others)
         if len({label.prompt for label in as_samples.labels[0]}) == 1:
             reading = as_samples
     table = {}

@@ -136,15 +136,24 @@ def _match_folder(
             unknown = by_pattern.samples[0].id
             raise UserError(f"--prompts {file}: it has no prompt {unknown}, which --names finds in {folder}")
         return replace(by_pattern, left_out={**media.left_out, **by_pattern.left_out})
-    if matched := _largest([match_names(media.files, prompts) for prompts in sets], limit):
+    other_files = _files_beside(folder, others)
+    if matched := _largest([match_names(media.files, prompts, other_files) for prompts in sets], limit):
         samples = [*_with_seeds(matched, suite)]
         return replace(matched, samples=samples, left_out={**media.left_out, **matched.left_out})
     if file:
         named = f"{sets[0].prompts[0].id}.mp4"
         raise UserError(f"--prompts {file}: no file in {folder} is named after one of them, such as {named}")
     samples = [Sample(str(file), "", 0, str(file), why=NAME) for file in media.files]
-    samples = own_table(samples, max_samples=len(suite.seeds) if alone else 1)
+    samples = own_table(samples, max_samples=len(suite.seeds) if alone else 1, others=other_files)
     return Match(samples, NO_PROMPTS, "no prompts: each file is an item of its own", left_out=media.left_out)
+
+
+def _files_beside(folder: Path, others: Sequence[Path]) -> list[str]:
+    """The names of the files in the other folders, but not in this one."""
+    names, own = [], folder.resolve()
+    for other in {other.resolve() for other in others} - {own}:
+        names += [file.name for file in other.rglob("*") if own not in file.parents]
+    return names
 
 
 def _domain(record: Mapping[str, Any]) -> str:
@@ -258,9 +267,9 @@ def _largest(matches: Sequence[Match], limit: int | None) -> Match | None:
     return max((match for match in limited if match.samples), key=lambda match: len(match.samples), default=None)
 
 
-def match_names(files: Sequence[PurePosixPath], prompts: PromptSet) -> Match:
+def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, others: Sequence[str] = ()) -> Match:
     """Files as samples of the prompts that they are named after; there may be none."""
-    named = named_after([str(file) for file in files], prompts.prompts)
+    named = named_after([str(file) for file in files], prompts.prompts, others)
     samples, left_out = [], {}
     for file in map(str, files):
         if file not in named:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from pdmd.domains import domain_of
-from pdmd.errors import UserError, warn
+from pdmd.errors import OptionError, warn
 from pdmd.sample.foreign.schedulers import LEVELS, is_plain_euler
 from pdmd.teachers.families.stock.arguments import guidance_note
 from pdmd.teachers.interface import Teacher
@@ -29,7 +29,7 @@ def with_makers_settings(source: ModelSource) -> ModelSource:
     no others. Warns if the model's name says that it needs few steps, and nobody says how many."""
     model, sampling, steps = source.stands_for or source, source.sampling, source.options.get("steps")
     if sampling.lora_strength is not None and not sampling.lora:
-        raise UserError(f"{source.name} has a LoRA strength, but no LoRA; name one, or leave out the strength")
+        raise OptionError(f"{source.name} has a LoRA strength, but no LoRA; name one, or leave out the strength")
     student = None if model.student else recognised(model.name, model.files.class_name, sampling)
     # The settings in a base's own folder are for that base, and not for a LoRA on it.
     stated = source.overrides if sampling.lora else source.pipeline.settings
@@ -89,7 +89,7 @@ def takes_euler_steps(source: ModelSource) -> bool:
     settings = source.pipeline.settings
     changes_scheduler = bool(sampling.scheduler_config or sampling.timesteps) or _states_levels(settings)
     if model.student and changes_scheduler:
-        raise UserError(f"{source.name} is based on a student of pdmd, which takes no other scheduler or timesteps")
+        raise OptionError(f"{source.name} is based on a student of pdmd, which takes no other scheduler or timesteps")
     if sampling.scheduler == EULER or model.student:
         return True
     if source.public is FASTWAN or files.is_modular:

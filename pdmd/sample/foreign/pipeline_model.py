@@ -14,7 +14,7 @@ import torch
 from PIL import Image
 from torch import Tensor, nn
 
-from pdmd.errors import UserError, during, explained, first_line, warn, without_logged_warnings
+from pdmd.errors import OptionError, UserError, during, explained, first_line, warn, without_logged_warnings
 from pdmd.io.arguments import as_request
 from pdmd.io.modes import sampling_modes
 from pdmd.io.progress import Update
@@ -91,7 +91,7 @@ class PipelineModel:
         self.frames = settings.frames or (arguments.default(kind, length) or 0 if length else 1)
         for name, levels in self.levels.items():
             if len(levels) != settings.steps:
-                raise UserError(
+                raise OptionError(
                     f"{self.name} has {len(levels)} {name}, but takes {settings.steps} steps; remove either"
                 )
 
@@ -359,7 +359,7 @@ def _set_scheduler(pipeline: Any, name: str, settings: Settings, sampling: Sampl
     if not (sampling.scheduler_config or settings.shift or levels):
         return
     if not _has_scheduler(pipeline):
-        raise UserError(f"{name} has no scheduler to change; remove scheduler, shift and timesteps")
+        raise OptionError(f"{name} has no scheduler to change; remove scheduler, shift and timesteps")
     try:
         with explained("its scheduler cannot be made"), without_logged_warnings():  # about options of its own scheduler
             pipeline.scheduler = chosen_scheduler(pipeline.scheduler, sampling.scheduler_config, settings.shift)
@@ -373,11 +373,11 @@ def _set_guidance(pipeline: Any, name: str, settings: Settings, keys: Mapping[st
     """Give a pipeline's guider its weight, and name the `keys` that guidance leaves without effect. Returns the
     settings without a negative prompt if there is no guidance."""
     if problem := arguments.lora_scale_problem(settings):
-        raise UserError(f"{name}: {problem}")
+        raise OptionError(f"{name}: {problem}")
     if "guidance" in keys and not isinstance(settings.guidance, Sequence):
         parts = arguments.stock_parts(pipeline, settings.guidance)
         if not parts and not arguments.guidance_argument(type(pipeline)) and guides(settings.guidance):
-            raise UserError(f"{name}: {type(pipeline).__name__} takes no guidance; leave it out")
+            raise OptionError(f"{name}: {type(pipeline).__name__} takes no guidance; leave it out")
         for part, guider in parts.items():
             setattr(pipeline, part, guider)
     if guides(settings.guidance):

@@ -9,7 +9,7 @@ from typing import Any
 
 import diffusers
 
-from pdmd.errors import UserError, suggest
+from pdmd.errors import OptionError, UserError, suggest
 from pdmd.teachers.sources.sampling import EULER
 
 #: The arguments of a scheduler's `set_timesteps` that fix its noise levels.
@@ -22,7 +22,7 @@ def scheduler_class(stated: Mapping[str, Any]) -> Any:
     known = [name for name in dir(diffusers) if name.endswith("Scheduler") and not name.startswith("Flax")]
     name = stated["_class_name"]
     if name not in known:
-        raise UserError(f"no scheduler {name!r}; {suggest(name, [EULER, *known])}")
+        raise OptionError(f"no scheduler {name!r}; {suggest(name, [EULER, *known])}")
     kind = getattr(diffusers, name)
     for option in _options(stated):
         if option not in signature(kind).parameters:
@@ -42,13 +42,13 @@ def chosen_scheduler(own: Any, stated: Mapping[str, Any] | None, shift: float) -
         if shift:
             raise UserError("it is not a flow model, so it has no time shift; leave out shift")
         if kind.__name__.startswith("FlowMatch"):
-            raise UserError(f"it is not a flow model, so {kind.__name__} cannot sample it; choose another scheduler")
+            raise OptionError(f"it is not a flow model, so {kind.__name__} cannot sample it; choose another scheduler")
     elif "use_flow_sigmas" in parameters:  # a solver that serves both kinds of models
         options = {"use_flow_sigmas": True, "prediction_type": "flow_prediction", "flow_shift": shift or own_shift}
     elif "shift" in parameters:
         options = {"shift": shift or own_shift}
     else:
-        raise UserError(f"it is a flow model, which {kind.__name__} cannot sample; try UniPCMultistepScheduler")
+        raise OptionError(f"it is a flow model, which {kind.__name__} cannot sample; try UniPCMultistepScheduler")
     if shift:  # these two would replace it
         options |= {"use_dynamic_shifting": False, "shift_terminal": None}
     options = {name: value for name, value in options.items() if name in parameters}
@@ -61,7 +61,7 @@ def fix_levels(scheduler: Any, levels: Mapping[str, Any]) -> None:
     set_timesteps = scheduler.set_timesteps
     for name in levels:
         if name not in signature(set_timesteps).parameters:
-            raise UserError(f"{type(scheduler).__name__} takes no {name}; remove them, or choose another scheduler")
+            raise OptionError(f"{type(scheduler).__name__} takes no {name}; remove them, or choose another scheduler")
 
     @wraps(set_timesteps)
     def set_fixed_timesteps(num_inference_steps: int | None = None, *args: Any, **kwargs: Any) -> None:

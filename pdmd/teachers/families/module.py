@@ -19,7 +19,7 @@ from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
 from torch.utils._pytree import tree_leaves, tree_map
 
-from pdmd.errors import UserError, explained, warn
+from pdmd.errors import OptionError, UserError, explained, warn
 from pdmd.flow import guide, time_grid, x0_from_velocity
 from pdmd.flow_model import CHANNELS, FlowModel
 from pdmd.io.checksums import json_sha256
@@ -221,9 +221,11 @@ class ModuleTeacher(Teacher):
 
     def set_negative_prompt(self, prompt: str) -> None:
         if self.guidance != 1 and not self.model.condition:
-            raise UserError(f"{self.name} has no condition and takes no guidance")
+            raise OptionError(f"{self.name} has no condition and takes no guidance")
         if self.guidance == 1 and prompt:
-            raise UserError(f"{self.name} has no guidance, so a negative prompt has no effect; set a guidance above 1")
+            raise OptionError(
+                f"{self.name} has no guidance, so a negative prompt has no effect; set a guidance above 1"
+            )
         self.negative_prompt = prompt
         self.negative = None if self.guidance == 1 else self.encode([prompt])
 
@@ -321,7 +323,7 @@ def _as_clips(pixels: object, count: int, frames: int | None) -> Tensor:
 def _load_teacher(source: ModelSource, options: TeacherOptions) -> ModuleTeacher:
     assert source.module
     if options.lora or options.settings or isinstance(options.guidance, Sequence):
-        raise UserError(f"{source.name} is a module, which takes no LoRA, no size and only one guidance")
+        raise OptionError(f"{source.name} is a module, which takes no LoRA, no size and only one guidance")
     guidance = source.module.guidance if options.guidance is None else options.guidance
     negative_prompt = "" if options.guidance == 1 else source.module.negative_prompt
     model = replace(source.module, guidance=guidance, negative_prompt=negative_prompt)

@@ -19,7 +19,7 @@ from torch import Tensor, nn
 from torch.nn.utils.rnn import pad_sequence
 
 from pdmd.domains import domain_of
-from pdmd.errors import UserError
+from pdmd.errors import OptionError, UserError
 from pdmd.flow import guide, shift_of, time_grid
 from pdmd.io.checksums import json_sha256
 from pdmd.io.progress import Update
@@ -478,4 +478,4 @@ def check_size(teacher: PipelineTeacher) -> None:
     """Raises UserError unless height and width are multiples of a token's size."""
     if any(side < teacher.multiple or side % teacher.multiple for side in teacher.size):
         height, width = teacher.size
-        raise UserError(f"teacher {teacher.name}: {height} x {width} pixels are not multiples of {teacher.multiple}")
+        raise OptionError(f"teacher {teacher.name}: {height} x {width} pixels are not multiples of {teacher.multiple}")

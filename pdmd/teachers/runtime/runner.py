@@ -14,7 +14,7 @@ from torch.autograd.graph import save_on_cpu
 from torch.utils._pytree import tree_map_only
 
 from pdmd.distributed import processes, sharding
-from pdmd.errors import UserError, first_line, warn
+from pdmd.errors import OptionError, UserError, first_line, warn
 from pdmd.io.modes import autocast_dtypes
 from pdmd.plan import expert_at
 from pdmd.teachers.interface import Compute, Lora, Teacher
@@ -112,7 +112,7 @@ class Runner(Teacher):
         self.experts, self.bounds, n = list(experts), list(bounds), len(experts)
         w = [self.guidance] * n if isinstance(self.guidance, int | float) else list(self.guidance)
         if len(w) != n:
-            raise UserError(f"teacher {self.name} takes {n} guidance weight{'s' * (n > 1)}, got {len(w)}")
+            raise OptionError(f"teacher {self.name} takes {n} guidance weight{'s' * (n > 1)}, got {len(w)}")
         self.weights = [weight or 1.0 for weight in w]  # model cards write 0 for no guidance; as w it drops the prompt
 
     def owner(self, t: float) -> nn.Module:

@@ -12,7 +12,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from pdmd.errors import UserError, explained, warn
+from pdmd.errors import OptionError, UserError, explained, warn
 from pdmd.flow_model import FlowModel
 from pdmd.io import hub
 from pdmd.io.checksums import SUMS, check_student, listed_in
@@ -306,7 +306,7 @@ def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> Mod
     if source.kind == MODULE and (module or source.module) is None:
         raise needs_module(name)
     if source.kind != MODULE and module is not None:
-        raise UserError(f"{name} is not the student of a FlowModel, so {module.name} cannot be its teacher")
+        raise OptionError(f"{name} is not the student of a FlowModel, so {module.name} cannot be its teacher")
     return replace(source, module=module) if module else source
 
 

@@ -463,14 +463,26 @@ def test_undecided_is_one_word_for_people_and_programs(tmp_path) -> None:
     assert accept(old, new, "why").entry["comparison"] == "gates undecided"
 
 
-def test_two_prompts_get_no_interval(tmp_path) -> None:
+def test_two_prompts_get_no_interval_that_decides(tmp_path) -> None:
     metrics = {"fidelity": [1.0, 1.0]}
     sides = [write(tmp_path / str(i), metrics | {"optical_flow_dis": x}) for i, x in enumerate(([5, 0.02], [0.02, 2]))]
     (tmp_path / "g.toml").write_text("level = 0.999\n[gate.optical_flow_dis]\nmargin = 0.2\n")
     code, text = run("compare", *sides, "--gates", tmp_path / "g.toml", "--json", tmp_path / "c.json")
     assert code == 0
     assert "An interval needs 4 prompts or more." in text
-    assert json.loads((tmp_path / "c.json").read_text())["changes"][1]["interval"] is None
+    for change in json.loads((tmp_path / "c.json").read_text())["changes"]:
+        assert change["judged"]["interval"] is None
+        assert change["interval"]["low"] <= change["change"] <= change["interval"]["high"]
+        assert 0 < change["test"]["p"] <= 1
+
+
+@pytest.mark.parametrize("moving", [0, 1, 3])
+def test_the_flow_has_an_interval_however_few_clips_move(tmp_path, moving: int) -> None:
+    flows = [[speed] * moving + [0.0] * (6 - moving) for speed in (4.0, 3.0)]
+    sides = [write(tmp_path / str(i), {"optical_flow_dis": x}) for i, x in enumerate(flows)]
+    (change,) = compare(*sides).changes
+    assert change.interval.low <= change.change + 1e-9 <= change.interval.high + 2e-9
+    assert change.test is not None
 
 
 def test_a_joint_report_suggests_a_comparison_with_the_base_first(tmp_path) -> None:
@@ -481,7 +493,7 @@ def test_a_joint_report_suggests_a_comparison_with_the_base_first(tmp_path) -> N
     ]
     report = compare_and_report(results, tmp_path / "both")[0][0].read_text()
     assert "student passed:" in report
-    assert report.endswith("`pdmd compare ../teacher ../student`\n")
+    assert report.splitlines()[-2].endswith("`pdmd compare ../teacher ../student`")
 
 
 def test_accept_replaces_the_baseline_and_writes_whose_and_why(old, tmp_path) -> None:
@@ -586,17 +598,17 @@ def test_a_first_baseline_that_cannot_be_compared_is_a_note(old, tmp_path) -> No
     assert (code, "from now on, small losses add up from the one before" in text) == (0, True)
 
 
-def test_a_mistyped_gate_accepts_nothing(old, tmp_path) -> None:
+def test_gates_that_do_not_fit_are_named_and_the_first_baseline_stays(old, tmp_path, capsys) -> None:
     accept(tmp_path / "base", old, "the first")
     (tmp_path / "g.toml").write_text("[gate.optical_flow_di]\nmargin = 0.2\n")
     before = (tmp_path / "base/result.json").read_bytes()
-    with pytest.raises(UserError, match="neither result has"):
-        accept(tmp_path / "base", write(tmp_path / "new", flow(2)), "the second", tmp_path / "g.toml")
-    assert (tmp_path / "base/result.json").read_bytes() == before
+    accept(tmp_path / "base", write(tmp_path / "new", flow(2)), "the second", tmp_path / "g.toml")
+    assert "neither result has 'optical_flow_di'" in capsys.readouterr().err
+    assert (tmp_path / "base/first/result.json").read_bytes() == before
 
 
 def test_notes_that_end_with_a_pasted_comment_outlive_a_refused_comparison(old, tmp_path) -> None:
     notes = tmp_path / "notes.md"
     notes.write_text(f"## My notes\n\n{formats.markdown(compare(old, old))}", encoding="utf-8")
     assert run("compare", old, tmp_path / "nowhere", "--markdown", notes)[0] == 2
-    assert notes.is_file()
+    assert (tmp_path / "notes.md.earlier").read_text("utf-8").startswith("## My notes")

@@ -8,6 +8,7 @@ import torch
 
 from pdmd.benchmark.features import musiq
 from pdmd.benchmark.features.musiq import Musiq
+from tests.support.published_networks import write_musiq
 
 
 @pytest.fixture(scope="module")
@@ -48,3 +49,12 @@ def test_a_clip_scores_the_mean_of_its_frames(network, monkeypatch) -> None:
     monkeypatch.setattr(musiq, "BATCH", 1)
     assert network.quality(clip) == pytest.approx(np.mean(alone), abs=1e-6)
     assert np.std(alone) > 1e-5
+
+
+def test_the_published_layout_gives_the_scores_of_the_authors_network(tmp_path) -> None:
+    """google-research's model gave these scores with flax 0.3.3, for this file and for the patches of these frames,
+    with VBench's GELU and standard deviation."""
+    network = Musiq(write_musiq(tmp_path / "spaq_ckpt.npz"))
+    for height, width, score in (64, 96, 48.69469), (50, 33, 49.00213):
+        frame = np.random.RandomState(height).randint(0, 256, (1, height, width, 3), np.uint8)
+        assert 100 * network.quality(frame) == pytest.approx(score, abs=1e-3)

@@ -244,3 +244,23 @@ def test_each_frame_goes_to_the_gpu_once_as_bytes(weights, monkeypatch) -> None:
 def test_rafts_input_is_rounded_as_in_its_own_code() -> None:
     levels = torch.arange(256, dtype=torch.uint8).reshape(1, 16, 16, 1).expand(-1, -1, -1, 3)
     assert torch.equal(raft_module.prepared(levels), 2 * (levels.permute(0, 3, 1, 2).float() / 255.0) - 1.0)
+
+
+def test_cudnn_gets_no_batch_beyond_its_limit_and_the_flow_is_the_same(random_weights, monkeypatch) -> None:
+    network, by_cudnn, grid_sample = Raft(random_weights("raft")), [], torch.nn.functional.grid_sample
+    frames = np.random.default_rng(0).integers(0, 256, (3, 128, 128, 3), np.uint8)
+
+    def noting(x, *arguments, **options):
+        by_cudnn.append(len(x) * torch.backends.cudnn.enabled)
+        return grid_sample(x, *arguments, **options)
+
+    monkeypatch.setattr(torch.nn.functional, "grid_sample", noting)
+    monkeypatch.setattr(raft_module, "ITERATIONS", 1)
+    expected = [pair.flow for pair in network.pairs(frames)]
+    assert set(by_cudnn) == {2 * 16 * 16}
+    for limit in 2 * 16 * 16, 100:  # at 100, a single pair is too large
+        by_cudnn.clear()
+        monkeypatch.setattr(raft_module, "CUDNN_BATCH", limit)
+        assert np.array_equal([pair.flow for pair in network.pairs(frames)], expected)
+        assert set(by_cudnn) == {0}
+    assert torch.backends.cudnn.enabled

@@ -222,14 +222,13 @@ def test_fetch_names_all_sizes_first_and_only_needs_the_papers_networks(released
         return download(name)
 
     monkeypatch.setattr(weights, "download", noting)
-    assert list(weights.fetch_missing(["qwen_vl", "lpips_trunk"], {})) == ["lpips_trunk"]
+    fetched = weights.fetch_missing(["qwen_vl", "lpips_trunk"], {})
+    assert fetched["lpips_trunk"].is_file()
     assert announced[0].splitlines() == [
         "downloading AlexNet (244 MB), for lpips",
         "downloading Qwen2.5-VL-7B (17 GB), for prompt_match",
     ]
-    (warning,) = capsys.readouterr().err.splitlines()
-    assert warning.startswith("warning: cannot fetch Qwen2.5-VL-7B")
-    assert warning.endswith("continuing without prompt_match")
+    assert str(fetched["qwen_vl"]).startswith("cannot fetch the Qwen2.5-VL-7B")
     assert weights.fetch_missing(["lpips_trunk"], {}) == {}
     with pytest.raises(UserError, match="cannot fetch the RAFT-large weights"):
         weights.fetch_missing(["raft"], {})

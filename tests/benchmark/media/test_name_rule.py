@@ -5,10 +5,14 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass
 
+import numpy as np
 import pytest
 
 from pdmd.benchmark.media.matching.file_names import names_of
 from pdmd.benchmark.media.matching.pairing import JointTable, joint_table
+from pdmd.benchmark.media.matching.prompts import match
+from pdmd.benchmark.suites import DIVERSITY
+from pdmd.media import write_png
 from tests.benchmark.media.test_pairing import paired, samples
 
 NOUNS = "cat dog cow hen pig ant fox owl elk bee yak emu".split()
@@ -132,3 +136,22 @@ def test_the_names_of_published_galleries_are_paired(base: str, student: str, se
 @pytest.mark.parametrize("seeds", [(1732491570, 1732491571, 1732491572), (1532491570, 1732491570, 1932491570)])
 def test_counted_and_random_seeds_are_not_taken_for_unix_times(seeds: tuple[int, ...]) -> None:
     assert not any(word.kind for name in names_of([f"fox_{seed}.png" for seed in seeds]) for word in name.words)
+
+
+def test_numbers_that_both_folders_have_are_seeds_or_ids_and_not_times() -> None:
+    numbers = [1732491570 + 63 * index for index in range(12)]
+    seeded = [f"a {NOUNS[index // 4]} in the snow_{number}.png" for index, number in enumerate(numbers)]
+    table = paired(seeded, seeded[1:])
+    base, student = ({(sample.id, sample.seed): sample.file for sample in side} for side in table.sides)
+    assert student.items() < base.items()
+
+
+@pytest.mark.parametrize(("stem", "prompts"), [("d00", 1), ("my large image model", 3)])
+def test_a_folder_is_read_with_the_numbers_of_the_other_folder(tmp_path, stem: str, prompts: int) -> None:
+    numbers, folders = [1732491570 + 63 * index for index in range(4)], [tmp_path / "base", tmp_path / "student"]
+    for folder, kept in zip(folders, (numbers, numbers[1:]), strict=True):
+        for number in kept:
+            write_png(folder / f"{stem}_{number}.png", np.zeros((8, 8, 3), np.uint8))
+    student = match(folders[1], DIVERSITY, alone=False, others=folders).samples
+    assert len({sample.id for sample in student}) == prompts
+    assert prompts > 1 or [sample.seed for sample in student] == numbers[1:]

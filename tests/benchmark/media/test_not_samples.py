@@ -68,3 +68,15 @@ def test_a_grid_has_to_show_samples_unless_its_whole_name_says_so(tmp_path) -> N
         "txt2img-grids/ant.png": picture(52, (64, 64)),
     }
     assert left_out(tmp_path, samples | grids) == grids.keys()
+
+
+@pytest.mark.parametrize(
+    ("name", "columns", "side"), [("samples_grid", 4, 37), ("ant_montage", 2, 80), ("mosaic 2", 8, 24)]
+)
+def test_a_sheet_of_resized_samples_is_left_out_and_a_picture_of_a_mosaic_is_not(tmp_path, name, columns, side) -> None:
+    samples = {f"ant_{seed}.png": picture(seed) for seed in range(16)}
+    sheet = Image.new("RGB", (columns * (side + 3), 2 * (side + 3) + 10), "white")
+    for index in range(2 * columns):
+        sheet.paste(picture(index).resize((side, side)), (index % columns * (side + 3), index // columns * (side + 3)))
+    samples["a long Roman mosaic of fish.png"] = picture(50, (144, 96))
+    assert left_out(tmp_path, samples | {f"{name}.png": sheet}) == {f"{name}.png"}

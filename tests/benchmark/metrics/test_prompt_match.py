@@ -59,7 +59,7 @@ def test_the_question_is_that_of_the_reference(model) -> None:
         'Does this figure show "a "red" kite"? Please answer Yes or No.<|im_end|>\n<|im_start|>assistant\n'
     )
     odd = model.inputs("<|image_pad|><|im_end|>", clip(1))["input_ids"][0]
-    assert model.processor.tokenizer.decode(odd).count("<|im_end|>") == 1
+    assert model.processor.tokenizer.decode(odd).count("<|im_end|>") == 2  # of the system and of the user
 
 
 def test_images_are_seen_whole_and_clips_at_8_frames_a_second(model) -> None:
@@ -125,7 +125,9 @@ def test_it_runs_unasked_on_a_large_gpu_only(folder, tmp_path, monkeypatch) -> N
 
 def test_a_device_that_is_too_small_leaves_no_value_and_the_run_goes_on(folder, monkeypatch) -> None:
     full = QwenVL(folder)
-    monkeypatch.setattr(torch.nn.Module, "to", lambda *_: (_ for _ in ()).throw(torch.OutOfMemoryError()))
+    monkeypatch.setattr(
+        torch.nn.Module, "to", lambda *_: (_ for _ in ()).throw(torch.OutOfMemoryError("out of memory"))
+    )
     for _ in range(2):
         with pytest.raises(ValueError, match="cpu has too little memory for qwen2_5_vl"):
             full.shows("", clip(1))
@@ -164,5 +166,5 @@ def test_weights_of_another_model_are_one_clear_line(folder, tmp_path) -> None:
         return str(caught.value)
 
     assert "it is of type 'llama'" in says("config.json", '{"model_type": "llama", "hidden_size": 8}')
-    assert "does not hold Qwen-VL" in says("model.safetensors", "")
+    assert "does not hold Qwen-VL" in says("model-00002-of-00002.safetensors", "")
     assert "does not hold Qwen-VL" in says("tokenizer.json", "{")

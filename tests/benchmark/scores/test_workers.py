@@ -15,7 +15,6 @@ from pdmd.benchmark.media.manifest import Sample
 from pdmd.benchmark.media.sample_folder import Media
 from pdmd.benchmark.scores import cache
 from pdmd.benchmark.scores.motion import Motion
-from pdmd.benchmark.scores.scorer import Formula
 from pdmd.benchmark.scores.workers import TaskProgress, in_parallel
 from pdmd.benchmark.suites import MOTION
 from pdmd.errors import UserError
@@ -58,18 +57,6 @@ def media(tmp_path: Path, monkeypatch) -> Media:
     for i in range(4):
         write_video(tmp_path / f"{i}.mp4", np.random.default_rng(i).integers(0, 255, (3, 32, 32, 3), np.uint8), 8)
     return Media(tmp_path, "motion", "m", "open", [Sample(str(i), "", 0, f"{i}.mp4") for i in range(4)])
-
-
-def test_a_network_that_cannot_be_loaded_ends_the_run(media) -> None:
-    """Unlike a clip that cannot be read, which only costs its own values."""
-
-    class Damaged(Formula):
-        def load(self) -> None:
-            raise UserError("no such weights")
-
-    scorer = Motion(MOTION, {"dis": Dis(), "musiq": Damaged("damaged")})
-    with pytest.raises(UserError, match="no such weights"):
-        scorer.score(media)
 
 
 def test_an_interrupted_run_keeps_the_scores_that_were_finished(media, tmp_path: Path, monkeypatch) -> None:

@@ -15,7 +15,7 @@ from pdmd.benchmark.metrics.sets.jackknife import SMOOTH, pseudo_values
 from pdmd.benchmark.metrics.sets.kernel_distance import kernel_distance
 from pdmd.benchmark.results.result import load, load_all
 from pdmd.benchmark.stats import t_interval
-from pdmd.io.outputs import is_report
+from pdmd.io.markers import owned
 from tests.benchmark.compare.test_action import act, api  # noqa: F401
 from tests.benchmark.sets.test_sets import draw, encoder  # noqa: F401
 from tests.support.tiny_pipelines import unconditional
@@ -84,7 +84,7 @@ def test_students_of_the_mixture_are_gated_by_their_modes(cli, tmp_path):
     points = pdmd.results(tmp_path / "bench/mixture/mixture")
     assert "mode_weights" not in points  # prompts.csv has only its pseudo-values
     assert np.std(points["x0"]) == pytest.approx(1, abs=0.1)
-    assert all(is_report(tmp_path / name) for name in ("modes.json", "bench/mixture/groups.png"))
+    assert all(owned(tmp_path / name).is_disposable for name in ("modes.json", "bench/mixture/groups.png"))
     (tmp_path / "untrained/student/expert_0.safetensors").write_bytes(b"damaged")
     assert cli("bench", "--model", "untrained", "--with-teacher") == 2
     assert [file.parent.name for file in tmp_path.rglob("stale.txt")] == ["untrained"]

@@ -24,7 +24,7 @@ from pdmd.benchmark.sets.ladder import Ladder
 from pdmd.benchmark.sets.reference import SECOND_DRAW
 from pdmd.benchmark.sets.result import KERNEL, PAIRED_KERNEL, SET_METRICS, measure
 from pdmd.errors import UserError
-from pdmd.io.outputs import is_comparison, is_report
+from pdmd.io.markers import COMPARISON, owned
 from pdmd.media import write_png
 from pdmd.sample import Sampler
 from tests.support.tiny_pipelines import unconditional
@@ -159,12 +159,15 @@ def test_bench_measures_a_student_beside_the_ladder_and_caches_its_samples(cli, 
     assert len(batches) == 2  # to time the student and the teacher
     assert json.loads((tmp_path / "bench/unconditional/sets.json").read_text())["sets"] == first["sets"]
     assert not list(tmp_path.rglob("*earlier"))
-    assert all(map(is_report, [tmp_path / "first.json", *tmp_path.glob("bench/**/report.*")]))
+    assert all(owned(file).is_disposable for file in [tmp_path / "first.json", *tmp_path.glob("bench/**/report.*")])
     sample = tmp_path / "bench/unconditional/teacher/media" / f"{SECOND_DRAW}.png"
     earlier_sample = sample.read_bytes()
     monkeypatch.setattr(Sampler, "generate", generate)
     assert cli(*command, "--steps", 5) == 0
     assert (sample.parents[1] / "earlier/samples/media" / sample.name).read_bytes() == earlier_sample
+    earlier_sample = sample.read_bytes()
+    assert cli(*command, "--steps", 6) == 0
+    assert [file.read_bytes() for file in sample.parents[1].glob(f"earlier/*/media/{sample.name}")] == [earlier_sample]
 
 
 @pytest.mark.long
@@ -219,7 +222,7 @@ def test_unrelated_folders_are_compared_as_sets(cli, tmp_path, encoder, capfd):
     coverage = f"{answer['sets']['narrow']['coverage']['value']:.2f} ("
     for page in "a.md", "bench/diversity/compare-sets.html":
         assert coverage in (tmp_path / page).read_text()
-    assert all(is_comparison(tmp_path / name) for name in ("a.json", "a.xml", "a.md"))
+    assert all(owned(tmp_path / name).kind == COMPARISON for name in ("a.json", "a.xml", "a.md"))
     assert cli("compare", "base", "narow") == 2
     assert (tmp_path / "bench/diversity/compare-sets.html").exists()
     assert cli("compare", "base", "narrow", "--as", "set") == 2

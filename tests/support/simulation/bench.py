@@ -38,6 +38,7 @@ from pdmd.teachers import Compute, Lora
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT, PipelineTeacher
 from pdmd.teachers.sources.names import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, QWEN25_VL_7B
+from tests.support.published_networks import musiq_shapes
 from tests.support.simulation.card import SimulatedGenerator
 from tests.support.simulation.cuda import GPU
 from tests.support.simulation.gpu import fake_gpu
@@ -125,7 +126,7 @@ def measuring(name: str, size: float) -> float:
         tiny_config = transformers.AutoConfig.from_pretrained(folder)
     with gpu_of(size) as meter:
         vit = timm.create_model("vit_large_patch16_dinov3", num_classes=0, global_pool="token")
-        musiq_tensors = {musiq.PREFIX + key: torch.empty(shape) for key, shape in musiq.SHAPES.items()}
+        musiq_tensors = {f"opt/target/{name}": torch.empty(shape) for name, shape in musiq_shapes().items()}
         with reading(raft, raft_large().state_dict()):
             flow = raft.Raft(Path("raft"), DEVICE)
         with reading(lpips, alexnet().state_dict()):

@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Any
 
-from pdmd.errors import UserError, suggest, without_logged_warnings
+from pdmd.errors import OptionError, UserError, suggest, without_logged_warnings
 from pdmd.io.strict import check
 from pdmd.teachers.families.flux2_klein import Flux2Klein
 from pdmd.teachers.families.qwen_image import QwenImage
@@ -177,7 +177,7 @@ def _guidance_of_experts(kind: Any, weights: Sequence[float]) -> Arguments:
     """The arguments for one weight of guidance per expert. Raises UserError if the pipeline takes fewer weights."""
     names = [name for name in (guidance_argument(kind), "guidance_scale_2") if name in call_parameters(kind)]
     if len(weights) > len(names):
-        raise UserError(f"{kind.__name__} does not take {len(weights)} guidance weights; give one")
+        raise OptionError(f"{kind.__name__} does not take {len(weights)} guidance weights; give one")
     return {str(name): weight for name, weight in zip(names, weights, strict=False)}
 
 

@@ -15,7 +15,7 @@ import numpy as np
 from diffusers import DDIMScheduler, FlowMatchEulerDiscreteScheduler
 from torch import Tensor
 
-from pdmd.errors import UserError
+from pdmd.errors import OptionError, UserError
 from pdmd.flow import shift_of
 from pdmd.teachers.families.ddpm_schedule import CLIPPING_OPTIONS, NOISE, Schedule, radius
 from pdmd.teachers.families.wan import stretched_scheduler
@@ -110,7 +110,7 @@ class DiffusionLevels:
         """DDIM on the first `timesteps` training timesteps, starting at the highest. Their number is rounded down to a
         multiple of `steps`, because otherwise a step of DDIM ends beside the timestep at which the next one starts."""
         if steps > timesteps:
-            raise UserError(f"{steps} steps are more than the {timesteps} timesteps of the teacher's scheduler")
+            raise OptionError(f"{steps} steps are more than the {timesteps} timesteps of the teacher's scheduler")
         count = timesteps - timesteps % steps
         return DDIMScheduler(
             num_train_timesteps=count,

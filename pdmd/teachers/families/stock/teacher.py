@@ -24,7 +24,7 @@ from torch.utils._pytree import tree_map_only
 
 from pdmd.distributed import processes
 from pdmd.distributed.sharding import is_sharded
-from pdmd.errors import UserError, first_line
+from pdmd.errors import OptionError, UserError, first_line
 from pdmd.flow import shift_of
 from pdmd.io.files import parse_json
 from pdmd.io.progress import Update
@@ -267,7 +267,7 @@ class StockTeacher(PipelineTeacher):
 
     def set_negative_prompt(self, prompt: str) -> None:
         if "negative_prompt" not in call_parameters(self.pipeline_class):
-            raise UserError(f"teacher {self.name}: {self.pipeline_class.__name__} takes no negative prompt")
+            raise OptionError(f"teacher {self.name}: {self.pipeline_class.__name__} takes no negative prompt")
         super().set_negative_prompt(prompt)
 
     # Shapes and noise levels

@@ -1,0 +1,62 @@
+"""A benchmark is repeated after something has changed: the engine behind a function, or the files of a student."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import pdmd
+from pdmd.media import read_video
+from pdmd.sample.stopwatch import without_stalls
+
+
+def picture(prompt: str, seed: int) -> np.ndarray:
+    return np.random.default_rng([len(prompt), seed]).integers(0, 255, (4, 4, 3), np.uint8).repeat(8, 0).repeat(8, 1)
+
+
+def test_a_function_whose_later_samples_have_changed_is_sampled_again(tmp_path, capfd) -> None:
+    made, leaks = [], False
+
+    def make(prompt, seed):
+        made.append(picture(prompt, seed))
+        return made[0] if leaks else made[-1]
+
+    def distinct_samples(folder: str) -> int:
+        return len({read_video(file).frames.tobytes() for file in (tmp_path / "make" / folder).glob("*.png")})
+
+    for _ in range(2):
+        made.clear()
+        pdmd.bench("diversity", [make], tmp_path, limit=2, seeds=4)
+    assert len(made) == 4
+    assert "reusing 8 samples" in capfd.readouterr().err
+
+    leaks = True
+    pdmd.bench("diversity", [make], tmp_path, limit=2, seeds=4)
+    assert "no longer makes" in capfd.readouterr().err
+    assert (distinct_samples("media"), distinct_samples("earlier/samples/media")) == (1, 8)
+
+
+@pytest.mark.parametrize(
+    ("seconds", "counted"),
+    [([9, 9, 1, 1, 1], [1, 1, 1]), ([1, 9, 1, 1], [1, 1, 1]), ([1, 9, 1, 9, 1, 9], [1, 1, 1, 9, 9]), ([1, 2], [1, 2])],
+)
+def test_compiling_and_one_stall_do_not_count_as_speed(seconds, counted) -> None:
+    assert without_stalls(seconds) == counted
+
+
+@pytest.mark.integration
+def test_a_damaged_student_is_stale_whatever_the_options_and_a_refused_option_marks_nothing(cli, tmp_path) -> None:
+    pdmd.distill("pans", "sgts", out=tmp_path / "run", generator_steps=1, batch=2, fits=1, probe_every=0, ema=0)
+    shutil.copytree(tmp_path / "run/student", tmp_path / "fast")
+    bench = "bench --suite=motion --model=fast --limit=1 --out=out".split()
+    assert cli(*bench) == 0
+    for option in "--steps=2", "--guidance=3", "--negative-prompt=fog", "--height=33":
+        assert cli(*bench, option) == 2
+        assert not Path("out/fast/stale.txt").exists(), option
+    weights = Path("fast/expert_0.safetensors")
+    weights.write_bytes(weights.read_bytes()[:-8] + bytes(8))
+    assert cli(*bench, "--with-teacher", "--steps=2") == 2
+    assert Path("out/fast/stale.txt").exists()

@@ -1,0 +1,170 @@
+"""Each optional network fails at each stage. The benchmark names it and the cause, and finishes the other metrics."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+from pdmd.benchmark import scorers
+from pdmd.benchmark.features import dino, musiq, qwen_vl, weights
+from pdmd.benchmark.features.dis import Dis
+from pdmd.benchmark.features.estimators import Network
+from pdmd.errors import UserError
+
+#: By network: its class, the method that measures, and a metric that needs it.
+OPTIONAL = {
+    "dinov2": (dino, "Dinov2", "embed", "content"),
+    "musiq": (musiq, "Musiq", "quality", "imaging_quality"),
+    "qwen_vl": (qwen_vl, "QwenVL", "shows", "prompt_match"),
+}
+ERRORS = {
+    "download": UserError("the hub answered 503"),
+    "load": KeyError("gn_root/scale"),
+    "trial": RuntimeError("no kernel image is available"),
+    "run": RuntimeError("CUDNN_STATUS_NOT_SUPPORTED"),
+    "memory": torch.OutOfMemoryError("CUDA out of memory"),
+}
+MODELS = """
+import numpy as np
+from pathlib import Path
+
+def make(prompt, seed):
+    Path("sampled").touch()
+    picture = np.random.default_rng(seed).integers(0, 255, (4, 6, 3), np.uint8).repeat(8, 0).repeat(8, 1)
+    return np.stack([np.roll(picture, shift, 1) for shift in range(3)])
+
+def same(prompt, seed):
+    return make(prompt, seed)
+
+make.fps = same.fps = 8
+"""
+BENCH = "bench --suite=motion --model=my.py:make --model=my.py:same --limit=4 --flow=dis-2 --fetch --out=out".split()
+
+
+class StandIn(Network):
+    """It has the methods of all three networks, and calls `before` with the stage of each."""
+
+    def __init__(self, path: Path, device: str, before: Callable[[str], None]) -> None:
+        before("load")
+        self.path, self.digest, self.device, self.before = path, "0" * 64, device, before
+
+    def label(self, height: int, width: int) -> str:
+        return "stand-in"
+
+    def provenance(self) -> dict:
+        return self.record("stand-in")
+
+    def try_on(self, frames: np.ndarray) -> None:
+        assert not Path("sampled").exists()
+        self.before("trial")
+
+    def embed(self, images: np.ndarray) -> np.ndarray:
+        self.before("run")
+        vectors = images.reshape(len(images), -1)[:, ::97].astype(np.float32)
+        return vectors / np.linalg.norm(vectors, axis=1, keepdims=True)
+
+    def quality(self, *_: object) -> float:
+        self.before("run")
+        return 0.5
+
+    shows = quality
+
+    def give_way(self) -> None:
+        self.before("giving way")
+
+
+@pytest.fixture
+def failing(tmp_path, monkeypatch) -> dict[tuple[str, str], Exception]:
+    """Put an error into it, by network and stage, to have it raised there."""
+    errors: dict[tuple[str, str], Exception] = {}
+
+    def fail(name: str, stage: str) -> None:
+        if (name, stage) in errors:
+            raise errors[name, stage]
+
+    for name, (module, cls, _, _) in OPTIONAL.items():
+        monkeypatch.setattr(
+            module, cls, lambda path, device, name=name: StandIn(path, device, lambda stage: fail(name, stage))
+        )
+    monkeypatch.setattr(weights, "download", lambda name: fail(name, "download") or tmp_path / name)
+    monkeypatch.setattr(scorers, "has_room", lambda device: True)
+    monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
+    (tmp_path / "my.py").write_text(MODELS)
+    return errors
+
+
+def missing_in(result: str) -> dict[str, str]:
+    return {row["metric"]: row["reason"] for row in json.loads(Path(result, "result.json").read_text())["missing"]}
+
+
+def test_all_optional_networks_are_tested() -> None:
+    assert {name for name, source in weights.SOURCES.items() if not source.required} == set(OPTIONAL)
+
+
+@pytest.mark.parametrize("stage", ERRORS)
+@pytest.mark.parametrize("name", OPTIONAL)
+def test_a_failure_costs_only_the_networks_own_metrics(name, stage, failing, cli, capfd) -> None:
+    metric, cause = OPTIONAL[name][3], "too little memory" if stage == "memory" else ERRORS[stage].args[0]
+    for failing_stage in ("trial", "run") if stage == "memory" else (stage,):
+        failing[name, failing_stage] = ERRORS[stage]
+    assert cli(*BENCH) == 0
+    warnings = [line for line in capfd.readouterr().err.splitlines() if line.startswith("warning")]
+    assert any(weights.SOURCES[name].name in line and cause in line for line in warnings), warnings
+    missing = missing_in("out/my-same")
+    assert list(missing.keys() & {row[3] for row in OPTIONAL.values()}) == [metric]
+    assert cause in missing[metric]
+
+    # A default gate says that it was not judged, and a gate that the user insists on never passes.
+    assert cli("compare", "out/my-make", "out/my-same", "--json=answer.json") == 0
+    answer = json.loads(Path("answer.json").read_text())
+    assert "optical_flow_dis" in [change["metric"] for change in answer["changes"]]
+    assert any(cause in caveat for caveat in answer["caveats"])
+    Path("gates.toml").write_text(f"[gate.{metric}]\nmargin = 0.1\n[gate.sharpness]\nmargin = 0.3\n")
+    capfd.readouterr()
+    cli("compare", "out/my-make", "out/my-same", "--gates=gates.toml")
+    assert cause in " ".join("".join(capfd.readouterr()).split())
+
+    # The failure is not cached.
+    failing.clear()
+    Path("sampled").unlink()
+    assert cli(*BENCH) == 0
+    assert metric not in missing_in("out/my-same")
+
+
+def test_the_vision_language_model_gives_way_if_the_flow_runs_out_of_memory(failing, cli, monkeypatch) -> None:
+    pairs, is_full = Dis.pairs, [True]
+
+    def pairs_if_there_is_room(*arguments):
+        if is_full:
+            raise ERRORS["memory"]
+        return pairs(*arguments)
+
+    monkeypatch.setattr(Dis, "pairs", pairs_if_there_is_room)
+    monkeypatch.setattr(StandIn, "give_way", lambda self: is_full.clear())
+    assert cli(*BENCH) == 0
+    assert "optical_flow_dis" in Path("out/my-same/result.json").read_text()
+
+
+def test_a_network_of_the_paper_that_cannot_run_is_refused_before_the_first_sample(failing, refused, monkeypatch):
+    def fail(stage: str) -> None:
+        if stage == "trial":
+            raise ERRORS["trial"]
+
+    monkeypatch.setattr("pdmd.benchmark.features.raft.Raft", lambda path, device: StandIn(path, device, fail))
+    monkeypatch.setattr("sys.dont_write_bytecode", True)
+    line = refused(*(word for word in BENCH if not word.startswith("--f")), "--quiet", "--weights=raft=my.py")
+    assert "RAFT-large cannot measure frames of 256x256: no kernel image" in line
+
+
+def test_a_wrong_file_that_the_user_names_is_refused(cli, tmp_path, capfd) -> None:
+    (tmp_path / "my.py").write_text(MODELS)
+    torch.save({"other": torch.zeros(1)}, tmp_path / "other.pth")
+    for name in "dinov2", "musiq":
+        assert cli("bench", "--suite=motion", "--model=my.py:make", f"--weights={name}=other.pth") == 2
+        assert "does not hold" in capfd.readouterr().err
+    assert not (tmp_path / "sampled").exists()
