@@ -15,7 +15,7 @@ from pdmd.io.modes import ordinary_modes
 from pdmd.io.outputs import remove_output, write_output
 from pdmd.io.progress import Update, add_bar, add_joint_bar, no_progress, progress_bars
 
-from .features.estimators import HAS_FAILED
+from .features.estimators import HAS_FAILED, LACK_OF_MEMORY
 from .features.optional import NetworkError, failures_in
 from .features.weights import can_run
 from .media.earlier import RESULT_FILES, set_aside
@@ -116,9 +116,7 @@ def generate(request: Request, generations: Sequence[Generation], bars: Progress
     for generation in generations:
         name = generation.model.name
         bar = add_bar(bars, f"{name}: samples{_rank_note(request)}")
-        # Only a sample shows whether a model of unknown length can follow --clips.
-        may_refuse_clips = request.suite.compares_seeds and request.suite.frames is None and not generation.model.frames
-        with working_on(name, has_options=may_refuse_clips):
+        with working_on(name, has_options=True):  # only a sample shows whether a model can follow some of them
             speeds[name] = _generate_model(generation, request, bar, warned)
     return speeds
 
@@ -285,9 +283,9 @@ def delete_reports(folder: Path) -> None:
 
 def _prepare(request: Request, folders: Sequence[Media]) -> tuple[list[Generation], dict[str, Any]]:
     """What each model has to generate, and the metrics' networks on rank 0. If the models need the GPU first, only the
-    networks' failures are kept. Raises UserError for bad input."""
+    networks' lasting failures are kept. Raises UserError for bad input."""
     suite, shard = request.suite, request.shard
-    networks = load_networks(request, folders, _device_for_trial(request)) if shard.rank == 0 else {}
+    networks = _networks_for_trial(request, folders) if shard.rank == 0 else {}
     generations = []
     for model in request.models:
         prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
@@ -297,7 +295,7 @@ def _prepare(request: Request, folders: Sequence[Media]) -> tuple[list[Generatio
         networks |= try_networks(request, networks) if request.models else {}
         announce(request, networks, folders)
     if _shares_gpu(request):
-        networks = failures_in(networks)
+        networks = {name: error for name, error in failures_in(networks).items() if LACK_OF_MEMORY not in str(error)}
         give_back_memory()
     if suite.first_frames:
         edits = any(model.frames == 1 for model in request.models)
@@ -315,13 +313,17 @@ def _shares_gpu(request: Request) -> bool:
     return bool(request.models) and request.device != "cpu"
 
 
-def _device_for_trial(request: Request) -> str:
-    """Where the metrics' networks are tried: on their GPU, if the models can leave it meanwhile."""
-    if _shares_gpu(request):
-        if not all(map(can_unload, request.models)):
-            return "cpu"
+def _networks_for_trial(request: Request, folders: Sequence[Media]) -> dict[str, Any]:
+    """The metrics' networks on their device. The models leave it meanwhile if they can; if they leave no room, the
+    networks are tried on the CPU."""
+    if _shares_gpu(request) and all(map(can_unload, request.models)):
         unload(request.models)
-    return request.device
+    try:
+        return load_networks(request, folders)
+    except Exception as error:
+        if not (_shares_gpu(request) and out_of_memory(error)):
+            raise
+    return load_networks(request, folders, "cpu")
 
 
 def _networks_after_generating(request: Request, folders: Sequence[Media], networks: dict[str, Any]) -> dict[str, Any]:

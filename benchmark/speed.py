@@ -18,6 +18,8 @@ MIN_SHARE_SHOWN = 0.001
 #: A time is unreliable if sampling waited for a CPU for more than this share of it, or if the standard deviation of the
 #: batches' times is more than this share of their mean.
 MAX_WAITING_SHARE, MAX_BATCH_SPREAD = 0.1, 0.2
+#: The doubt if that standard deviation even exceeds the mean.
+STALLED = "a few batches took most of the time"
 Seconds = Annotated[float, Range(0, 10**9)]
 
 
@@ -75,6 +77,8 @@ class Speed:
     @property
     def doubt(self) -> str:
         """Why the seconds are unreliable; empty if nothing suggests that they are."""
+        if (self.batch_spread or 0) > 1:
+            return STALLED
         if (self.waiting_share or 0) > MAX_WAITING_SHARE:
             return "the machine was busy"
         if (self.batch_spread or 0) > MAX_BATCH_SPREAD:
@@ -160,7 +164,7 @@ def speedup(base: Speed | None, student: Speed | None) -> Speedup | None:
     denoising = (
         base.denoising_seconds / student.denoising_seconds if base.has_parts and student.has_parts else end_to_end
     )
-    return Speedup(calls, denoising, end_to_end, doubt=base.doubt or student.doubt)
+    return Speedup(calls, denoising, end_to_end, doubt=student.doubt or base.doubt)
 
 
 def _with_doubt(text: str, doubt: str) -> str:

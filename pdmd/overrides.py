@@ -60,17 +60,21 @@ class Overrides:
         enabled = filter(torch.is_autocast_enabled, AUTOCAST_DEVICES)
         self._callers_autocast = {device: torch.get_autocast_dtype(device) for device in enabled}
         keeps_autocast = not checks.is_built_in(teacher)
-        if keeps_autocast and torch.float16 in self._callers_autocast.values():
-            self.warn_once(
-                "under float16 autocast the gradient of a large latent underflows, since pdmd does not scale the loss; "
-                "use torch.autocast(device, torch.bfloat16), or no autocast"
-            )
+        if keeps_autocast:
+            self._warn_of_float16()
         try:
             with torch.enable_grad(), _autocast(self._callers_autocast, enabled=keeps_autocast):
                 yield
         finally:
             self._callers_autocast = {}
             torch.clear_autocast_cache()
+
+    def _warn_of_float16(self) -> None:
+        if torch.float16 in self._callers_autocast.values():
+            self.warn_once(
+                "under float16 autocast the gradient of a large latent underflows, since pdmd does not scale the loss; "
+                "use torch.autocast(device, torch.bfloat16), or no autocast"
+            )
 
     def in_callers_mode(self, function: Callable[..., Any], *arguments: object) -> Any:
         """Call the user's function from within an update."""
@@ -104,6 +108,7 @@ class Overrides:
         function = trainer.loss if is_argument else self._override(trainer, "loss")
         if function is None or function is dmd_loss:
             return dmd_loss
+        self._warn_of_float16()
         name = "the function loss=" if is_argument else f"{type(trainer).__name__}.loss"
         return partial(self._checked_loss, function, name, trainer.student.net)
 

@@ -21,7 +21,7 @@ from safetensors import safe_open
 from torchvision.transforms.v2 import InterpolationMode
 from torchvision.transforms.v2 import functional as tvf
 
-from pdmd.errors import first_line, out_of_memory
+from pdmd.errors import UserError, first_line, out_of_memory
 from pdmd.io.checksums import sha256
 from pdmd.io.files import parse_json
 from pdmd.media import Frames
@@ -63,13 +63,17 @@ class QwenVL(Network):
             self.name = model_name(folder)
             self.processor, self.yes = load_processor(folder)
             self.digest = folder_digest(folder)
-        self.failure = f"{device} {LACK_OF_MEMORY} for {self.name}"
+        self.problem = ""  # why it cannot be loaded
 
     def label(self, height: int, width: int) -> str:
         return f"VQAScore ({VERSION}) by {self.name}, weights {self.digest[:8]}"
 
     def provenance(self) -> dict[str, Any]:
         return self.record(self.name, question=QUESTION, version=VERSION)
+
+    def load(self) -> None:
+        if self.net is None and self.problem:
+            raise UserError(self.problem)
 
     def try_on(self, frames: np.ndarray) -> None:
         self.shows("a test", frames)
@@ -82,7 +86,8 @@ class QwenVL(Network):
 
     @cached_property
     def net(self) -> torch.nn.Module | None:
-        """The network; None if it cannot be loaded, and `failure` then says why. That is not tried for each sample."""
+        """The network; None if it cannot be loaded, and `problem` then says why, unless memory is short. It is not
+        tried again for each sample."""
         from transformers import AutoModelForImageTextToText
         from transformers.utils import logging
 
@@ -96,8 +101,7 @@ class QwenVL(Network):
                     raise ValueError(f"it has no {min(info['missing_keys'])}")
             return net.to(self.device).eval().requires_grad_(False)
         except Exception as error:
-            if not out_of_memory(error):
-                self.failure = first_line(error)
+            self.problem = "" if out_of_memory(error) else first_line(error)
             return None
 
     @torch.no_grad()
@@ -110,7 +114,7 @@ class QwenVL(Network):
         with NETWORK_LOCK:
             net = self.net
         if net is None:
-            raise ValueError(self.failure)
+            raise ValueError(self.problem or f"{self.device} {LACK_OF_MEMORY} for {self.name}")
         inputs = self.inputs(text, frames, fps).to(self.device)
         try:
             with NETWORK_LOCK:

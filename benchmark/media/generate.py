@@ -55,8 +55,8 @@ BATCH_SIZE = 8
 BATCHES_ENCODED_AHEAD = 16
 #: How a model's networks ran, unless its identity says otherwise.
 DEFAULT_COMPUTE = {"device": "cpu", "dtype": "float32"}
-#: In grey levels, on average. A sample that is made again may differ by this much, as on another kernel.
-MAX_REDRAW_DIFFERENCE = 4
+#: This many of a function's old samples are made again. They may differ by so many grey levels, as on another kernel.
+REDRAWN_SAMPLES, MAX_REDRAW_DIFFERENCE = 3, 4
 MANIFEST_SHARDS, OTHER_SAMPLES = "manifest-[0-9]*.jsonl", "others.jsonl"
 BARRIER_TIMEOUT = timedelta(days=30)  # other ranks may have hours of clips left to make
 
@@ -209,13 +209,8 @@ def generate(
         for half_written in (out / "media").glob(PART):
             half_written.unlink()
         old = _gather(out, wanted, lambda row: is_file(out, row.file) and digest(out / row.file) == row.sha256)
-        if old and is_function and not _still_makes(generation, out, list(old.values()), wanted):
-            set_aside(
-                out, FILES, "samples", f"samples that {model.name} no longer makes, although its file is the same"
-            )
-            _gather(out, wanted)
-        elif old and is_function:
-            log(f"{model.name}: reusing {len(old)} samples of an earlier run; to make them again, choose another --out")
+        if old and is_function:
+            _check_old_samples(generation, out, old, wanted, log)
     shard.wait()
     if shard.rank > 0:
         _check_same_model(generation, out, shard.rank)
@@ -235,13 +230,8 @@ def generate(
         to_generate.append([wanted[key] for key in batch])
     for batch, videos in zip(rank_batches, generate_batches(generation, to_generate), strict=True):
         for key, video in zip(batch, videos, strict=True):
-            prompt, seed = wanted[key]
             if key not in samples:
-                file = f"media/{prompt.id}-{seed}{'.png' if len(video) == 1 else generation.codec.suffix}"
-                with keeping_earlier(out / file) as path:
-                    _write_sample(path, video, generation)
-                samples[key] = Sample(prompt.id, prompt.text, seed, file, sha256(out / file), key)
-                _append(out / f"manifest-{shard.rank}.jsonl", line(samples[key]))
+                samples[key] = _save(generation, out, *wanted[key], video, shard.rank)
         progress(len(samples), total)
     shard.wait()
     if shard.rank == 0:
@@ -251,30 +241,47 @@ def generate(
     return [samples[key] for key in wanted if key in samples]
 
 
-def _write_sample(path: Path, video: np.ndarray, generation: Generation) -> None:
-    if len(video) == 1:
-        write_png(path, video[0])
-    else:
-        write_video(path, video, generation.model.fps, generation.codec)
+def _save(generation: Generation, out: Path, prompt: Prompt, seed: int, video: np.ndarray, rank: int = 0) -> Sample:
+    """Write a sample's file, and its line in this rank's manifest."""
+    file = f"media/{prompt.id}-{seed}{'.png' if len(video) == 1 else generation.codec.suffix}"
+    with keeping_earlier(out / file) as path:
+        if len(video) == 1:
+            write_png(path, video[0])
+        else:
+            write_video(path, video, generation.model.fps, generation.codec)
+    sample = Sample(prompt.id, prompt.text, seed, file, sha256(out / file), generation.identity(prompt, seed))
+    _append(out / f"manifest-{rank}.jsonl", line(sample))
+    return sample
 
 
-def _still_makes(
-    generation: Generation, out: Path, samples: Sequence[Sample], wanted: Mapping[str, tuple[Prompt, int]]
-) -> bool:
-    """Whether a function makes its second, middle and last stored sample again. The engine behind it may have changed,
-    and a cache that leaks from call to call still gets the first sample right."""
-    checked = [samples[index] for index in sorted({min(1, len(samples) - 1), len(samples) // 2, len(samples) - 1})]
-    batches = [[wanted[str(sample.identity)]] for sample in checked]
-    for sample, (video,) in zip(checked, generate_batches(replace(generation, batch_size=1), batches), strict=True):
-        stored = read_video(out / sample.file).frames
-        if stored.shape != video.shape:
-            return False
-        with TemporaryDirectory() as folder:  # so that both have the same loss from compression
-            _write_sample(Path(folder, Path(sample.file).name), video, generation)
-            again = read_video(Path(folder, Path(sample.file).name)).frames
-        if (np.maximum(again, stored) - np.minimum(again, stored)).mean() > MAX_REDRAW_DIFFERENCE:
-            return False
-    return True
+def _check_old_samples(
+    generation: Generation,
+    out: Path,
+    old: Mapping[str, Sample],
+    wanted: Mapping[str, tuple[Prompt, int]],
+    log: Callable[[str], object],
+) -> None:
+    """Set a function's samples aside unless it makes the first few of them again. The engine behind it may have
+    changed, and a cache that leaks from call to call still gets the very first sample right. The calls come in their
+    old order, since a function may have state."""
+    name, keys = generation.model.name, list(old)[:REDRAWN_SAMPLES]
+    batches = generate_batches(replace(generation, batch_size=1), [[wanted[key]] for key in keys])
+    videos = {key: batch[0] for key, batch in zip(keys, batches, strict=True)}
+    with TemporaryDirectory() as folder:  # so that old and new have the same loss from compression
+        again = {key: Path(folder, _save(generation, Path(folder), *wanted[key], videos[key]).file) for key in keys}
+        is_unchanged = all(_look_alike(again[key], out / old[key].file) for key in keys)
+    if is_unchanged:
+        log(f"{name}: reusing {len(old)} samples of an earlier run; to make them again, choose another --out")
+        return
+    set_aside(out, FILES, "samples", f"samples that {name} no longer makes, although its file is the same")
+    for key in keys:
+        _save(generation, out, *wanted[key], videos[key])
+    _gather(out, wanted)
+
+
+def _look_alike(file: Path, other: Path) -> bool:
+    a, b = read_video(file).frames, read_video(other).frames
+    return a.shape == b.shape and (np.maximum(a, b) - np.minimum(a, b)).mean() <= MAX_REDRAW_DIFFERENCE
 
 
 def _check_same_model(generation: Generation, out: Path, rank: int) -> None:

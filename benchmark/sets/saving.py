@@ -133,7 +133,8 @@ def _remove_earlier_copy(folder: Path) -> None:
     """The images only illustrate a result, so one earlier set of them is enough. A set with other files stays."""
     for place in (folder / EARLIER).glob("samples*"):
         has_only_own_images = {owned(file).kind for file in place.glob("media/*")} == {SAMPLE}
-        if has_only_own_images and all(any(map(entry.match, FILES)) for entry in place.iterdir()):
+        has_only_own_files = all(any(map(file.match, FILES)) and not owned(file).is_edited for file in place.iterdir())
+        if has_only_own_images and has_only_own_files:
             shutil.rmtree(place)
 
 

@@ -1,7 +1,7 @@
 """How pdmd knows its own files: each report, page, comment, plot and sample has a marker that names its kind.
 
-Text ends in a comment with a checksum, which shows whether somebody has edited it. JSON and CSV have no room for a
-marker, and are known by their keys, which no release may change.
+Text ends in a comment with its length and checksum, which show whether somebody has edited it. JSON and CSV have no
+room for a marker, and are known by their keys, which no release may change.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pdmd.io.files import is_device, parse_json, write_bytes
 
 #: The kinds of files. NUMBERS is what `pdmd bench --json` writes, and RESULT is a result.json.
 COMPARISON, REPORT, SAMPLE, NUMBERS, RESULT = "comparison", "report", "sample", "numbers", "result"
-TEXT_MARKER = re.compile(rb"<!-- pdmd-output: (comparison|report) ([0-9a-f]{8}) -->")
+TEXT_MARKER = re.compile(rb"<!-- pdmd-output: (comparison|report) (\d{1,12}) ([0-9a-f]{8}) -->")
 BINARY_MARKER = re.compile(rb"Comment\0pdmd-output: (report|sample)")
 PNG, PNG_END = b"\x89PNG", 12  # how a PNG begins, and the bytes of its last chunk
 #: A marker is sought in this many bytes at either end of a file. Pages may have many megabytes of clips.
@@ -34,11 +34,12 @@ PAPER_COLUMNS = b"section,ordering,metric,n,lead (95 % interval),d,"
 
 @dataclass(frozen=True)
 class Owned:
-    """What a file is to pdmd. The `kind` of a user's file is empty."""
+    """What a file is to pdmd. The `kind` of a user's file is empty. A file `is_marked` if it has a marker and is
+    mostly pdmd's work, which notes that quote a comment are not."""
 
     kind: str = ""
     is_edited: bool = False
-    has_marker: bool = False
+    is_marked: bool = False
 
     @property
     def is_disposable(self) -> bool:
@@ -49,7 +50,7 @@ class Owned:
 def marked_text(text: str, kind: str) -> str:
     """Markdown, HTML or XML with the marker as its last line."""
     text = text.removesuffix("\n") + "\n"
-    return f"{text}<!-- pdmd-output: {kind} {zlib.crc32(text.encode()):08x} -->\n"
+    return f"{text}<!-- pdmd-output: {kind} {len(text.encode())} {zlib.crc32(text.encode()):08x} -->\n"
 
 
 def add_marker(file: Path, kind: str) -> None:
@@ -85,9 +86,10 @@ def _owned(path: Path) -> Owned:
     if marker := TEXT_MARKER.search(ends):
         kind, content = marker[1].decode(), path.read_bytes()
         text = content.removesuffix(marker[0] + b"\n")
-        return Owned(kind, is_edited=text == content or zlib.crc32(text) != int(marker[2], 16), has_marker=True)
+        is_edited = text == content or zlib.crc32(text) != int(marker[3], 16)
+        return Owned(kind, is_edited, is_marked=len(content) - len(marker[0]) <= 2 * int(marker[2]))
     if marker := BINARY_MARKER.search(ends[-64:]):
-        return Owned(marker[1].decode(), has_marker=True)
+        return Owned(marker[1].decode(), is_marked=True)
     if compat.matches(head, compat.COMPARISONS):
         return Owned(COMPARISON)
     if compat.matches(head, compat.OTHER_REPORTS) or head.startswith(PAPER_COLUMNS):

@@ -92,10 +92,11 @@ def _with_ending(name: str, ending: str) -> str:
 
 
 def _keep_as_earlier(path: Path) -> None:
-    is_own = owned(path).has_marker
-    earlier = free_place(path, f".{EARLIER}", may_go=lambda place: is_own and owned(place).has_marker)
+    file = owned(path)
+    earlier = free_place(path, f".{EARLIER}", may_go=lambda place: file.is_marked and owned(place) == file)
+    replacing = ", in place of an older copy" if os.path.lexists(earlier) else ""
     move_aside({path: earlier})
-    warn(f"{path} had other content, which is now in {earlier}")
+    warn(f"{path} had other content, which is now in {earlier}{replacing}")
 
 
 # Writing

@@ -71,8 +71,9 @@ class Stopwatch:
         return max(0.0, 1 - self.cpu_seconds[DENOISING] / self.seconds[DENOISING])
 
     def batch_spread(self) -> float | None:
-        """The standard deviation of the batches' denoising times over their mean; None for a single batch."""
-        return statistics.stdev(self.batches) / statistics.mean(self.batches) if len(self.batches) > 1 else None
+        """The standard deviation of the counted batches' denoising times over their mean; None for a single batch."""
+        counted = without_stalls(self.batches) if self.batches else []
+        return statistics.stdev(counted) / statistics.mean(counted) if len(counted) > 1 else None
 
     def _synchronize(self) -> None:
         accelerator = torch.accelerator.current_accelerator(check_available=True)

@@ -37,8 +37,8 @@ class RunTrainer(Trainer):
     teacher: Teacher
     #: Set while a checkpoint takes or restores the subclass's state (subclass_state.py).
     _pdmd_saves_subclass_only = False
-    #: Whether the subclass has set up attributes in its first update, as it would a scheduler (subclass_watch.py).
-    _pdmd_sets_up_late = False
+    #: Whether the subclass has made a schedule for the learning rate in its first update (subclass_watch.py).
+    _pdmd_has_late_schedule = False
 
     def __new__(cls, task: Task, done: int = 0) -> RunTrainer:
         combined: Any = cls if task.trainer is Trainer else type(task.trainer.__name__, (cls, task.trainer), {})

@@ -82,8 +82,8 @@ def packed(trainer: RunTrainer, verify: bool = True) -> bytes:
         base_rates[role] = [_base_rate(group) for group in initial_groups]
     state = added_state(trainer)
     content: dict[str, object] = {"state": state, "groups": groups, "base_rates": base_rates}
-    if trainer._pdmd_sets_up_late and not state:
-        content["sets_up_late"] = True
+    if trainer._pdmd_has_late_schedule:
+        content["has_late_schedule"] = True
     try:
         return _stored(content, verify)
     except NOT_STORABLE as error:
@@ -150,7 +150,7 @@ def restore(trainer: RunTrainer, checkpoint: Path) -> None:
         for changed, initial_group, old_rate in zip(groups, initial_groups, old_rates, strict=True):
             is_rescaled = _rescale_rates(changed, old_rate, _base_rate(initial_group))
             has_changed_rate |= is_rescaled and "initial_lr" in initial_group
-        if content.get("sets_up_late"):
+        if content.get("has_late_schedule"):
             _restore_at_first_step(optimizer, groups, initial_groups)
         else:
             _restore_groups(optimizer, groups)

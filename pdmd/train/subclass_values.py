@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Hashable, Iterable, Set
+from contextlib import suppress
 from numbers import Number
 from typing import Any
 
 import numpy as np
-import torch
 from torch import Tensor, nn
 from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler
@@ -32,9 +32,10 @@ def values_in(value: object, skipped: Iterable[object] = (), is_saved: bool = Fa
         if isinstance(item, Number):
             if item == item:  # NaN would differ from itself
                 values.add(item)
-        elif id(item) not in seen and (is_saved or not _is_data(item)):
+        elif id(item) not in seen:
             seen[id(item)] = item
-            waiting += _parts_of(item)
+            with suppress(Exception):  # what cannot be read, such as a lazy module's weights, must not end the run
+                waiting += _parts_of(item) if is_saved or not _is_data(item) else []
     return values
 
 
@@ -69,9 +70,7 @@ def _items_of(item: Any) -> Any:
 
 def _sampled_elements(x: Tensor) -> list[object]:
     x = getattr(x, "_local_tensor", x).detach()  # this rank's shard, if x is sharded
-    if x.is_meta or x.is_quantized or x.is_nested or x.layout != torch.strided or type(x) is not Tensor:
-        return []
-    return x.flatten()[:: _stride(x.numel())].tolist()
+    return x.flatten()[:: _stride(x.numel())].tolist() if type(x) is Tensor else []
 
 
 def _stride(size: int) -> int:

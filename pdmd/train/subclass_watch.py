@@ -14,7 +14,7 @@ from torch.optim import Optimizer
 from pdmd.overrides import learning_rates_of
 from pdmd.train import subclass_state
 from pdmd.train.run_trainer import RunTrainer
-from pdmd.train.subclass_values import values_in
+from pdmd.train.subclass_values import MAX_ITEMS, values_in
 from pdmd.trainer import Trainer
 
 #: The attributes that a run saves, or makes again when it resumes. Newer ones begin with `_pdmd_`.
@@ -34,8 +34,8 @@ class SubclassWatch:
         self._first_done = trainer.done
         self._initial_values = self._values() if self.is_active else {}
         self._reported: set[str] = set()
-        #: The attributes that the first update of this stage has assigned, and no later update.
-        self._set_up_late: dict[str, object] = {}
+        #: The schedules that the first update of this stage has assigned to attributes, and no later update.
+        self._late_schedules: dict[str, object] = {}
 
     @contextmanager
     def update(self) -> Iterator[dict[str, float]]:
@@ -49,7 +49,7 @@ class SubclassWatch:
             for index, lr in enumerate(learning_rates_of(optimizer)):
                 rates[f"{name}/{index}" if index else name] = lr
 
-        generators, attributes = _global_generators(trainer.teacher.device), _attributes(trainer)
+        generators, attributes = _global_generators(trainer.teacher.device), _with_items(_attributes(trainer))
         is_first_update = trainer.done in (self._first_done, trainer.schedule[trainer.stage].start)
         with ExitStack() as hooks:
             for role, trainee in trainer.trainees.items():
@@ -61,17 +61,29 @@ class SubclassWatch:
                     f"an update of {type(trainer).__name__} draws from the global generator of {library}, so neither "
                     "the seed nor resuming would repeat it; draw in draw_batch, from its rng"
                 )
-        self._note_late_setup(attributes, is_first_update)
+        self._note_late_schedules(attributes, is_first_update)
         if trainer.done == self._first_done + 1:
             subclass_state.packed(trainer)  # refuses now what the first checkpoint would refuse after hours
 
-    def _note_late_setup(self, before: dict[str, object], is_first_update: bool) -> None:
-        """A subclass that sets itself up in its first update will do so again when the run resumes."""
-        now = _attributes(self.trainer)
-        if is_first_update:
-            self._set_up_late |= {name: value for name, value in now.items() if before.get(name) is not value}
-        self._set_up_late = {name: value for name, value in self._set_up_late.items() if now.get(name) is value}
-        self.trainer._pdmd_sets_up_late = bool(self._set_up_late)
+    def _note_late_schedules(self, before: dict[str, object], is_first_update: bool) -> None:
+        """A subclass that makes its schedule in its first update will do so again when the run resumes."""
+        now = _with_items(_attributes(self.trainer))
+        for name, value in now.items() if is_first_update else ():
+            if before.get(name) is not value and self._is_unsaved_schedule(value):
+                self._late_schedules[name] = value
+        self._late_schedules = {name: value for name, value in self._late_schedules.items() if now.get(name) is value}
+        self.trainer._pdmd_has_late_schedule = bool(self._late_schedules)
+
+    def _is_unsaved_schedule(self, value: object) -> bool:
+        """Whether a value is a scheduler or remembers an optimiser's first learning rate, and is not in state_dict."""
+        rates: set[Hashable] = set()
+        for groups in self.trainer._pdmd_initial_groups.values():
+            rates |= values_in([group.get("lr") for group in groups])
+        has_optimizer = isinstance(getattr(value, "__dict__", {}).get("optimizer"), Optimizer)
+        if not has_optimizer and rates.isdisjoint(values_in(value)):
+            return False
+        saved_values = values_in(subclass_state.added_state(self.trainer), is_saved=True)
+        return not (saved_values and values_in(value) <= saved_values)
 
     def warn_of_unsaved_state(self) -> None:
         """Name the attributes that training has changed, and whose new values are not in the subclass's state_dict."""
@@ -114,6 +126,15 @@ def _attributes(trainer: RunTrainer) -> dict[str, object]:
         if name not in RUN_ATTRIBUTES and not name.startswith(("__", "_pdmd_")):
             attributes[f"self.{name}"] = value
     return attributes
+
+
+def _with_items(attributes: dict[str, object]) -> dict[str, object]:
+    """The attributes, and the items of those that are small dicts."""
+    items = {}
+    for name, value in attributes.items():
+        if type(value) is dict and len(value) <= MAX_ITEMS:
+            items |= {f"{name}[{key!r}]": item for key, item in value.items()}
+    return attributes | items
 
 
 def _global_generators(device: torch.device) -> dict[str, object]:

@@ -39,11 +39,19 @@ def test_the_wording_of_a_report_does_not_matter(tmp_path) -> None:
 def test_one_edited_comment_stays_and_none_survives_an_error(tmp_path, edit: str) -> None:
     comment = tmp_path / "comment.md"
     for number in range(3):
-        write_output(comment, f"passed {number}", COMPARISON)
+        write_output(comment, f"passed {number}\n" * 20, COMPARISON)
         comment.write_text(edit.format(comment.read_text()))
     remove_output(comment, COMPARISON)
     assert names_in(tmp_path) == ["comment.md.earlier"]
     assert "passed 2" in (tmp_path / "comment.md.earlier").read_text()
+
+
+def test_notes_that_quote_a_comment_all_stay(tmp_path) -> None:
+    notes = tmp_path / "notes.md"
+    for number in range(4):
+        write_output(notes, "passed", COMPARISON)
+        notes.write_text(f"What I learned in week {number}:\n{notes.read_text()}")
+    assert len(names_in(tmp_path)) == 4
 
 
 @pytest.mark.parametrize("suffix", WRITERS)

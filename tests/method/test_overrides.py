@@ -129,9 +129,10 @@ def test_a_loss_that_is_patched_onto_the_trainer_is_used(monkeypatch):
     assert weights(trained().experts) != plain
 
 
-def test_float16_gets_a_warning_only_if_the_users_teacher_computes_in_it(capsys):
+def test_float16_gets_a_warning_only_if_the_users_code_computes_in_it(capsys):
     with torch.autocast("cpu", torch.float16):
         trained()
         assert not capsys.readouterr().err
         finish(Trainer(Gaussians(), sgts(), updates=2))
-    assert capsys.readouterr().err.count("float16 autocast") == 1
+        trained(class_in_the_manual("Rewarded"))
+    assert capsys.readouterr().err.count("float16 autocast") == 2

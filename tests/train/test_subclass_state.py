@@ -16,7 +16,7 @@ import torch.distributed.checkpoint  # once, and not in each fork
 import pdmd
 from pdmd.draw import random_stream
 from pdmd.errors import Interrupted, UserError
-from pdmd.train import checkpoints, loop, saving
+from pdmd.train import checkpoints, loop, saving, subclass_values
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.trainer import Trainer
 from tests.method.test_overrides import class_in_the_manual
@@ -226,8 +226,29 @@ class NotWound(Wound):
         return 0
 
 
+class WoundWithOtherState(Wound):
+    def state_dict(self):
+        return super().state_dict() | {"note": 1}
+
+    def load_state_dict(self, state):
+        super().load_state_dict(state)
+
+
+class RatesInADict(Trainer):
+    def __post_init__(self):
+        super().__post_init__()
+        self.first_rates = {}
+
+    def update(self):
+        group = self.student.optimizer.param_groups[0]
+        group["lr"] = self.first_rates.setdefault(self.stage, group["lr"]) / (1 + self.done)
+        return super().update()
+
+
 class ByHandWithALog(Trainer):
     def update(self):
+        if not hasattr(self, "reward"):
+            self.reward, self.head = torch.nn.Identity(), torch.nn.LazyLinear(1)
         self.student.optimizer.param_groups[0]["lr"] *= 0.5
         self.last_metrics = super().update()
         return self.last_metrics
@@ -245,8 +266,8 @@ class WithArrays(Trainer):
 
 
 @pytest.mark.filterwarnings("ignore:Detected call of")
-@pytest.mark.parametrize("subclass", [Wound, NotWound, ByHandWithALog, WithArrays])
-def test_a_schedule_without_a_state_dict_resumes_exactly(subclass):
+@pytest.mark.parametrize("subclass", [Wound, NotWound, WoundWithOtherState, RatesInADict, ByHandWithALog, WithArrays])
+def test_a_schedule_that_is_not_saved_resumes_exactly(subclass):
     stopped(subclass)
     for out in "run", "whole":
         train(subclass, out=out, **SETTINGS)
@@ -265,19 +286,17 @@ def test_a_subclass_may_use_any_name_without_the_prefix():
     assert set(seen) == {"mine"}
 
 
-def test_data_sets_and_frozen_networks_are_not_read():
+def test_data_sets_and_frozen_networks_are_not_read(monkeypatch):
     class Lazy(dict):
         def values(self):
             pytest.fail("the data set was loaded")
 
-    class Unreadable(torch.Tensor):
-        def detach(self):
-            pytest.fail("the data set was read")
-
-    frozen = torch.nn.Linear(2, 2).requires_grad_(False)
-    frozen.register_buffer("table", torch.zeros(3).as_subclass(Unreadable))
-    many = [torch.zeros(3).as_subclass(Unreadable)] * 5000
-    train(subclass_with(lazy=Lazy(), frozen=frozen, many=many, large=torch.zeros(10**5).as_subclass(Unreadable)))
+    read, sampled_elements = [], subclass_values._sampled_elements
+    monkeypatch.setattr(subclass_values, "_sampled_elements", lambda x: read.append(x) or sampled_elements(x))
+    frozen, small = torch.nn.Linear(2, 2).requires_grad_(False), torch.zeros(3)
+    data = {"many": [torch.zeros(3)] * 5000, "large": torch.zeros(10**5)}
+    train(subclass_with(lazy=Lazy(), frozen=frozen, small=[small], **data))
+    assert {id(x) for x in read} == {id(small)}
 
 
 def test_a_large_state_is_not_copied_before_short_updates(monkeypatch):

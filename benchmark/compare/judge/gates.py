@@ -21,7 +21,7 @@ from dataclasses import dataclass, replace
 from ...artefacts.detectors import ARTEFACTS, RUINED, of_nearly_all
 from ...metrics.table import DIS, SHARPNESS, spec
 from ...paired_tests import MIN_PROMPTS, Difference, PairedCounts, PairedValues, RatioOfMeans
-from ...speed import SPEED, Speedup
+from ...speed import SPEED, STALLED, Speedup
 from ...stats import ROUNDING, Interval
 from ..gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
 from .sensitivity import POWER, Sensitivity
@@ -245,7 +245,8 @@ def failed_guards(outcomes: Sequence[Outcome]) -> list[str]:
 
 
 def decide_speed(gates: Gates, speedup: Speedup | None) -> tuple[Outcome, ...]:
-    """The outcome of the gate on speed, if the gates have one. It fails if the two times cannot be compared."""
+    """The outcome of the gate on speed, if the gates have one. It fails if the two times cannot be compared. A
+    slow student is undecided if its time comes from a few stalls, which may be compilation."""
     if gates.min_speedup is None:
         return ()
     if speedup is None:
@@ -253,6 +254,7 @@ def decide_speed(gates: Gates, speedup: Speedup | None) -> tuple[Outcome, ...]:
     elif speedup.denoising is None:
         status, reason = FAILED, f"cannot be judged: {speedup.problem}"
     else:
-        status = PASSED if speedup.denoising >= gates.min_speedup else FAILED
+        if_slower = UNDECIDED if speedup.doubt == STALLED else FAILED
+        status = PASSED if speedup.denoising >= gates.min_speedup else if_slower
         reason = f"{speedup}, where {gates.min_speedup:g} times as fast is required"
     return (Outcome(SPEED, gates.min_speedup, "min_speedup", status, reason),)

@@ -117,12 +117,12 @@ def _check_gates(gates: Gates, results: AlignedResults) -> None:
     computed |= {name for name in MISSING_REASON_FROM if can_compare(results.base, name)}
     others = [gate for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
     failures = {m.metric: m.reason for m in results.student.result.missing if m.command == MEND_NETWORK}
-    for gate in others:
-        if gate.metric not in computed and not gate.optional:
-            why = failures.get(MISSING_REASON_FROM.get(gate.metric, gate.metric)) or suggest(
-                gate.metric, sorted(computed)
-            )
+    for gate in gates.gates:
+        failure = failures.get(MISSING_REASON_FROM.get(gate.metric, gate.metric))
+        if gate.metric not in computed and not gate.optional and (failure or gate in others):
+            why = failure or suggest(gate.metric, sorted(computed))
             raise UserError(f"gates {gates.source}: neither result has {gate.metric!r}; {why}")
+    for gate in others:
         judging = judging_of(gate.metric, results.base.result, results.student.result)
         check_margin(gates.source, gate.metric, gate.margin, max(judging.max_margin, spec(gate.metric).max_margin))
     if others and not computed & {gate.metric for gate in others}:

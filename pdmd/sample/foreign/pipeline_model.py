@@ -347,9 +347,9 @@ def _checked_keys(
     for key, argument in needed.items():
         if keys.get(key) and argument not in call_parameters(kind):
             where = "" if key in options else f" of {SETTINGS_FILE}"
-            raise UserError(f"{name}: {kind.__name__} takes no {key.replace('_', ' ')}; leave it out{where}")
+            raise OptionError(f"{name}: {kind.__name__} takes no {key.replace('_', ' ')}; leave it out{where}")
     if keys.get("frames", 1) > 1 and not length_argument(kind):
-        raise UserError(f"{name}: {kind.__name__} makes single images; leave out frames")
+        raise OptionError(f"{name}: {kind.__name__} makes single images; leave out frames")
     if not keys.get("steps", 1):  # 0 stands for the default
         del keys["steps"]
     return keys, levels

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from pathlib import Path
 
@@ -22,7 +23,7 @@ def test_a_function_whose_later_samples_have_changed_is_sampled_again(tmp_path, 
 
     def make(prompt, seed):
         made.append(picture(prompt, seed))
-        return made[0] if leaks else made[-1]
+        return made[0] // 2 * 2 if leaks else made[-1] // 2 + made[len(made) // 2 - 1] // 2  # it has state
 
     def distinct_samples(folder: str) -> int:
         return len({read_video(file).frames.tobytes() for file in (tmp_path / "make" / folder).glob("*.png")})
@@ -34,6 +35,7 @@ def test_a_function_whose_later_samples_have_changed_is_sampled_again(tmp_path, 
     assert "reusing 8 samples" in capfd.readouterr().err
 
     leaks = True
+    made.clear()
     pdmd.bench("diversity", [make], tmp_path, limit=2, seeds=4)
     assert "no longer makes" in capfd.readouterr().err
     assert (distinct_samples("media"), distinct_samples("earlier/samples/media")) == (1, 8)
@@ -60,3 +62,19 @@ def test_a_damaged_student_is_stale_whatever_the_options_and_a_refused_option_ma
     weights.write_bytes(weights.read_bytes()[:-8] + bytes(8))
     assert cli(*bench, "--with-teacher", "--steps=2") == 2
     assert Path("out/fast/stale.txt").exists()
+
+
+@pytest.mark.parametrize(("spread", "verdict"), [(0.5, "failed"), (2.0, "undecided")])
+def test_a_time_that_is_mostly_stalls_does_not_fail_the_gate_on_speed(cli, tmp_path, spread, verdict) -> None:
+    def fast(prompt, seed):
+        return picture(prompt, seed)
+
+    results = pdmd.bench("diversity", [picture, fast], tmp_path / "out", limit=4, seeds=2, quiet=True)
+    for file, changes in zip(results, ({"batch_spread": 0}, {"batch_spread": spread}), strict=True):
+        content = json.loads(file.read_text())
+        content["provenance"]["speed"] |= changes | {"denoising_seconds": 1}
+        file.write_text(json.dumps(content))
+    (tmp_path / "gates.toml").write_text("min_speedup = 2\n[gate.sharpness]\nmargin = 0.3\n")
+    outputs = "--json=a.json", "--junit=a.xml", "--markdown=a.md", "--html=a.html"
+    assert cli("compare", *results, "--gates=gates.toml", *outputs) == (verdict == "failed")
+    assert json.loads(Path("a.json").read_text())["verdict"] == verdict

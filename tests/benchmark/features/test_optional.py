@@ -9,12 +9,14 @@ from pathlib import Path
 import numpy as np
 import pytest
 import torch
+from safetensors.torch import save_file
 
 from pdmd.benchmark import scorers
 from pdmd.benchmark.features import dino, musiq, qwen_vl, weights
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.features.estimators import Network
 from pdmd.errors import UserError
+from tests.support.tiny_judge import write_judge
 
 #: By network: its class, the method that measures, and a metric that needs it.
 OPTIONAL = {
@@ -126,7 +128,7 @@ def test_a_failure_costs_only_the_networks_own_metrics(name, stage, failing, cli
     assert any(cause in caveat for caveat in answer["caveats"])
     Path("gates.toml").write_text(f"[gate.{metric}]\nmargin = 0.1\n[gate.sharpness]\nmargin = 0.3\n")
     capfd.readouterr()
-    cli("compare", "out/my-make", "out/my-same", "--gates=gates.toml")
+    assert cli("compare", "out/my-make", "out/my-same", "--gates=gates.toml") == 2
     assert cause in " ".join("".join(capfd.readouterr()).split())
 
     # The failure is not cached.
@@ -164,7 +166,8 @@ def test_a_network_of_the_paper_that_cannot_run_is_refused_before_the_first_samp
 def test_a_wrong_file_that_the_user_names_is_refused(cli, tmp_path, capfd) -> None:
     (tmp_path / "my.py").write_text(MODELS)
     torch.save({"other": torch.zeros(1)}, tmp_path / "other.pth")
-    for name in "dinov2", "musiq":
-        assert cli("bench", "--suite=motion", "--model=my.py:make", f"--weights={name}=other.pth") == 2
+    save_file({"other": torch.zeros(1)}, write_judge(tmp_path / "judge") / "model-00002-of-00002.safetensors")
+    for named in "dinov2=other.pth", "musiq=other.pth", "qwen_vl=judge":
+        assert cli("bench", "--suite=motion", "--model=my.py:make", f"--weights={named}") == 2
         assert "does not hold" in capfd.readouterr().err
     assert not (tmp_path / "sampled").exists()
