@@ -134,7 +134,8 @@ def _generate_model(generation: Generation, request: Request, progress: Update, 
         warned.add(warning)
     generation = replace(generation, model=model, batch_size=1 if takes_no_batches(model) else generation.batch_size)
     earlier = _earlier_result(folder)
-    speed, note = earlier.speed if earlier else None, (lambda text: None) if request.quiet else log
+    speed = earlier.speed if earlier else None
+    note = (lambda text: None) if request.quiet else log
     try:
         return generate_and_time(generation, folder, progress, request.shard, speed, note)
     except Exception as error:

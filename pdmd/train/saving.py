@@ -2,7 +2,7 @@
 
 Most of an update goes to the critic's optimiser steps. A checkpoint from the middle of an update records how many the
 critic has taken. The resumed run repeats that update with the same random numbers, and skips those steps.
-A subclass's state is saved as it was before that update.
+A subclass's state is saved as it was before that update. If it is large, a short update is finished instead.
 
 Saving afterwards is impossible if validation kills the process, and in an update without a critic, which changes the
 student several times. So a spare checkpoint comes first. It joins the others only if the run stops, since it would

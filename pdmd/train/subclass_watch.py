@@ -130,7 +130,7 @@ def _attributes(trainer: RunTrainer) -> dict[str, object]:
 
 def _with_items(attributes: dict[str, object]) -> dict[str, object]:
     """The attributes, and the items of those that are small dicts."""
-    items = {}
+    items: dict[str, object] = {}
     for name, value in attributes.items():
         if type(value) is dict and len(value) <= MAX_ITEMS:
             items |= {f"{name}[{key!r}]": item for key, item in value.items()}
