@@ -99,7 +99,7 @@ def test_nothing_is_tested_before_the_last_replicate() -> None:
 
 def without_origin(page: Path) -> list[str]:
     """A page's lines, except the last, which names the command and the commit that wrote it."""
-    return page.read_text(encoding="utf-8").splitlines()[:-1]
+    return page.read_text(encoding="utf-8").partition("<!-- pdmd-output")[0].splitlines()[:-1]
 
 
 def reproduced(name: str, tmp_path: Path, cli) -> Path:
