@@ -82,7 +82,7 @@ def test_a_driver_that_is_too_old_is_named(monkeypatch):
 
     monkeypatch.setattr(torch.backends.cuda, "is_built", lambda: True)
     monkeypatch.setattr(torch, "zeros", zeros)
-    with pytest.raises(UserError, match=r"driver is too old for this torch; .* wheel index for an older CUDA"):
+    with pytest.raises(UserError, match=r"driver is too old for this torch; .* for an older CUDA.*docs/install.md"):
         check_device("cuda")
 
 
