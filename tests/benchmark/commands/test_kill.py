@@ -13,6 +13,7 @@ from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import get_suite
 from pdmd.config import make_config
 from pdmd.errors import UserError
+from pdmd.io.markers import TEXT_MARKER
 from pdmd.train import checkpoints
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
@@ -84,12 +85,12 @@ def measuring(make_renderer, monkeypatch):
 
 def measured(folder: Path):
     """The bytes of every file, without the time of day that result.json and the reports give: in result.json that is
-    `provenance.created`, the one field that is a date or a wall time."""
+    `provenance.created`, the one field that is a date or a wall time. A report's marker has a checksum of it."""
     made = {path.relative_to(folder): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
     (result,) = (content for path, content in made.items() if path.name == "result.json")
     created = json.loads(result)["provenance"]["created"].encode()
     assert result.count(created) == 1
-    return {path: content.replace(created, b"") for path, content in made.items()}
+    return {path: TEXT_MARKER.sub(b"", content.replace(created, b"")) for path, content in made.items()}
 
 
 @pytest.mark.fault("training killed")
