@@ -61,8 +61,10 @@ def load_networks(
 def _needed_networks(request: Request, matched: Sequence[Media]) -> set[str | None]:
     """The vision-language model is slow on a CPU and fills most of a small GPU, so on these devices it is used only if
     `request.weights` names it."""
+    domains = {model.domain for model in request.models}
+    domains.update(media.domain for media in matched)
     metrics: set[str] = set()
-    for domain in {model.domain for model in request.models} | {media.domain for media in matched}:
+    for domain in domains:
         metrics.update(metrics_for(request.suite, domain), sample_metrics(request.suite, domain))
         # A comparison needs DINOv2. In a test world it runs only on request, since it takes several times as long.
         if not domain_of(domain).is_world or request.fetch or "dinov2" in request.weights:

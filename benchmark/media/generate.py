@@ -55,8 +55,10 @@ BATCH_SIZE = 8
 BATCHES_ENCODED_AHEAD = 16
 #: How a model's networks ran, unless its identity says otherwise.
 DEFAULT_COMPUTE = {"device": "cpu", "dtype": "float32"}
-#: This many of a function's old samples are made again. They may differ by so many grey levels, as on another kernel.
-REDRAWN_SAMPLES, MAX_REDRAW_DIFFERENCE = 3, 4
+#: How many of a function's old samples are made again, to check that it still gives the same pictures.
+REDRAWN_SAMPLES = 3
+#: The difference in grey levels that this check allows, because another kernel rounds differently.
+MAX_REDRAW_DIFFERENCE = 4
 MANIFEST_SHARDS, OTHER_SAMPLES = "manifest-[0-9]*.jsonl", "others.jsonl"
 BARRIER_TIMEOUT = timedelta(days=30)  # other ranks may have hours of clips left to make
 

@@ -159,7 +159,8 @@ def _are_of_one_run(times: Sequence[re.Match[str]]) -> bool:
 
 def _are_shared(times: Sequence[re.Match[str]], others: Iterable[str]) -> bool:
     """Whether most such numbers of the smaller side are on the other side too. Two runs may share a few by chance."""
-    own, of_others = {time[0] for time in times}, {time[0] for time in UNIX_TIME.finditer(" ".join(others))}
+    own = {time[0] for time in times}
+    of_others = {time[0] for time in UNIX_TIME.finditer(" ".join(others))}
     return 2 * len(own & of_others) > min(len(own), len(of_others))
 
 

@@ -150,8 +150,11 @@ def _match_folder(
 
 def _files_beside(folder: Path, others: Sequence[Path]) -> list[str]:
     """The names of the files in the other folders, but not in this one."""
-    names, own = [], folder.resolve()
-    for other in {other.resolve() for other in others} - {own}:
+    own = folder.resolve()
+    other_folders = {other.resolve() for other in others}
+    other_folders.discard(own)
+    names = []
+    for other in other_folders:
         names += [file.name for file in other.rglob("*") if own not in file.parents]
     return names
 
