@@ -45,7 +45,6 @@ FORMULAS = {
     "pair_score": "dynamic_degree",
     "prompts_alike": "diversity.prompts_alike",
     "quirk": "dynamic_degree",
-    "told_apart": "quality.content",
     "word_accuracy": "quality.words_right",
     "words_right": "quality.words_right",
 }
@@ -55,7 +54,10 @@ MOVED_NAMES = {
         "has_room": "pdmd.benchmark.scorers:has_room",
         "write_result": "pdmd.benchmark.measuring:write",
     },
-    "pdmd.benchmark.metrics": {name: f"pdmd.benchmark.metrics.{file}:{name}" for name, file in FORMULAS.items()},
+    "pdmd.benchmark.metrics": {
+        **{name: f"pdmd.benchmark.metrics.{file}:{name}" for name, file in FORMULAS.items()},
+        "told_apart": "pdmd.benchmark.metrics.quality.content:prompt_discrimination",
+    },
     "pdmd.benchmark.metrics.table": {
         "Kind": "pdmd.benchmark.metrics.common.spec:MetricSpec",
         "SampleView": "pdmd.benchmark.metrics.common.inputs:SampleView",

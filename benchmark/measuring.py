@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.domains import domain_of
 from pdmd.errors import OutOfMemory, UserError, during, out_of_memory, warn
-from pdmd.io.files import claim, write_text
+from pdmd.io.files import lock_folder, write_text
 from pdmd.io.modes import ordinary_modes
 from pdmd.io.outputs import remove_output, write_output
 from pdmd.io.progress import Update, add_bar, add_joint_bar, no_progress, progress_bars
@@ -81,7 +81,7 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
         all_media = sorted([*generated, *folders], key=lambda media: media.name != base)
         for media, bar in zip(all_media, _scoring_bar(request, all_media, bars), strict=True):
             is_shared = shard.rank == 0 and media in shared_folders
-            lock = claim(out / media.name, log) if is_shared else nullcontext()
+            lock = lock_folder(out / media.name, log) if is_shared else nullcontext()
             with (
                 lock,
                 working_on(media.folder if media in folders else media.name),
@@ -369,7 +369,7 @@ def _claimed(request: Request, names: Sequence[str]) -> Iterator[None]:
     with ExitStack() as stack:
         if request.shard.rank == 0:
             for name in names:
-                stack.enter_context(claim(request.out / name))
+                stack.enter_context(lock_folder(request.out / name))
         yield
 
 

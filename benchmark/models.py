@@ -19,7 +19,7 @@ from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.sampling import EULER, Sampling, short_name
 from pdmd.train.origin import origin_of, run_of
 
-from .media.unloaded import Group, Memory, Unloaded
+from .media.unloaded import Group, LazyModel, Memory
 from .report.markdown import is_teacher
 from .report.terminal import log
 from .request import Request
@@ -109,7 +109,7 @@ class Untrained:
 
 def plan_models(
     sources: Sequence[ModelSource], overrides: Overrides, with_teacher: bool, untrained: Untrained | None = None
-) -> list[Unloaded]:
+) -> list[LazyModel]:
     """The models in the order of the table. Only the first model stays in memory. With `with_teacher`, the teacher
     comes first and is the base. The `untrained` rows follow the teacher.
 
@@ -128,7 +128,7 @@ def plan_models(
     elif untrained:  # the first model is the teacher
         rows[0] = _with_euler_steps(rows[0])
 
-    memory, described = Memory(), list[list[Unloaded]]()
+    memory, described = Memory(), list[list[LazyModel]]()
     for row in reversed(rows):  # so that the first is still in memory when its turn comes
         has_untrained = row is rows[0] and not teacher
         described.insert(0, _describe(row, memory, overrides, untrained if has_untrained else None))
@@ -173,7 +173,7 @@ def _is_pipeline(source: ModelSource) -> bool:
 
 def _rows_of_pipeline(source: ModelSource, overrides: Overrides) -> list[Row]:
     if overrides.lora or source.sampling.lora:  # its base is the model as it was named
-        source = replace(source, stands_for=source.stands_for or source)
+        source = replace(source, alias_of=source.alias_of or source)
     source = source.sampled_with(Sampling(lora=overrides.lora or None, scheduler=overrides.scheduler))
     name = "-".join([Path(source.name).name, *dict.fromkeys(map(short_name, overrides.lora))])
     strengths: list[float | None] = list(dict.fromkeys(overrides.strengths)) if source.sampling.lora else []
@@ -210,7 +210,7 @@ def _teacher_row(rows: Sequence[Row], overrides: Overrides) -> Row:
     Raises UserError if they have different ones."""
     students = [row.source for row in rows if row.source.student]
     if not students:
-        first, *others = [row.source for row in rows if row.source.stands_for]
+        first, *others = [row.source for row in rows if row.source.alias_of]
         for other in others:
             if other.spec != first.spec:
                 advice = "name one first with --model instead"
@@ -253,21 +253,21 @@ def _with_euler_steps(row: Row) -> Row:
     return row.changed(row.source.sampled_with(Sampling(scheduler=EULER)))
 
 
-def _at_size_of(student: Unloaded, teacher: Row) -> Row:
+def _at_size_of(student: LazyModel, teacher: Row) -> Row:
     height, width = student.size
     return teacher.changed(
         teacher.source.with_options(height=height, width=width, frames=student.frames, fps=student.fps)
     )
 
 
-def _note_unknown_guidance(teacher: ModelSource, model: Unloaded) -> None:
+def _note_unknown_guidance(teacher: ModelSource, model: LazyModel) -> None:
     student = teacher.teacher_of
     if student and "guidance" not in teacher.options and not run_of(student):
         guidance = model.identity["guidance"]
         log(f"{student.name} does not record its teacher's guidance: using {guidance}, or add --guidance W")
 
 
-def _describe(row: Row, memory: Memory, overrides: Overrides, untrained: Untrained | None) -> list[Unloaded]:
+def _describe(row: Row, memory: Memory, overrides: Overrides, untrained: Untrained | None) -> list[LazyModel]:
     """Load a row, and return what is known of its models."""
     load = partial(_load, row, overrides.compute_of(row.source), untrained)
     name = row.name if overrides.lora and row.name else row.source.name  # with a LoRA it is another model
@@ -320,7 +320,7 @@ def _with_untrained(models: Sequence[Model], untrained: Untrained) -> list[Model
     return [teacher, *untrained_rows(teacher, untrained.calls, untrained.solvers), *others]
 
 
-def _teacher_first(teacher: Sequence[Unloaded], models: Sequence[Unloaded]) -> list[Unloaded]:
+def _teacher_first(teacher: Sequence[LazyModel], models: Sequence[LazyModel]) -> list[LazyModel]:
     """The teacher's rows, then the other models. A model that is one of these rows is measured once."""
     others = list(models)
     for row in teacher:
@@ -333,7 +333,7 @@ def _teacher_first(teacher: Sequence[Unloaded], models: Sequence[Unloaded]) -> l
     return [*teacher, *others]
 
 
-def _complete_functions(models: Sequence[Unloaded]) -> None:
+def _complete_functions(models: Sequence[LazyModel]) -> None:
     """Give functions the prompts of a test world if the other models have them, so that they can be compared."""
     other = next((model for model in models if model.identity.get("kind") != FUNCTION), None)
     for model in models:

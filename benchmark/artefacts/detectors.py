@@ -100,7 +100,7 @@ class Artefact:
 
     paired         it is detected relative to the partner, so two good samples may differ in this way too
     in_base        the detector for the base's samples, if that is not `find`
-    sure           no good sample looks like this, so it needs no statistical test if most samples have it
+    unambiguous    no good sample looks like this, so it needs no statistical test if most samples have it
     rare           good samples hardly ever have it, so two cases are reported if the base has none
     in_twos        samples have it in pairs, so two of them are only one piece of evidence
     needs          a column that older results lack. Unless both results have it, the artefact is not counted
@@ -110,7 +110,7 @@ class Artefact:
     find: Callable[[Samples], np.ndarray]
     paired: bool = False
     in_base: Callable[[Samples], np.ndarray] | None = None
-    sure: bool = False
+    unambiguous: bool = False
     rare: bool = False
     in_twos: bool = False
     needs: str = ""
@@ -271,8 +271,8 @@ def below(statistic: str, limit: float) -> Callable[[Samples], np.ndarray]:
 
 #: The artefacts by name, the most serious first.
 ARTEFACTS = {
-    "blank": Artefact("show nothing", blank, sure=True, rare=True),
-    "static": Artefact("are pure noise", static, sure=True, rare=True),
+    "blank": Artefact("show nothing", blank, unambiguous=True, rare=True),
+    "static": Artefact("are pure noise", static, unambiguous=True, rare=True),
     "twin": Artefact("look like another prompt's", twins, in_twos=True),
     "stranger": Artefact("show what the base shows for another prompt", strangers, in_twos=True, in_base=twins),
     "repeat": Artefact("look like another seed's", repeats),
@@ -317,7 +317,7 @@ def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarr
         detected[name] &= ~samples.creeping | both_still
     shows_nothing = detected["blank"] | detected["static"]
     return {
-        name: detected[name] if artefact.sure else detected[name] & ~shows_nothing
+        name: detected[name] if artefact.unambiguous else detected[name] & ~shows_nothing
         for name, artefact in ARTEFACTS.items()
     }
 

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from pdmd.sample import Model
     from pdmd.teachers.sources.names import ModelSource
 
-    from ..media.unloaded import Unloaded
+    from ..media.unloaded import LazyModel
     from ..request import Request
 
 
@@ -191,7 +191,7 @@ def _find_models(options: Options, call: Call, teacher: ModelSource | None) -> l
                 f"{source.name} makes samples of the shape {source.module.shape}, but every metric needs pictures; "
                 "give its FlowModel a to_pixels"
             )
-    has_teacher = options.lora or any(source.student or source.stands_for or source.sampling.lora for source in sources)
+    has_teacher = options.lora or any(source.student or source.alias_of or source.sampling.lora for source in sources)
     if options.with_teacher and not has_teacher:
         raise UserError(
             "--with-teacher needs a student, or a base with a LoRA; for any other model, name its teacher first: "
@@ -232,7 +232,7 @@ def prompt_file(prompts: Sequence[str], out: Path) -> Path:
     return file
 
 
-def _with_default_batch_size(request: Request, models: Sequence[Unloaded]) -> Request:
+def _with_default_batch_size(request: Request, models: Sequence[LazyModel]) -> Request:
     from ..media.batch_size import default_batch_size
 
     sizes = request.shard.gather(default_batch_size(models, request.suite.frames, request.device))
@@ -266,7 +266,7 @@ def _table_name(source: ModelSource) -> str:
     return f"{source.folder.stem}-{source.spec}" if source.kind == FUNCTION else source.short_name
 
 
-def _plan(options: Options, sources: Sequence[ModelSource], call: Call, is_program: bool) -> list[Unloaded]:
+def _plan(options: Options, sources: Sequence[ModelSource], call: Call, is_program: bool) -> list[LazyModel]:
     """The models to measure. Prints how each is sampled."""
     from pdmd.teachers import compute_in
 

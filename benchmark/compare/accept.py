@@ -17,7 +17,7 @@ from typing import Any
 
 from pdmd.errors import UserError, warn
 from pdmd.io.checksums import sha256
-from pdmd.io.files import write_whole
+from pdmd.io.files import write_atomically
 from pdmd.io.outputs import EARLIER, free_place, move_aside
 
 from ..media.folder_files import has_images, has_videos
@@ -181,7 +181,7 @@ def _files_of(result_file: Path) -> list[Path]:
 def _copy_result(source: Path, target: Path) -> None:
     _copy_companion_files(source, target)
     if source.is_file():
-        write_whole(target, partial(shutil.copyfile, source))
+        write_atomically(target, partial(shutil.copyfile, source))
 
 
 def _copy_companion_files(source: Path, target: Path) -> None:
@@ -189,6 +189,6 @@ def _copy_companion_files(source: Path, target: Path) -> None:
     for name in COMPANION_FILES:
         source_file, target_file = source.with_name(name), target.with_name(name)
         if source_file.is_file():
-            write_whole(target_file, partial(shutil.copyfile, source_file))
+            write_atomically(target_file, partial(shutil.copyfile, source_file))
         else:
             target_file.unlink(missing_ok=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from .generate import BATCH_SIZE
-from .unloaded import Unloaded
+from .unloaded import LazyModel
 
 #: The activations of Wan's 14B models with CFG take this many bytes for each pixel of a clip. Smaller models take less,
 #: but a sample that is large enough for this to matter keeps a GPU busy by itself.
@@ -14,7 +14,7 @@ BYTES_PER_PIXEL = 250
 SHARE_OF_GPU = 1 / 8
 
 
-def default_batch_size(models: Sequence[Unloaded], frames: int | None, device: str) -> int:
+def default_batch_size(models: Sequence[LazyModel], frames: int | None, device: str) -> int:
     """One batch size for all models. `frames` is the suite's length of a sample; None stands for each model's own.
 
     The batch size is part of a sample's identity. So it depends on a GPU's total memory, and not on what is free now.

@@ -21,7 +21,7 @@ import numpy as np
 from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.io.checksums import digest
-from pdmd.io.files import claim, typed_path
+from pdmd.io.files import lock_folder, typed_path
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import read_video
 from pdmd.prompt_files.image_columns import DESCRIBED, source_images, unused_columns
@@ -101,7 +101,7 @@ def prepare(
         prompts=descriptions,
         model=model,
     )
-    with claim(out) if shard.rank == 0 else nullcontext():
+    with lock_folder(out) if shard.rank == 0 else nullcontext():
         return generate(images, out, progress, shard)
 
 

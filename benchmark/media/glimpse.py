@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True)
-class Glimpse:
+class ClipPreview:
     """A few frames of a clip, uint8 (h, w, 3). `length`, `height` and `width` are the clip's. `first` is its first
     frame, and `strip` has up to STRIP evenly spaced frames. `steps` pairs each strip frame with the clip's next frame;
     the clip's last frame is paired with its predecessor."""
@@ -39,10 +39,10 @@ def evenly(items: Sequence[T], n: int) -> list[T]:
     return [items[index] for index in sorted({*indices})]
 
 
-def glimpse(path: Path) -> Glimpse:
+def glimpse(path: Path) -> ClipPreview:
     """What pages show of a video, or of an image as one frame. Raises UserError if it cannot be read."""
 
-    def look(clip: Clip) -> Glimpse:
+    def look(clip: Clip) -> ClipPreview:
         indices = evenly(range(len(clip)), STRIP)
         starts = [min(index, len(clip) - 2) for index in indices] if len(clip) > 1 else []
         wanted = sorted({*indices, *starts, *(start + 1 for start in starts)})
@@ -50,7 +50,7 @@ def glimpse(path: Path) -> Glimpse:
         small = {index: shrunk(frame, STRIP_SIDE) for index, frame in zip(wanted, frames, strict=True)}
         strip, steps = [small[index] for index in indices], [(small[start], small[start + 1]) for start in starts]
         height, width = frames[0].shape[:2]
-        return Glimpse(len(clip), height, width, shrunk(frames[0], THUMB_SIDE), strip, steps)
+        return ClipPreview(len(clip), height, width, shrunk(frames[0], THUMB_SIDE), strip, steps)
 
     return read_through(path, look)
 

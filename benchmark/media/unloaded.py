@@ -42,13 +42,13 @@ class Memory:
             self.group, group.was_loaded = group, True
         return self.models
 
-    def describe(self, group: Group) -> list[Unloaded]:
+    def describe(self, group: Group) -> list[LazyModel]:
         """Load a group, so that its errors show before any work, and return what is known of its models."""
         described = []
         for index, model in enumerate(self.models_of(group)):
             outline = model.name, model.domain, model.first_frames, model.fps, model.frames, model.identity
             sampling, size = getattr(model, "sampling", ""), getattr(model, "size", (0, 0))
-            described.append(Unloaded(*outline, sampling, size, takes_no_batches(model), self, group, index))
+            described.append(LazyModel(*outline, sampling, size, takes_no_batches(model), self, group, index))
         return described
 
     def free(self) -> None:
@@ -61,7 +61,7 @@ class Memory:
 
 
 @dataclass(eq=False)
-class Unloaded:
+class LazyModel:
     """A model that may not be in memory: the one at `index` in its `group`. Its name, domain and frame rate may be
     changed. `sampling` says how it is sampled, and `one_at_a_time` whether it takes no batches. `size` is the height
     and width of its samples, with 0 where they are not known."""
@@ -94,12 +94,12 @@ def takes_no_batches(model: Model) -> bool:
 
 def can_unload(model: Model) -> bool:
     """Whether a model can be loaded again without running a user's code, which may not expect a second run."""
-    return isinstance(model, Unloaded) and not model.group.runs_user_code
+    return isinstance(model, LazyModel) and not model.group.runs_user_code
 
 
 def unload(models: Sequence[Model]) -> None:
     """Free those of the models that can be loaded again."""
-    for memory in {model.memory for model in models if isinstance(model, Unloaded)}:
+    for memory in {model.memory for model in models if isinstance(model, LazyModel)}:
         memory.free()
 
 
@@ -112,4 +112,4 @@ def give_back_memory() -> None:
 
 def loaded(model: Model) -> Model:
     """The model, in memory. Drop the result before the next model is loaded."""
-    return model.load() if isinstance(model, Unloaded) else model
+    return model.load() if isinstance(model, LazyModel) else model

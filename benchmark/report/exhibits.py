@@ -34,7 +34,7 @@ from pdmd.media import (
 
 from ..features.dis import Dis
 from ..media import glimpse as glimpses
-from ..media.glimpse import STRIP, Glimpse, glimpse, shrunk
+from ..media.glimpse import STRIP, ClipPreview, glimpse, shrunk
 from .markup import data_uri, relative_url
 
 GAP = 2  # pixels between the frames of a strip
@@ -167,7 +167,7 @@ def image_uri(path: Path) -> str:
     return data_uri(cv2.imencode(".png", image[..., ::-1])[1].tobytes(), "image/png")
 
 
-def render_media(preview: Glimpse) -> Shown:
+def render_media(preview: ClipPreview) -> Shown:
     """The pictures of a clip: its first frame, frames in a strip, and below each the flow to the next as colour."""
     estimator = Dis()
     flows = [flow_colour(next(iter(estimator.pairs(step))).flow) for step in preview.steps]

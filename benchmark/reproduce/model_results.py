@@ -19,7 +19,7 @@ import pandas as pd
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
-from pdmd.io.files import claim, parse_json, wait_for_lock, without_path, write_text
+from pdmd.io.files import lock_folder, parse_json, wait_for_lock, without_path, write_text
 from pdmd.sample import Guided, load_model
 from pdmd.teachers.load import load_teacher
 
@@ -103,7 +103,7 @@ def measure_here(options: ReproduceOptions, samples: str, model: Model) -> Saved
     base = base_model(teacher_of(options, samples)).name
     request = Request(suite, [loaded], out, prompts=file, limit=options.limit, batch_size=16, reports=False, base=base)
     if not _has_result(out / loaded.name, loaded, suite_prompts(options, samples)):
-        with claim(out, print):  # another process may be measuring the same model
+        with lock_folder(out, print):  # another process may be measuring the same model
             print(f"{out}: {loaded.name}", flush=True)
             run_suite(request)
     return read_saved(out / loaded.name)

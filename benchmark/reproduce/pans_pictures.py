@@ -10,7 +10,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from PIL import Image, ImageDraw, ImageFont
 
-from pdmd.io.files import write_whole
+from pdmd.io.files import write_atomically
 from pdmd.io.outputs import write_plot
 from pdmd.pans.world import FPS
 
@@ -88,4 +88,4 @@ def animate(clips: Mapping[str, np.ndarray], path: Path) -> None:
         pictures.append(picture)
     first, *others = pictures
     options = {"save_all": True, "append_images": others, "duration": 1000 // FPS, "loop": 0, "quality": 75}
-    write_whole(path, lambda part: first.save(part, "WEBP", **options))
+    write_atomically(path, lambda part: first.save(part, "WEBP", **options))

@@ -20,7 +20,7 @@ from pdmd.config import Config, make_config
 from pdmd.errors import UserError
 from pdmd.flow_model import FlowModel
 from pdmd.io.checksums import sha256
-from pdmd.io.files import claim
+from pdmd.io.files import lock_folder
 from pdmd.pans.teacher import WEIGHTS
 from pdmd.pans.world import speed_and_blur
 from pdmd.sample import Guided, Sampler, load_model
@@ -174,7 +174,7 @@ def _measure_unless_taken(
 ) -> None:
     """Measure a model and save its line. If another process has the model, wait for it with `wait`, or else return."""
     try:
-        lock = claim(options.runs / "locks" / subject.name, wait)
+        lock = lock_folder(options.runs / "locks" / subject.name, wait)
     except UserError:
         if wait:
             raise

@@ -12,7 +12,7 @@ from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
 
 from pdmd.flow_model import FlowModel
-from pdmd.io.files import claim, write_whole
+from pdmd.io.files import lock_folder, write_atomically
 from pdmd.pans import grammar, teacher
 from pdmd.pans.world import CELLS, FRAMES, TOP_SPEED
 
@@ -82,11 +82,11 @@ def teacher_of(world: World, runs: Path) -> FlowModel:
 def _trained(world: World, teachers: Path) -> nn.Module:
     network, folder = NETWORKS[world.network], teachers / world.weights_name
     file = folder / "teacher.safetensors"
-    with claim(folder, print):  # another process may be training it
+    with lock_folder(folder, print):  # another process may be training it
         if not file.is_file():
             print(f"training the teacher {world.weights_name}", flush=True)
             weights = teacher.train(network, world.top_speed).state_dict()
-            write_whole(file, lambda part: save_file(weights, part))
+            write_atomically(file, lambda part: save_file(weights, part))
     net = network()
     net.load_state_dict(load_file(file))
     return net

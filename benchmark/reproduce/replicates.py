@@ -16,7 +16,7 @@ import numpy as np
 
 from pdmd.config import Config
 from pdmd.errors import UserError
-from pdmd.io.files import claim
+from pdmd.io.files import lock_folder
 from pdmd.memory.passes import BACKWARD, first_pools, passes
 from pdmd.sample import Guided, Sampler, load_model
 from pdmd.teachers.interface import Teacher
@@ -153,7 +153,7 @@ def finish(replicate: Replicate, rows: Sequence[str], weights: Mapping[str, Path
     students = replicate.students()
     untrained = [students[row] for row in replicate.missing(rows) if row in students]
     train_all(replicate.options, untrained, lambda _: None)
-    with claim(replicate.folder, print):  # another process may be measuring it
+    with lock_folder(replicate.folder, print):  # another process may be measuring it
         if missing := replicate.missing(rows):
             measure_and_save(replicate, missing, weights)
 

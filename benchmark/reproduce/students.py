@@ -20,7 +20,7 @@ from scipy.stats import zscore
 
 from pdmd.config import Config, from_dict, make_config
 from pdmd.errors import UserError
-from pdmd.io.files import claim, parse_json
+from pdmd.io.files import lock_folder, parse_json
 from pdmd.sample import Guided
 from pdmd.teachers.families.mixture import Mixture, lattice
 from pdmd.teachers.load import load_teacher
@@ -237,7 +237,7 @@ def train_here(options: ReproduceOptions, student: StudentRun) -> bool:
     except UserError:
         if folder.is_dir():
             try:
-                claim(folder).close()
+                lock_folder(folder).close()
             except UserError:
                 return False
         raise

@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 
 from pdmd.errors import UserError, first_line
-from pdmd.io.files import write_whole
+from pdmd.io.files import write_atomically
 
 #: Vectors (d,) by prompt id, then seed.
 Embeddings = dict[str, dict[int, np.ndarray]]
@@ -25,7 +25,7 @@ def save(embeddings: Embeddings, path: Path) -> None:
     ids, seeds, vectors = zip(*rows, strict=True)
     if np.array(seeds).dtype.kind not in "iu":  # seeds on both sides of 2^63 would be rounded
         seeds = tuple(map(str, seeds))
-    write_whole(path, lambda temporary: np.savez(temporary, id=ids, seed=seeds, embedding=np.stack(vectors)))
+    write_atomically(path, lambda temporary: np.savez(temporary, id=ids, seed=seeds, embedding=np.stack(vectors)))
 
 
 def load(path: Path) -> Embeddings:

@@ -12,7 +12,7 @@ from typing import TypeVar
 import numpy as np
 
 from pdmd.errors import UserError, first_line
-from pdmd.io.files import write_whole
+from pdmd.io.files import write_atomically
 
 FILE = "signatures.npz"
 INPUT = "input-"  # in front of a clip's sha256: the image that the clip had to start from
@@ -30,7 +30,7 @@ def save(signatures: Mapping[str, str], path: Path) -> None:
                     np.save(member, np.frombuffer(base64.b64decode(text), np.uint8))
 
     if signatures:
-        write_whole(path, write)
+        write_atomically(path, write)
     else:
         path.unlink(missing_ok=True)
 

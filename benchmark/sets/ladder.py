@@ -23,7 +23,7 @@ def rung(teacher: Guided, solver: str, steps: int, shrink: float | None = None) 
 
 
 @dataclass(frozen=True)
-class Standing:
+class EquivalentSteps:
     """A model's place on a ladder. `steps` of the teacher have its kernel distance; None if the fewest are better.
     The model is significantly better than `beats` steps and significantly worse than `trails` steps; None if no rung
     is."""
@@ -42,11 +42,11 @@ class Ladder:
     order: int
     rungs: Mapping[int, SetScores]
 
-    def standing(self, model: SetScores) -> Standing:
+    def standing(self, model: SetScores) -> EquivalentSteps:
         differences = {steps: model.minus(rung) for steps, rung in self.rungs.items()}
         beats = [steps for steps, difference in differences.items() if difference.high < 0]
         trails = [steps for steps, difference in differences.items() if difference.low > 0]
-        return Standing(self.equal_steps(model.distance), max(beats, default=None), min(trails, default=None))
+        return EquivalentSteps(self.equal_steps(model.distance), max(beats, default=None), min(trails, default=None))
 
     def equal_steps(self, distance: float) -> float | None:
         """The fewest steps that reach a distance, interpolated between rungs; at most the highest rung. The kernel
@@ -61,7 +61,7 @@ class Ladder:
                 return float(((1 - share) * few**power + share * many**power) ** (1 / power))
         return float(max(self.rungs))
 
-    def in_words(self, place: Standing) -> str:
+    def in_words(self, place: EquivalentSteps) -> str:
         """Such as "as good as 16 steps of Euler (clearly better than 12, clearly worse than 50)"."""
         fewest = min(self.rungs)
         if place.steps is None:

@@ -18,7 +18,7 @@ import numpy as np
 
 from pdmd.errors import UserError
 from pdmd.io.csv_file import spreadsheet_text
-from pdmd.io.files import claim, readable_name, write_text
+from pdmd.io.files import lock_folder, readable_name, write_text
 from pdmd.io.markers import SAMPLE, add_marker, owned
 from pdmd.io.outputs import EARLIER
 from pdmd.media import read_video, write_png
@@ -78,7 +78,7 @@ def result_folders(names: Sequence[str], out: Path, suite: str) -> list[Path]:
 
 def save(measured: MeasuredSet, folder: Path) -> None:
     """Write the result with its reports into a folder. If another process works there, wait for it."""
-    with claim(folder, log):
+    with lock_folder(folder, log):
         make_room_for_result(folder)
         if _has_other_images(folder, measured):
             _remove_earlier_copy(folder)

@@ -27,7 +27,7 @@ from ..results.stale import working_on
 from ..speed import Speed, speedup
 from ..suites import EULER, PREDICTOR_CORRECTOR, UNCONDITIONAL
 from .images import ImageSet, generated, generated_and_timed
-from .ladder import Ladder, Standing, rung
+from .ladder import EquivalentSteps, Ladder, rung
 from .reference import SECOND_DRAW, Reference
 from .result import SetComparison, SetScores, measure
 from .saving import result_folders, save
@@ -124,7 +124,7 @@ def bench(
     rows = [measure(reference, image_set, twins) for image_set in sets.models]
     teacher_rows = {sampler: measure(reference, image_set, twins) for sampler, image_set in sets.teacher.items()}
     ladders = _ladders(samplers, teacher_rows)
-    standings: dict[str, dict[str, Standing]] = {}
+    standings: dict[str, dict[str, EquivalentSteps]] = {}
     for key, ladder in ladders.items():
         standings[key] = {row.images.name: ladder.standing(row) for row in rows}
 
@@ -234,7 +234,7 @@ def _notes(samplers: TeacherSamplers, models: Mapping[str, ModelSource], any_shi
     return notes
 
 
-def _as_dicts(records: Mapping[str, Standing | Speed]) -> dict[str, dict[str, object]]:
+def _as_dicts(records: Mapping[str, EquivalentSteps | Speed]) -> dict[str, dict[str, object]]:
     return {name: asdict(record) for name, record in records.items()}
 
 

@@ -1,4 +1,4 @@
-"""Keeps programs for earlier versions working: two decorators for their calls, and a finder for their import paths.
+"""Keeps programs for earlier versions working: their calls, their attributes and their import paths.
 
 The tables are in compat.py, and in benchmark/compat.py.
 """
@@ -62,6 +62,22 @@ def earlier_keywords(**todays_names: str) -> Callable[[Function], Function]:
         return cast(Function, renaming)
 
     return decorate
+
+
+def alias_teacher_members(family: type) -> None:
+    """Give the members that a teacher's class defines both their earlier name and today's. A family can then override
+    either, and call either on `super()`."""
+    renamed = {"prove": "check_parity", "recall": "restore_from_student", "no_prompt": "negative_prompt"}
+    for earlier, today in renamed.items():
+        if earlier in vars(family):
+            setattr(family, today, vars(family)[earlier])
+        elif today in vars(family):
+            setattr(family, earlier, vars(family)[today])
+
+
+def attribute_alias(today: str) -> Any:
+    """An attribute that reads and writes the attribute `today`."""
+    return property(lambda self: getattr(self, today), lambda self, value: setattr(self, today, value))
 
 
 @dataclass(frozen=True)

@@ -287,7 +287,7 @@ def _load(
         levels = ", ".join(f"{t:.3f}" for t in task.config.grid[:-1])
         job.log(f"the teacher's scheduler puts the student's steps at t = {levels}, whatever shift says")
     if size:
-        task.teacher.roomy = advice.fits_all_experts(size, config)
+        task.teacher.experts_fit_on_device = advice.fits_all_experts(size, config)
     return replace(task, trainer=job.own_trainer.cls, autocast=job.autocast)
 
 
@@ -313,7 +313,7 @@ def _check_settings(config: Config, source: ModelSource, has_begun: bool) -> Non
     processes.check_own_device(config.device)
     if source.module:
         check_module_settings(source.module, vars(config), vars(Config()))
-    distilled = [(source.stands_for or source).name] if source.is_distilled and not source.module else []
+    distilled = [(source.alias_of or source).name] if source.is_distilled and not source.module else []
     for model in (*distilled, *filter(needs_few_steps, config.lora_files)):
         warn_once(f"{model} is distilled already and needs few steps; distil its base model instead")
     share = 0.0 if has_begun else share_of_start(config)

@@ -41,7 +41,7 @@ def as_pipeline(source: ModelSource, compute: Compute) -> Export:
     student = source.student
     assert student
     teacher = base_of(source) if student.lora else without_weights(source)
-    teacher.recall(student, source.folder)
+    teacher.restore_from_student(student, source.folder)
     folder, parts = teacher.pipeline_files.path, [teacher.experts[0]] * student.expert_count
     experts = [_find_expert(source, k, teacher) for k in range(student.expert_count)]
     for file in experts[0].loras:

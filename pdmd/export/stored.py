@@ -42,7 +42,7 @@ def base_of(source: ModelSource, whole: bool = True) -> PipelineTeacher:
     if whole:
         check_base(teacher, source.folder, student)
     teacher.fine_tune = student.teacher.get("fine_tune")
-    teacher.recall(student, source.folder)
+    teacher.restore_from_student(student, source.folder)
     return teacher
 
 
@@ -55,7 +55,7 @@ def without_weights(
     cannot be read.
     """
     overrides = {**source.overrides, **(overrides or {})}
-    source = (source.stands_for or source).unpacked()
+    source = (source.alias_of or source).unpacked()
     student = source.student
     if student and student.lora:
         teacher = base_of(source, whole).as_student(source, overrides)

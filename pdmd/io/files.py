@@ -32,7 +32,7 @@ CLUTTER = frozenset({"@eaDir", "#recycle", "#snapshot", "@Recycle", "__MACOSX", 
 CACHE_EXPIRY_SECONDS = 30 * 24 * 3600  # a cached file that is unused for this long is deleted
 
 
-def claim(folder: Path, log: Callable[[str], object] | None = None) -> IO[bytes]:
+def lock_folder(folder: Path, log: Callable[[str], object] | None = None) -> IO[bytes]:
     """Lock a folder for this process until the returned file is closed. The system closes it if the process is killed.
 
     Creates the folder, and deletes the half-written files that a killed process left in it. If another process holds
@@ -187,7 +187,7 @@ def is_device(path: Path) -> bool:
     return os.path.exists(path) and not (path.is_file() or path.is_dir())  # unlike Path.exists, also for a long name
 
 
-def write_whole(path: Path, write: Callable[[Path], object], advice: str = "") -> None:
+def write_atomically(path: Path, write: Callable[[Path], object], advice: str = "") -> None:
     """Call `write` with a temporary path in the same folder (same suffix), then rename the file to `path`.
 
     If the write fails or the process is killed, the old file stays as it was. Creates the folder. A pipe or a device
@@ -213,7 +213,7 @@ def write_whole(path: Path, write: Callable[[Path], object], advice: str = "") -
 
 def write_bytes(path: Path, content: bytes, advice: str = "") -> None:
     """Write bytes to a file atomically. Raises UserError, ending in `advice`, if it cannot be written."""
-    write_whole(path, lambda part: part.write_bytes(content), advice)
+    write_atomically(path, lambda part: part.write_bytes(content), advice)
 
 
 def write_text(path: Path, text: str) -> None:

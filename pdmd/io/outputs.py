@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError, warn
-from pdmd.io.files import check_place, is_device, temporary_path, write_text, write_whole
+from pdmd.io.files import check_place, is_device, temporary_path, write_atomically, write_text
 from pdmd.io.markers import REPORT, RESULT, add_marker, is_file, marked_text, owned
 
 if TYPE_CHECKING:
@@ -147,7 +147,7 @@ def write_output(path: Path, text: str, kind: str = REPORT) -> None:
 def write_plot(path: Path, figure: Figure) -> None:
     """Write a PNG with a marker. Raises UserError if it cannot be written."""
     with keeping_earlier(path, REPORT) as file:
-        write_whole(file, figure.savefig)
+        write_atomically(file, figure.savefig)
 
 
 @contextlib.contextmanager

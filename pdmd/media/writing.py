@@ -15,7 +15,7 @@ import numpy as np
 from av.video.stream import VideoStream
 
 from pdmd.errors import UserError
-from pdmd.io.files import write_bytes, write_whole
+from pdmd.io.files import write_atomically, write_bytes
 
 AVX512 = 256  # OpenCV's CPU_AVX512_SKX, which its Python does not name
 
@@ -87,7 +87,7 @@ def write_video(path: Path | str, frames: Iterable[np.ndarray], fps: float | Fra
                 container.mux(stream.encode(av.VideoFrame.from_ndarray(np.ascontiguousarray(frame), format="rgb24")))
             container.mux(stream.encode())
 
-    write_whole(Path(path), write)
+    write_atomically(Path(path), write)
 
 
 def write_png(path: Path | str, image: np.ndarray) -> None:

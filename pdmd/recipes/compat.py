@@ -34,7 +34,7 @@ EARLIER_METHOD_NOTE = "earlier versions trained this recipe with --method phased
 def has_default_for_images(teacher: ModelSource) -> bool:
     """Whether a teacher gets the default method for images. A run or LoRA student as a teacher never did, and a
     released command keeps its method."""
-    named = teacher.stands_for or teacher
+    named = teacher.alias_of or teacher
     is_run = Path(named.name, STUDENT) == named.folder
     return teacher.makes_only_images and not is_run
 

@@ -125,14 +125,14 @@ def _load_networks(source: ModelSource, compute: Compute) -> Model:
         explain_guidance,
         explain_shift,
         takes_euler_steps,
-        with_makers_settings,
+        with_official_defaults,
     )
     from pdmd.sample.foreign.pipeline_model import load_pipeline_model
     from pdmd.sample.foreign.student_lora import as_trained
 
     source, student_header = as_trained(source)
     if not student_header:
-        source = with_makers_settings(source)
+        source = with_official_defaults(source)
     explain_guidance(source)
     if not takes_euler_steps(source):
         return load_pipeline_model(source, compute)

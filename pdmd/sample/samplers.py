@@ -178,9 +178,9 @@ class Sampler(ABC):
         try:
             return flow(x, cond)
         except torch.OutOfMemoryError:
-            if not self.teacher.roomy or len(self.teacher.experts) < 2:
+            if not self.teacher.experts_fit_on_device or len(self.teacher.experts) < 2:
                 raise
-        self.teacher.roomy = False  # outside the except block, whose traceback keeps the tensors alive
+        self.teacher.experts_fit_on_device = False  # outside the except block, whose traceback keeps the tensors alive
         warn(OFFLOADED.format(name=self.name, device=self.device))
         return flow(x, cond)
 
@@ -240,7 +240,7 @@ class Guided(Sampler):
 
     @property
     def negative_prompt(self) -> str:
-        return self.teacher.no_prompt
+        return self.teacher.negative_prompt
 
     def with_steps(self, steps: int) -> Guided:
         """The teacher with another number of Euler steps, on the same networks."""

@@ -150,7 +150,7 @@ def merge_file(
     dry: bool = False,
     convert: Convert | None = None,
 ) -> FineTune:
-    """Merge what an adapter file changes in a denoiser into its weights, and return what changed. The caller sees to
+    """Merge what an adapter file changes in a denoiser into its weights, and return what changed. The caller merges
     the text encoders, if the file `changes_encoders`.
 
     Without `with_factors`, the low-rank factors are skipped and only the rest of the file is merged. With `dry`, the

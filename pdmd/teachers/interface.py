@@ -11,6 +11,7 @@ from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, get_args
 
 from pdmd import protocol
+from pdmd._compat.earlier_names import alias_teacher_members, attribute_alias
 from pdmd.errors import OptionError, UserError, check_choices, check_known, first_line
 from pdmd.io.arguments import as_device, as_dtype
 
@@ -223,22 +224,27 @@ class Teacher(protocol.Teacher, Protocol):
     #: The teacher's networks, if it has any. Each expert covers its own range of noise levels.
     experts: Sequence[nn.Module] = ()
     #: Whether all experts fit on the device at once.
-    roomy: bool = False
+    experts_fit_on_device: bool = False
+    roomy: bool = attribute_alias("experts_fit_on_device")  # its name up to 0.8.0
     #: The order of the noise in its latents, against that of its pipeline.
     noise_order: str = AS_PIPELINE
-    #: What `prove` has shown, as a line for the log.
+    #: What `check_parity` has shown, as a line for the log.
     proof: str = ""
     #: The names of the parameters that stay frozen in its students and critics.
     frozen_parameters: Collection[str] = ()
     #: If the user's code makes its samples, the checksum of one: the weights do not show that this code has changed.
     first_sample: str = ""
 
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        alias_teacher_members(cls)
+
     @property
     def edits(self) -> bool:
         """Whether it makes an image from a prompt's images."""
         return self.first_frames and self.frames == 1
 
-    def prove(self) -> None:
+    def check_parity(self) -> None:
         """Check the loaded teacher against the program that it stands for. Raises UserError if they differ."""
         return
 
@@ -298,7 +304,7 @@ class Teacher(protocol.Teacher, Protocol):
         return
 
     @property
-    def no_prompt(self) -> str:
+    def negative_prompt(self) -> str:
         """The negative prompt."""
         return ""
 
@@ -382,9 +388,12 @@ class Teacher(protocol.Teacher, Protocol):
         return
 
     def keep_all_if_they_fit(self) -> None:
-        """For sampling: set `roomy` if the device has room for all experts."""
+        """For sampling: set `experts_fit_on_device` if the device has room for all experts."""
         return
 
     def copies_on_cpu(self) -> AbstractContextManager[None]:
         """Inside this block, `network` makes its full copies in host memory."""
         return nullcontext()
+
+
+alias_teacher_members(Teacher)

@@ -8,6 +8,7 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 
+from pdmd._compat.earlier_names import earlier_keywords
 from pdmd.errors import UserError, explained, warn
 from pdmd.flow_model import FlowModel
 from pdmd.io.arguments import as_path
@@ -37,6 +38,7 @@ def _family(kind: str) -> Family:
     return family
 
 
+@earlier_keywords(prove="check_parity")
 def load_teacher(
     spec: str | FlowModel | ModelSource,
     guidance: Guidance | None = None,
@@ -46,7 +48,7 @@ def load_teacher(
     lora: Sequence[str] = (),
     strength: Strength = 1.0,
     settings: Mapping[str, Any] | None = None,
-    prove: bool = True,
+    check_parity: bool = True,
 ) -> Teacher:
     """Load a teacher by built-in name, from a folder in the diffusers format or a single file, or by hub id.
     `spec` may also be a FlowModel, or a name that `find_model` has resolved.
@@ -54,9 +56,9 @@ def load_teacher(
     `guidance` and `negative_prompt` override the teacher's defaults. `embeddings` is a folder that caches prompt
     embeddings, so that the text encoder is in memory only while it is needed. `lora` names LoRA files, on the disk or
     on the hub, to merge into the teacher's transformers at the given `strength`. `settings` are keys as in a pdmd.json.
-    Without `prove`, a stock teacher has its networks, but cannot run them.
+    Without `check_parity`, a stock teacher has its networks, but cannot run them.
 
-    Raises UserError if `spec` names no model, if the model cannot be loaded, or if it fails its proof.
+    Raises UserError if `spec` names no model, if the model cannot be loaded, or if it fails the parity check.
     """
     if isinstance(spec, FlowModel):
         compute = compute or Compute(spec.dtype, device=spec.device)
@@ -69,8 +71,8 @@ def load_teacher(
     teacher = _family(source.kind).load_teacher(source, options)
     if negative_prompt is not None:
         teacher.set_negative_prompt(negative_prompt)
-    if prove:
-        teacher.prove()
+    if check_parity:
+        teacher.check_parity()
     return teacher
 
 
@@ -146,7 +148,7 @@ def start_student(
             from_files(by_steps(lora_paths(spec)), teacher, experts)
             return
         source = source or find_model(spec)
-        source = source.stands_for or source
+        source = source.alias_of or source
         if source.kind != teacher.kind:
             raise ValueError("it is not a student of such a teacher")
         if source.student:

@@ -83,7 +83,7 @@ def own_family(source: ModelSource, overrides: Mapping[str, Any]) -> type[Pipeli
 def load_teacher(source: ModelSource, options: TeacherOptions) -> PipelineTeacher:
     """Load a pipeline as a teacher. A student becomes a teacher with all of its experts. Raises UserError if there is
     no pipeline, if it cannot be a teacher, or if it is damaged."""
-    model = source.stands_for or source
+    model = source.alias_of or source
     check_device(options.compute.device)
     if model.name in SHIPPED:
         check_sums(model.folder / SUMS)
@@ -113,7 +113,7 @@ def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[n
     else:  # also in float32, since the caller may sample under autocast
         for net in adapters:
             fuse_adapters(net.base)
-    teacher.prove()
+    teacher.check_parity()
     return teacher, experts, teacher.identity() | student_identity(source)
 
 
@@ -204,7 +204,7 @@ def _load_experts(source: ModelSource, options: TeacherOptions) -> tuple[Pipelin
         return teacher, teacher.experts
     settings = {**source.base.overrides, **recorded_overrides(student)}
     teacher = load_teacher(source.base, replace(options, settings=settings))
-    teacher.recall(student, source.folder)
+    teacher.restore_from_student(student, source.folder)
     experts = pipeline_students.attach(teacher, source.folder, student)
     teacher.fine_tune = student.teacher.get("fine_tune")
     return teacher, experts

@@ -20,7 +20,7 @@ def planned_teacher(source: ModelSource, overrides: Mapping[str, Any]) -> Pipeli
     tokenizer. Raises UserError if the settings do not fit."""
     model = source.pipeline.unpacked()
     family, blueprint = family_of(model, overrides), model.planned
-    student = (source.stands_for or source).student
+    student = (source.alias_of or source).student
     if blueprint:
         with torch.device("meta"):
             net, vae = _build(blueprint.transformer), _build(blueprint.vae)

@@ -60,9 +60,9 @@ def expert_flow(
     grid: Sequence[float],
     progress: Update | None = None,
 ) -> Tensor:
-    """A student's Euler steps over the grid, each by its expert. Unless the teacher is `roomy`, one expert at a time
+    """A student's Euler steps over the grid, each by its expert. Unless all experts fit, one expert at a time
     stays on the device."""
     for t, s, k in counted(zip(grid, grid[1:], expert_of_step, strict=False), progress):
-        teacher.keep_on_device(nets if teacher.roomy else [nets[k]], nets)
+        teacher.keep_on_device(nets if teacher.experts_fit_on_device else [nets[k]], nets)
         x = euler(x, teacher.velocity(nets[k], x, x.new_full((len(x),), t), cond), t, s)
     return x

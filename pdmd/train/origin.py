@@ -94,7 +94,7 @@ def _teacher(source: ModelSource, name: str, lora: Sequence[str], strength: floa
 
 def _base_of(source: ModelSource) -> ModelSource:
     """The base at the size of the model that is built on it, and with the same prompts."""
-    model = source.stands_for or source
+    model = source.alias_of or source
     shared = {key: value for key, value in source.overrides.items() if key in SHARED_WITH_BASE}
     if size := _size_in_call(source.overrides):
         shared["call"] = {**(model.settings.get("call") or {}), **size}
@@ -102,7 +102,7 @@ def _base_of(source: ModelSource) -> ModelSource:
     prompts = public.sampling.changed_by(source.sampling) if public else source.sampling
     sampling = replace(model.sampling, lora=None, lora_strength=None, prompt_suffix=prompts.prompt_suffix)
     sampling = sampling.changed_by(Sampling(noise=source.sampling.noise))
-    base = replace(model, student=None, stands_for=model, overrides=shared, sampling=sampling)
+    base = replace(model, student=None, alias_of=model, overrides=shared, sampling=sampling)
     return replace(base, options=source.size_options)
 
 

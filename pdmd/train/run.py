@@ -36,7 +36,7 @@ from torch.utils.tensorboard import SummaryWriter
 from pdmd.config import ADVISED_CHANGES, RECORDED_CHANGES, Config
 from pdmd.distributed import processes
 from pdmd.errors import UserError
-from pdmd.io.files import check_new, claim, parse_json, without_path, write_bytes
+from pdmd.io.files import check_new, lock_folder, parse_json, without_path, write_bytes
 from pdmd.media import contact_sheet, write_png
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_files import STUDENT_FILE, Change, has_student, pin_record
@@ -71,7 +71,7 @@ class Run:
         self.metrics = folder / "metrics.jsonl"
         self._pending = folder / "pending.json"
         self._tensorboard: SummaryWriter | None = None
-        self._lock = claim(folder) if processes.rank() == 0 else None
+        self._lock = lock_folder(folder) if processes.rank() == 0 else None
 
     @classmethod
     def create(cls, folder: Path, config: Config, trainer: TrainerRecord | None = None) -> Run:

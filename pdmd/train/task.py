@@ -46,7 +46,9 @@ class Task:
         return self.config.compute.dtype == "bfloat16" and not self.earlier_rules
 
 
-def teacher_of(config: Config, compute: Compute, prove: bool = True, source: ModelSource | None = None) -> Teacher:
+def teacher_of(
+    config: Config, compute: Compute, check_parity: bool = True, source: ModelSource | None = None
+) -> Teacher:
     """The configuration's teacher at the run's first size, from `source` if its name is resolved already."""
     source = source or find_model(config.teacher)
     return load_teacher(
@@ -58,7 +60,7 @@ def teacher_of(config: Config, compute: Compute, prove: bool = True, source: Mod
         config.lora_files,
         config.teacher_lora_strength,
         size_settings(config, source)[0],
-        prove=prove,
+        check_parity=check_parity,
     )
 
 
@@ -72,7 +74,7 @@ def write_student(task: Task, trainer: Trainer, to: Path, gap: float | None = No
             processes.barrier()  # writing can take longer than the timeout of a collective on GPUs
             return
         teacher = teacher.for_saving(
-            teacher_of(config, replace(config.compute, device="cpu"), prove=False, source=task.source)
+            teacher_of(config, replace(config.compute, device="cpu"), check_parity=False, source=task.source)
         )
         experts = first_experts(teacher, config)
         for net, trained in zip(experts, weights, strict=True):

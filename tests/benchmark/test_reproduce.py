@@ -22,7 +22,7 @@ from pdmd.benchmark.reproduce.tables import DMD, FLOW_READ, PHASED, TABLES, Part
 from pdmd.benchmark.reproduce.verdict import FAILS, HOLDS, UNDECIDED, Ordering
 from pdmd.domains.sprites import SpritesReader
 from pdmd.errors import UserError
-from pdmd.io.files import claim
+from pdmd.io.files import lock_folder
 from pdmd.media import read_video
 from pdmd.sprites import reader, world
 from pdmd.teachers.families import mixture
@@ -179,7 +179,7 @@ def test_what_diverged_or_is_trained_elsewhere_does_not_hold_up_the_rest(tmp_pat
     options = ReproduceOptions(overrides=("batch=4", "generator_steps=2"), runs=tmp_path)
     theirs = StudentRun(DMD, "mixture", 1e-3, 0, "ring-of-8")
     ours, wild = (StudentRun(DMD, "mixture", lr, 0) for lr in (2e-3, 1e8))
-    lock, order = claim(theirs.folder(options)), []
+    lock, order = lock_folder(theirs.folder(options)), []
 
     def measure(student: StudentRun) -> None:
         order.append(student)
@@ -265,7 +265,7 @@ def tiny(tmp_path_factory) -> list[object]:
 def test_a_table_from_the_command_to_the_page(tiny, tmp_path, monkeypatch, cli, capsys) -> None:
     """Its students are trained once; their results stand for them on another machine, unless they were changed."""
     command, out = ["reproduce", "target", *tiny, "--out", "out"], tmp_path / "out"
-    other = claim(tmp_path / "runs" / "bench" / "motion")  # another process measures, until this one waits for it
+    other = lock_folder(tmp_path / "runs" / "bench" / "motion")  # another process measures, until this one waits for it
     monkeypatch.setattr("time.sleep", lambda seconds: other.close())
     assert cli(*command, "--runs", "runs") == 0
     assert "trained: 2;" in capsys.readouterr().out

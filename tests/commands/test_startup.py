@@ -226,10 +226,10 @@ msvcrt.locking = locking
 from pathlib import Path
 import pdmd.cli  # every command
 from pdmd.errors import UserError
-from pdmd.io.files import claim
-with claim(Path("folder")):
+from pdmd.io.files import lock_folder
+with lock_folder(Path("folder")):
     try:
-        claim(Path("folder"))
+        lock_folder(Path("folder"))
     except UserError as error:
         print(error)
 """

@@ -282,7 +282,7 @@ def test_training_names_the_keys_that_only_sampling_follows(sd, tmp_path, capfd)
     lora = write_lora(tmp_path / "fast.safetensors", load(sd).unet, "unet")
     with pytest.raises(UserError, match="--set teacher_lora=FILE"):
         load_teacher(str(write_settings(tmp_path / "a", base=str(sd), lora=str(lora))))
-    load_teacher(str(write_settings(tmp_path / "b", base=str(sd), scheduler="LCMScheduler")), prove=False)
+    load_teacher(str(write_settings(tmp_path / "b", base=str(sd), scheduler="LCMScheduler")), check_parity=False)
     assert "without the scheduler of its pdmd.json" in capfd.readouterr().err
 
 

@@ -143,3 +143,24 @@ def test_train_takes_its_callbacks_one_by_one(tmp_path) -> None:
     train(Run.create(tmp_path / "today", config), prepare(config), False, report=report)
 
     assert calls["earlier"] == calls["today"] == ["learning rates: student 0.0005, critic 0.001", (1, 2, 0), (2, 2, 1)]
+
+
+def test_a_family_may_override_and_call_a_teachers_members_by_their_earlier_names():
+    from pdmd.teachers import load_teacher
+
+    teacher, calls = load_teacher("sprites", negative_prompt="grey", prove=False), []
+
+    class Mine(type(teacher)):
+        def prove(self):
+            calls.append(super().prove())
+
+        @property
+        def no_prompt(self):
+            return super().no_prompt + ", blurry"
+
+    teacher.__class__ = Mine
+    teacher.check_parity()
+    teacher.roomy = True
+    assert calls == [None]
+    assert teacher.identity()["negative_prompt"] == "grey, blurry"
+    assert teacher.experts_fit_on_device

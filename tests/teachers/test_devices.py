@@ -56,7 +56,7 @@ def test_experts_change_places_once_in_a_sample(tmp_path, monkeypatch, kind):
     moves = recorded_moves(monkeypatch)
     with card(1e9):
         model = load_model(str(spec), compute=ON_CARD)
-        model.teacher.roomy, own = False, model.teacher.experts
+        model.teacher.experts_fit_on_device, own = False, model.teacher.experts
         nets = own if kind == "teacher" else list(dict.fromkeys((*own, *model.experts)))
         expected = model.latents(PROMPTS, [0, 1], None)  # it ends with the second expert on the card
         for _ in range(2):

@@ -27,7 +27,7 @@ from ...media.matching.file_names import listed
 from ...metrics.diversity.pictures_alike import nearest
 from ...metrics.diversity.prompts_alike import prompts_alike
 from ...metrics.diversity.seeds_alike import seeds_alike
-from ...metrics.quality.content import told_apart
+from ...metrics.quality.content import prompt_discrimination
 from ...metrics.quality.dinov3_likeness import likeness
 from ...metrics.quality.sharpness import MIN_SHARPNESS
 from ...metrics.table import (
@@ -244,7 +244,7 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
 
     comparable = []
     if len(shared) >= MIN_CONTENT_PROMPTS:
-        content = partial(told_apart, base=[base[key] for key in shared])
+        content = partial(prompt_discrimination, base=[base[key] for key in shared])
         one_sample_each = all(len(base[key]) == 1 for key in shared)
         comparable.append(replace(paired("content", content, shared), base_against_itself=one_sample_each))
         comparable.append(paired("prompts_alike", prompts_alike, shared))

@@ -69,7 +69,7 @@ def count_artefacts(
     counts = []
     for name, status in decide_artefacts(gates, detected).items():
         paired, artefact = detected[name], ARTEFACTS[name]
-        is_ruin = artefact.sure and paired.rise > 0
+        is_ruin = artefact.unambiguous and paired.rise > 0
         notable = status != PASSED or is_ruin or _is_frequent_and_new(paired, artefact.rare)
         listed_p = LISTED_P_IF_FREQUENT if paired.rise > LISTED_RISE - ROUNDING else LISTED_P
         if artefact.paired and paired.p > listed_p and not notable:

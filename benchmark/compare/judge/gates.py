@@ -221,8 +221,8 @@ def _groups(names: Sequence[str]) -> list[list[str]]:
         names = [name for name in names if name != "dim"]
     single = [name for name in names if not ARTEFACTS[name].in_twos]
     absolute = [name for name in single if not ARTEFACTS[name].paired]
-    sure = [name for name in absolute if ARTEFACTS[name].sure]
-    return [group for group in (sure, absolute, single, list(names)) if len(group) > 1]
+    unambiguous = [name for name in absolute if ARTEFACTS[name].unambiguous]
+    return [group for group in (unambiguous, absolute, single, list(names)) if len(group) > 1]
 
 
 def _status_of_count(
@@ -240,9 +240,9 @@ def _status_of_count(
         by_chance = sum(counts[other].better >= CHANCE_PROMPTS for other in of_its_kind)
         alpha *= (PAIRED_ALPHA_SHARE if is_paired else 1 - PAIRED_ALPHA_SHARE) / (1 + by_chance)
     is_proven = paired.p <= alpha or of_nearly_all(paired.base, paired.student)
-    is_sure = is_obvious and all(ARTEFACTS[name].sure for name in names)
+    is_unambiguous = is_obvious and all(ARTEFACTS[name].unambiguous for name in names)
     exceeds_allowance = paired.rise > max(ALLOWED_RISE, ALLOWED_GROWTH * paired.base.mean()) - ROUNDING
-    if exceeds_allowance and (is_proven or is_sure):
+    if exceeds_allowance and (is_proven or is_unambiguous):
         return FAILED
     return UNDECIDED if is_obvious else PASSED
 

@@ -35,7 +35,7 @@ def findings_of(comparison: Comparison, brief: bool = False, narrow: bool = Fals
     sentence. If `brief`, what does not change the answer is left out. A `narrow` table lacks the two means."""
     shown_elsewhere = {change.metric for change in comparison.changes if tables.has_row(change)}
     if brief:  # the headline has the artefacts that matter, and ruined samples are always named
-        shown_elsewhere.update(name for name, artefact in ARTEFACTS.items() if not artefact.sure)
+        shown_elsewhere.update(name for name, artefact in ARTEFACTS.items() if not artefact.unambiguous)
         shown_elsewhere.add(INFLATED)
     answers = [answer for answer in words.current_answers(comparison) if answer.metric not in shown_elsewhere]
     answers += words.answers_since_first(comparison)

@@ -18,7 +18,7 @@ import av
 
 from pdmd.errors import UserError, visible
 from pdmd.io.checksums import sha256
-from pdmd.io.files import write_whole
+from pdmd.io.files import write_atomically
 from pdmd.io.outputs import write_output
 from pdmd.media import Size, path_inside, read_video, write_png
 from pdmd.media.video_file import opened_video
@@ -118,7 +118,7 @@ def _copies(pair: BlindPair, folder: Path) -> dict[str, Path]:
         if not pair.moving:
             write_png(copies[name], read_video(path, pair.size).frames[0])
         elif both_playable:
-            write_whole(copies[name], partial(_repack, path))
+            write_atomically(copies[name], partial(_repack, path))
         else:
             encode(path, copies[name], size=pair.size)
     return copies

@@ -19,7 +19,7 @@ MAX_OTHER_PROMPTS = 1000
 TIE = 5e-7  # cosines that differ by less are equal
 
 
-def told_apart(student: Sequence[BySeed], base: Sequence[BySeed]) -> np.ndarray:
+def prompt_discrimination(student: Sequence[BySeed], base: Sequence[BySeed]) -> np.ndarray:
     """The value of each prompt, float64 (n,). Samples of the same seed are compared only if there is no other seed."""
     student_means, base_means = seed_means(student), seed_means(base)
     same_prompt = np.empty(len(student))

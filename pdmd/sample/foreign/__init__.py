@@ -1,4 +1,4 @@
-"""Samples models that pdmd did not train, as their makers do.
+"""Samples third-party models, which pdmd did not train, like their official implementations.
 
 choice           which settings a model gets, and whether its pipeline is called
 pipeline_model   a diffusers pipeline, called unchanged

@@ -24,10 +24,10 @@ IN_CALL = {"steps": ("num_inference_steps", *LEVELS), "guidance": ("guidance_sca
 SAME_AS_EULER = ("QwenImagePipeline", "ZImagePipeline")
 
 
-def with_makers_settings(source: ModelSource) -> ModelSource:
+def with_official_defaults(source: ModelSource) -> ModelSource:
     """The pipeline with the settings that its makers give it if it is a public student, as far as the user has stated
     no others. Warns if the model's name says that it needs few steps, and nobody says how many."""
-    model, sampling, steps = source.stands_for or source, source.sampling, source.options.get("steps")
+    model, sampling, steps = source.alias_of or source, source.sampling, source.options.get("steps")
     if sampling.lora_strength is not None and not sampling.lora:
         raise OptionError(f"{source.name} has a LoRA strength, but no LoRA; name one, or leave out the strength")
     student = None if model.student else recognised(model.name, model.files.class_name, sampling)
@@ -85,7 +85,7 @@ def takes_euler_steps(source: ModelSource) -> bool:
 
     Raises UserError if a student of pdmd is given another scheduler.
     """
-    model, files, sampling = source.stands_for or source, source.pipeline.files, source.sampling
+    model, files, sampling = source.alias_of or source, source.pipeline.files, source.sampling
     settings = source.pipeline.settings
     changes_scheduler = bool(sampling.scheduler_config or sampling.timesteps) or _states_levels(settings)
     if model.student and changes_scheduler:

@@ -299,7 +299,7 @@ def blank(source: ModelSource, compute: Compute) -> Ddpm:
 
 def _unet_folder(source: ModelSource, compute: Compute) -> Path:
     """The folder of a teacher's U-Net. Raises UserError for a student, and if it cannot run as `compute` says."""
-    if (source.stands_for or source).student:
+    if (source.alias_of or source).student:
         raise UserError(
             f"{source.name} is a student and only works at its own steps; to train it further, name its teacher and "
             f"add --set {quote(f'start_from={source.name}')}"

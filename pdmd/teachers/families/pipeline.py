@@ -153,13 +153,13 @@ class PipelineTeacher(Runner):
         return min(self.tokenizer.model_max_length, LONGEST_PROMPT)
 
     @property
-    def no_prompt(self) -> str:
+    def negative_prompt(self) -> str:
         """The negative prompt, which conditions the unconditional branch of guidance."""
         return self.settings.negative_prompt
 
     def set_negative_prompt(self, prompt: str) -> None:
         self.settings = replace(self.settings, negative_prompt=prompt)
-        self.__dict__.pop("_no_prompt", None)
+        self.__dict__.pop("_negative_cond", None)
 
     def resize(self, size: Mapping[str, int]) -> None:
         self.resized |= {key: value for key, value in size.items() if value != getattr(self.settings, key)}
@@ -257,7 +257,7 @@ class PipelineTeacher(Runner):
         """Names the settings that were changed and have no effect."""
         defaults, sentences = self.defaults(self.pipeline), []
         is_guided = any(weight != 1 for weight in self.weights)
-        if not is_guided and self.no_prompt.strip() and self.no_prompt != defaults.negative_prompt:
+        if not is_guided and self.negative_prompt.strip() and self.negative_prompt != defaults.negative_prompt:
             sentences.append("negative_prompt has no effect without guidance; set guidance above 1")
         if defaults.frames == 1 and self.fps != defaults.fps:
             sentences.append("fps has no effect, because it makes images")
@@ -265,7 +265,7 @@ class PipelineTeacher(Runner):
 
     def unprompted(self, n: int) -> Any:
         """The negative prompt's condition, repeated for n samples."""
-        return self._no_prompt[torch.zeros(n, dtype=torch.long)]
+        return self._negative_cond[torch.zeros(n, dtype=torch.long)]
 
     @abstractmethod
     def embed(self, prompts: list[str]) -> list[Rows]:
@@ -284,8 +284,8 @@ class PipelineTeacher(Runner):
         if self.embeddings is None:
             return False
         changes = self.tuned_encoders_sha256
-        self.embeddings.add([*prompts, self.no_prompt], self._embed_alone, self.device, progress, changes)
-        self._check_width(*self.embeddings.rows([self.no_prompt], self._embed_alone, self.device, changes))
+        self.embeddings.add([*prompts, self.negative_prompt], self._embed_alone, self.device, progress, changes)
+        self._check_width(*self.embeddings.rows([self.negative_prompt], self._embed_alone, self.device, changes))
         return True
 
     @torch.no_grad()
@@ -294,7 +294,7 @@ class PipelineTeacher(Runner):
         memory, and encodes every batch that `encode_ahead` has not encoded."""
         if self.embeddings is not None:
             changes = self.tuned_encoders_sha256
-            rows = self.embeddings.rows([*prompts, self.no_prompt], self._embed_alone, self.device, changes)[:-1]
+            rows = self.embeddings.rows([*prompts, self.negative_prompt], self._embed_alone, self.device, changes)[:-1]
         elif encoded := self.encoded.get(tuple(prompts)):
             rows = encoded
         else:
@@ -314,7 +314,7 @@ class PipelineTeacher(Runner):
         self.encoded = {}
         unique = list(dict.fromkeys(map(tuple, batches))) if self.embeddings is None else []
         if unique:
-            unique.append((self.no_prompt,))
+            unique.append((self.negative_prompt,))
             self.encoded = dict(zip(unique, self.retry_offloaded(partial(self._embed_batches, unique)), strict=True))
 
     @contextmanager
@@ -357,9 +357,9 @@ class PipelineTeacher(Runner):
                 yield self._check_width(on_cpu(self.embed([prompt])[0]))
 
     @cached_property
-    def _no_prompt(self) -> Any:
+    def _negative_cond(self) -> Any:
         """The condition of the negative prompt, on the device: a `Cond` with one row."""
-        return self.encode([self.no_prompt]).to(self.device)
+        return self.encode([self.negative_prompt]).to(self.device)
 
     def grid(self, steps: int) -> tuple[float, ...]:
         return time_grid(steps, self.shift)
@@ -415,8 +415,8 @@ class PipelineTeacher(Runner):
         if self.overrides:
             identity["settings"] = self.overrides
         identity |= self._configuration(self.source.files.configuration_sha256) | self.resized
-        if self.no_prompt != self.unstated_prompt:
-            identity["negative_prompt"] = self.no_prompt
+        if self.negative_prompt != self.unstated_prompt:
+            identity["negative_prompt"] = self.negative_prompt
         return identity
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
@@ -463,10 +463,10 @@ class PipelineTeacher(Runner):
         return teacher
 
     def save_scheduler(self, grid: Sequence[float], folder: Path) -> None:
-        """Write a LoRA student's scheduler into its folder, if `recall` needs it."""
+        """Write a LoRA student's scheduler into its folder, if `restore_from_student` needs it."""
 
-    def recall(self, student: StudentFile, folder: Path) -> None:
-        """Take from a stored student what `prove` would find out. That is enough to write the student's files again."""
+    def restore_from_student(self, student: StudentFile, folder: Path) -> None:
+        """Take from a stored student what `check_parity` would find out, so that its files can be written again."""
 
     def expert_names(self, count: int) -> list[str]:
         """The folders of a student's experts."""

@@ -158,7 +158,7 @@ class Wan(PipelineTeacher):
 
     def with_negative_prompt(self, cond: Any) -> Any:
         """A batch of twice the size: the conditions, followed by as many copies of the negative prompt's."""
-        return torch.cat([cond, self._no_prompt.expand(len(cond), -1, -1)])
+        return torch.cat([cond, self._negative_cond.expand(len(cond), -1, -1)])
 
     def embed(self, prompts: list[str]) -> list[Rows]:
         """The embedding (length, dim) of each prompt, up to its end-of-sequence token."""

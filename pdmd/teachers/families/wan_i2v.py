@@ -158,9 +158,9 @@ class WanI2V(Wan):
         return latent if self.is_5b else masked(latent, vae.config.scale_factor_temporal)
 
     @cached_property
-    def _no_prompt(self) -> Tensor:
+    def _negative_cond(self) -> Tensor:
         """The embedding of the negative prompt. A sample keeps its own first frame."""
-        return super().encode([self.no_prompt]).to(self.device)
+        return super().encode([self.negative_prompt]).to(self.device)
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: FirstFrames) -> Tensor:
         given = cond.given.to(x)

@@ -158,7 +158,7 @@ class Runner(Teacher):
         """
         if not self.movable:  # all networks are sharded, so none is offloaded
             return
-        needed_experts = self.experts if self.roomy else [] if t is None else [self.owner(t)]
+        needed_experts = self.experts if self.experts_fit_on_device else [] if t is None else [self.owner(t)]
         stay: list[nn.Module] = []
         for net in (*nets, *needed_experts):
             stay += net.values() if isinstance(net, nn.ModuleDict) else (base_of(net), net)
@@ -173,7 +173,7 @@ class Runner(Teacher):
                 move(net, self.device)
 
     def keep_all_if_they_fit(self) -> None:
-        self.roomy = fit_on(self.device, self.experts)
+        self.experts_fit_on_device = fit_on(self.device, self.experts)
 
     def copies_on_cpu(self) -> AbstractContextManager[None]:
         return offloaded(self.movable, self.device)

@@ -87,13 +87,13 @@ class ModelSource:
     student     its student.json; None for a teacher
     settings    the keys of its pdmd.json, except for those of `sampling`, which training does not follow
     snapshot    its commit, if it is on the hub
-    stands_for  for a folder with only a pdmd.json: the model that this file names as `base`, and whose settings its
+    alias_of  for a folder with only a pdmd.json: the model that this file names as `base`, and whose settings its
                 other keys, the `overrides`, change. Such a folder is always a teacher
     planned     for a dry run of a published model, which has no files: its architecture
     needed_by   the LoRA students whose base it is
     options     what a command or a run states, which replaces all other settings: steps, guidance, negative_prompt
                 and SIZE_KEYS
-    public      the public student that it is, once `with_makers_settings` has looked
+    public      the public student that it is, once `with_official_defaults` has looked
     teacher_of  the student whose teacher it is, and with whose records it must agree
     checkpoint  the checkpoint whose student it is; its `files` are then temporary
     module      the module that it is, or whose student it is. That of a test world has its domain in `settings`
@@ -106,7 +106,7 @@ class ModelSource:
     student: StudentFile | None = None
     settings: Mapping[str, Any] = field(default_factory=dict)
     snapshot: hub.Snapshot | None = None
-    stands_for: ModelSource | None = None
+    alias_of: ModelSource | None = None
     overrides: Mapping[str, Any] = field(default_factory=dict)
     planned: Blueprint | None = None
     needed_by: tuple[str, ...] = ()
@@ -153,8 +153,8 @@ class ModelSource:
     @cached_property
     def pipeline(self) -> ModelSource:
         """The model whose folder has the networks, with all settings that apply: this one, or else its base."""
-        if self.stands_for:
-            below, changed = self.stands_for.pipeline, self.overrides
+        if self.alias_of:
+            below, changed = self.alias_of.pipeline, self.overrides
         elif self.student and self.student.lora:
             below, changed = self.base.pipeline, recorded_overrides(self.student)
         elif self.overrides:
@@ -184,7 +184,7 @@ class ModelSource:
     @property
     def is_distilled(self) -> bool:
         """Whether it needs few steps already: it is a student of pdmd, or its name or model_index.json says so."""
-        model = self.stands_for or self
+        model = self.alias_of or self
         return bool(model.student or self.files.index.get("is_distilled")) or needs_few_steps(model.name)
 
     @cached_property
@@ -395,7 +395,7 @@ def find_planned(name: str, pin: str = "") -> ModelSource:
 
 
 def _standing_for(model: ModelSource, name: str, overrides: Mapping[str, Any], sampling: Sampling) -> ModelSource:
-    based = replace(model, name=name, student=None, stands_for=model, overrides=overrides)
+    based = replace(model, name=name, student=None, alias_of=model, overrides=overrides)
     return based.sampled_with(sampling)
 
 

@@ -12,7 +12,7 @@ from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import get_suite
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.io.files import claim
+from pdmd.io.files import lock_folder
 from pdmd.media import write_video
 from pdmd.sprites import world
 from pdmd.train.loop import train
@@ -94,7 +94,7 @@ def test_a_folder_on_another_device_is_as_good(task, make_renderer, tmp_path):
 
 @pytest.mark.fault("two processes in one folder")
 def test_two_benchmarks_in_one_folder_are_refused(clips, tmp_path):
-    with claim(tmp_path / "out" / clips.name), pytest.raises(UserError, match="another process is using"):
+    with lock_folder(tmp_path / "out" / clips.name), pytest.raises(UserError, match="another process is using"):
         run_suite(Request(get_suite("motion"), [], tmp_path / "out", media=[clips], quiet=True))
     assert [path.name for path in (tmp_path / "out").rglob("*") if path.is_file()] == [".lock"]
 

@@ -25,7 +25,7 @@ from pdmd.benchmark.media.sample_folder import read_media
 from pdmd.benchmark.metrics.common.arithmetic import pair_mean
 from pdmd.benchmark.metrics.common.similarity import cosines
 from pdmd.benchmark.metrics.diversity.prompts_alike import prompts_alike
-from pdmd.benchmark.metrics.quality.content import told_apart
+from pdmd.benchmark.metrics.quality.content import prompt_discrimination
 from pdmd.benchmark.metrics.quality.dinov3_likeness import likeness
 from pdmd.benchmark.metrics.table import CONTENT
 from pdmd.benchmark.results import embeddings
@@ -47,11 +47,11 @@ def test_of_many_prompts_each_is_told_apart_from_some(monkeypatch) -> None:
     ours = [{0: vector / np.linalg.norm(vector)} for vector in (x[0] + rng.normal(0, 0.4, 8) for x in base)]
     alike = np.stack([x[0] for x in ours]) @ np.stack([x[0] for x in base]).T
     own = alike.diagonal()[:, None]
-    assert told_apart(ours, base) == pytest.approx((alike < own).sum(axis=1) / 199)
+    assert prompt_discrimination(ours, base) == pytest.approx((alike < own).sum(axis=1) / 199)
     monkeypatch.setattr("pdmd.benchmark.metrics.quality.content.MAX_OTHER_PROMPTS", 50)
     some = np.linspace(0, 199, 50).round().astype(int)
     expected = [np.mean([alike[i, j] < own[i] for j in some if j != i]) for i in range(200)]
-    assert told_apart(ours, base) == pytest.approx(expected)
+    assert prompt_discrimination(ours, base) == pytest.approx(expected)
 
 
 def test_pairs_of_the_same_seed_do_not_count() -> None:

@@ -65,7 +65,7 @@ def test_exponents_are_not_taken_for_scales():
 def test_a_checkpoints_scales_are_applied(checkpoint, tmp_path, capsys):
     file = checkpoint("sd15")
     save_file(quantise(file, "scale_weight"), tmp_path / "true.safetensors")
-    teacher, true = (load_teacher(str(path), prove=False) for path in (file, tmp_path / "true.safetensors"))
+    teacher, true = (load_teacher(str(path), check_parity=False) for path in (file, tmp_path / "true.safetensors"))
     torch.testing.assert_close(weights(teacher.pipeline), weights(true.pipeline), rtol=0, atol=0)
     assert "warning" not in capsys.readouterr().err
     assert true.identity()["sha256"] == single_file.cached_sha256(tmp_path / "true.safetensors")
@@ -100,7 +100,7 @@ def test_further_layers_of_a_denoiser_are_refused(checkpoint, changed):
     file = changed("sd15") / UNET_WEIGHTS
     save_file(load_file(file) | {"conv_in.lora_A.weight": torch.rand(3)}, file)
     with pytest.raises(UserError, match=r"its files have conv_in\.lora_A\.weight"):
-        load_teacher(str(file.parents[1]), prove=False)
+        load_teacher(str(file.parents[1]), check_parity=False)
 
 
 def test_other_unused_tensors_of_a_part_are_named(changed, capsys):
@@ -108,7 +108,7 @@ def test_other_unused_tensors_of_a_part_are_named(changed, capsys):
     folder = changed("sd15")
     for file in folder / UNET_WEIGHTS, folder / "text_encoder/model.safetensors":
         save_file(load_file(file) | {"y_embedding": torch.rand(3)}, file, {"format": "pt"})
-    load_teacher(str(folder), prove=False)
+    load_teacher(str(folder), check_parity=False)
     assert capsys.readouterr().err.count("has tensors that are not used: y_embedding") == 2
 
 
@@ -150,7 +150,7 @@ def test_a_yaml_makes_another_model_of_a_converted_file(checkpoint):
     file = checkpoint("sd15")
     before = single_file.converted(file)
     file.with_suffix(".yaml").write_text("model:\n  params:\n    parameterization: v\n")
-    teacher = load_teacher(str(file), prove=False)
+    teacher = load_teacher(str(file), check_parity=False)
     assert teacher.levels.schedule.prediction == "v_prediction"
     assert teacher.identity()["sha256"] != before.name
 

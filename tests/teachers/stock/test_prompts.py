@@ -92,7 +92,7 @@ def test_shortened_captions_keep_whole_sentences_and_the_action() -> None:
 
 def test_default_captions_fit_every_encoder_and_an_earlier_run_keeps_its_long_ones(changed) -> None:
     folder = changed("flux1", "tokenizer/tokenizer_config.json", model_max_length=77)
-    teacher = load_teacher(str(folder), settings={"call": {"max_sequence_length": 512}}, prove=False)
+    teacher = load_teacher(str(folder), settings={"call": {"max_sequence_length": 512}}, check_parity=False)
     teacher.frames, config, warnings = 1, Config(prompt_count=24), list[str]()
     captions = prompts_of(config, teacher, [1], warnings.append)[1].texts
     assert 60 < max(len(teacher.pipeline.tokenizer(caption).input_ids) for caption in captions) <= 77
@@ -125,7 +125,7 @@ def test_a_teacher_without_guidance_logs_no_share_of_guidance(stock, tmp_path) -
 def test_editing_trains_on_the_sources_and_an_earlier_run_keeps_the_results(stock, tmp_path) -> None:
     images = {"a.png": picture(0), "b.png": picture(1), "after.png": picture(2)}
     file = edits_file(tmp_path, images, image="after.png", edit_image=["a.png", "b.png"])
-    teacher, warnings = load_teacher(str(stock("klein_edit")), prove=False), list[str]()
+    teacher, warnings = load_teacher(str(stock("klein_edit")), check_parity=False), list[str]()
     teacher.frames, config = 1, Config(prompts=str(file))
     prompts = prompts_of(config, teacher, [1], warnings.append)[1]
     assert np.array_equal(prompts.images[0], [picture(0), picture(1)])

@@ -47,9 +47,9 @@ def test_the_denoiser_and_the_encoders_are_never_on_the_device_together(stock, t
             seen.add(tuple(part.device.type == "cuda" for part in parts))
 
     with card(1e9):
-        teacher = load_teacher(folder, None, tmp_path if cached else None, Compute(device="cuda"), prove=False)
+        teacher = load_teacher(folder, None, tmp_path if cached else None, Compute(device="cuda"), check_parity=False)
         with torch.nn.modules.module.register_module_forward_pre_hook(note):
-            teacher.prove()
+            teacher.check_parity()
         assert teacher.experts[0].device.type == "cuda"
     assert seen == {(True, False), (False, True)}
 

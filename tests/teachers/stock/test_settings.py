@@ -101,7 +101,7 @@ def test_no_student_is_trained_with_a_scale_that_would_weaken_its_adapters(chang
 def test_a_teacher_with_a_lora_refuses_a_scale_in_its_call(stock, tmp_path, name, part, argument):
     """The LoRA is merged, so it acted at full strength."""
     folder = str(stock(name))
-    lora = write_lora(tmp_path / "style.safetensors", load_teacher(folder, prove=False).experts[0], part)
+    lora = write_lora(tmp_path / "style.safetensors", load_teacher(folder, check_parity=False).experts[0], part)
     with pytest.raises(UserError, match=f"the scale in the call's {argument} does not reach a merged LoRA"):
         load_teacher(folder, lora=[str(lora)], settings={"call": {argument: {"scale": 0.3}}})
 

@@ -1,4 +1,4 @@
-"""Any stock pipeline of diffusers as a teacher: the pipeline's own loop computes the velocity.
+"""The generic teacher, for any unmodified ("stock") pipeline of diffusers: its own loop computes the velocity.
 
 teacher.py       the teacher; read it first
 family.py        finds the parts of a pipeline, and refuses those that cannot be teachers

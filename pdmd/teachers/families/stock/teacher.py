@@ -59,12 +59,12 @@ SAME_LEVEL = 1e-5
 
 
 class StockTeacher(PipelineTeacher):
-    """A teacher whose pipeline computes its velocities. It can run only after `prove`."""
+    """A teacher whose pipeline computes its velocities. It can run only after `check_parity`."""
 
     family = "stock"
     tunable = False  # one block does not show what works for an unknown network
     stock_dtype = "torch.bfloat16"
-    #: What `prove` sets: the survey at the teacher's own length, and the encoder of prompts for its loops.
+    #: What `check_parity` sets: the survey at the teacher's own length, and the encoder of prompts for its loops.
     survey: Survey
     prompt_encoder: PromptEncoder
 
@@ -77,7 +77,7 @@ class StockTeacher(PipelineTeacher):
         self.schedulers: dict[tuple[float, ...], Any] = {}
         #: The setting `guidance` that turns classifier-free guidance off.
         self.guidance_off = 1.0
-        #: Whether the samples of a batch go through the network together, and the warnings that `prove` has found.
+        #: Whether the samples of a batch go through the network together, and the warnings of `check_parity`.
         self.joins_samples = False
         self.warnings: list[str] = []
         self.first_frames = bool(settings.image)
@@ -152,7 +152,7 @@ class StockTeacher(PipelineTeacher):
         return super().prepare(net)
 
     @torch.no_grad()
-    def prove(self) -> None:
+    def check_parity(self) -> None:
         """Survey the pipeline, and check the teacher against it. Raises UserError with the reason if they differ,
         and if its call would weaken a LoRA that is merged already."""
         if self.merged and (problem := arguments.lora_scale_problem(self.settings)):
@@ -249,7 +249,7 @@ class StockTeacher(PipelineTeacher):
         if self.settings.shift != shift:
             self.levels = noise_levels(self.pipeline.scheduler, self.settings.shift)
         if self.resized:
-            self.prove()
+            self.check_parity()
 
     @torch.no_grad()
     def set_aspect_ratio(self, ratio: float) -> None:
@@ -257,13 +257,13 @@ class StockTeacher(PipelineTeacher):
             settings = with_aspect_ratio(self.survey, ratio, self._denoise_beside_encoders)
         if (settings.height, settings.width) != self.size:
             self.settings = replace(self.settings, height=settings.height, width=settings.width)
-            self.prove()
+            self.check_parity()
 
     def turn_guidance_off(self) -> None:
         """Pipelines differ in the number that turns guidance off; the survey has found it."""
         if self.survey.guided.passes > 1:
             self.guidance, self.weights = self.guidance_off, [self.guidance_off] * len(self.weights)
-            self.prove()
+            self.check_parity()
 
     def set_negative_prompt(self, prompt: str) -> None:
         if "negative_prompt" not in call_parameters(self.pipeline_class):
@@ -413,7 +413,7 @@ class StockTeacher(PipelineTeacher):
     def save_scheduler(self, grid: Sequence[float], folder: Path) -> None:
         self.scheduler(grid).save_pretrained(folder / "scheduler")
 
-    def recall(self, student: StudentFile, folder: Path) -> None:
+    def restore_from_student(self, student: StudentFile, folder: Path) -> None:
         try:
             self.guidance_off = float(student.teacher["guidance_off"])
             config = parse_json((folder / "scheduler" / "scheduler_config.json").read_bytes())
