@@ -16,7 +16,7 @@ from pdmd.memory.machine import duration
 from pdmd.teachers import MODULE, PIPELINE, Compute, compute_in
 from pdmd.teachers.sources.names import FUNCTION, ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
-from pdmd.teachers.sources.sampling import EULER, Sampling, short_name
+from pdmd.teachers.sources.sampling import EULER, SAMPLING_KEYS, Origin, short_name
 from pdmd.train.origin import origin_of, run_of
 
 from .media.unloaded import Group, LazyModel, Memory
@@ -95,8 +95,9 @@ class Row:
     sweep: Sequence[int] = ()
     name: str = ""
 
-    def changed(self, source: ModelSource) -> Row:
-        return replace(self, source=source)
+    def matching(self, **options: Any) -> Row:
+        """The row with options that it needs to match the other models."""
+        return replace(self, source=self.source.with_options(Origin.OTHER_MODELS, **options))
 
 
 @dataclass(frozen=True)
@@ -117,7 +118,7 @@ def plan_models(
     cannot be loaded, if an override fits no model, or if the teacher cannot be found.
     """
     has_students = any(source.student for source in sources)
-    has_lora = bool(overrides.lora) or any(source.sampling.lora for source in sources)
+    has_lora = bool(overrides.lora) or any(source.loras for source in sources)
     with_teacher = with_teacher or bool(untrained and (has_students or has_lora))
     rows = _rows(sources, overrides, teacher_takes_overrides=with_teacher and has_students)
     teacher = _teacher_row(rows, overrides) if with_teacher else None  # before minutes of loading
@@ -136,10 +137,9 @@ def plan_models(
     if teacher:
         student = next((of_row[0] for row, of_row in zip(rows, described, strict=True) if row.source.student), None)
         if student and teacher.source.kind != MODULE:  # a module has only one size
-            teacher = _at_size_of(student, teacher)
-        teachers = _describe(teacher, memory, overrides, untrained)
-        _note_unknown_guidance(teacher.source, teachers[0])
-        models = _teacher_first(teachers, models)
+            height, width = student.size
+            teacher = teacher.matching(height=height, width=width, frames=student.frames, fps=student.fps)
+        models = _teacher_first(_describe(teacher, memory, overrides, untrained), models)
     _complete_functions(models)
     return models
 
@@ -149,7 +149,7 @@ def _rows(sources: Sequence[ModelSource], overrides: Overrides, teacher_takes_ov
     neither, students and functions get the overrides, and refuse them. The size applies to all."""
     sources = [source.with_options(height=overrides.height, width=overrides.width) for source in sources]
     pipelines = [source for source in sources if _is_pipeline(source)]
-    if overrides.strengths and not overrides.lora and not any(source.sampling.lora for source in pipelines):
+    if overrides.strengths and not overrides.lora and not any(source.loras for source in pipelines):
         raise UserError("--lora-strength needs a LoRA: add --lora FILE, or leave it out")
     if not pipelines and (overrides.lora or overrides.scheduler):
         raise UserError("--lora and --scheduler change a pipeline, but no student or function; name one with --model")
@@ -172,14 +172,14 @@ def _is_pipeline(source: ModelSource) -> bool:
 
 
 def _rows_of_pipeline(source: ModelSource, overrides: Overrides) -> list[Row]:
-    if overrides.lora or source.sampling.lora:  # its base is the model as it was named
+    if overrides.lora or source.loras:  # its base is the model as it was named
         source = replace(source, alias_of=source.alias_of or source)
-    source = source.sampled_with(Sampling(lora=overrides.lora or None, scheduler=overrides.scheduler))
+    source = source.with_options(lora=overrides.lora, scheduler=overrides.scheduler)
     name = "-".join([Path(source.name).name, *dict.fromkeys(map(short_name, overrides.lora))])
-    strengths: list[float | None] = list(dict.fromkeys(overrides.strengths)) if source.sampling.lora else []
+    strengths: list[float | None] = list(dict.fromkeys(overrides.strengths)) if source.loras else []
     rows = []
     for strength in strengths or [None]:
-        row = overrides.applied_to(source.sampled_with(Sampling(lora_strength=strength)))
+        row = overrides.applied_to(source.with_options(lora_strength=strength))
         rows.append(replace(row, name=f"{name}-strength-{strength:g}" if len(strengths) > 1 else name))
     return rows
 
@@ -194,14 +194,15 @@ def _fitted_to_others(pipeline: ModelSource, sources: Sequence[ModelSource], is_
     students = [source.pipeline for source in sources if source.student]
     has_function = any(source.kind == FUNCTION for source in sources)
     if pipeline.kind == PIPELINE and has_function and not students and not is_program:
-        return pipeline.sampled_with(Sampling(noise="pipeline"))
+        return pipeline.with_options(Origin.OTHER_MODELS, noise="pipeline")
     settings = pipeline.pipeline.settings
     if {"height", "width"} & {*settings, *(settings.get("call") or {}), *pipeline.options}:
         return pipeline
     for student in students:
         edits = student.settings.get("image") and student.settings.get("frames") == 1
         if edits and student.files.class_name == pipeline.pipeline.files.class_name:
-            return pipeline.with_options(height=student.settings.get("height"), width=student.settings.get("width"))
+            height, width = student.settings.get("height"), student.settings.get("width")
+            return pipeline.with_options(Origin.OTHER_MODELS, height=height, width=width)
     return pipeline
 
 
@@ -218,53 +219,33 @@ def _teacher_row(rows: Sequence[Row], overrides: Overrides) -> Row:
         return Row(origin_of(first))
 
     of_teacher = Overrides(overrides.compute) if overrides.lora else overrides  # with --lora, they are the LoRA's
-    teachers = [of_teacher.applied_to(origin_of(student)) for student in students]
-    identities = [_teacher_identity(teacher.source, of_teacher) for teacher in teachers]
-    for student, identity in zip(students, identities, strict=True):
-        if identity != identities[0]:
+    keys = "sha256", "fine_tune", "settings", *(["negative_prompt"] if of_teacher.negative_prompt is None else [])
+    teachers, identities = [], []
+    for source in students:
+        assert source.student
+        teachers.append(of_teacher.applied_to(origin_of(source)))
+        identities.append([teachers[-1].source.options.get("guidance"), *map(source.student.teacher.get, keys)])
+        if identities[-1] != identities[0]:
             raise UserError(
-                f"{students[0].name} and {student.name} differ in their teacher, its fine-tune or its guidance; "
+                f"{students[0].name} and {source.name} differ in their teacher, its fine-tune or its guidance; "
                 "measure one at a time, or name a teacher with --model in place of --with-teacher"
             )
+    if "guidance" not in teachers[0].source.options and not run_of(students[0]):
+        log(f"{students[0].name} does not record its teacher's guidance: using the default, or add --guidance W")
     return teachers[0]
-
-
-def _teacher_identity(teacher: ModelSource, overrides: Overrides) -> dict[str, object]:
-    """What identifies a student's teacher, wherever its files are."""
-    assert teacher.teacher_of
-    assert teacher.teacher_of.student
-    recorded = teacher.teacher_of.student.teacher
-    setup = {key: recorded.get(key) for key in ("sha256", "fine_tune", "negative_prompt", "settings")}
-    if overrides.negative_prompt is not None:
-        del setup["negative_prompt"]
-    return setup | {"guidance": teacher.options.get("guidance")}
 
 
 def _sampled_as(teacher: ModelSource, row: Row) -> Row:
     """If a row names the students' teacher itself, it takes the teacher's Euler steps, and so is measured once."""
-    names_it = row.source.spec == teacher.spec and not (row.source.sampling.stated or teacher.sampling.lora)
+    names_it = row.source.spec == teacher.spec and not (row.source.options.keys() & SAMPLING_KEYS or teacher.loras)
     return _with_euler_steps(row) if names_it and _is_pipeline(row.source) else row
 
 
 def _with_euler_steps(row: Row) -> Row:
     """A pipeline with the steps of pdmd's training, which the untrained rows have too, unless it states a scheduler."""
-    if row.source.kind != PIPELINE or row.source.sampling.scheduler:
+    if row.source.kind != PIPELINE or row.source.options.get("scheduler"):
         return row
-    return row.changed(row.source.sampled_with(Sampling(scheduler=EULER)))
-
-
-def _at_size_of(student: LazyModel, teacher: Row) -> Row:
-    height, width = student.size
-    return teacher.changed(
-        teacher.source.with_options(height=height, width=width, frames=student.frames, fps=student.fps)
-    )
-
-
-def _note_unknown_guidance(teacher: ModelSource, model: LazyModel) -> None:
-    student = teacher.teacher_of
-    if student and "guidance" not in teacher.options and not run_of(student):
-        guidance = model.identity["guidance"]
-        log(f"{student.name} does not record its teacher's guidance: using {guidance}, or add --guidance W")
+    return row.matching(scheduler=EULER)
 
 
 def _describe(row: Row, memory: Memory, overrides: Overrides, untrained: Untrained | None) -> list[LazyModel]:
@@ -275,19 +256,16 @@ def _describe(row: Row, memory: Memory, overrides: Overrides, untrained: Untrain
         return memory.describe(Group(load, runs_user_code=row.source.kind in (FUNCTION, LOADED, MODULE)))
 
 
-def _load_in_memory(source: InMemory, compute: Compute) -> Model:
-    from pdmd.sample import load_model
-
-    if source.options:
-        raise OptionError(f"{source.name} is handed in ready to sample, so it takes no {' or '.join(source.options)}")
-    return load_model(source.model, compute=compute) if source.kind == FUNCTION else source.model
-
-
 def _load(row: Row, compute: Compute, untrained: Untrained | None) -> list[Model]:
-    from pdmd.sample import load_source
+    from pdmd.sample import load_model, load_source
 
     source = row.source
-    model = _load_in_memory(source, compute) if isinstance(source, InMemory) else load_source(source, compute)
+    if not isinstance(source, InMemory):
+        model = load_source(source, compute)
+    elif source.options:
+        raise OptionError(f"{source.name} is handed in ready to sample, so it takes no {' or '.join(source.options)}")
+    else:
+        model = load_model(source.model, compute=compute) if source.kind == FUNCTION else source.model
     model.name = row.name or model.name
     with sampling_modes():
         models = _sweep(model, row.sweep)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from dataclasses import replace
 
 from torch import Tensor
 
 from pdmd.errors import OptionError
 from pdmd.sample import WARM_UP_STEPS, Guided, expert_flow
 from pdmd.teachers import Cond, expert_at
+from pdmd.teachers.sources.sampling_record import SamplingRecord
 
 from .report.terminal import log
 from .sets.ladder import rung
@@ -23,8 +24,8 @@ class Unguided(Guided):
     """The teacher's Euler steps without CFG. That is what a student samples before its first update."""
 
     @property
-    def identity(self) -> dict[str, Any]:
-        return super().identity | {"guidance": 1.0}
+    def record(self) -> SamplingRecord:
+        return replace(super().record, guidance=1.0)
 
     @property
     def network_calls(self) -> int:
@@ -67,7 +68,7 @@ def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence
             of_solver = [rung(teacher, solver, steps) for steps in guided_steps]
         for row in of_solver:
             row.name, row.untrained = f"{teacher.name}-{solver}-{row.network_calls}-calls", True
-            row.prompt_suffix = teacher.prompt_suffix
+            row.resolved = replace(row.resolved, prompt_suffix=teacher.resolved.prompt_suffix)
         rows += of_solver
     return rows
 

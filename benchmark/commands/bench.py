@@ -191,7 +191,7 @@ def _find_models(options: Options, call: Call, teacher: ModelSource | None) -> l
                 f"{source.name} makes samples of the shape {source.module.shape}, but every metric needs pictures; "
                 "give its FlowModel a to_pixels"
             )
-    has_teacher = options.lora or any(source.student or source.alias_of or source.sampling.lora for source in sources)
+    has_teacher = options.lora or any(source.student or source.alias_of or source.loras for source in sources)
     if options.with_teacher and not has_teacher:
         raise UserError(
             "--with-teacher needs a student, or a base with a LoRA; for any other model, name its teacher first: "

@@ -11,6 +11,8 @@ from typing import Any
 from pdmd.errors import UserError, first_line
 from pdmd.io.files import name_on_disk, parse_json, refuse_pointers, relative_path, write_text
 from pdmd.io.strict import CountOr0, read
+from pdmd.teachers.interface import AS_PIPELINE
+from pdmd.teachers.sources.sampling_record import SamplingRecord
 
 from .. import stats
 from ..metrics.common.spec import Direction
@@ -88,6 +90,13 @@ class Result:
     def units(self) -> str:
         """The word for what the metrics' n counts."""
         return "prompts" if self.has_prompts else "groups of samples"
+
+    @property
+    def sampling(self) -> SamplingRecord:
+        """Empty for other programs' files. Version 0.4.0 recorded no noise, but left it to each pipeline it called."""
+        identity = self.generation.get("model", {})
+        stored = {key: identity.get(key) for key in ("sampler", "steps", "shift", "guidance")}
+        return SamplingRecord(**stored, noise=self.generation.get("noise", AS_PIPELINE if "call" in identity else None))
 
     @property
     def speed(self) -> Speed | None:

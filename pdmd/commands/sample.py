@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -12,15 +13,7 @@ from pdmd.errors import UserError, check_number, visible, warn
 from pdmd.io.files import check_place, write_bytes
 from pdmd.io.markers import SAMPLE
 from pdmd.io.outputs import keeping_earlier
-from pdmd.teachers.sources.sampling import (
-    HEIGHT_HELP,
-    LORA_HELP,
-    SCHEDULER_HELP,
-    STRENGTHS,
-    WIDTH_HELP,
-    Sampling,
-    check_sides,
-)
+from pdmd.teachers.sources.sampling import HEIGHT_HELP, LORA_HELP, SCHEDULER_HELP, STRENGTHS, WIDTH_HELP, check_sides
 
 if TYPE_CHECKING:
     from pdmd.flow_model import FlowModel
@@ -84,9 +77,9 @@ def sample(
         if not file.exists():
             raise UserError(f"--image {file} does not exist")
     module = _own_module(teacher)
-    source = find_trained(model, device, module=module).sampled_with(Sampling(lora, lora_strength, scheduler))
-    source = source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt)
-    source = source.with_options(height=height, width=width)
+    source = find_trained(model, device, module=module)
+    source = source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt, scheduler=scheduler)
+    source = source.with_options(height=height, width=width, lora=lora, lora_strength=lora_strength)
     unconditional = source.kind == UNCONDITIONAL
     seeds = seed or list(range(SHEET_SAMPLES if unconditional else 1))
     takes_prompts = bool(source.module.condition) if source.module else source.takes_prompts
@@ -116,11 +109,11 @@ def sample(
     path = _output_path(loaded, prompt, image, frames, len(seeds), out)
     images = [_read_references(image)] * len(seeds) if image else None
     if source.takes_prompts:
-        announce(f"{loaded.name}: {getattr(loaded, 'sampling', '')}")
         for warning in unread_text(loaded, [("--prompt", prompt)]):
             warn(warning)
     if images and isinstance(loaded, Sampler):
         _follow_shape(loaded.teacher, source, images[0])
+    print(visible(f"{loaded.name}: {getattr(loaded, 'sampling', '')}"), file=sys.stderr)
     if source.kind == MIXTURE and not seed:
         from pdmd.sample.modes import plot_samples
 
@@ -190,7 +183,7 @@ def _follow_shape(teacher: Teacher, source: ModelSource, images: References) -> 
         size_is_set = bool(source.student.lora and source.settings.keys() & {"height", "width"})
     else:
         size_is_set = teacher.size_is_set
-    if teacher.edits and not (size_is_set or source.size_options):
+    if teacher.edits and not (size_is_set or source.options.keys() & {"height", "width"}):
         teacher.set_aspect_ratio(aspect_ratio(images))
 
 

@@ -16,7 +16,7 @@ from pdmd.memory.machine import GB, disk_room
 from pdmd.teachers import PIPELINE, UNCONDITIONAL, Compute
 from pdmd.teachers.sources.model_files import CARD
 from pdmd.teachers.sources.names import ModelSource, check_name, find_model
-from pdmd.teachers.sources.sampling import EULER, Sampling
+from pdmd.teachers.sources.sampling import EULER
 from pdmd.train.trained import find_trained
 
 if TYPE_CHECKING:
@@ -73,9 +73,9 @@ def export(
         from pdmd.sample import Sampler, load_source
 
         if source.kind == PIPELINE and not source.student:
-            if source.sampling.scheduler not in (None, EULER):
+            if source.options.get("scheduler", EULER) != EULER:
                 raise UserError(f"ONNX graphs take Euler steps; remove the scheduler from {source.name}/pdmd.json")
-            source = source.sampled_with(Sampling(scheduler=EULER))
+            source = source.with_options(scheduler=EULER)
         sampler = load_source(source, replace(compute, dtype="float32"))
         assert isinstance(sampler, Sampler)
         with whole_folder(to) as folder:

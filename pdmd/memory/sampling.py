@@ -8,7 +8,7 @@ from pdmd.errors import visible, warn
 from pdmd.io.modes import ordinary_modes
 from pdmd.memory.machine import HOUR, SHORT_RUN_FLOPS, duration, speed
 from pdmd.memory.sizes import Size, read_size
-from pdmd.sample.foreign.words import guides
+from pdmd.teachers.sources.sampling_record import guides
 
 #: Frames of a clip for each frame of its latent, after the first.
 FRAMES_PER_LATENT = 4
@@ -23,7 +23,7 @@ def outlook(model: Any, samples: int, frames: int | None) -> str:
         return ""
     identity, latent_frames = model.identity, 1 + (size.frames - 1) // FRAMES_PER_LATENT
     length = (1 + ((frames or size.frames) - 1) // FRAMES_PER_LATENT) / latent_frames
-    passes = identity["steps"] * (2 if size.guided and guides(identity["guidance"]) else 1)
+    passes = model.record.steps * (2 if size.guided and guides(model.record.guidance) else 1)
     flops, device = samples * passes * size.forward_flops(length), identity.get("device", "cpu")
     if flops < SHORT_RUN_FLOPS:
         return ""
@@ -38,6 +38,7 @@ def _size_of(model: Any) -> Size | None:
         resized = getattr(model.teacher, "resized", {})
         return read_size(source, warn, {**model.identity.get("settings", {}), **resized})
     if source := getattr(model, "source", None):
+        options = model.record.options("guidance", "height", "width")
         # Some pipelines run fine, although their cost cannot be estimated.
-        return read_size(source, lambda reason: None, source.options)
+        return read_size(source, lambda reason: None, {**model.record.overrides, **options})
     return None

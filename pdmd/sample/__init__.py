@@ -1,6 +1,7 @@
 """Sampling, for `pdmd sample`, for the benchmark and for programs. Start at load.py.
 
 load.py       loads any model by its name
+resolve.py    decides how it is sampled, from all sources of settings
 samplers.py   a teacher with CFG in many steps, a student in a few
 foreign/      the models that pdmd did not train, as their official implementations sample them
 stopwatch.py  times the text encoder, the denoising steps and the decoder

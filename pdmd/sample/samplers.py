@@ -5,6 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from typing import Any, Protocol
 
 import numpy as np
@@ -18,7 +19,6 @@ from pdmd.io.checksums import json_sha256
 from pdmd.io.modes import ordinary_modes, sampling_modes
 from pdmd.io.progress import Update
 from pdmd.regression import SHRINK, along_path, predict_and_correct
-from pdmd.sample.foreign.words import OFFLOADED, sampling_in_words
 from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, References, Teacher
 from pdmd.teachers.families.module import ModuleTeacher
@@ -26,9 +26,12 @@ from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha
 from pdmd.teachers.interface import CONFIGURATION, TokenLimit
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.teachers.solvers import expert_flow, guided_flow, noise
+from pdmd.teachers.sources.sampling import EULER
+from pdmd.teachers.sources.sampling_record import SamplingRecord, in_words
 
 #: A teacher warms up with this many steps: all of them could take minutes.
 WARM_UP_STEPS = 2
+OFFLOADED = "{name} does not fit on {device}, so its idle parts are offloaded, which takes time"
 
 
 class Model(Protocol):
@@ -69,8 +72,7 @@ class Sampler(ABC):
 
     progress: Update | None = None
     stopwatch: Stopwatch | None = None
-    #: Text that is appended to each prompt.
-    prompt_suffix = ""
+    resolved = SamplingRecord(EULER)
 
     def __init__(self, teacher: Teacher, name: str) -> None:
         self.teacher, self.name = teacher, name
@@ -86,19 +88,19 @@ class Sampler(ABC):
         """What identifies the weights and the way of sampling."""
 
     @property
+    def record(self) -> SamplingRecord:
+        """What was `resolved`, completed by the loaded teacher."""
+        noise_order = self.noise_order if self.teacher.kind == PIPELINE else None
+        return replace(self.resolved, height=self.size[0], width=self.size[1], noise=noise_order)
+
+    @property
     def sampling(self) -> str:
-        """Its solver, steps and guidance, in words."""
-        identity = self.identity
-        return sampling_in_words(identity["sampler"].capitalize(), identity["steps"], identity["guidance"])
+        return in_words(self.record)
 
     @property
     def size(self) -> tuple[int, int]:
         """The height and width of its samples."""
         return self.teacher.size
-
-    @property
-    def negative_prompt(self) -> str:
-        return ""
 
     def token_limits(self) -> list[TokenLimit]:
         return self.teacher.token_limits()
@@ -193,7 +195,8 @@ class Sampler(ABC):
             self.teacher.encode_ahead([self._with_suffix(batch) for batch in batches])
 
     def _with_suffix(self, prompts: Sequence[str]) -> Sequence[str]:
-        return [prompt + self.prompt_suffix for prompt in prompts] if self.prompt_suffix else prompts
+        suffix = self.resolved.prompt_suffix
+        return [prompt + suffix for prompt in prompts] if suffix else prompts
 
     @sampling_modes()
     @torch.no_grad()
@@ -219,8 +222,6 @@ class Guided(Sampler):
     steps, as the rival of a student."""
 
     untrained = False
-    #: The noise levels of the student whose LoRA is merged into the teacher. It takes them if it has as many steps.
-    student_grid: Sequence[float] = ()
 
     def __init__(self, teacher: Teacher, steps: int | None = None, compute: Compute | None = None) -> None:
         super().__init__(teacher, teacher.name)
@@ -228,34 +229,29 @@ class Guided(Sampler):
         self.steps = steps or teacher.steps
 
     @property
-    def identity(self) -> dict[str, Any]:
+    def record(self) -> SamplingRecord:
         teacher = self.teacher
-        sampler = {"sampler": "euler", "steps": self.steps, "shift": teacher.shift, "guidance": teacher.guidance}
-        stated: dict[str, Any] = {"untrained": self.untrained, "prompt_suffix": self.prompt_suffix}
-        stated["first_sample"] = teacher.first_sample
-        if self._follows_student(self.steps):
-            stated["grid"] = list(self.student_grid)
-        stated = {key: value for key, value in stated.items() if value}
-        return teacher.identity() | sampler | self.compute.stated_with(teacher.identity()) | stated
+        record = replace(super().record, steps=self.steps, shift=teacher.shift, grid=self._student_grid(self.steps))
+        return replace(record, guidance=teacher.guidance, negative_prompt=teacher.negative_prompt)
 
     @property
-    def negative_prompt(self) -> str:
-        return self.teacher.negative_prompt
+    def identity(self) -> dict[str, Any]:
+        weights, record = self.teacher.identity(), self.record
+        sampler = record.values("sampler", "steps", "shift", "guidance")
+        stated = {"untrained": self.untrained, "first_sample": self.teacher.first_sample}
+        stated |= record.values("prompt_suffix", "grid")
+        stated = {key: value for key, value in stated.items() if value}
+        return weights | sampler | self.compute.stated_with(weights) | stated
 
     def with_steps(self, steps: int) -> Guided:
         """The teacher with another number of Euler steps, on the same networks."""
         model = Guided(self.teacher, steps, self.compute)
-        model.prompt_suffix, model.student_grid = self.prompt_suffix, self.student_grid
+        model.resolved = self.resolved.with_steps(steps)
         return model
 
-    def follow_student(self, grid: Sequence[float], boundaries: Sequence[float]) -> None:
-        """Take the steps of the student whose LoRA is merged into the teacher, and change experts where it does."""
-        self.student_grid = grid
-        if len(boundaries) == len(self.teacher.bounds):
-            self.teacher.bounds = list(boundaries)
-
-    def _follows_student(self, steps: int) -> bool:
-        return len(self.student_grid) == steps + 1
+    def _student_grid(self, steps: int) -> Sequence[float] | None:
+        """The noise levels of the student whose LoRA is merged into the teacher, if it has this many steps."""
+        return self.resolved.grid if len(self.resolved.grid or ()) == steps + 1 else None
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         return self._euler_steps(x, cond, self.steps, self.progress)
@@ -264,7 +260,7 @@ class Guided(Sampler):
         return self._euler_steps(x, cond, min(WARM_UP_STEPS, self.steps))
 
     def _euler_steps(self, z: Tensor, cond: Cond, steps: int, progress: Update | None = None) -> Tensor:
-        grid = self.student_grid if self._follows_student(steps) else self.teacher.grid(steps)
+        grid = self._student_grid(steps) or self.teacher.grid(steps)
         return guided_flow(self.teacher, self.teacher.from_noise(z, grid[0]), cond, grid, True, progress)
 
     @property
@@ -281,11 +277,11 @@ class PredictorCorrector(Guided):
         self, teacher: Teacher, steps: int, compute: Compute | None = None, shrink: float | None = SHRINK
     ) -> None:
         super().__init__(teacher, steps, compute)
-        self.shrink = shrink
+        self.resolved, self.shrink = SamplingRecord("predictor-corrector"), shrink
 
     @property
     def identity(self) -> dict[str, Any]:
-        return super().identity | {"sampler": "predictor-corrector", "shrink": self.shrink}
+        return super().identity | {"shrink": self.shrink}
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         if self.shrink is None:
@@ -338,8 +334,12 @@ class Student(Sampler):
         return json_sha256(states)
 
     @property
+    def record(self) -> SamplingRecord:
+        return replace(super().record, steps=len(self.expert_of_step), grid=list(self.grid), guidance=1.0)
+
+    @property
     def identity(self) -> dict[str, Any]:
-        sampler = {"sampler": "euler", "steps": len(self.expert_of_step), "grid": list(self.grid), "guidance": 1.0}
+        sampler = self.record.values("sampler", "steps", "grid", "guidance")
         sha256 = self._loaded_sha256 and self._experts_sha256()
         return self._identity | sampler | ({} if sha256 == self._loaded_sha256 else {"changed_in_memory": sha256})
 
@@ -360,5 +360,6 @@ class Student(Sampler):
 def unread_text(model: Model, prompts: Sequence[tuple[str, str]]) -> list[str]:
     """Warnings about the prompts that a model cuts, or that have a web UI's weights. Each prompt comes after its place,
     such as "prompt m003"."""
+    record = getattr(model, "record", model)
     limits = model.token_limits() if hasattr(model, "token_limits") else []
-    return prompt_warnings(prompts, limits, getattr(model, "negative_prompt", ""))
+    return prompt_warnings(prompts, limits, getattr(record, "negative_prompt", None) or "")

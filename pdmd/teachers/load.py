@@ -78,16 +78,14 @@ def load_teacher(
 
 def check_sampling_keys(source: ModelSource) -> None:
     """Name the keys of a pdmd.json that a teacher does not follow. Raises UserError if it would be another model."""
-    if source.sampling.lora:
+    if source.loras:
         raise UserError(
             f"{source.name} has a LoRA that only pdmd sample and pdmd bench merge; to train on it, give its base as "
             "the teacher, and --set teacher_lora=FILE"
         )
     if source.files.is_modular:
         raise UserError(f"{source.name} is a modular pipeline, which cannot be a teacher; give its standard pipeline")
-    unused = list(source.sampling.stated)
-    if source.sampling.scheduler == EULER:  # training takes these steps anyway
-        unused.remove("scheduler")
+    unused = [key for key, value in source.options.items() if (key, value) != ("scheduler", EULER)]
     if unused:
         warn(f"as a teacher, {source.name} takes Euler steps, without the {' and '.join(unused)} of its pdmd.json")
 

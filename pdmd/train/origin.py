@@ -6,7 +6,6 @@ checksums, so its teacher is looked for on the hub, in the working folder, and b
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
@@ -16,10 +15,11 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.io.hub import HUB_ID
 from pdmd.teachers import EMBEDDED, PIPELINE, Guidance, Teacher
-from pdmd.teachers.sources.model_files import STUDENT_FILE, recorded_overrides
+from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
+from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile, recorded_overrides
 from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource, find_model, of_module, relocated, run_of_checkpoint
 from pdmd.teachers.sources.public_students import recognised
-from pdmd.teachers.sources.sampling import EULER, Sampling
+from pdmd.teachers.sources.sampling import EULER, Layer, Origin
 from pdmd.train.run_config import read_config
 
 #: The settings that a base shares with a model that is built on it, so that their samples can be compared.
@@ -32,24 +32,15 @@ def origin_of(source: ModelSource) -> ModelSource:
     if not source.student:
         return _base_of(source)
     if source.module:
-        return _module_of(source)
+        guidance = Layer(Origin.TRAINING, source.student.teacher).only("guidance", "negative_prompt")
+        return replace(of_module(source.module), settings=source.settings, layers=(guidance,), teacher_of=source)
     try:
-        run = run_of(source)
-        teacher = _teacher_in_run(source, run) if run else _recorded_teacher(source)
+        teacher = _teacher_of(source, source.student)
     except (AttributeError, TypeError, ValueError) as error:
         raise UserError(f"{source.folder / STUDENT_FILE} is damaged; export or train the student again") from error
     if teacher.kind != PIPELINE:  # it has no settings
-        return replace(teacher, sampling=Sampling(), options={}, teacher_of=None)
+        return replace(teacher, layers=(), teacher_of=None)
     return teacher
-
-
-def _module_of(source: ModelSource) -> ModelSource:
-    """The module that a student was distilled from, with the CFG of its training."""
-    assert source.student
-    assert source.module
-    recorded = source.student.teacher
-    teacher = replace(of_module(source.module), settings=source.settings, teacher_of=source)
-    return teacher.with_options(guidance=recorded.get("guidance"), negative_prompt=recorded.get("negative_prompt"))
 
 
 def run_of(source: ModelSource) -> Path | None:
@@ -60,57 +51,41 @@ def run_of(source: ModelSource) -> Path | None:
     return run if (run / "config.json").is_file() and (run / "metrics.jsonl").is_file() else None
 
 
-def _teacher_in_run(source: ModelSource, run: Path) -> ModelSource:
-    assert source.student
-    config, _ = read_config(run)
-    teacher = _teacher(source, config.teacher, config.lora_files, config.teacher_lora_strength)
-    teacher = teacher.with_options(guidance=config.guidance_weights, negative_prompt=config.negative_prompt)
-    return teacher.with_options(guidance=_guidance(source.student.teacher.get("guidance")))
-
-
-def _recorded_teacher(source: ModelSource) -> ModelSource:
-    assert source.student
-    recorded = source.student.teacher
-    fine_tune, negative_prompt = recorded.get("fine_tune") or {}, recorded.get("negative_prompt")
-    files = [_find_lora(name, checksum, source) for name, checksum in fine_tune.get("files", {}).items()]
-    teacher = _teacher(source, _find_teacher(source), files, float(fine_tune.get("strength", 1.0)))
-    teacher = replace(teacher, overrides={**teacher.overrides, **recorded_overrides(source.student)})
-    return teacher.with_options(
-        guidance=_guidance(recorded.get("guidance")),
-        negative_prompt=None if negative_prompt is None else str(negative_prompt),
-    )
-
-
-def _teacher(source: ModelSource, name: str, lora: Sequence[str], strength: float) -> ModelSource:
-    """The teacher with this name and fine-tune, at the commit of its student `source`, with the steps of training."""
-    assert source.student
+def _teacher_of(source: ModelSource, student: StudentFile) -> ModelSource:
+    """The teacher at its student's commit, with the fine-tune, the CFG and the Euler steps of training."""
+    recorded = student.teacher
+    if run := run_of(source):
+        config, _ = read_config(run)
+        name, loras, strength = config.teacher, list(config.lora_files), config.teacher_lora_strength
+        guidance, negative_prompt = _guidance(recorded.get("guidance"), config.guidance_weights), config.negative_prompt
+    else:
+        fine_tune = recorded.get("fine_tune") or {}
+        loras = [_find_lora(file, checksum, source) for file, checksum in fine_tune.get("files", {}).items()]
+        name, strength = _find_teacher(source), float(fine_tune.get("strength", 1.0))
+        guidance, negative_prompt = _guidance(recorded.get("guidance")), recorded.get("negative_prompt")
     try:
-        teacher = find_model(name, source.student.teacher_pin)
+        teacher = find_model(name, student.teacher_pin)
     except UserError as error:
         raise type(error)(f"cannot load the teacher of {source.name}: {error}") from error
-    sampling = Sampling(lora or None, strength if lora else None, EULER)
-    return replace(teacher, sampling=sampling, teacher_of=source)
+    overrides = teacher.overrides if run else {**teacher.overrides, **recorded_overrides(student)}
+    merged_loras = Layer(Origin.TRAINING, {"lora": loras, "lora_strength": strength} if loras else {})
+    teacher = replace(teacher, overrides=overrides, layers=(merged_loras,), teacher_of=source)
+    negative_prompt = None if negative_prompt is None else str(negative_prompt)
+    return teacher.with_options(Origin.TRAINING, scheduler=EULER, guidance=guidance, negative_prompt=negative_prompt)
 
 
 def _base_of(source: ModelSource) -> ModelSource:
     """The base at the size of the model that is built on it, and with the same prompts."""
     model = source.alias_of or source
     shared = {key: value for key, value in source.overrides.items() if key in SHARED_WITH_BASE}
-    if size := _size_in_call(source.overrides):
+    call = source.overrides.get("call") or {}
+    if size := {name: value for name, value in call.items() if name in ("height", "width", *LENGTH_ARGUMENTS)}:
         shared["call"] = {**(model.settings.get("call") or {}), **size}
-    public = recognised(model.name, model.files.class_name, source.sampling)
-    prompts = public.sampling.changed_by(source.sampling) if public else source.sampling
-    sampling = replace(model.sampling, lora=None, lora_strength=None, prompt_suffix=prompts.prompt_suffix)
-    sampling = sampling.changed_by(Sampling(noise=source.sampling.noise))
-    base = replace(model, student=None, alias_of=model, overrides=shared, sampling=sampling)
-    return replace(base, options=source.size_options)
-
-
-def _size_in_call(settings: Mapping[str, Any]) -> dict[str, Any]:
-    from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
-
-    call = settings.get("call") or {}
-    return {name: value for name, value in call.items() if name in ("height", "width", *LENGTH_ARGUMENTS)}
+    public = recognised(model.name, model.files.class_name, source.loras)
+    layers = [layer.only("scheduler", "timesteps") for layer in model.layers]
+    layers += [layer.only("prompt_suffix") for layer in public.layers] if public else []
+    layers += [layer.only("prompt_suffix", "noise", *SIZE_KEYS) for layer in source.layers]
+    return replace(model, student=None, alias_of=model, overrides=shared, layers=tuple(layers))
 
 
 def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
@@ -123,7 +98,7 @@ def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
     if all(keys.get("sha256") != checksum for keys in chain([identity], teacher.earlier_identities())):
         changed = origin.name
     elif not _same_adapters(recorded.get("fine_tune") or {}, identity.get("fine_tune") or {}):
-        changed = ", ".join(origin.sampling.lora_names) or "the fine-tune"
+        changed = ", ".join(origin.loras) or "the fine-tune"
     else:
         return
     raise UserError(
@@ -139,9 +114,9 @@ def _same_adapters(then: dict[str, Any], now: dict[str, Any]) -> bool:
     return list(then.get("files", {}).values()) == list(now.get("files", {}).values())
 
 
-def _guidance(recorded: Any) -> Guidance | None:
+def _guidance(recorded: Any, default: Guidance | None = None) -> Guidance | None:
     if recorded is None:
-        return None
+        return default
     return tuple(map(float, recorded)) if isinstance(recorded, list) else float(recorded)
 
 

@@ -2,6 +2,7 @@
 
 import gc
 import json
+import re
 import shutil
 import weakref
 from pathlib import Path
@@ -55,8 +56,8 @@ def test_a_lora_at_two_strengths_beside_its_base(sd, bench, tmp_path, capfd):
     options = "--lora=fast", "--lora-strength=0.5", "--lora-strength=1", "--steps=2", "--guidance=1", "--with-teacher"
     out = bench("diversity", "--model", sd, *options)
     said = capfd.readouterr().out
-    assert "sd: DDIMScheduler, 3 steps, guidance 2" in said
-    assert "sd-fast-strength-0.5: DDIMScheduler, 2 steps, no guidance" in said
+    assert re.search("sd: DDIMScheduler.*; 3 steps, guidance 2", said)
+    assert re.search("sd-fast-strength-0.5: DDIMScheduler.*; 2 steps, no guidance", said)
     assert largest_gap(out / "sd", called(pipeline, **IMAGE, num_inference_steps=3, guidance_scale=2)) <= 1
     assert result_of(out / "sd")["provenance"]["speed"]["network_calls"] == 6
     pipeline.load_lora_weights(lora)

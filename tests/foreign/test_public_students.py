@@ -11,7 +11,7 @@ import torch
 
 from pdmd.sample import load_model
 from pdmd.teachers.sources.public_students import PUBLIC_STUDENTS, SDXL, needs_few_steps, recognised, student_of
-from pdmd.teachers.sources.sampling import Sampling, short_name
+from pdmd.teachers.sources.sampling import short_name
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.hub import serving
 
@@ -192,23 +192,24 @@ def test_what_the_user_states_replaces_the_makers_settings(tmp_path):
     lora = write_lora(tmp_path / "dmd2_sdxl_4step_lora.safetensors", load(base).unet, "unet")
     assert load_model(str(base), lora=str(lora)).identity["timesteps"] == [999, 749, 499, 249]
     fewer = load_model(str(base), steps=2, guidance=1.5, lora=str(lora))
-    assert fewer.sampling == "LCMScheduler, 2 steps, guidance 1.5"
+    assert fewer.sampling.startswith("LCMScheduler (official settings); 2 steps, guidance 1.5")
     assert "timesteps" not in fewer.identity
     one_step = write_settings(tmp_path / "one", base="../sdxl", lora=f"../{lora.name}", timesteps=[399])
-    assert load_model(str(one_step)).sampling == "LCMScheduler, 1 step, no guidance"
+    record = load_model(str(one_step)).record
+    assert (record.sampler, record.steps, record.guidance) == ("LCMScheduler", 1, 0)
 
 
 def test_files_in_the_hubs_cache_are_known_by_their_repository():
     lora = "hub/models--latent-consistency--lcm-lora-sdxl/snapshots/0a1b/pytorch_lora_weights.safetensors"
-    assert recognised("sdxl", "", Sampling(lora)).sampling.scheduler == "LCMScheduler"
+    assert recognised("sdxl", "", [lora]).settings["scheduler"] == "LCMScheduler"
     assert short_name(lora) == "lcm-lora-sdxl"
-    assert recognised("hub/models--stabilityai--sdxl-turbo/snapshots/0a1b", "", Sampling()).settings["steps"] == 1
+    assert recognised("hub/models--stabilityai--sdxl-turbo/snapshots/0a1b", "", []).settings["steps"] == 1
     assert needs_few_steps("hub/models--somebody--dream-lightning/snapshots/0a1b")
 
 
 def test_one_table_knows_each_student_and_its_base():
     """The advice before a run, and the warning against a teacher that is distilled already, both read it."""
-    names = [name for student in PUBLIC_STUDENTS for name in student.sampling.lora_names or [student.hub_id]]
+    names = [name for student in PUBLIC_STUDENTS for name in student.loras or [student.hub_id]]
     assert [name for name in names if not needs_few_steps(name)] == []
     assert student_of(WAN).as_options == "lightx2v/Wan2.2-Lightning"
     of_images = student_of("Wan-AI/Wan2.2-I2V-A14B-Diffusers").as_options.split()

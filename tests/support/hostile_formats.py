@@ -19,13 +19,12 @@ from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.suites import get_suite, parse_prompts
 from pdmd.config import Config, make_config
 from pdmd.prompt_files.prompt_file import read_rows
-from pdmd.teachers.sources.model_files import Settings, read_settings, read_student
+from pdmd.teachers.sources.model_files import read_overrides, read_student
 from pdmd.train.prompt_images import image_files
 from pdmd.train.run import Run
 from tests.support.hostile_inputs import image_file, weight_files
 
 FOLDER = Path(tempfile.mkdtemp())
-DEFAULT_SETTINGS = Settings("open", 5, 8, 32, 32, 3.0, 4)
 
 
 def json_lines(*rows: object) -> bytes:
@@ -125,7 +124,7 @@ FORMATS: dict[str, tuple[str, Callable[[Path], object], list[bytes]]] = {
         lambda path: read_student(path.parent),
         [json_lines(STUDENT), json_lines(STUDENT | {"lora": LORA})],
     ),
-    "settings": ("pdmd.json", lambda path: read_settings(path.parent, DEFAULT_SETTINGS), [json_lines(SETTINGS)]),
+    "settings": ("pdmd.json", lambda path: read_overrides(path.parent), [json_lines(SETTINGS)]),
     "safetensors": ("w.safetensors", lambda path: weights.read(path, "raft"), [SAFETENSORS]),
     "pth": ("w.pth", lambda path: weights.read(path, "raft"), [PTH]),
     **{kind: (f"a.{kind}", media.read_video, [image_file(f".{kind}")]) for kind in STILLS},

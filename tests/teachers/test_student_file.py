@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pdmd.errors import UserError
-from pdmd.teachers.sources.model_files import FORMAT, Settings, StudentFile, read_settings, read_student
+from pdmd.teachers.sources.model_files import FORMAT, StudentFile, read_overrides, read_student
 from pdmd.version import __version__, is_newer
 
 #: All that 0.1.0 wrote.
@@ -51,17 +51,14 @@ def test_other_files_are_damaged(tmp_path, more: dict[str, Any]) -> None:
 def test_the_settings_beside_it_can_be_newer_too(tmp_path) -> None:
     (tmp_path / "pdmd.json").write_text('{"sampler": "x"}')
     with pytest.raises(UserError, match=NEWER):
-        read_settings(written(tmp_path, pdmd="99.0"), Settings("open", 5, 8, 32, 32, 3.0, 4))
-
-
-OWN = Settings("open", 5, 8, 32, 32, 3.0, 4)
+        read_overrides(written(tmp_path, pdmd="99.0"))
 
 
 def test_settings_take_whole_numbers_for_others(tmp_path) -> None:
     (tmp_path / "pdmd.json").write_text('{"guidance": [4, 3], "shift": 5}')
-    settings = read_settings(tmp_path, OWN)
-    assert (settings.guidance, settings.shift) == ([4.0, 3.0], 5.0)
-    assert type(settings.shift) is float
+    settings = read_overrides(tmp_path)
+    assert (settings["guidance"], settings["shift"]) == ([4.0, 3.0], 5.0)
+    assert type(settings["shift"]) is float
 
 
 @pytest.mark.parametrize(
@@ -75,7 +72,7 @@ def test_settings_take_whole_numbers_for_others(tmp_path) -> None:
 def test_a_mistake_in_the_settings_is_named_with_its_line(tmp_path, text: str, says: str) -> None:
     (tmp_path / "pdmd.json").write_text(text)
     with pytest.raises(UserError, match=says):
-        read_settings(tmp_path, OWN)
+        read_overrides(tmp_path)
 
 
 @pytest.mark.parametrize(("version", "newer"), [("0.1.0", False), (__version__, False), ("0.10", True), ("x", False)])

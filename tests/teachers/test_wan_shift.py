@@ -2,18 +2,17 @@
 
 import json
 from pathlib import Path
-from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 
 from pdmd.benchmark.compare.render.sampling import other_sampling
+from pdmd.benchmark.results.result import Result
 from pdmd.config import make_config
 from pdmd.sample import load_source
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.load_planned import planned_teacher
 from pdmd.teachers.sources.names import find_planned
-from pdmd.teachers.sources.sampling import Sampling
 from pdmd.train import loop
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
@@ -66,8 +65,9 @@ def test_a_released_run_keeps_its_shift(like_14b, tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("scheduler", [None, "euler"])
 def test_a_benchmark_takes_the_shift_of_its_size_and_names_that_of_an_earlier_baseline(like_14b, scheduler):
-    source = find_planned(str(like_14b)).sampled_with(Sampling(scheduler=scheduler))
+    source = find_planned(str(like_14b)).with_options(scheduler=scheduler)
     now = load_source(source.with_options(**LARGE)).identity
-    baseline, result = (SimpleNamespace(generation={"model": model}) for model in (now | {"shift": 3.0}, now))
+    models = now | {"shift": 3.0}, now
+    baseline, result = (Result(1, "motion", "wan", {"model": model}, {}, 0, (), (), {}) for model in models)
     assert other_sampling(baseline, result) == ["the time shifts differ: 5, and 3 for the base"]
     assert other_sampling(result, result) == []

@@ -163,9 +163,9 @@ def _had_metric(saved: SavedResult, metric: str) -> bool:
 
 
 def _origin(saved: SavedResult) -> ResultOrigin:
-    provenance, model = saved.result.provenance, saved.result.generation.get("model", {})
+    provenance, sampling = saved.result.provenance, saved.result.sampling
     git = provenance.get("git") or {}
-    settings = [f"{key} {model[key]}" for key in ("sampler", "steps", "guidance") if model.get(key) is not None]
+    settings = [f"{key} {value}" for key, value in sampling.values("sampler", "steps", "guidance").items()]
     return ResultOrigin(
         model=saved.result.model,
         path=str(saved.path),

@@ -67,12 +67,12 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
     than_now = "" if training.guidance is None else f" than {training.guidance:g}"
     keeps_motion = method in ("phased", "trajectory")
     lower_guidance = {f"train with a lower guidance{than_now}": was_guided}
-    more_steps = {"give it several steps, with --method phased": model.get("steps") == 1}
+    more_steps = {"give it several steps, with --method phased": student.sampling.steps == 1}
     return {
         STILL: {
             f"use --method phased or trajectory in place of {method or 'another method'}": not keeps_motion,
             "keep sgts, and add --set fake_samples=finished": method == "sgts" and not training.finished_rollouts,
-            "give it several steps, with --set steps=4": keeps_motion and model.get("steps") == 1,
+            "give it several steps, with --set steps=4": keeps_motion and student.sampling.steps == 1,
             f"train with a higher guidance{than_now}": has_prompts and keeps_motion,
             "if you already use one of these two, train with a higher guidance": has_prompts and method is None,
         },
@@ -86,7 +86,7 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
             "train longer, or with a higher lr": True,
         },
         BURNT: {
-            "sample the student without guidance": not is_by_pdmd and model.get("guidance") != 1,
+            "sample the student without guidance": not is_by_pdmd and student.sampling.guidance != 1,
             "take an earlier checkpoint": may_have_earlier,
             **lower_guidance,
         },

@@ -15,7 +15,7 @@ from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.load_pipeline import FAMILIES
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows
 from pdmd.teachers.runtime.lora import in_dtype
-from pdmd.teachers.sources.model_files import read_settings
+from pdmd.teachers.sources.names import find_planned
 from pdmd.teachers.sources.published import Blueprint
 
 #: Tokens of a prompt. Wan pads them to 512.
@@ -70,7 +70,7 @@ def blank_teacher(spec: str, blueprint: Blueprint, compute: Compute) -> Pipeline
         **second,
         **blueprint.options,
     )
-    teacher = family(pipeline, spec, Path(spec), read_settings(Path(spec), family.defaults(pipeline)))
+    teacher = family(pipeline, spec, Path(spec), family.settings_for(pipeline, find_planned(spec).settings))
     teacher.embeddings = _Embeddings({"embeds": torch.zeros(TOKENS, pipeline.transformer.config[family.text_width])})
     teacher.run_as(compute)
     return teacher

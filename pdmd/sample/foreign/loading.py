@@ -15,7 +15,7 @@ from torch.utils._pytree import tree_map, tree_map_only
 from pdmd.errors import UserError, explained, warn, without_logged_warnings
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.sample.foreign import modular
-from pdmd.sample.foreign.words import OFFLOADED
+from pdmd.sample.samplers import OFFLOADED
 from pdmd.teachers.families.stock.recording import in_float32
 from pdmd.teachers.families.stock.tiles import enable_tiles
 from pdmd.teachers.runtime.embeddings import load_encoder, model_class

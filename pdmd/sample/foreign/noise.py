@@ -18,17 +18,17 @@ from pdmd.teachers.families.stock.arguments import noise_order_of
 from pdmd.teachers.interface import AS_PIPELINE, AS_PIXELS, AS_TOKENS
 from pdmd.teachers.load_pipeline import own_family
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
-from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.sampling_record import SamplingRecord
 
 
-def noise_order(source: ModelSource, kind: Any, settings: Settings) -> str:
+def noise_order(source: ModelSource, kind: Any, record: SamplingRecord) -> str:
     """The order of the noise that a pipeline of the class `kind` starts from: that of its students. It keeps its own if
     the user says so, and if it mixes an image into its first latents."""
-    mixes_image = settings.image and (length_argument(kind) or "strength" in call_parameters(kind))
-    if source.sampling.noise or mixes_image or not hasattr(kind, "prepare_latents"):
+    mixes_image = record.image and (length_argument(kind) or "strength" in call_parameters(kind))
+    if record.noise or mixes_image or not hasattr(kind, "prepare_latents"):
         return AS_PIPELINE
-    family = own_family(source.pipeline, {})
+    family = own_family(source.pipeline, record.overrides)
     return family.noise_order if family else noise_order_of(kind)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +20,7 @@ from pdmd.io.modes import sampling_modes
 from pdmd.io.progress import Update
 from pdmd.media.pixels import as_pixels
 from pdmd.sample.foreign import modular
-from pdmd.sample.foreign.fastwan import FastWanPipeline, FastWanScheduler
+from pdmd.sample.foreign.fastwan import FastWanScheduler
 from pdmd.sample.foreign.loading import (
     convert_for_autoencoder,
     fill_modular_pipeline,
@@ -30,8 +30,7 @@ from pdmd.sample.foreign.loading import (
 )
 from pdmd.sample.foreign.meter import Meter
 from pdmd.sample.foreign.noise import noise_order, starting_from
-from pdmd.sample.foreign.schedulers import LEVELS, chosen_scheduler, fix_levels, scheduler_class
-from pdmd.sample.foreign.words import guides, sampling_in_words
+from pdmd.sample.foreign.schedulers import chosen_scheduler, fix_levels, scheduler_class
 from pdmd.sample.stopwatch import Stopwatch
 from pdmd.teachers import Compute, References, check_device
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT
@@ -41,12 +40,12 @@ from pdmd.teachers.fine_tune import identity_of, merge
 from pdmd.teachers.interface import AS_PIPELINE, CONFIGURATION, TokenLimit, each_image, only_image
 from pdmd.teachers.load_pipeline import hide_bars
 from pdmd.teachers.prompt_text import pipeline_limits
-from pdmd.teachers.sources.kinds import call_parameters, length_argument, pipeline_class
+from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 from pdmd.teachers.sources.names import ModelSource
-from pdmd.teachers.sources.public_students import FASTWAN
 from pdmd.teachers.sources.published import with_overrides
-from pdmd.teachers.sources.sampling import Sampling, lora_file
+from pdmd.teachers.sources.sampling import LEVELS, lora_file
+from pdmd.teachers.sources.sampling_record import SamplingRecord, guides, in_words
 
 #: The names of the parts that denoise.
 DENOISER = re.compile(r"(.+_)?(unet|transformer)(_\d)?")
@@ -55,26 +54,24 @@ DENOISER = re.compile(r"(.+_)?(unet|transformer)(_\d)?")
 GLOBAL_SEED_MASK = 0x5EED_5EED
 #: The steps that SANA-Sprint's default `intermediate_timesteps` is for.
 SPRINT_STEPS = 2
+#: The fields of a record that a pipeline has defaults for.
+SETTINGS = tuple(field.name for field in fields(Settings) if field.name != "base")
 
 
 @dataclass
 class PipelineModel:
-    """A loaded pipeline with its settings.
+    """A loaded pipeline with its complete `record`.
 
     weights        what identifies its weights and its scheduler's options
-    levels         its fixed `timesteps` or `sigmas`, if it has any
-    noise_order    the order of its noise, as in `Teacher`
     network_calls  those of the last sample; None before it, and if the pipeline has no U-Net or transformer
     """
 
     pipeline: Any
     source: ModelSource
     name: str
-    settings: Settings
+    record: SamplingRecord
     compute: Compute
     weights: Mapping[str, Any]
-    levels: Mapping[str, Any] = field(default_factory=dict)
-    noise_order: str = AS_PIPELINE
     network_calls: int | None = None
     progress: Update | None = None
     stopwatch: Stopwatch | None = None
@@ -82,9 +79,11 @@ class PipelineModel:
     one_at_a_time = True
 
     def __post_init__(self) -> None:
-        kind, settings = type(self.pipeline), self.settings
+        kind, settings = type(self.pipeline), Settings(**self.record.values(*SETTINGS))
+        self.settings, self.levels = settings, self.record.values(*LEVELS)
+        self.sampling, self.noise_order = in_words(self.record), self.record.noise or AS_PIPELINE
+        self.size = settings.height, settings.width  # 0 where only the pipeline's call knows them
         self.device, self.pin = torch.device(self.compute.device), self.source.pin
-        self.prompt_suffix = self.source.sampling.prompt_suffix or ""
         self.domain, self.fps, self.first_frames = settings.domain, settings.fps, bool(settings.image)
         length = length_argument(kind)
         #: 0 if only the pipeline's call knows the length of its clips.
@@ -97,36 +96,17 @@ class PipelineModel:
 
     def with_steps(self, steps: int) -> PipelineModel:
         """The model with another number of steps, on the same networks."""
-        return replace(self, settings=replace(self.settings, steps=steps))
-
-    @property
-    def scheduler_name(self) -> str:
-        return type(self.pipeline.scheduler).__name__ if _has_scheduler(self.pipeline) else type(self.pipeline).__name__
+        return replace(self, record=self.record.with_steps(steps))
 
     @property
     def identity(self) -> dict[str, Any]:
-        sampler = {"sampler": self.scheduler_name, "steps": self.settings.steps, "guidance": self.settings.guidance}
-        texts = {"negative_prompt": self.negative_prompt, "prompt_suffix": self.prompt_suffix}
-        stated = {"shift": self.settings.shift, **texts, **self.levels}
+        sampler = self.record.values("sampler", "steps", "guidance")
+        stated = self.record.values("shift", "negative_prompt", "prompt_suffix", *LEVELS)
         stated = {key: value for key, value in stated.items() if value}
         if self.noise_order != AS_PIPELINE:
             stated["noise"] = self.noise_order
         identity = {**self.weights, **sampler, **stated, "call": self._arguments(None)}
         return identity | self.compute.stated_with(self.weights)
-
-    @property
-    def sampling(self) -> str:
-        """Its scheduler, steps and guidance, in words."""
-        return sampling_in_words(self.scheduler_name, self.settings.steps, self.settings.guidance)
-
-    @property
-    def size(self) -> tuple[int, int]:
-        """The height and width of its samples; 0 where only the pipeline's call knows them."""
-        return self.settings.height, self.settings.width
-
-    @property
-    def negative_prompt(self) -> str:
-        return self.settings.negative_prompt
 
     def token_limits(self) -> list[TokenLimit]:
         return pipeline_limits(self.pipeline, self._arguments(None))
@@ -212,7 +192,7 @@ class PipelineModel:
             self.progress(0, self.settings.steps)
             optional["callback_on_step_end"] = self._report_step
         call = {name: value for name, value in optional.items() if name in parameters}
-        call |= self._arguments(frames) | {"prompt": prompt + self.prompt_suffix}
+        call |= self._arguments(frames) | {"prompt": prompt + (self.record.prompt_suffix or "")}
         if images is not None:
             call["image"] = self._as_pil(images)
         with (
@@ -272,109 +252,81 @@ def _has_scheduler(pipeline: Any) -> bool:
     return getattr(pipeline, "scheduler", None) is not None
 
 
-def load_pipeline_model(source: ModelSource, compute: Compute) -> PipelineModel:
-    """Load a pipeline with all settings of its source.
+def load_pipeline_model(source: ModelSource, stated: SamplingRecord, compute: Compute) -> PipelineModel:
+    """Load a pipeline, and complete the `stated` record with its defaults.
 
     Raises UserError if it cannot be loaded, or if it cannot follow a setting. What the small files can show is refused
     before the weights are downloaded.
     """
     check_device(compute.device)
     hide_bars()
-    model, name, dtype = source.pipeline, Path(source.name).name, getattr(torch, compute.dtype)
-    pipeline, kind, sampling = None, pipeline_class(model.files.class_name), source.sampling
-    if model.files.is_modular:
-        pipeline = modular.empty_pipeline(model.files)
-        kind = type(pipeline)
-    elif source.public is FASTWAN:
-        kind = FastWanPipeline
-    keys, levels = _checked_keys(kind, name, model.settings, source.options, sampling)
-    if sampling.scheduler_config:
-        scheduler_class(sampling.scheduler_config)
-    lora_files = [str(lora_file(lora)) for lora in sampling.lora_names]
+    kind, name, dtype = stated.pipeline_class, Path(source.name).name, getattr(torch, compute.dtype)
+    _check_arguments(kind, name, stated)
+    lora_files = [str(lora_file(lora)) for lora in stated.lora]
 
-    files = model.downloaded().files
+    files = source.pipeline.downloaded().files
     weights = {"kind": "teacher", "family": kind.__name__, "path": str(files.path), "sha256": files.sha256}
-    if pipeline:
+    if files.is_modular:
+        pipeline = modular.empty_pipeline(files)
         weights["other_parts"] = fill_modular_pipeline(pipeline, files, dtype, source.name)
     else:
         pipeline = whole_pipeline(files, kind, dtype, source.name)
     identity: dict[str, Any] = {**weights, CONFIGURATION: files.configuration_sha256, **files.options}
     if convert_for_autoencoder(pipeline, dtype):
         identity["autoencoder"] = "float32"
-    settings = with_overrides(arguments.default_settings(pipeline), keys)
+    settings = with_overrides(arguments.default_settings(pipeline), stated.values(*SETTINGS))
     if lora_files:
-        merge(pipeline, denoisers(pipeline), lora_files, sampling.strength, name, settings)
-        identity["fine_tune"] = identity_of(lora_files, sampling.strength)
-    if sampling.scheduler_config:
-        identity["scheduler"] = sampling.scheduler_config
+        merge(pipeline, denoisers(pipeline), lora_files, stated.lora_strength, name, settings)
+        identity["fine_tune"] = identity_of(lora_files, stated.lora_strength)
 
-    if source.public is FASTWAN and not sampling.scheduler_config:
+    if stated.sampler == FastWanScheduler.__name__:
         settings, pipeline.scheduler = replace(settings, shift=0.0), FastWanScheduler()
-    _set_scheduler(pipeline, name, settings, sampling, levels)
-    settings = _set_guidance(pipeline, name, settings, keys)
+    _set_scheduler(pipeline, name, stated, settings.shift)
+    settings = _set_guidance(pipeline, name, stated, settings)
     pipeline.set_progress_bar_config(disable=True)
     move_to(pipeline, torch.device(compute.device), name)
     if any("audio" in part or "vocoder" in part for part in files.parts):
         warn(f"{name} also makes sound, which pdmd neither saves nor measures")
-    return PipelineModel(
-        pipeline, source, name, settings, compute, identity, levels, noise_order(source, kind, settings)
-    )
+    sampler = type(pipeline.scheduler if _has_scheduler(pipeline) else pipeline).__name__
+    record = replace(stated, sampler=sampler, **settings.stated)
+    record = replace(record, noise=noise_order(source, kind, record))
+    return PipelineModel(pipeline, source, name, record, compute, identity | record.values("scheduler"))
 
 
-def _checked_keys(
-    kind: Any, name: str, stated: Mapping[str, Any], options: Mapping[str, Any], sampling: Sampling
-) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The settings that replace a pipeline's defaults, and its fixed levels. Raises UserError for a setting that the
-    pipeline has no argument for."""
+def _check_arguments(kind: Any, name: str, stated: SamplingRecord) -> None:
+    """Raises UserError for a setting that the pipeline has no argument for, and for an unknown scheduler."""
     if "prompt" not in call_parameters(kind):
         raise UserError(f"{name}, a {kind.__name__}, takes no prompt; sample it with a function: --model mine.py:make")
-    call = dict(stated.get("call") or {})
-    levels = {key: call.pop(key) for key in LEVELS if key in call}
-    if sampling.timesteps:
-        levels = {"timesteps": list(sampling.timesteps)} | levels
-    for key, values in levels.items():
-        if not (isinstance(values, list) and values and all(isinstance(value, int | float) for value in values)):
-            raise UserError(f"{SETTINGS_FILE}: {key} must be a list of numbers, one for each step")
-    keys = arguments.with_call_unpacked(kind, {**stated, "call": call}, allowed=["eta"]) | dict(options)
-    for values in levels.values():
-        keys.setdefault("steps", len(values))
-    needed = {
-        "height": "height",
-        "width": "width",
-        "steps": "num_inference_steps",
-        "negative_prompt": "negative_prompt",
-    }
-    for key, argument in needed.items():
-        if keys.get(key) and argument not in call_parameters(kind):
-            where = "" if key in options else f" of {SETTINGS_FILE}"
+    for key, value in stated.values("height", "width", "steps", "negative_prompt").items():
+        if value and key not in arguments.argument_names(kind):
+            where = "" if stated.options(key) else f" of {SETTINGS_FILE}"
             raise OptionError(f"{name}: {kind.__name__} takes no {key.replace('_', ' ')}; leave it out{where}")
-    if keys.get("frames", 1) > 1 and not length_argument(kind):
+    if (stated.frames or 1) > 1 and not length_argument(kind):
         raise OptionError(f"{name}: {kind.__name__} makes single images; leave out frames")
-    if not keys.get("steps", 1):  # 0 stands for the default
-        del keys["steps"]
-    return keys, levels
+    if stated.scheduler:
+        scheduler_class(stated.scheduler)
 
 
-def _set_scheduler(pipeline: Any, name: str, settings: Settings, sampling: Sampling, levels: Mapping[str, Any]) -> None:
-    if not (sampling.scheduler_config or settings.shift or levels):
+def _set_scheduler(pipeline: Any, name: str, stated: SamplingRecord, shift: float) -> None:
+    levels = stated.values(*LEVELS)
+    if not (stated.scheduler or shift or levels):
         return
     if not _has_scheduler(pipeline):
         raise OptionError(f"{name} has no scheduler to change; remove scheduler, shift and timesteps")
     try:
         with explained("its scheduler cannot be made"), without_logged_warnings():  # about options of its own scheduler
-            pipeline.scheduler = chosen_scheduler(pipeline.scheduler, sampling.scheduler_config, settings.shift)
+            pipeline.scheduler = chosen_scheduler(pipeline.scheduler, stated.scheduler, shift)
         if levels.keys() - call_parameters(type(pipeline)).keys():
             fix_levels(pipeline.scheduler, levels)
     except UserError as error:
         raise UserError(f"{name}: {error}") from error
 
 
-def _set_guidance(pipeline: Any, name: str, settings: Settings, keys: Mapping[str, Any]) -> Settings:
-    """Give a pipeline's guider its weight, and name the `keys` that guidance leaves without effect. Returns the
-    settings without a negative prompt if there is no guidance."""
+def _set_guidance(pipeline: Any, name: str, stated: SamplingRecord, settings: Settings) -> Settings:
+    """Give a pipeline's guider its weight. Without guidance, the returned settings have no negative prompt."""
     if problem := arguments.lora_scale_problem(settings):
         raise OptionError(f"{name}: {problem}")
-    if "guidance" in keys and not isinstance(settings.guidance, Sequence):
+    if stated.guidance is not None and not isinstance(settings.guidance, Sequence):
         parts = arguments.stock_parts(pipeline, settings.guidance)
         if not parts and not arguments.guidance_argument(type(pipeline)) and guides(settings.guidance):
             raise OptionError(f"{name}: {type(pipeline).__name__} takes no guidance; leave it out")
@@ -382,6 +334,6 @@ def _set_guidance(pipeline: Any, name: str, settings: Settings, keys: Mapping[st
             setattr(pipeline, part, guider)
     if guides(settings.guidance):
         return settings
-    if keys.get("negative_prompt"):
+    if stated.negative_prompt:
         warn(f"{name} samples without guidance, so its negative prompt has no effect; set a guidance above 1")
     return replace(settings, negative_prompt="")

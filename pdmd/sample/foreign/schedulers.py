@@ -10,10 +10,7 @@ from typing import Any
 import diffusers
 
 from pdmd.errors import OptionError, UserError, suggest
-from pdmd.teachers.sources.sampling import EULER
-
-#: The arguments of a scheduler's `set_timesteps` that fix its noise levels.
-LEVELS = ("timesteps", "sigmas")
+from pdmd.teachers.sources.sampling import EULER, LEVELS
 
 
 def scheduler_class(stated: Mapping[str, Any]) -> Any:

@@ -9,6 +9,7 @@ headers.py          what a .safetensors file says about its scales and its train
 quantised.py        applies the scales of weights in eight bits
 lost_tensors.py     finds what the conversion of a checkpoint has left out
 sampling.py         the keys of a pdmd.json that only sampling follows, and LoRA files on the disk or the hub
+sampling_record.py  how a model is sampled, with the origin of each value
 student_header.py   what the LoRA file of a student says: its steps, and its transformer
 public_students.py  how the makers of published few-step models sample them
 published.py        the configurations and sampling settings of the published models

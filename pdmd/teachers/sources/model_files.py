@@ -5,15 +5,15 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass
 from itertools import pairwise
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 from pdmd.errors import UserError, first_line
 from pdmd.io.files import decode, parse_json
 from pdmd.io.strict import CountOr0, Range, check, read
-from pdmd.teachers.sources.sampling import Sampling, split_keys
+from pdmd.teachers.sources.sampling import STRENGTHS, located_loras
 from pdmd.version import __version__, is_newer
 
 STUDENT_FILE, SETTINGS_FILE = "student.json", "pdmd.json"
@@ -178,14 +178,23 @@ class Settings:
 
 
 @dataclass(frozen=True)
-class SettingsFile(Sampling, Settings):
-    """All keys of a pdmd.json."""
+class SettingsFile(Settings):
+    """All keys of a pdmd.json: the settings, and these SAMPLING_KEYS, which training does not follow.
 
+    lora           LoRA files that are merged into the model, on the disk or on the hub
+    lora_strength  the factor of their changes, or one for each file
+    scheduler      a scheduler of diffusers: its name, or its `_class_name` with options; or EULER
+    timesteps      the timesteps of the steps
+    prompt_suffix  text that is appended to each prompt
+    noise          "pipeline" lets the pipeline order its noise, also if its students get another order
+    """
 
-def read_settings(folder: Path, settings: Settings) -> Settings:
-    """`settings` with the overrides from the folder's `pdmd.json`."""
-    overrides, _ = read_overrides(folder)
-    return replace(settings, **overrides)
+    lora: Sequence[str] | str | None = None
+    lora_strength: Annotated[float, STRENGTHS] | Sequence[Annotated[float, STRENGTHS]] | None = None
+    scheduler: dict[str, Any] | str | None = None
+    timesteps: Sequence[int | float] | None = None
+    prompt_suffix: str | None = None
+    noise: Literal["pipeline"] | None = None
 
 
 def recorded_overrides(student: StudentFile) -> dict[str, Any]:
@@ -197,12 +206,12 @@ def recorded_overrides(student: StudentFile) -> dict[str, Any]:
     return check(Settings, recorded, f"{STUDENT_FILE}, its teacher's settings")
 
 
-def read_overrides(folder: Path) -> tuple[dict[str, Any], Sampling]:
-    """The settings and the sampling in the folder's `pdmd.json`, if it has one. A value of null stands for the default.
+def read_overrides(folder: Path) -> dict[str, Any]:
+    """The keys in the folder's `pdmd.json`, if it has one. A value of null stands for the default.
     Raises UserError, with the line number, if that file has a mistake, or if a newer pdmd wrote something unknown."""
     path = folder / SETTINGS_FILE
     if not path.is_file():
-        return {}, Sampling()
+        return {}
     try:
         text = decode(path.read_bytes())
         content = parse_json(text)
@@ -218,7 +227,9 @@ def read_overrides(folder: Path) -> tuple[dict[str, Any], Sampling]:
     except UserError:
         refuse_newer(folder)
         raise
-    return split_keys(overrides, folder)
+    if "lora" in overrides:
+        overrides["lora"] = located_loras(overrides["lora"], folder)
+    return overrides
 
 
 def _line_of(key: str, text: str) -> int:

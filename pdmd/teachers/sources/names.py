@@ -33,9 +33,9 @@ from pdmd.teachers.sources.model_files import (
     recorded_overrides,
 )
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, read_table
-from pdmd.teachers.sources.public_students import PublicStudent, lora_by_hub_id, needs_few_steps
+from pdmd.teachers.sources.public_students import lora_by_hub_id, needs_few_steps
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, Blueprint
-from pdmd.teachers.sources.sampling import Sampling, check_lora
+from pdmd.teachers.sources.sampling import Layer, Origin, check_lora, merged, split_keys
 
 RUNS = Path("runs")  # where runs go without --out
 STUDENT = "student"  # the finished student's folder inside a run's
@@ -77,23 +77,21 @@ class Outline:
 
 @dataclass(frozen=True)
 class ModelSource:
-    """What a model's name stands for, and every setting with which it is sampled. Everything here comes from small
-    files; `downloaded` gets the weights.
+    """What a model's name stands for, and the settings that are stated for it, from which `resolve` decides how it is
+    sampled. Everything here comes from small files; `downloaded` gets the weights.
 
     name        as the user gave it
     spec        the name that finds the model itself from any working directory
     kind        MIXTURE, UNCONDITIONAL, PIPELINE, MODULE or FUNCTION
     files       its folder, and the files that are loaded
     student     its student.json; None for a teacher
-    settings    the keys of its pdmd.json, except for those of `sampling`, which training does not follow
+    settings    the keys of its pdmd.json that training follows too
     snapshot    its commit, if it is on the hub
-    alias_of  for a folder with only a pdmd.json: the model that this file names as `base`, and whose settings its
+    alias_of    for a folder with only a pdmd.json: the model that this file names as `base`, and whose settings its
                 other keys, the `overrides`, change. Such a folder is always a teacher
     planned     for a dry run of a published model, which has no files: its architecture
     needed_by   the LoRA students whose base it is
-    options     what a command or a run states, which replaces all other settings: steps, guidance, negative_prompt
-                and SIZE_KEYS
-    public      the public student that it is, once `with_official_defaults` has looked
+    layers      what only sampling follows: the other keys of both files, and then the options
     teacher_of  the student whose teacher it is, and with whose records it must agree
     checkpoint  the checkpoint whose student it is; its `files` are then temporary
     module      the module that it is, or whose student it is. That of a test world has its domain in `settings`
@@ -110,9 +108,7 @@ class ModelSource:
     overrides: Mapping[str, Any] = field(default_factory=dict)
     planned: Blueprint | None = None
     needed_by: tuple[str, ...] = ()
-    sampling: Sampling = field(default_factory=Sampling)
-    options: Mapping[str, Any] = field(default_factory=dict)
-    public: PublicStudent | None = None
+    layers: tuple[Layer, ...] = ()
     teacher_of: ModelSource | None = None
     checkpoint: Path | None = None
     module: FlowModel | None = None
@@ -224,22 +220,20 @@ class ModelSource:
             takes_image = bool(TAKES_IMAGE.search(self.pipeline.files.class_name))
         return Outline(name, settings["domain"], settings["frames"], takes_image)
 
-    def sampled_with(self, sampling: Sampling) -> ModelSource:
-        """The model with these keys in place of its own, and with these LoRAs beside its own. Raises UserError if a
-        LoRA file is missing."""
-        for name in sampling.lora_names:
+    def with_options(self, origin: str = Origin.OPTIONS, **options: Any) -> ModelSource:
+        """The model with a further layer of options. None changes nothing. Raises UserError if a LoRA is missing."""
+        for name in options.get("lora") or ():
             check_lora(name)
-        all_loras = [*self.sampling.lora_names, *sampling.lora_names]
-        return replace(self, sampling=replace(self.sampling.changed_by(sampling), lora=all_loras or None))
-
-    def with_options(self, **options: Any) -> ModelSource:
-        """The model with these `options` in place of its own. None changes nothing."""
         stated = {key: value for key, value in options.items() if value is not None}
-        return replace(self, options={**self.options, **stated}) if stated else self
+        return replace(self, layers=(*self.layers, Layer(origin, stated))) if stated else self
 
     @property
-    def size_options(self) -> dict[str, int]:
-        return {key: value for key, value in self.options.items() if key in SIZE_KEYS}
+    def options(self) -> dict[str, Any]:
+        return merged(self.layers)
+
+    @property
+    def loras(self) -> list[str]:
+        return self.options.get("lora", [])
 
     def unpacked(self) -> ModelSource:
         """The model with a folder. A checkpoint in a single file is converted, unless the cache has it."""
@@ -296,8 +290,8 @@ def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> Mod
     """
     check_name(name)
     if based := _read_base(name):
-        base, overrides, sampling = based
-        source = _standing_for(_find(base, pin), name, overrides, sampling)
+        base, keys = based
+        source = _alias(_find(base, pin), name, keys)
     else:
         source = _find(name, pin)
     if source.student and source.student.teacher.get("domain") in BUILT_IN_MODULES:
@@ -364,10 +358,9 @@ def _built_in_module(name: str) -> ModelSource:
 def find_sampled(name: str) -> ModelSource:
     """Resolve the name of a model to sample. Beside the names of `find_model`, FILE.py:FUNCTION stands for a function.
     Such a name runs code, so it must come from the user, and never from a model's files."""
-    if match := FUNCTION_NAME.fullmatch(name):
-        check_sampled(name)
-        return ModelSource(name, match[2], FUNCTION, PipelineFolder(Path(match[1]), (), {}))
     check_sampled(name)
+    if match := FUNCTION_NAME.fullmatch(name):
+        return ModelSource(name, match[2], FUNCTION, PipelineFolder(Path(match[1]), (), {}))
     return find_model(name)
 
 
@@ -384,19 +377,20 @@ def check_sampled(name: str) -> None:
 
 def find_planned(name: str, pin: str = "") -> ModelSource:
     """Resolve a name for an estimate. A published model needs no download, and may be given by its key in PUBLISHED."""
-    base, overrides, sampling = _read_base(name) or (name, {}, Sampling())
+    base, overrides = _read_base(name) or (name, {})
     keys = {key: key for key in PUBLISHED} | {hub_id: key for key, hub_id in HUB_IDS.items()}
     if base not in keys or overrides.keys() & {"call", "image"}:  # these two need the pipeline's own loop
         return find_model(name, pin)
     blueprint = PUBLISHED[keys[base]].blueprint
     files = PipelineFolder(Path(base), (), {"_class_name": blueprint.pipeline})
     model = ModelSource(base, base, PIPELINE, files, planned=blueprint)
-    return model if base == name else _standing_for(model, name, overrides, sampling)
+    return model if base == name else _alias(model, name, overrides)
 
 
-def _standing_for(model: ModelSource, name: str, overrides: Mapping[str, Any], sampling: Sampling) -> ModelSource:
+def _alias(model: ModelSource, name: str, keys: Mapping[str, Any]) -> ModelSource:
+    overrides, sampling = split_keys(keys)
     based = replace(model, name=name, student=None, alias_of=model, overrides=overrides)
-    return based.sampled_with(sampling)
+    return based.with_options(Origin.YOUR_FILE if Path(name).exists() else Origin.OFFICIAL, **sampling)
 
 
 def _find(name: str, pin: str) -> ModelSource:
@@ -467,16 +461,12 @@ def _described(name: str, spec: str, files: PipelineFolder) -> ModelSource:
     """The model in a folder whose small files are on the disk."""
     student = read_student(files.path) if STUDENT_FILE in files.names else None
     kind = _kind_of(files, student)
-    settings, sampling = (
-        read_overrides(files.path) if kind == PIPELINE and (files.index or student) else ({}, Sampling())
-    )
+    settings, sampling = split_keys(read_overrides(files.path) if kind == PIPELINE and (files.index or student) else {})
     if "base" in settings:
         raise UserError(f"{name} is a model itself, so its {SETTINGS_FILE} cannot name a base; remove that key")
     if student and student.lora:
-        return ModelSource(
-            name, spec, kind, files, _resized(student, settings, files.path), settings, sampling=sampling
-        )
-    return ModelSource(name, spec, kind, files, student, settings, sampling=sampling)
+        student = _resized(student, settings, files.path)
+    return ModelSource(name, spec, kind, files, student, settings, layers=(Layer(Origin.OWN_FILE, sampling),))
 
 
 def _resized(student: StudentFile, settings: Mapping[str, Any], folder: Path) -> StudentFile:
@@ -541,31 +531,31 @@ def check_planned(name: str) -> None:
         raise UserError(f"{error}; or a published size: {', '.join(PUBLISHED)}") from error
 
 
-def _read_base(name: str) -> tuple[str, dict[str, Any], Sampling] | None:
-    """For a folder with a pdmd.json but no model, that file's `base`, its other settings and its sampling. The base is
-    a hub id, a built-in teacher, or a path from that folder. The hub id of a public LoRA stands for such a folder.
+def _read_base(name: str) -> tuple[str, dict[str, Any]] | None:
+    """For a folder with a pdmd.json but no model, that file's `base` and its other keys. The base is a hub id,
+    a built-in teacher, or a path from that folder. The hub id of a public LoRA stands for such a folder.
 
     Returns None for any other name. Raises UserError if the base is missing.
     """
     folder = Path(name)
     if not folder.exists() and (public := lora_by_hub_id(name)):
-        return public.base, {}, Sampling(lora=public.sampling.lora)
+        return public.base, {"lora": public.loras}
     is_model = any((folder / file).exists() for file in (INDEX, MODULAR_INDEX, STUDENT_FILE))
     if name in EMBEDDED or is_model or not (folder / SETTINGS_FILE).is_file():
         return None
-    overrides, sampling = read_overrides(folder)
+    overrides = read_overrides(folder)
     base = overrides.pop("base", None)
     if not base:
         raise UserError(
             f'{folder} has no model_index.json, so its {SETTINGS_FILE} must name a model: {{"base": "owner/name"}}'
         )
     if base not in SHIPPED and (folder / with_home(base)).exists():
-        return str(folder / with_home(base)), overrides, sampling
+        return str(folder / with_home(base)), overrides
     if base not in SHIPPED and not HUB_ID.fullmatch(base):
         raise UserError(f"{folder / SETTINGS_FILE}: its base {base} is neither a hub id nor a path from {folder}")
     if public := lora_by_hub_id(base):
-        return public.base, overrides, replace(sampling, lora=[*public.sampling.lora_names, *sampling.lora_names])
-    return base, overrides, sampling
+        return public.base, overrides | {"lora": [*public.loras, *overrides.get("lora", ())]}
+    return base, overrides
 
 
 def lora_paths(text: str) -> list[str]:

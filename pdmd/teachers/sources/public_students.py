@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from pdmd.teachers.sources.published import HUB_IDS
-from pdmd.teachers.sources.sampling import Sampling, as_on_hub, short_name
+from pdmd.teachers.sources.sampling import Layer, Origin, as_on_hub, short_name
 
 SDXL = "stabilityai/stable-diffusion-xl-base-1.0"
 #: Words in the name of any other model or LoRA which say that it was made for few steps.
@@ -26,22 +26,24 @@ class PublicStudent:
     pattern   finds it in the name of a model's folder, or for a LoRA in the LoRA's path
     source    where its makers say how to sample it
     settings  its settings, as in a pdmd.json
-    sampling  its other keys; for a LoRA, with the files that `hub_id` stands for
+    loras     for a LoRA, the files that `hub_id` stands for
     base      the hub id of the model that it was distilled from, if that is public
     obstacle  why pdmd cannot sample it; empty if it can
+    in_name   the settings that the name of a LoRA's file states
     """
 
     hub_id: str
     pattern: str
     source: str
     settings: Mapping[str, Any]
-    sampling: Sampling = field(default_factory=Sampling)
+    loras: Sequence[str] = ()
     base: str = ""
     obstacle: str = ""
+    in_name: Mapping[str, Any] | None = None
 
     @property
-    def is_lora(self) -> bool:
-        return bool(self.sampling.lora)
+    def layers(self) -> list[Layer]:
+        return [Layer(Origin.OFFICIAL, self.settings), Layer("the LoRA's name", self.in_name or {})]
 
     @property
     def as_options(self) -> str:
@@ -49,7 +51,7 @@ class PublicStudent:
         first = lora_by_hub_id(self.hub_id)
         if first is None or first.base == self.base:
             return self.hub_id
-        return " ".join([f"--model {self.base}", *(f"--lora {file}" for file in self.sampling.lora_names)])
+        return " ".join([f"--model {self.base}", *(f"--lora {file}" for file in self.loras)])
 
 
 def _wan_lightning(task: str, folder: str) -> PublicStudent:
@@ -57,7 +59,7 @@ def _wan_lightning(task: str, folder: str) -> PublicStudent:
     files = [f"{hub_id}/{folder}/{expert}_noise_model.safetensors" for expert in ("high", "low")]
     pattern, source = r"wan2\.?2.*(lightning|4steps-lora)", "wan/configs in ModelTC/Wan2.2-Lightning"
     settings = {"steps": 4, "shift": 5.0, "guidance": 1.0}
-    return PublicStudent(hub_id, pattern, source, settings, Sampling(lora=files), HUB_IDS[f"wan2.2-{task}-a14b"])
+    return PublicStudent(hub_id, pattern, source, settings, files, HUB_IDS[f"wan2.2-{task}-a14b"])
 
 
 def _klein(size: str) -> PublicStudent:
@@ -68,9 +70,9 @@ def _klein(size: str) -> PublicStudent:
 
 def _lcm_lora(version: str, base: str) -> PublicStudent:
     hub_id = f"latent-consistency/lcm-lora-{version}"
-    sampling = Sampling(lora=[hub_id], scheduler="LCMScheduler")
+    settings = {"steps": 4, "guidance": 1.0, "scheduler": "LCMScheduler"}
     source = "diffusers' guide to latent consistency models"
-    return PublicStudent(hub_id, r"lcm[-_]lora", source, {"steps": 4, "guidance": 1.0}, sampling, base)
+    return PublicStudent(hub_id, r"lcm[-_]lora", source, settings, [hub_id], base)
 
 
 FASTWAN = PublicStudent(
@@ -87,11 +89,8 @@ PUBLIC_STUDENTS = (
         "lightx2v/Qwen-Image-Lightning",
         r"qwen.image.lightning",
         "generate_with_diffusers.py in ModelTC/Qwen-Image-Lightning",
-        {"steps": 4, "shift": 3.0, "guidance": 1.0},
-        Sampling(
-            lora=["lightx2v/Qwen-Image-Lightning/Qwen-Image-Lightning-4steps-V2.0-bf16.safetensors"],
-            prompt_suffix=", Ultra HD, 4K, cinematic composition.",
-        ),
+        {"steps": 4, "shift": 3.0, "guidance": 1.0, "prompt_suffix": ", Ultra HD, 4K, cinematic composition."},
+        ["lightx2v/Qwen-Image-Lightning/Qwen-Image-Lightning-4steps-V2.0-bf16.safetensors"],
         HUB_IDS["qwen-image"],
     ),
     _lcm_lora("sdxl", SDXL),
@@ -100,12 +99,8 @@ PUBLIC_STUDENTS = (
         "tianweiy/DMD2",
         r"dmd2_sdxl_4step",
         "the README of tianweiy/DMD2",
-        {"steps": 4, "guidance": 0.0},
-        Sampling(
-            lora=["tianweiy/DMD2/dmd2_sdxl_4step_lora_fp16.safetensors"],
-            scheduler="LCMScheduler",
-            timesteps=[999, 749, 499, 249],
-        ),
+        {"steps": 4, "guidance": 0.0, "scheduler": "LCMScheduler", "timesteps": [999, 749, 499, 249]},
+        ["tianweiy/DMD2/dmd2_sdxl_4step_lora_fp16.safetensors"],
         SDXL,
     ),
     PublicStudent("stabilityai/sdxl-turbo", r"^sdxl.turbo$", "diffusers' guide to it", {"steps": 1, "guidance": 0.0}),
@@ -152,28 +147,26 @@ def lora_by_hub_id(name: str) -> PublicStudent | None:
     """The public student that is a LoRA in the repository with this name. A revision applies to its files."""
     repository, at, revision = name.partition("@")
     for student in PUBLIC_STUDENTS:
-        if student.is_lora and student.hub_id.lower() == repository.lower():
-            files = [
-                file.replace(student.hub_id, student.hub_id + at + revision) for file in student.sampling.lora_names
-            ]
-            return replace(student, sampling=replace(student.sampling, lora=files))
+        if student.loras and student.hub_id.lower() == repository.lower():
+            files = [file.replace(student.hub_id, student.hub_id + at + revision) for file in student.loras]
+            return replace(student, loras=files)
     return None
 
 
-def recognised(model: str, pipeline_class: str, sampling: Sampling) -> PublicStudent | None:
+def recognised(model: str, pipeline_class: str, loras: Sequence[str]) -> PublicStudent | None:
     """The public student that a model is, by the name of one of its LoRAs or else by its own. The name of a LoRA may
     also state its steps, as in Qwen-Image-Lightning-8steps."""
-    for lora in sampling.lora_names:
+    for lora in loras:
         last_parts = "/".join(as_on_hub(Path(lora)).parts[-2:])
         for student in PUBLIC_STUDENTS:
-            if student.is_lora and re.search(student.pattern, last_parts, re.IGNORECASE):
+            if student.loras and re.search(student.pattern, last_parts, re.IGNORECASE):
                 steps = re.search(r"(?<![\d.])([1-9]\d?)steps", last_parts)
-                return replace(student, settings={**student.settings, "steps": int(steps[1])}) if steps else student
+                return replace(student, in_name={"steps": int(steps[1])}) if steps else student
     if pipeline_class == FASTWAN_PIPELINE:
         return FASTWAN
     folder = as_on_hub(Path(model.partition("@")[0])).name
     for student in PUBLIC_STUDENTS:
-        if not (student.is_lora or student.obstacle) and re.search(student.pattern, folder, re.IGNORECASE):
+        if not (student.loras or student.obstacle) and re.search(student.pattern, folder, re.IGNORECASE):
             return student
     return None
 
@@ -185,5 +178,5 @@ def student_of(base: str) -> PublicStudent | None:
 
 def needs_few_steps(name: str) -> bool:
     """Whether the name of a model or a LoRA file says that it is distilled already."""
-    is_public = recognised(name, "", Sampling(lora=name))
+    is_public = recognised(name, "", [name])
     return bool(is_public or FEW_STEP_WORDS.search(short_name(name)))

@@ -1,12 +1,13 @@
-"""The keys of a pdmd.json that only `pdmd sample` and `pdmd bench` follow, and the LoRA files that they name."""
+"""The settings that only `pdmd sample` and `pdmd bench` follow, their origins, and the LoRA files that they name."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass
+from enum import StrEnum
 from pathlib import Path, PurePosixPath
-from typing import Annotated, Any, Literal
+from typing import Any
 
 from pdmd.errors import UserError, check_number, warn
 from pdmd.io import hub
@@ -15,6 +16,9 @@ from pdmd.io.strict import Range
 
 #: The `scheduler` that stands for pdmd's own Euler steps, with which it samples a teacher in training.
 EULER = "euler"
+#: The arguments of a scheduler's `set_timesteps` that fix its noise levels.
+LEVELS = ("timesteps", "sigmas")
+SAMPLING_KEYS = ("lora", "lora_strength", "scheduler", "timesteps", "prompt_suffix", "noise")
 #: A LoRA on the hub: owner/name or owner/name@revision, and then a file in it.
 HUB_LORA = re.compile(rf"({hub.WORD}/{hub.WORD}(?:@{hub.WORD})?)(?:/(.+\.safetensors))?", re.ASCII)
 #: The files that diffusers and PEFT save a LoRA in.
@@ -34,52 +38,32 @@ LORA_HELP = "A LoRA to merge into the pipeline: a file, or owner/name/FILE on th
 SCHEDULER_HELP = f"A scheduler of diffusers, or {EULER} for the steps of pdmd's training.  [the pipeline's own]"
 
 
+class Origin(StrEnum):
+    DEFAULT = "default"
+    OWN_FILE = "the model's pdmd.json"
+    OFFICIAL = "official settings"
+    TRAINING = "as in training"
+    YOUR_FILE = "your pdmd.json"
+    OTHER_MODELS = "to match the other models"
+    OPTIONS = "your options"
+
+
 @dataclass(frozen=True)
-class Sampling:
-    """How a model is sampled, apart from the settings that it also has as a teacher. None stands for the default.
+class Layer:
+    """The settings that one source states, by their keys in a pdmd.json. `origin` names that source to the user."""
 
-    lora           LoRA files that are merged into the model, on the disk or on the hub
-    lora_strength  the factor of their changes, or one for each file
-    scheduler      a scheduler of diffusers: its name, or its `_class_name` with options; or EULER
-    timesteps      the timesteps of the steps
-    prompt_suffix  text that is appended to each prompt
-    noise          "pipeline" lets the pipeline order its noise, also if its students get another order
-    """
+    origin: str
+    values: Mapping[str, Any]
 
-    lora: Sequence[str] | str | None = None
-    lora_strength: Annotated[float, STRENGTHS] | Sequence[Annotated[float, STRENGTHS]] | None = None
-    scheduler: dict[str, Any] | str | None = None
-    timesteps: Sequence[int | float] | None = None
-    prompt_suffix: str | None = None
-    noise: Literal["pipeline"] | None = None
-
-    @property
-    def stated(self) -> dict[str, Any]:
-        return {key: getattr(self, key) for key in SAMPLING_KEYS if getattr(self, key) is not None}
-
-    @property
-    def lora_names(self) -> list[str]:
-        return [self.lora] if isinstance(self.lora, str) else list(self.lora or ())
-
-    @property
-    def strength(self) -> Strength:
-        return 1.0 if self.lora_strength is None else self.lora_strength
-
-    @property
-    def scheduler_config(self) -> dict[str, Any] | None:
-        """The stated scheduler of diffusers with its options. Raises UserError if it has no name."""
-        if isinstance(self.scheduler, str):
-            return None if self.scheduler == EULER else {"_class_name": self.scheduler}
-        if self.scheduler is not None and not isinstance(self.scheduler.get("_class_name"), str):
-            raise UserError('the scheduler lacks its name; write {"_class_name": "LCMScheduler"} with its options')
-        return self.scheduler
-
-    def changed_by(self, other: Sampling) -> Sampling:
-        """A copy in which every key that `other` sets has the value from `other`."""
-        return replace(self, **other.stated)
+    def only(self, *keys: str) -> Layer:
+        return Layer(self.origin, {key: value for key, value in self.values.items() if key in keys})
 
 
-SAMPLING_KEYS = tuple(field.name for field in fields(Sampling))
+def merged(layers: Sequence[Layer]) -> dict[str, Any]:
+    """The values of all layers. A later layer replaces those of an earlier one, but adds to its LoRAs."""
+    values = {key: value for layer in layers for key, value in layer.values.items() if key != "lora"}
+    loras = [name for layer in layers for name in layer.values.get("lora", ())]
+    return values | {"lora": loras} if loras else values
 
 
 def check_sides(height: int | None, width: int | None) -> None:
@@ -88,15 +72,16 @@ def check_sides(height: int | None, width: int | None) -> None:
     check_number("--width", width, 1, MAX_SIDE)
 
 
-def split_keys(keys: Mapping[str, Any], folder: Path) -> tuple[dict[str, Any], Sampling]:
-    """The keys of the pdmd.json in a folder: its settings, and its sampling. Paths then start at the working folder."""
+def split_keys(keys: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """The keys of a pdmd.json that training follows too, and the SAMPLING_KEYS."""
     settings = {key: value for key, value in keys.items() if key not in SAMPLING_KEYS}
-    sampling = Sampling(**{key: value for key, value in keys.items() if key in SAMPLING_KEYS})
-    names = []
-    for name in sampling.lora_names:
-        path = folder / with_home(name)
-        names.append(name if HUB_LORA.fullmatch(name) and not is_on_disk(name, folder) else str(path))
-    return settings, replace(sampling, lora=names or None)
+    return settings, {key: value for key, value in keys.items() if key in SAMPLING_KEYS}
+
+
+def located_loras(lora: Sequence[str] | str, folder: Path) -> list[str]:
+    """The LoRAs that the pdmd.json in a folder names. Paths then start at the working folder."""
+    names = [lora] if isinstance(lora, str) else lora
+    return [str(folder / with_home(name)) if is_on_disk(name, folder) else name for name in names]
 
 
 def is_on_disk(name: str, folder: Path = Path()) -> bool:

@@ -38,6 +38,7 @@ from pdmd.teachers import Compute, Lora
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT, PipelineTeacher
 from pdmd.teachers.sources.names import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, QWEN25_VL_7B
+from pdmd.teachers.sources.sampling_record import SamplingRecord
 from tests.support.published_networks import musiq_shapes
 from tests.support.simulation.card import SimulatedGenerator
 from tests.support.simulation.cuda import GPU
@@ -111,8 +112,8 @@ def pipeline(name: str, size: float) -> float:
         teacher.pipeline.set_progress_bar_config(disable=True)
         convert_for_autoencoder(teacher.pipeline, torch.bfloat16)
         move_to(teacher.pipeline, GPU, name)
-        settings = replace(teacher.settings, steps=STEPS)
-        generate_one_batch(PipelineModel(teacher.pipeline, find_planned(name), name, settings, COMPUTE, {}))
+        record = SamplingRecord(**teacher.settings.stated).with_steps(STEPS)
+        generate_one_batch(PipelineModel(teacher.pipeline, find_planned(name), name, record, COMPUTE, {}))
     return meter.peak
 
 

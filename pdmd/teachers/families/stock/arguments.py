@@ -109,7 +109,7 @@ def _guidance_value(kind: Any, guidance: float) -> float:
     return guidance - guidance_offset(kind)
 
 
-def _argument_names(kind: Any) -> dict[str, str]:
+def argument_names(kind: Any) -> dict[str, str]:
     """The argument for each setting that the pipeline has one for."""
     names = {
         "height": "height",
@@ -138,7 +138,7 @@ def with_call_unpacked(kind: Any, overrides: dict[str, Any], allowed: Collection
     if overrides.get("image") and "image" not in parameters:
         raise UserError(f"{SETTINGS_FILE}: {kind.__name__} takes no image; remove that key")
     unpacked = dict(overrides)
-    for setting, name in _argument_names(kind).items():
+    for setting, name in argument_names(kind).items():
         if name in call:
             value = call.pop(name)
             if value is None:  # as in the stock call, it stands for the default
@@ -155,7 +155,7 @@ def with_call_unpacked(kind: Any, overrides: dict[str, Any], allowed: Collection
 def stock_arguments(kind: Any, settings: Settings) -> Arguments:
     """The arguments of the stock call with these settings, except for the prompt, its image and the steps."""
     parameters, arguments = call_parameters(kind), Arguments()
-    for setting, name in _argument_names(kind).items():
+    for setting, name in argument_names(kind).items():
         value = getattr(settings, setting)
         if value and setting not in ("guidance", "steps"):
             arguments[name] = value

@@ -1,0 +1,153 @@
+"""Decides how a model is sampled, from its small files and the options. docs/models.md has the order of the sources."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from pdmd.errors import OptionError, UserError, warn
+from pdmd.teachers.interface import PIPELINE
+from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource
+from pdmd.teachers.sources.public_students import PublicStudent, needs_few_steps, recognised
+from pdmd.teachers.sources.sampling import EULER, LEVELS, SAMPLING_KEYS, Layer, Origin, lora_file, merged, split_keys
+from pdmd.teachers.sources.sampling_record import SamplingRecord, guides
+from pdmd.teachers.sources.student_header import Header, by_transformer, read_header
+
+#: Settings by their keys in a pdmd.json.
+Values = dict[str, Any]
+#: The arguments in `call` that state a setting too.
+IN_CALL = {"steps": ("num_inference_steps", *LEVELS), "guidance": ("guidance_scale", "true_cfg_scale")}
+
+
+def resolve(source: ModelSource) -> SamplingRecord:
+    """How a model is sampled with its options. It loads no weights. Raises UserError if the settings do not fit."""
+    _check_options(source)
+    options, overrides = source.options, dict(source.overrides)
+    if source.student and not source.teacher_of:
+        size = Layer(Origin.OWN_FILE, source.settings).only(*SIZE_KEYS)
+        layers = [size, _as_trained(source.student.grid, Origin.TRAINING), *source.layers]
+        return _record(merged(layers), layers, options, overrides)
+    if source.kind != PIPELINE:
+        return _record(options | {"scheduler": EULER}, source.layers, options, overrides)
+
+    from pdmd.sample.foreign import choice  # loads diffusers
+
+    model = source.alias_of or source
+    layers = [Layer(Origin.OWN_FILE, model.pipeline.settings if model.student else model.settings)]
+    if model.student and model.student.lora:  # the settings above are its base's
+        layers.append(_as_trained(model.student.grid, Origin.TRAINING).only("steps", "guidance"))
+    own_settings = merged(layers)
+
+    # A LoRA's header and a public student's name fill in what the user has not stated. Training follows neither.
+    headers = [] if source.teacher_of else list(filter(None, (read_header(lora_file(name)) for name in source.loras)))
+    if headers:
+        layers.append(_as_trained(headers[0].grid, "the LoRA's header"))
+        options = _with_header(source, headers, layers[-1])
+    public = None if source.teacher_of or "grid" in options else _public_student(source, options)
+    if public:
+        layers += public.layers
+        overrides, options = _with_official_defaults(source, options, merged(public.layers))
+    settings = own_settings | overrides
+    layers += [Layer(Origin.TRAINING if source.teacher_of else Origin.YOUR_FILE, source.overrides), *source.layers]
+
+    # The sampler and the meaning of the arguments in `call` depend on the pipeline.
+    kind, values = choice.class_of(source, public), settings | options
+    sampler = choice.sampler_of(source, values, public)
+    if kind and not source.teacher_of:
+        choice.explain_guidance(source.name, kind, values)
+    if kind and not model.student:
+        values = choice.unpacked(kind, settings, options)
+        layers = [choice.unpacked_layer(kind, layer) for layer in layers]
+    return _record({**values, **sampler.values, "pipeline_class": kind}, [sampler, *layers], options, overrides)
+
+
+def _record(values: Values, layers: Sequence[Layer], options: Values, overrides: Values) -> SamplingRecord:
+    scheduler = values.pop("scheduler", None)
+    if isinstance(scheduler, str):
+        values.setdefault("sampler", scheduler)
+        scheduler = None if scheduler == EULER else {"_class_name": scheduler}
+    values |= {key: values.get(key) or None for key in ("steps", "timesteps")}  # 0 and [] stand for the default
+    return SamplingRecord(**values, scheduler=scheduler, layers=layers, overrides=overrides, option_names=set(options))
+
+
+def _check_options(source: ModelSource) -> None:
+    name, options = source.name, source.options
+    of_pipelines = " or ".join(key for key in SAMPLING_KEYS if key in options)
+    is_student = source.student and not source.teacher_of
+    if options.get("steps", 1) < 1:
+        raise OptionError(f"{options['steps']} steps: sampling takes at least one")
+    if is_student and options.keys() - {*SIZE_KEYS, *SAMPLING_KEYS}:
+        raise OptionError(f"{name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
+    if is_student and of_pipelines:
+        raise OptionError(f"{name} is a student, which takes no {of_pipelines}")
+    if source.kind != PIPELINE and of_pipelines:
+        raise OptionError(f"{name} is not a pipeline, and takes no {of_pipelines}")
+    if "lora_strength" in options and not source.loras:
+        raise OptionError(f"{name} has a LoRA strength, but no LoRA; name one, or leave out the strength")
+    if isinstance(options.get("scheduler"), dict) and not isinstance(options["scheduler"].get("_class_name"), str):
+        raise UserError('the scheduler lacks its name; write {"_class_name": "LCMScheduler"} with its options')
+
+
+def _as_trained(grid: Sequence[float], origin: str) -> Layer:
+    return Layer(origin, {"scheduler": EULER, "steps": len(grid) - 1, "guidance": 1.0, "grid": grid})
+
+
+def _user_settings(source: ModelSource) -> Values:
+    """The settings in a base's own folder are for that base, and not for a LoRA on it."""
+    return dict(source.overrides if source.loras else source.pipeline.settings)
+
+
+def _states(source: ModelSource, key: str) -> bool:
+    """Whether a pdmd.json of the user's states a setting, also through `call` or `timesteps`."""
+    settings = _user_settings(source)
+    in_call = any(name in (settings.get("call") or {}) for name in IN_CALL.get(key, ()))
+    return key in settings or in_call or (key == "steps" and bool(source.options.get("timesteps")))
+
+
+def _with_header(source: ModelSource, headers: Sequence[Header], trained: Layer) -> Values:
+    """The options for the LoRA files of a student of pdmd, in any order. Warns if the samples will not be its own."""
+    options = {key: value for key, value in trained.values.items() if not _states(source, key)} | source.options
+    if options.get("timesteps") and "scheduler" not in source.options:
+        del options["scheduler"]
+    options["lora"], options["lora_strength"] = by_transformer(source, source.loras, options.get("lora_strength", 1.0))
+
+    values, steps = {**source.overrides, **options}, trained.values["steps"]
+    takes_its_levels = values.get("scheduler") == EULER and not values.get("shift")
+    covered_steps = sorted(step for header in headers for step in header.steps_of_this_expert)
+    transformers = {header.base_transformer for header in headers}
+    is_whole = covered_steps == list(range(steps)) and len(transformers) == len(headers)
+    if not is_whole:
+        problem = "these LoRA files are not one student with an expert for each transformer"
+        warn(f"{source.name}: {problem}; name its folder")
+    elif not takes_its_levels or values.get("steps") != steps or guides(values.get("guidance", 1.0)):
+        warn(f"{source.name}: its LoRA is a student of {steps} Euler steps without guidance, but is sampled otherwise")
+    if not takes_its_levels:
+        del options["grid"]
+    elif is_whole:
+        options["boundaries"] = headers[0].boundaries
+    return options
+
+
+def _public_student(source: ModelSource, options: Values) -> PublicStudent | None:
+    """Warns if an unknown model's name says that it needs few steps, and nobody says how many."""
+    model = source.alias_of or source
+    if model.student:
+        return None
+    public = recognised(model.name, model.files.class_name, options.get("lora", ()))
+    is_fast = source.is_distilled or any(map(needs_few_steps, source.loras))
+    if is_fast and not (public or "steps" in options or _states(source, "steps")):
+        warn(f"{source.name} seems to be made for few steps, but none are stated; give its --steps and --guidance")
+    return public
+
+
+def _with_official_defaults(source: ModelSource, options: Values, official: Values) -> tuple[Values, Values]:
+    """The overrides and the options, with the `official` settings that the user has not replaced."""
+    stated = _user_settings(source)
+    call, steps = stated.get("call") or {}, options.get("steps") or stated.get("steps")
+    defaults = {key: value for key, value in official.items() if not _states(source, key)}
+    if "call" in official:
+        defaults["call"] = official["call"] | call
+    if (steps and steps != official.get("steps")) or call.keys() & LEVELS:
+        defaults.pop("timesteps", None)
+    settings, sampling = split_keys(defaults)
+    return {**source.overrides, **settings}, sampling | options
