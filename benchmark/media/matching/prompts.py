@@ -62,7 +62,7 @@ def match(
     record shows other prompts.
     """
     if not folder.is_dir():
-        raise UserError(f"--media {folder}: there is no such folder")
+        raise UserError(f"{folder}: there is no such folder")
     matched = _match_folder(folder, suite, file, limit, domain, alone, others, pattern)
     samples, refused = _once_each(matched.samples)
     if not matched.prompts:  # else they belong to the first prompts already

@@ -51,6 +51,15 @@ def clips(folder: Path, speed: int, names: list[str]) -> Path:
 NAMES = [f"clip {i}" for i in range(8)]
 
 
+def test_a_missing_folder_is_not_blamed_on_an_option_that_compare_lacks(cli, refused, tmp_path) -> None:
+    """A result gives the suite, so the other side is first opened by code that `pdmd bench --media` shares."""
+    clips(tmp_path / "base", 6, NAMES[:1])
+    assert cli("bench", "--suite", "motion", "--media", "base") == 0
+    message = refused("compare", "bench/motion/base", "missing")
+    assert "missing: there is no such folder" in message
+    assert "--media" not in message
+
+
 def test_two_folders_of_clips_are_measured_and_compared(cli, tmp_path, capsys) -> None:
     clips(tmp_path / "base/clips", 6, NAMES)
     clips(tmp_path / "student/clips", 3, NAMES)
