@@ -1,7 +1,6 @@
 """The pages `three-methods` and `paper-baselines`: DMD, SGTS and Phased DMD at equal training compute.
 
-Each page is judged as its protocol in reports/paper says. README's table has the means of `paper-baselines`.
-replicates.py makes the measurements.
+Each page is judged as its protocol in reports/paper says. replicates.py makes the measurements.
 """
 
 from __future__ import annotations

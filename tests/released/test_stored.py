@@ -111,7 +111,7 @@ def test_the_manual_says_how_to_train_as_earlier_versions_did(stored, monkeypatc
     options = {(f"version {version}", teacher): words for version, teacher, words in rows}
     monkeypatch.chdir(stored)
     for release, defaults in content(Path("defaults.json")).items():
-        version = release.replace(" (commit f1897ec)", ", early builds")  # the manual names no commits
+        version = release.replace("(commit f1897ec)", "with `t_shift` 1 in `config.json`")  # users know no commits
         for teacher, then in defaults.items():
             words = options.get((version, teacher), "").split()
             recipe = Path(words.pop(1)) if "--recipe" in words else None
