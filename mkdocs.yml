@@ -9,7 +9,7 @@ nav:
   - index.md
   - Install: [install.md, upgrade.md]
   - Train: [train.md, python.md, pipelines.md, cifar.md, teachers.md, paper.md, settings.md, symptoms.md, export.md]
-  - Measure: [measure.md, models.md, compare.md, same-seed.md, metrics.md]
+  - Measure: [measure.md, models.md, compare.md, same-seed.md, json.md, metrics.md]
   - How it works: [method.md, findings.md, extend.md]
   - API: api.md
 hooks: [docs/live/website.py]
