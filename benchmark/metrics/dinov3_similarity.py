@@ -7,6 +7,7 @@ diverse.
 from __future__ import annotations
 
 from .common.arithmetic import pair_mean
+from .common.diagnoses import ALIKE
 from .common.inputs import SeedsView
 from .common.similarity import cosines
 from .common.spec import MetricSpec, bounded
@@ -29,4 +30,5 @@ SPEC = MetricSpec(
     title="DINOv3 similarity",
     ends=("least diverse", "most diverse"),
     of_seeds=dinov3_similarity,
+    diagnosis=ALIKE,
 )

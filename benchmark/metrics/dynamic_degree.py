@@ -16,6 +16,7 @@ from typing import Any
 import numpy as np
 
 from .common.arithmetic import NO_FRAME_RATE, finite, magnitude
+from .common.diagnoses import STILL
 from .common.inputs import ClipsByPrompt, ClipView, PairFlow
 from .common.spec import MetricSpec, yes_or_no
 
@@ -168,4 +169,6 @@ SPEC = MetricSpec(
     network="raft",
     of_flow=DynamicDegree,
     details=details,
+    diagnosis=STILL,
+    secondary=True,
 )

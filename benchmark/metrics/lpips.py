@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 
 from .common.arithmetic import pair_mean
+from .common.diagnoses import ALIKE
 from .common.inputs import SeedsView
 from .common.spec import MetricSpec, bounded
 
@@ -27,4 +28,5 @@ SPEC = MetricSpec(
     title="LPIPS",
     ends=("least diverse", "most diverse"),
     of_seeds=lpips,
+    diagnosis=ALIKE,
 )

@@ -14,6 +14,7 @@ from typing import Any
 import numpy as np
 
 from .common.arithmetic import ONE_FRAME, finite, magnitude, mean, mean_over_prompts
+from .common.diagnoses import STILL
 from .common.inputs import ClipsByPrompt, ClipView, PairFlow
 from .common.spec import MetricSpec, bounded
 
@@ -76,4 +77,6 @@ SPEC = MetricSpec(
     version=2,
     of_flow=OpticalFlow,
     details=details,
+    diagnosis=STILL,
+    max_sound_rise=2.0,  # the clear rises of sound models in reports/real reach 1.65
 )

@@ -66,6 +66,12 @@ def spec(name: str) -> MetricSpec:
     return METRICS.get(name.removesuffix(DIS), UNKNOWN_METRIC)
 
 
+def gate_spec(name: str) -> MetricSpec:
+    """The row with a metric's `diagnosis`, `secondary` and `max_sound_rise`. A program that replaces a built-in row
+    does not change them, so that its results get the same answer from `pdmd compare`."""
+    return BUILT_IN.get(name.removesuffix(DIS)) or spec(name)
+
+
 def title(name: str) -> str:
     """A metric's name for people, such as "optical flow (DIS)"."""
     words = spec(name).title or name.removesuffix(DIS).replace("_", " ")

@@ -24,7 +24,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from ...artefacts.detectors import ARTEFACTS, BRIGHT, MIN_SAMPLES, of_nearly_all
-from ...metrics.table import DIS, FLOW, SHARPNESS, spec
+from ...metrics.table import SHARPNESS, gate_spec, spec
 from ...paired_tests import MIN_PROMPTS, Difference, PairedCounts, PairedValues, RatioOfMeans
 from ...speed import SPEED, STALLED, Speedup
 from ...stats import ROUNDING, Interval
@@ -36,8 +36,6 @@ WORST_FIRST = FAILED, UNDECIDED, PASSED
 REASONS = {FAILED: "the loss is shown to exceed the margin", UNDECIDED: "the loss may exceed the margin", PASSED: ""}
 #: The names of the rows of a gate that has two.
 MEAN, TYPICAL, AT_EQUAL_CONTRAST = "mean", "typical prompt", "at equal contrast"
-#: These metrics back up the suite's own question, and need far more prompts than it does.
-SECONDARY = "dynamic_degree", "steadiness", "content", "prompts_alike", "dinov3_likeness", "imaging_quality"
 #: The student may have an artefact in this share of the samples more than the base has. If that is more, it may have
 #: ALLOWED_GROWTH times the base's count more: what a base often shows is a part of its style.
 ALLOWED_RISE, ALLOWED_GROWTH = 0.05, 0.5
@@ -47,8 +45,6 @@ OBVIOUS_RISE = 0.5
 PAIRED_ALPHA_SHARE = 0.2
 #: An artefact comes and goes by chance if the base alone has it in this many prompts.
 CHANCE_PROMPTS = 3
-#: The factors by which a metric may rise. The clear rises of sound models in reports/real reach 3.2 and 1.65.
-MAX_SOUND_RISE = {SHARPNESS: 3.5, FLOW: 2.0}
 
 
 @dataclass(frozen=True)
@@ -152,7 +148,7 @@ def decide(gates: Gates, paired: Mapping[str, PairedValues], absent: Mapping[str
     row_count = sum(len(losses_of(paired[gate.metric])) for gate in measured if gate.require == NOT_WORSE)
     alpha = 1 - gates.level
     tails = gates.share * alpha / max(1, row_count), alpha
-    has_primary = any(gate.metric.removesuffix(DIS) not in SECONDARY for gate in measured)
+    has_primary = any(not gate_spec(gate.metric).secondary for gate in measured)
 
     outcomes = []
     for gate in gates.gates:
@@ -196,7 +192,7 @@ def _judge_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float]) ->
 def _is_secondary_without_loss(outcome: Outcome, paired: PairedValues) -> bool:
     """Whether an undecided gate is secondary, and its interval does not even show a loss. A base that was compared with
     itself is perfect, so a loss against it shows nothing either."""
-    if outcome.status != UNDECIDED or outcome.metric.removesuffix(DIS) not in SECONDARY:
+    if outcome.status != UNDECIDED or not gate_spec(outcome.metric).secondary:
         return False
     return outcome.bound is None or outcome.bound <= 0 or paired.base_against_itself
 
@@ -265,7 +261,8 @@ def decide_majority(is_damaged: np.ndarray) -> str:
 
 
 def exceeds_sound_rises(metric: str, factor: float) -> bool:
-    return factor > MAX_SOUND_RISE.get(metric.removesuffix(DIS), np.inf)
+    limit = gate_spec(metric).max_sound_rise
+    return limit is not None and factor > limit
 
 
 def is_inflated(metric: str, rise: float, interval: Interval | None) -> bool:

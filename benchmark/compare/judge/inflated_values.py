@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from ...artefacts.detectors import INFLATED
-from ...metrics.table import DIS, title
+from ...metrics.table import BUILT_IN, DIS, title
 from ...results.judging import is_custom
 from ...stats import sign_test
 from ..align.aligned_results import AlignedResults
@@ -23,7 +23,8 @@ def without_merit(
     judged, factors, prompts = [], [], list[str]()
     for change in changes:
         row = next(row for row in change.rows if row.name in ("", MEAN))
-        if is_inflated(change.metric, row.change, row.interval) and not is_custom(results.base.result, change.metric):
+        is_redefined = change.metric in BUILT_IN and is_custom(results.base.result, change.metric)
+        if is_inflated(change.metric, row.change, row.interval) and not is_redefined:
             factor = float(f"{1 + row.change:.2g}")
             factors.append(f"{factor:g} times the base's {title(change.metric.removesuffix(DIS))}")
             prompts += [prompt.id for prompt in reversed(change.prompts) if prompt.loss < 0]

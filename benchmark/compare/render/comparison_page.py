@@ -16,13 +16,12 @@ from pdmd.errors import visible
 from pdmd.io.markers import COMPARISON
 from pdmd.io.outputs import write_output
 
-from ...metrics.table import DIS, spec, title
+from ...metrics.table import gate_spec, spec, title
 from ...report import markup
 from ...report.exhibits import PageMedia
 from ...report.flow_plot import flow_plot
 from ...report.results_page import PromptGroup, each_once, first_samples, gallery
 from ..judge.comparison import Change, Comparison
-from ..judge.gates import MAX_SOUND_RISE
 from . import tables, words
 from .decay_plot import decay_plot
 from .formats import findings_of
@@ -96,7 +95,7 @@ def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
 
 def _rises(change: Change, comparison: Comparison) -> str:
     """The word for a metric's better values. They are no gains if damage may have caused them."""
-    limit = MAX_SOUND_RISE.get(change.metric.removesuffix(DIS))
+    limit = gate_spec(change.metric).max_sound_rise
     if limit is None:
         return "gains"
     is_suspicious = any(prompt.student > limit * prompt.base for prompt in change.prompts[-SHOWN_PROMPTS:])

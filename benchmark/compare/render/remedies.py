@@ -9,29 +9,21 @@ from typing import get_args
 from pdmd.errors import UserError
 from pdmd.plan import Regression
 
-from ...metrics.table import DIS
+from ...metrics.common.diagnoses import ALIKE, BURNT, DECAYS, FAR, OFF_PROMPT, STILL, UNFINISHED, UNSTABLE
+from ...metrics.table import DIS, gate_spec
 from ...report.markdown import is_untrained
 from ...results.result import Result
 from ...suites import MIXTURE, UNCONDITIONAL
 
-STILL = "the student moves too little"
-ALIKE = "the samples are too much alike"
-OFF_PROMPT = "the samples do not show their prompts"
-UNFINISHED = "the student looks unfinished"
-BURNT = "the samples are burnt"
-UNSTABLE = "training may have been unstable"
-DECAYS = "errors add up along the clip"
-FAR = "the student is further from its teacher than the base is"
-#: The metrics and artefacts that lead to each diagnosis.
-SYMPTOMS = {
-    STILL: "optical_flow dynamic_degree still halted dead",
-    ALIKE: "dinov3_similarity lpips factor_diversity seeds_alike prompts_alike pictures_alike twin repeat",
-    OFF_PROMPT: "fidelity prompt_match content dinov3_likeness stranger words_right camera_followed",
-    UNFINISHED: "soft hazy pale dim noisy static imaging_quality sharpness",
+#: The artefacts that lead to each diagnosis. A metric has its diagnosis in its row.
+ARTEFACTS_BY_DIAGNOSIS = {
+    STILL: "still halted dead",
+    ALIKE: "twin repeat",
+    OFF_PROMPT: "stranger",
+    UNFINISHED: "soft hazy pale dim noisy static",
     BURNT: "bright garish harsh plastic sharpened tinted",
     DECAYS: "drifting",
-    UNSTABLE: "blank blocky seamed flicker unsteady steadiness jerky again cut",
-    FAR: "kernel_distance frechet_distance precision coverage mode_weights mode_spread",
+    UNSTABLE: "blank blocky seamed flicker unsteady jerky again cut",
 }
 
 
@@ -48,12 +40,25 @@ class Training:
 
 def remedy(name: str, student: Result) -> str:
     """The diagnosis for a failed metric or artefact, and what to try; empty if the name has none."""
-    for diagnosis, symptoms in SYMPTOMS.items():
-        if name.removesuffix(DIS) in symptoms.split():
-            if is_untrained(student):
-                return f"{diagnosis}: it is an undistilled baseline, so give it more steps, or distil it"
-            ways = [way for way, applies in _ways(student, training_of(student))[diagnosis].items() if applies]
-            return f"{diagnosis}{': ' if ways else ''}{'; or '.join(ways)} (docs/symptoms.md)"
+    diagnosis = diagnosis_of(name)
+    if not diagnosis:
+        return ""
+    if is_untrained(student):
+        return f"{diagnosis}: it is an undistilled baseline, so give it more steps, or distil it"
+    candidates = _ways(student, training_of(student)).get(diagnosis)
+    if candidates is None:  # the metric has a sentence of its own
+        return diagnosis
+    ways = [way for way, applies in candidates.items() if applies]
+    return f"{diagnosis}{': ' if ways else ''}{'; or '.join(ways)} (docs/symptoms.md)"
+
+
+def diagnosis_of(name: str) -> str:
+    """The diagnosis for a failed metric or artefact; empty if the name has none."""
+    if diagnosis := gate_spec(name).diagnosis:
+        return diagnosis
+    for diagnosis, artefacts in ARTEFACTS_BY_DIAGNOSIS.items():
+        if name.removesuffix(DIS) in artefacts.split():
+            return diagnosis
     return ""
 
 

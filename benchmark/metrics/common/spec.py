@@ -48,6 +48,14 @@ class MetricSpec:
     of_seeds       the value of one prompt's images together
     of_flow        makes the FlowMeter for one clip; such a row has network="raft". Without RAFT's weights the flow is
                    DIS's, and the metric's name ends in _dis. `details` returns what result.json says beside the mean
+
+    These fields concern the metric's gate. Results do not record them, so they apply only where the row is defined.
+
+    diagnosis       what a failed gate says about the student. The sentences in diagnoses.py come with remedies
+    secondary       whether the metric only backs up the suite's own question, and needs far more prompts than it does.
+                    An undecided gate that shows no loss then does not hold up the verdict
+    max_sound_rise  with scale="ratio", the factor by which a sound model may raise the metric. A clear rise beyond it
+                    is undecided, because artefacts may have caused it
     """
 
     unit: str
@@ -70,6 +78,9 @@ class MetricSpec:
     of_flow: Callable[[ClipView], FlowMeter] | None = None
     details: Callable[[ClipsByPrompt], dict[str, Any]] | None = None
     key_frames: bool = False
+    diagnosis: str = ""
+    secondary: bool = False
+    max_sound_rise: float | None = None
 
     def __post_init__(self) -> None:
         check_choices(self)

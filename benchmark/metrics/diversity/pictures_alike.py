@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import numpy as np
 
+from ..common.diagnoses import ALIKE
 from ..common.similarity import by_cosines
 from ..common.spec import MetricSpec, bounded
 
@@ -29,4 +30,5 @@ SPEC = MetricSpec(
     interval=bounded(-1, 1),
     world=False,
     title="similarity of pictures",
+    diagnosis=ALIKE,
 )

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from ..common.diagnoses import ALIKE
 from ..common.similarity import BySeed, seed_means
 from ..common.spec import MetricSpec, bounded
 
@@ -33,4 +34,6 @@ SPEC = MetricSpec(
     interval=bounded(-1, 1),
     network="dinov2",
     title="similarity of prompts",
+    diagnosis=ALIKE,
+    secondary=True,
 )

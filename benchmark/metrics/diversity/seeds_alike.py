@@ -11,6 +11,7 @@ from collections.abc import Sequence
 import numpy as np
 
 from ..common.arithmetic import pair_mean
+from ..common.diagnoses import ALIKE
 from ..common.similarity import BySeed, cosines
 from ..common.spec import MetricSpec, bounded
 
@@ -31,4 +32,5 @@ SPEC = MetricSpec(
     interval=bounded(-1, 1),
     network="dinov2",
     title="similarity of seeds",
+    diagnosis=ALIKE,
 )

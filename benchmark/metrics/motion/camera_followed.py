@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 
 from ..common.arithmetic import MAD, ONE_FRAME, mean
+from ..common.diagnoses import OFF_PROMPT
 from ..common.inputs import ClipsByPrompt, ClipView, PairFlow
 from ..common.spec import MetricSpec, bounded
 
@@ -123,4 +124,5 @@ SPEC = MetricSpec(
     when_low="the camera moves in another way than the prompt says",
     of_flow=CameraFollowed,
     details=details,
+    diagnosis=OFF_PROMPT,
 )

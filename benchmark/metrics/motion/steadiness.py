@@ -16,6 +16,7 @@ import cv2
 import numpy as np
 
 from ..common.arithmetic import NO_FRAME_RATE, ONE_FRAME, magnitude, mean_over_prompts
+from ..common.diagnoses import UNSTABLE
 from ..common.inputs import ClipsByPrompt, ClipView, PairFlow
 from ..common.spec import MetricSpec, bounded
 
@@ -147,4 +148,6 @@ SPEC = MetricSpec(
     when_low="points move but get nowhere, as in shaking, boiling or flicker",
     of_flow=Steadiness,
     details=details,
+    diagnosis=UNSTABLE,
+    secondary=True,
 )

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from ..common.diagnoses import OFF_PROMPT
 from ..common.similarity import BySeed, by_cosines, seed_means
 from ..common.spec import MetricSpec, bounded
 from .dinov3_likeness import likeness
@@ -44,4 +45,6 @@ SPEC = MetricSpec(
     interval=bounded(0, 1),
     network="dinov2",
     when_low="the samples show what the base shows for other prompts",
+    diagnosis=OFF_PROMPT,
+    secondary=True,
 )

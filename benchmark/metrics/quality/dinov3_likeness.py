@@ -9,6 +9,7 @@ from __future__ import annotations
 import numpy as np
 
 from ..common.arithmetic import mean
+from ..common.diagnoses import OFF_PROMPT
 from ..common.similarity import BySeed
 from ..common.spec import MetricSpec, bounded
 
@@ -35,4 +36,6 @@ SPEC = MetricSpec(
     network="dinov3",
     title="DINOv3 similarity to the base",
     when_low="the images show what the base does not show for this prompt",
+    diagnosis=OFF_PROMPT,
+    secondary=True,
 )

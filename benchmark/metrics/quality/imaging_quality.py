@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ..common.diagnoses import UNFINISHED
 from ..common.inputs import SampleView
 from ..common.spec import MetricSpec, bounded
 
@@ -19,4 +20,6 @@ SPEC = MetricSpec(
     network="musiq",
     when_low="frames are noisy, blurred or blocky",
     of_sample=imaging_quality,
+    diagnosis=UNFINISHED,
+    secondary=True,
 )

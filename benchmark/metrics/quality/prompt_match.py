@@ -5,6 +5,7 @@ This is VQAScore (Lin et al., ECCV 2024), by Qwen2.5-VL (features/qwen_vl.py).
 
 from __future__ import annotations
 
+from ..common.diagnoses import OFF_PROMPT
 from ..common.inputs import SampleView
 from ..common.spec import MetricSpec, bounded
 
@@ -23,4 +24,5 @@ SPEC = MetricSpec(
     when_low="a vision-language model does not see what the prompt says",
     needs_prompt=True,
     of_sample=prompt_match,
+    diagnosis=OFF_PROMPT,
 )

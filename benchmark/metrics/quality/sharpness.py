@@ -15,6 +15,7 @@ import cv2
 import numpy as np
 
 from ..common.arithmetic import squared_difference
+from ..common.diagnoses import UNFINISHED
 from ..common.inputs import SampleView
 from ..common.spec import MetricSpec, bounded
 
@@ -49,4 +50,6 @@ SPEC = MetricSpec(
     when_low="frames are blurred, foggy or low in contrast",
     of_sample=sharpness,
     key_frames=True,
+    diagnosis=UNFINISHED,
+    max_sound_rise=3.5,  # the clear rises of sound models in reports/real reach 3.2
 )

@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterable
 
 from ..common.arithmetic import mean
+from ..common.diagnoses import OFF_PROMPT
 from ..common.inputs import SampleView
 from ..common.spec import MetricSpec, share
 
@@ -62,4 +63,5 @@ SPEC = MetricSpec(
     everywhere=False,
     needs_prompt=True,
     of_sample=of_sample,
+    diagnosis=OFF_PROMPT,
 )

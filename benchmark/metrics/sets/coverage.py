@@ -5,6 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from ...stats import t_interval
+from ..common.diagnoses import FAR
 from ..common.spec import MetricSpec
 from .jackknife import GROUPS, kept_rows
 from .pairs import cosine_blocks
@@ -18,6 +19,7 @@ SPEC = MetricSpec(
     worse="less of the teacher's variety",
     interval=t_interval,
     network="dinov2",
+    diagnosis=FAR,
 )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from ...stats import t_interval
+from ..common.diagnoses import FAR
 from ..common.spec import MetricSpec
 
 SPEC = MetricSpec(
@@ -15,6 +16,7 @@ SPEC = MetricSpec(
     interval=t_interval,
     network="dinov2",
     title="Fréchet distance",
+    diagnosis=FAR,
 )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from ...stats import t_interval
+from ..common.diagnoses import FAR
 from ..common.spec import MetricSpec
 from .jackknife import GROUPS, kept_rows
 from .pairs import cosine_blocks
@@ -17,6 +18,7 @@ SPEC = MetricSpec(
     interval=t_interval,
     network="dinov2",
     max_margin=1000,
+    diagnosis=FAR,
 )
 
 

@@ -7,6 +7,7 @@ mode_spread   by how much the points' standard deviation around their modes diff
 from __future__ import annotations
 
 from ...stats import t_interval
+from ..common.diagnoses import FAR
 from ..common.spec import MetricSpec
 
 WEIGHTS = MetricSpec(
@@ -15,6 +16,7 @@ WEIGHTS = MetricSpec(
     better="closer to the true weights",
     worse="further from the true weights",
     interval=t_interval,
+    diagnosis=FAR,
 )
 SPREAD = MetricSpec(
     unit="relative error",
@@ -22,4 +24,5 @@ SPREAD = MetricSpec(
     better="closer to the true spread",
     worse="further from the true spread",
     interval=t_interval,
+    diagnosis=FAR,
 )

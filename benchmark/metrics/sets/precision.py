@@ -5,6 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from ...stats import t_interval
+from ..common.diagnoses import FAR
 from ..common.spec import MetricSpec
 from .coverage import NEIGHBOURS, TIE, neighbourhood_replicates, neighbourhoods
 from .jackknife import kept_rows
@@ -17,6 +18,7 @@ SPEC = MetricSpec(
     worse="fewer images like the teacher's",
     interval=t_interval,
     network="dinov2",
+    diagnosis=FAR,
 )
 
 

@@ -14,6 +14,7 @@ import numpy as np
 from pdmd.domains.open import Reader
 
 from ..common.arithmetic import mean
+from ..common.diagnoses import ALIKE
 from ..common.inputs import SeedsView
 from ..common.spec import MetricSpec, bounded
 
@@ -77,4 +78,5 @@ SPEC = MetricSpec(
     world=True,
     ends=("least diverse", "most diverse"),
     of_seeds=factor_diversity,
+    diagnosis=ALIKE,
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pdmd.domains.open import Reader, WorldReading
 
 from ..common.arithmetic import mean
+from ..common.diagnoses import OFF_PROMPT
 from ..common.spec import MetricSpec, share
 
 
@@ -28,4 +29,5 @@ SPEC = MetricSpec(
     interval=share,
     world=True,
     when_low="what the prompt states is missing or wrong",
+    diagnosis=OFF_PROMPT,
 )

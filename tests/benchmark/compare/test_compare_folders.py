@@ -18,7 +18,7 @@ from pdmd.benchmark.artefacts.detectors import ARTEFACTS
 from pdmd.benchmark.compare.gate_files import default_gates
 from pdmd.benchmark.compare.judge.comparison import Comparison
 from pdmd.benchmark.compare.pair.sides import suite_of
-from pdmd.benchmark.compare.render.remedies import SYMPTOMS
+from pdmd.benchmark.compare.render.remedies import diagnosis_of
 from pdmd.benchmark.media.matching.prompts import match
 from pdmd.benchmark.request import distinct_names
 from pdmd.benchmark.results.result import load
@@ -320,7 +320,7 @@ def test_every_answer_says_what_to_do_after_a_failure(cli, tmp_path, capfd) -> N
 
 def test_every_artefact_and_default_gate_has_a_remedy() -> None:
     gated = {gate.metric.removesuffix("_dis") for suite in SUITES for gate in default_gates(suite).gates}
-    assert {*ARTEFACTS, *gated} - {"missing"} <= set(" ".join(SYMPTOMS.values()).split())
+    assert [name for name in {*ARTEFACTS, *gated} - {"missing"} if not diagnosis_of(name)] == []
 
 
 def test_a_first_look_may_lack_clips_and_copies_of_the_base_are_named(tmp_path) -> None:

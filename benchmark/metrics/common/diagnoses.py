@@ -1,0 +1,10 @@
+"""What a failed gate says about a student. compare/render/remedies.py knows what to try for each diagnosis."""
+
+STILL = "the student moves too little"
+ALIKE = "the samples are too much alike"
+OFF_PROMPT = "the samples do not show their prompts"
+UNFINISHED = "the student looks unfinished"
+BURNT = "the samples are burnt"
+UNSTABLE = "training may have been unstable"
+DECAYS = "errors add up along the clip"
+FAR = "the student is further from its teacher than the base is"
