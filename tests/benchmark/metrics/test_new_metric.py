@@ -3,21 +3,22 @@
 from __future__ import annotations
 
 import re
-import sys
 from collections.abc import Iterator
-from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 from unittest import mock
 
 import numpy as np
 import pandas as pd
 import pytest
 
+import pdmd
 from pdmd.benchmark.compare import compare
+from pdmd.benchmark.compare.judge.comparison import Comparison
+from pdmd.benchmark.compare.render.remedies import diagnosis_of, remedy
 from pdmd.benchmark.media.sample_folder import read_media
 from pdmd.benchmark.metrics import table
+from pdmd.benchmark.metrics.common.diagnoses import UNFINISHED
 from pdmd.benchmark.metrics.common.inputs import ClipView, PairFlow, SeedsView
 from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
 from pdmd.benchmark.results import result
@@ -39,55 +40,83 @@ def documented(words: str) -> str:
 def program(tmp_path, monkeypatch) -> Iterator[str]:
     """The page's program, in a folder with its gates and with a student that is darker than its base."""
     monkeypatch.chdir(tmp_path)
-    Path("gates.toml").write_text(documented("[gate.brightness]"))
+    Path("gates.toml").write_text(documented("[gate.exposure]"))
     for seed in range(6):
         picture = np.random.default_rng(seed).integers(100, 256, (4, 4, 3), np.uint8).repeat(8, 0).repeat(8, 1)
         clip = np.stack([np.roll(picture, shift, axis=1) for shift in range(3)])
         write_video(Path("base", f"{seed}.mp4"), clip, 8)
         write_video(Path("student", f"{seed}.mp4"), clip // 2, 8)
-    with mock.patch.dict(table.METRICS):
-        yield documented("def brightness")
+    with mock.patch.dict(table.METRICS), mock.patch.dict(table.BUILT_IN):
+        table.BUILT_IN.pop("exposure", None)  # a reader may have added the example to pdmd itself
+        yield documented("def exposure")
 
 
-def student_brightness(program: str) -> float:
+def student_exposure(program: str) -> float:
+    return next(change.student for change in compared(program).changes if change.metric == "exposure")
+
+
+def compared(program: str) -> Comparison:
     names = {}
     exec(program, names)
-    return next(change.student for change in names["comparison"].changes if change.metric == "brightness")
+    return names["comparison"]
 
 
-def test_the_documented_gate_fails_and_the_results_go_to_wandb(program, monkeypatch) -> None:
-    logged, names = {}, {}
-    run = SimpleNamespace(log=logged.update)
-    wandb = SimpleNamespace(init=lambda project: nullcontext(run), Table=lambda dataframe: dataframe)
-    monkeypatch.setitem(sys.modules, "wandb", wandb)
-    exec(program + documented("import wandb"), names)
+def test_the_documented_gate_fails_with_its_diagnosis(program) -> None:
+    comparison = compared(program)
+    assert comparison.failed == ["exposure"]
+    assert "darker" in str(comparison)
+    assert remedy("exposure", comparison.results.student.result) == "the samples are too dark"
+    means = pdmd.results("results").groupby("result")["exposure"].mean()
+    assert student_exposure(program) == pytest.approx(means["student"]) == pytest.approx(means["base"] / 2, abs=0.01)
 
-    assert names["comparison"].failed == ["brightness"]
-    assert "darker" in str(names["comparison"])
-    assert logged["verdict"] == "failed"
-    means = logged["samples"].groupby("result")["brightness"].mean()
-    assert logged["brightness"] == pytest.approx(means["student"]) == pytest.approx(means["base"] / 2, abs=0.01)
+
+def test_a_built_in_diagnosis_brings_its_remedies(program) -> None:
+    comparison = compared(program.replace("the samples are too dark", UNFINISHED))
+    assert "train longer" in remedy("exposure", comparison.results.student.result)
+
+
+def test_a_row_can_limit_the_rise_of_its_metric(program) -> None:
+    twice_as_bright = program.replace('"base", "student"', '"student", "base"')
+    for limit, is_suspicious in (1.5, True), (2.5, False):
+        comparison = compared(twice_as_bright.replace("version=1", f'scale="ratio", max_sound_rise={limit}'))
+        assert any("the base's exposure" in count.says for count in comparison.faults) == is_suspicious
+
+
+def test_a_row_can_make_its_gate_secondary(program) -> None:
+    """One prompt decides no gate."""
+    for clip in [*Path().glob("*/[1-5].mp4")]:
+        clip.unlink()
+    Path("gates.toml").write_text("gate.exposure.margin = 0.1\ngate.sharpness.margin = 0.3")
+    for secondary in False, True:
+        outcomes = compared(program.replace("version=1", f"{secondary=}")).outcomes
+        assert next(outcome.counts for outcome in outcomes if outcome.metric == "exposure") != secondary
+
+
+def test_a_program_that_replaces_a_built_in_row_keeps_its_advice(monkeypatch) -> None:
+    """Programs had a `sharpness` before pdmd did."""
+    monkeypatch.setitem(table.METRICS, "sharpness", PIXEL_SPREAD)
+    assert diagnosis_of("sharpness") == UNFINISHED
 
 
 def test_an_edited_metric_is_measured_again_only_with_a_higher_version(program) -> None:
     """The page warns of this."""
-    before = student_brightness(program)
+    before = student_exposure(program)
     edited = program.replace("/ 255", "/ 510")
-    assert student_brightness(edited) == before
-    assert student_brightness(edited.replace("version=1", "version=2")) == pytest.approx(before / 2)
+    assert student_exposure(edited) == before
+    assert student_exposure(edited.replace("version=1", "version=2")) == pytest.approx(before / 2)
 
 
 def test_the_documented_metric_is_in_results_reports_and_comparisons(program, make_renderer, tmp_path) -> None:
     exec(program, {})
     models = [make_renderer("one"), make_renderer("two")]
     paths = run_suite(Request(get_suite("motion"), models, tmp_path, limit=2, quiet=True))
-    metric = result.load(paths[0]).metric("brightness")
+    metric = result.load(paths[0]).metric("exposure")
     media = read_media(tmp_path / "one", "motion")
     assert metric.value == pytest.approx(sum(media.read(s).frames.mean() / 255 for s in media.samples) / 2)
-    assert metric.value == pytest.approx(pd.read_csv(tmp_path / "one" / "items.csv")["brightness"].mean())
-    assert "**brightness**: Higher is brighter" in (tmp_path / "one" / "report.md").read_text()
+    assert metric.value == pytest.approx(pd.read_csv(tmp_path / "one" / "items.csv")["exposure"].mean())
+    assert "**exposure**: Higher is brighter" in (tmp_path / "one" / "report.md").read_text()
     assert "share of white; higher is brighter" in (tmp_path / "report.html").read_text()
-    assert "brightness: no change" in str(compare(*paths))
+    assert "exposure: no change" in str(compare(*paths))
 
 
 def pixel_spread(samples: SeedsView) -> float:
