@@ -21,6 +21,7 @@ from pdmd.benchmark.scores.motion import Motion
 from pdmd.benchmark.suites import NO_PROMPTS, get_suite
 from pdmd.errors import UserError
 from pdmd.media import read_video
+from tests.support.added_metrics import without_added
 
 SUITE = get_suite("motion")
 
@@ -110,8 +111,9 @@ def test_raft_takes_the_place_of_dis(renderer, tmp_path, random_weights) -> None
     weights = {"raft": random_weights("raft")}
     (path,) = run_suite(Request(replace(SUITE, frames=2), [renderer], tmp_path, weights=weights, limit=1, quiet=True))
     made = result.load(path)
-    assert {m.name for m in made.metrics} == {"fidelity", "optical_flow", "dynamic_degree", "sharpness"}
-    assert [m.metric for m in made.missing] == ["steadiness", "frechet_sprites"]  # of two frames
+    measured = without_added(m.name for m in made.metrics)
+    assert set(measured) == {"fidelity", "optical_flow", "dynamic_degree", "sharpness"}
+    assert without_added(m.metric for m in made.missing) == ["steadiness", "frechet_sprites"]  # of two frames
     assert made.provenance["flow"]["training"] == "unrecognised"
     assert not made.metric("optical_flow").comparable_with_paper
     assert made.metric("dynamic_degree").details["quirks"] == ["two frames: always dynamic (VBench's rule)"]

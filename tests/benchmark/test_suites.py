@@ -25,6 +25,7 @@ from pdmd.benchmark.suites import (
 )
 from pdmd.errors import UserError
 from pdmd.media import write_png
+from tests.support.added_metrics import without_added
 
 GOOD = '{"id": "a", "text": "a red circle"}\n'
 
@@ -82,10 +83,9 @@ def test_a_new_suite_of_images_measures_what_its_row_names(tmp_path) -> None:
         pixels = np.random.default_rng(i).integers(0, 256, (32, 32, 3), np.uint8)
         write_png(tmp_path / "images" / f"d0{i}.png", pixels)
     (path,) = run_suite(Request(suite, [], tmp_path / "out", media=[tmp_path / "images"], limit=3, quiet=True))
-    assert [(metric.name, metric.n) for metric in result.load(path).metrics] == [
-        ("pictures_alike", 3),
-        ("sharpness", 3),
-    ]
+    metrics = result.load(path).metrics
+    assert without_added(metric.name for metric in metrics) == ["pictures_alike", "sharpness"]
+    assert {metric.n for metric in metrics} == {3}
 
 
 @pytest.mark.parametrize(("name", "count"), [("diversity", 168), ("motion", 220)])

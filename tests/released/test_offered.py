@@ -73,8 +73,9 @@ def test_nothing_that_was_offered_broke():
 
 
 def test_the_file_has_all_that_is_offered_today():
-    """What the file lacks could be taken away after the next release, and no test would notice."""
-    new = sorted(offered.today() - offered.recorded())
+    """What the file lacks could be taken away after the next release, and no test would notice. A new metric may
+    wait for that release, whose record adds it."""
+    new = sorted(line for line in offered.today() - offered.recorded() if ":METRICS[" not in line)
     assert not new, "\n".join([f"tests/released/offered.txt is out of date; run: {offered.RENEW}", *new])
 
 

@@ -2,13 +2,28 @@
 say which release wrote it."""
 
 import json
+import re
 
 from pdmd.version import __version__
 from tests.released import record
+from tests.support.added_metrics import added_since
 
 ADVICE = f"""pdmd offers or stores something else than version {__version__} did. Raise the version in pdmd/version.py,
 then run: {record.COMMAND}
 If {__version__} is not released yet, run instead: {record.COMMAND} --again"""
+
+
+def differences(then: set[str], now: set[str], added_metrics: set[str]) -> list[str]:
+    """The lines in which two records differ, apart from the rows, keys and columns of added metrics."""
+    compared = now & then
+    for line in now - then:
+        place, _, keys = line.partition(":")
+        if place.endswith(".csv") and keys:
+            columns = [column for column in keys.strip().split(",") if column not in added_metrics]
+            compared.add(f"{place}: {','.join(columns)}")
+        elif added_metrics.isdisjoint(re.findall(r"(?:\.|METRICS\[)(\w+)", keys)):
+            compared.add(line)
+    return [f"new: {line}" for line in sorted(compared - then)] + [f"gone: {line}" for line in sorted(then - compared)]
 
 
 def test_this_version_offers_and_stores_what_its_release_did(tmp_path):
@@ -16,8 +31,19 @@ def test_this_version_offers_and_stores_what_its_release_did(tmp_path):
     assert record.RECORD.is_file(), f"run: {record.COMMAND}"
     assert record.ARCHIVE.is_file(), f"run: {record.COMMAND}"
     then, now = set(record.RECORD.read_text(encoding="utf-8").splitlines()), record.today(tmp_path)
-    differences = [f"new: {line}" for line in sorted(now - then)] + [f"gone: {line}" for line in sorted(then - now)]
-    assert not differences, "\n".join([ADVICE, *differences])
+    changed = differences(then, now, added_since(__version__))
+    assert not changed, "\n".join([ADVICE, *changed])
+
+
+def test_an_added_metric_needs_no_new_version_and_hides_no_other_change():
+    row, key, header = "offers table:METRICS[lpips]", "stores result.json: .judging.lpips", "stores items.csv: id,lpips"
+    then = {row, key, header}
+    now = {row, key, f"{header},glow", "offers table:METRICS[glow]", "stores result.json: .judging.glow.scale"}
+    assert differences(then, now, {"glow"}) == []
+    for line in row, key, f"{header},glow":
+        assert differences(then, now - {line}, {"glow"})
+    for line in "stores items.csv: id,glow", f"{header},glow,other", f"{key}.other", "offers pdmd:glow()":
+        assert differences(then, now | {line}, {"glow"})
 
 
 def test_keys_and_format_numbers_count_and_measured_values_do_not(tmp_path):

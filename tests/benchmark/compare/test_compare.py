@@ -29,6 +29,7 @@ from pdmd.benchmark.paired_tests import FLOW_FLOOR
 from pdmd.benchmark.results import result
 from pdmd.benchmark.scores.items import PromptScore, outcome
 from pdmd.errors import UserError
+from tests.support.added_metrics import without_added
 
 N = 60
 PROMPT = 'a "red" <circle> | & *moving*\x07 ünd 圆'
@@ -411,7 +412,8 @@ def test_junit_is_well_formed_whatever_the_names_hold(old, tmp_path) -> None:
     suite = root.find("testsuite")
     assert suite is not None
     cases = {case.get("name"): case for case in suite.iter("testcase")}
-    assert (suite.get("tests"), suite.get("failures"), suite.get("skipped")) == ("12", "1", "9")
+    assert len(without_added(cases)) == 12
+    assert [int(suite.get(key)) for key in ("tests", "failures", "skipped")] == [len(cases), 1, len(cases) - 3]
     failure = cases["optical_flow_dis"].find("failure")
     assert failure is not None
     assert 'torn at <0> & "1"⟨U+000B⟩⟨U+0000⟩' in failure.get("message", "")

@@ -27,6 +27,7 @@ from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import SUITES, get_suite, load_prompts
 from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
+from tests.support.added_metrics import without_added
 from tests.support.systems import needs_linux
 
 TEXTURE = np.random.default_rng(0).integers(0, 256, (24, 24, 3), np.uint8)
@@ -320,7 +321,7 @@ def test_every_answer_says_what_to_do_after_a_failure(cli, tmp_path, capfd) -> N
 
 def test_every_artefact_and_default_gate_has_a_remedy() -> None:
     gated = {gate.metric.removesuffix("_dis") for suite in SUITES for gate in default_gates(suite).gates}
-    assert [name for name in {*ARTEFACTS, *gated} - {"missing"} if not diagnosis_of(name)] == []
+    assert [name for name in {*ARTEFACTS, *without_added(gated)} - {"missing"} if not diagnosis_of(name)] == []
 
 
 def test_a_first_look_may_lack_clips_and_copies_of_the_base_are_named(tmp_path) -> None:

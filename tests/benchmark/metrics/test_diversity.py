@@ -30,6 +30,7 @@ from pdmd.domains.sprites import SpritesReader
 from pdmd.errors import UserError
 from pdmd.sprites import grammar
 from pdmd.sprites.world import IMAGE_FACTORS
+from tests.support.added_metrics import without_added
 
 SUITE = get_suite("diversity")
 
@@ -79,7 +80,7 @@ def test_every_file_is_there_and_the_numbers_agree(ran) -> None:
     made = result.load(ran / "result.json")
     items, prompts = pd.read_csv(ran / "items.csv"), pd.read_csv(ran / "prompts.csv")
     own = ["sprites_similarity", "sprites_distance"]
-    assert list(prompts.columns) == ["id", "fidelity", "lpips", *own, "factor_diversity", "sharpness"]
+    assert without_added(prompts.columns) == ["id", "fidelity", "lpips", *own, "factor_diversity", "sharpness"]
     assert (len(items), len(prompts), made.expected) == (32, 4, 4)
     for metric in made.metrics:
         assert (metric.n, metric.missing) == (4, 0)
@@ -163,7 +164,8 @@ def test_odd_samples_are_named(copy) -> None:
     assert "1 of 8 samples are missing" in reasons["d00"]
     assert "different sizes: 64x32, 64x64" in reasons["d02"]
     assert "has 3 frames" in reasons["d03"]
-    assert {m.metric for m in made.missing} == {*SUITE.metrics, "sharpness"} - {"pictures_alike", "frechet_sprites"}
+    missing = without_added(m.metric for m in made.missing)
+    assert set(missing) == {*without_added(SUITE.metrics), "sharpness"} - {"pictures_alike", "frechet_sprites"}
     rewrite_manifest(copy, lambda rows: [row for row in rows if row["id"] == "d02" and row["seed"] != 16])
     made = SCORER.score(replace(read_media(copy, "diversity"), seeds=7))  # prompts that are gone count
     assert all((m.n, m.missing) == (1, 3) for m in made.metrics)
@@ -173,6 +175,7 @@ def test_images_of_anything_else_are_scored_from_their_manifest(copy) -> None:
     (copy / "generation.json").unlink()
     rewrite_manifest(copy, lambda rows: [row | {"prompt": "a city at night"} for row in rows if row["seed"] % 8 < 3])
     made = scored(copy, seeds=3)
-    assert [m.name for m in made.metrics] == ["dinov3_similarity", "pictures_alike", "sharpness"]
+    assert without_added(m.name for m in made.metrics) == ["dinov3_similarity", "pictures_alike", "sharpness"]
     assert made.metrics[0].details["seeds_a_prompt"] == 3
-    assert {m.metric for m in made.missing} == {"fidelity", "lpips", "prompt_match", "imaging_quality", "content"}
+    missing = without_added(m.metric for m in made.missing)
+    assert set(missing) == {"fidelity", "lpips", "prompt_match", "imaging_quality", "content"}

@@ -29,6 +29,7 @@ from pdmd.benchmark.scores.motion import Motion
 from pdmd.benchmark.suites import MOTION
 from pdmd.cli import app
 from pdmd.errors import UserError
+from tests.support.added_metrics import without_added
 
 pytestmark = [pytest.mark.integration, pytest.mark.filterwarnings("ignore")]  # VBench calls PyTorch in old ways
 
@@ -177,9 +178,9 @@ def test_the_suite_takes_vbenchs_verdict_beside_its_own_flow(checkpoint, tmp_pat
     refine(monkeypatch, second.reference.model, 1)
     scorer = Motion(MOTION, {"raft": Raft(checkpoint), "vbench": second})
     clip, small = scorer.score(Media(tmp_path, "motion", "m", "open", samples)).items
-    assert set(clip.values) == {"optical_flow", "dynamic_degree", "steadiness", "sharpness"}
+    assert set(without_added(clip.values)) == {"optical_flow", "dynamic_degree", "steadiness", "sharpness"}
     assert clip.facts["pair_scores"] == second.dynamic(tmp_path / "clip.mp4").scores
-    assert set(small.values) == {"optical_flow", "sharpness"}
+    assert set(without_added(small.values)) == {"optical_flow", "sharpness"}
     assert "120 pixels" in small.problems["dynamic_degree"]
 
 

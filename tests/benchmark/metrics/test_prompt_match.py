@@ -23,6 +23,7 @@ from pdmd.benchmark.scores.scorer import Scorer
 from pdmd.benchmark.suites import MOTION, get_suite, load_prompts
 from pdmd.errors import UserError
 from pdmd.media import LOSSLESS, read_video, write_png, write_video
+from tests.support.added_metrics import without_added
 from tests.support.tiny_judge import write_judge
 
 
@@ -113,7 +114,7 @@ def test_it_runs_unasked_on_a_large_gpu_only(folder, tmp_path, monkeypatch) -> N
     request = Request(MOTION, [], tmp_path, media=[folder])
     media = Media(folder, "motion", "m", "open", [])
     own = scorers.load_networks(replace(request, weights={"qwen_vl": folder}), [media])
-    assert [*Scorer(MOTION, own).sample_estimators(media)] == ["prompt_match", "sharpness"]
+    assert without_added(Scorer(MOTION, own).sample_estimators(media)) == ["prompt_match", "sharpness"]
     assert "qwen_vl" not in scorers.load_networks(request, [media])
     missing = next(m for m in Scorer(MOTION, {}, "pdmd bench").absent(media) if m.metric == "prompt_match")
     assert "it needs a GPU of 20 GB" in missing.reason
