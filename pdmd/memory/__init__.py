@@ -2,7 +2,7 @@
 
 estimate.py  memory and FLOPs of training; start here
 sizes.py     a teacher's sizes, from its configuration alone
-counting.py  the sizes of a stock teacher, counted in its pipeline without weights
+counting.py  the sizes of a teacher that has no formulas, counted by running it without weights
 passes.py    the forward and backward passes of a method
 machine.py   this machine's free memory and speed, and the GPUs of gpus.toml
 advice.py    warnings before a run, and `pdmd train --dry-run`

@@ -1,4 +1,4 @@
-"""Counts the operations and the activations of a stock teacher, by running its pipeline without weights."""
+"""Counts the operations and the activations of a teacher, by running it without weights."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
+import numpy as np
 import torch
 from torch import Tensor, nn
 from torch.nn.functional import scaled_dot_product_attention
@@ -17,11 +18,14 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves, tree_map_only
 from torch.utils.flop_counter import flop_registry
 
-from pdmd.errors import explained
+from pdmd.errors import explained, without_logged_warnings
 from pdmd.memory.machine import GB
-from pdmd.teachers.families.stock.survey import Survey, survey
+from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.families.stock.survey import survey
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.families.stock.tiles import enable_tiles
+from pdmd.teachers.runtime.embeddings import empty_encoder
+from pdmd.teachers.sources.model_files import Settings
 
 #: A new tensor with up to this many elements gets real values, even if it is asked for on the meta device.
 SMALL = 2**20
@@ -38,14 +42,18 @@ Layout = tuple[torch.Size, tuple[int, ...], torch.dtype]
 class Counts:
     """What one sample takes, in float32.
 
+    settings, latent               the sample's settings, and the elements of its latent
+    guided                         whether a step of the teacher takes two passes
     linear_flops, attention_flops  the operations of a forward pass of the denoiser
     saved, block_saved             the bytes that the pass keeps for the backward pass: in all, and in its largest block
     between_blocks                 the elements of all blocks' outputs, which gradient checkpointing keeps
     encoding, decoding             the most bytes of activations while a prompt is encoded, and a sample decoded
-    prompt                         the elements of a recorded prompt
+    prompt                         the elements of an encoded prompt
     """
 
-    survey: Survey
+    settings: Settings
+    latent: int
+    guided: bool
     linear_flops: float
     attention_flops: float
     saved: float
@@ -220,26 +228,54 @@ def _skip_repeated_work(vae: nn.Module, counter: Weightless) -> None:
         vars(vae)[name] = lambda neighbour, tile, extent: tile
 
 
-def count(teacher: StockTeacher) -> Counts:
-    """Count what a sample takes. The teacher's networks are on the meta device. Raises UserError if its pipeline
-    cannot run without weights."""
-    net: Any = teacher.experts[0]
+def count(teacher: PipelineTeacher) -> Counts:
+    """Count what a sample takes. The teacher comes from `empty_teacher`, and is of no other use afterwards. Raises
+    UserError if it cannot run without weights."""
+    for part in teacher.encoders:
+        if getattr(teacher.pipeline, part) is None:
+            setattr(teacher.pipeline, part, empty_encoder(teacher.pipeline_files, part))
     with (
         explained(f"the pipeline of {teacher.name} does not run without weights"),
         weightless() as counter,
         torch.no_grad(),
     ):
         _skip_repeated_work(teacher.pipeline.vae, counter)
-        known = survey(teacher.loop(), teacher.settings, net)
-        loop, example = known.unguided, known.example
-        latent = torch.zeros(1, *loop.latent)
-        encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))
+        return _count_stock(teacher, counter) if isinstance(teacher, StockTeacher) else _count_family(teacher, counter)
+
+
+def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
+    """Count in the pipeline's own loop."""
+    net: Any = teacher.experts[0]
+    known = survey(teacher.loop(), teacher.settings, net)
+    loop, example = known.unguided, known.example
+    latent = torch.zeros(1, *loop.latent)
+    encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))
+    decoding = counter.peak_of(lambda: loop.decode(latent, example))
+    if decoding > MOST_UNTILED_BYTES and enable_tiles(teacher.pipeline.vae):
         decoding = counter.peak_of(lambda: loop.decode(latent, example))
-        if decoding > MOST_UNTILED_BYTES and enable_tiles(teacher.pipeline.vae):
-            decoding = counter.peak_of(lambda: loop.decode(latent, example))
-        forward = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
-    prompt = sum(x.numel() for x in tree_leaves(example.recordings[loop.name]) if isinstance(x, Tensor))
-    return Counts(known, *forward, encoding, decoding, prompt)
+    forward = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
+    prompt, guided = _elements(example.recordings[loop.name]), known.guided
+    return Counts(known.settings, math.prod(guided.latent), guided.passes > 1, *forward, encoding, decoding, prompt)
+
+
+def _count_family(teacher: PipelineTeacher, counter: Weightless) -> Counts:
+    """Count in the family's methods, with the longest prompt that its text encoder reads."""
+    teacher.device = torch.device("meta")
+    net, latent = teacher.experts[0], torch.zeros(1, *teacher.shape(teacher.frames))
+    images = [np.zeros((*teacher.size, 3), np.uint8)] if teacher.first_frames else None
+    conds = []
+    with without_logged_warnings():  # pipelines warn that they cut the prompt
+        encoding = counter.peak_of(lambda: conds.append(teacher.encode(["a " * teacher.length], images)))
+    (cond,) = conds
+    decoding = counter.peak_of(lambda: teacher.run_decoder(latent))
+    forward = _count_forward(counter, net, lambda: teacher.velocity(net, latent, torch.tensor([0.5]), cond))
+    prompt = _elements([cond, getattr(cond, "__dict__", None)])  # it is a tensor, or an object that holds tensors
+    return Counts(teacher.settings, latent.numel(), teacher.calls_at(1.0) > 1, *forward, encoding, decoding, prompt)
+
+
+def _elements(tree: Any) -> int:
+    """The elements of all tensors in nested lists and dicts."""
+    return sum(x.numel() for x in tree_leaves(tree) if isinstance(x, Tensor))
 
 
 def _count_forward(counter: Weightless, net: Any, forward: Callable[[], Tensor]) -> tuple[int, int, int, int, int]:

@@ -24,7 +24,7 @@ from pdmd.train.sizes import size_settings, size_shares
 
 if TYPE_CHECKING:  # they load diffusers
     from pdmd.memory.counting import Counts
-    from pdmd.teachers.families.stock.teacher import StockTeacher
+    from pdmd.teachers.families.pipeline import PipelineTeacher
 
 #: The tokens of a prompt.
 PROMPT = 512
@@ -81,7 +81,7 @@ class Size:
     frames: int = 1  # of a clip
     guided: bool = True  # whether a step of the teacher takes two passes
     gains_from_batches: bool = False  # whether it is a stock teacher whose samples are small enough to be joined
-    token_limits: Sequence[TokenLimit] = field(default=(), compare=False)  # of a stock teacher's text encoders
+    token_limits: Sequence[TokenLimit] = field(default=(), compare=False)  # of a counted teacher's text encoders
     smaller: tuple[Size, ...] = ()  # the other sizes of a run that has several
 
     def forward_flops(self, length: float = 1.0) -> float:
@@ -97,11 +97,11 @@ def block_activations(dtype: str, hidden: float, feed_forward: float, blocks: fl
 
 def size_in(blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) -> Size:
     """The sizes of a teacher that is built from a blueprint, by its family's formulas. `overrides` are keys as in a
-    pdmd.json. Raises KeyError if it has no family, or if the blueprint lacks a value."""
+    pdmd.json. Raises KeyError if it has no formulas, or if the blueprint lacks a value."""
     import diffusers
     from diffusers.configuration_utils import FrozenDict
 
-    from pdmd.teachers.load_pipeline import FAMILIES
+    from pdmd.teachers.load_pipeline import FAMILIES, WITH_FORMULAS
 
     family, vae = FAMILIES[blueprint.pipeline], blueprint.vae
     with torch.device("meta"):
@@ -123,7 +123,9 @@ def size_in(blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) ->
     if level_per_token:  # the first frame replaces a frame of the latent
         first_frame_latent = math.prod(latent) // latent[1]
     tokens, feed_forward = math.prod(latent[1:]) // 4, getattr(config, "ffn_dim", 4 * width)
-    per_token = sum(m.weight.numel() for name, m in adapted.items() if not PROMPT_LAYERS.search(name))
+    block_layers = WITH_FORMULAS[blueprint.pipeline].adapted_layers  # a user's family may adapt fewer layers
+    in_blocks = {name: m for name, m in layers.items() if re.fullmatch(block_layers, name)}
+    per_token = sum(m.weight.numel() for name, m in in_blocks.items() if not PROMPT_LAYERS.search(name))
     return Size(
         bounds=() if blueprint.boundary is None else (blueprint.boundary,),
         parameters=count_parameters(net),
@@ -181,22 +183,22 @@ def find_size(spec: str) -> Size:
 
 
 def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> Size:
-    """The sizes of a pipeline, from its small files: by its family's formulas, or else counted in its own loop. For a
+    """The sizes of a pipeline, from its small files: by tested formulas, or else counted without its weights. For a
     LoRA student they are those of its base. `overrides` are keys as in a pdmd.json. Raises UserError if the files do
     not give the sizes."""
     if not source.takes_prompts:
         raise UserError(f"{source.name} takes no prompts and is small; pdmd train --dry-run says what it needs")
     from pdmd.memory.counting import count
     from pdmd.teachers.load_empty import empty_teacher
-    from pdmd.teachers.load_pipeline import FAMILIES, family_of
+    from pdmd.teachers.load_pipeline import FAMILIES, WITH_FORMULAS, family_of
 
     model, overrides = source.pipeline.unpacked(), overrides or {}
     family = family_of(model, overrides)
     with explained(f"cannot read the size of {source.name}"):
-        if family in FAMILIES.values():
+        if family in FAMILIES.values() and model.files.class_name in WITH_FORMULAS:
             size = size_in(model.blueprint, {**model.settings, **overrides})
         else:
-            teacher: Any = empty_teacher(model, family, overrides)
+            teacher = empty_teacher(model, family, overrides)
             size = counted_size(teacher, count(teacher))
     return replace(size, bounds=tuple(model.student.bounds)) if model.student else size
 
@@ -215,16 +217,20 @@ def size_of_run(source: ModelSource, config: Config) -> Size:
     )
 
 
-def counted_size(teacher: StockTeacher, counts: Counts) -> Size:
-    """The sizes of a stock teacher. Only what it saves in float32 is counted; its other activations are taken to be in
+def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
+    """A counted teacher's sizes. Only what it saves in float32 is counted; its other activations are taken to be in
     the same proportion to that as in a usual transformer block."""
     from pdmd.teachers.families.stock.batches import LARGEST_JOINED_LATENT
+    from pdmd.teachers.families.stock.teacher import StockTeacher
 
-    net, settings, latent = teacher.experts[0], counts.survey.settings, math.prod(counts.survey.guided.latent)
+    net, settings, latent = teacher.experts[0], counts.settings, counts.latent
+    is_stock = isinstance(teacher, StockTeacher)
+    takes_image = settings.image if is_stock else teacher.first_frames
     hidden = counts.block_saved / block_activations("float32", 1, 4, 1).saved
     blocks = counts.saved / counts.block_saved
     adapted = [layer.weight for name, layer in net.named_modules() if re.fullmatch(teacher.adapted_layers, name)]
     return Size(
+        bounds=tuple(teacher.bounds),
         parameters=count_parameters(net),
         per_rank=sum(len(weight) + weight[0].numel() for weight in adapted),
         block=max(map(count_parameters, blocks_of(net) or [net])),
@@ -234,16 +240,16 @@ def counted_size(teacher: StockTeacher, counts: Counts) -> Size:
         attention_flops=counts.attention_flops,
         latent=latent,
         prompt=counts.prompt,
-        first_frame_latent=counts.prompt if settings.image else 0,  # any of its tensors may be the image's
+        first_frame_latent=counts.prompt if takes_image else 0,  # any of its tensors may be the image's
         encoder=sum(count_parameters(getattr(teacher.pipeline, part)) for part in teacher.encoders),
         autoencoder=count_parameters(teacher.pipeline.vae),
         decoding=counts.decoding,
-        first_frame=counts.encoding if settings.image else 0.0,
+        first_frame=counts.encoding if takes_image else 0.0,
         pixels=settings.frames * settings.height * settings.width,
         domain=settings.domain,
         frames=settings.frames,
-        guided=counts.survey.guided.passes > 1,
-        gains_from_batches=latent <= LARGEST_JOINED_LATENT,
+        guided=counts.guided,
+        gains_from_batches=is_stock and latent <= LARGEST_JOINED_LATENT,
         token_limits=teacher.token_limits(),
     )
 

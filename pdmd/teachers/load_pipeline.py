@@ -51,6 +51,8 @@ FAMILIES: dict[str, type[PipelineTeacher]] = {
     "ZImagePipeline": ZImage,
     "Flux2KleinPipeline": Flux2Klein,
 }
+#: The families on whose pipelines the formulas of memory/sizes.py are tested. All other pipelines are counted.
+WITH_FORMULAS = {family.pipeline_class.__name__: family for family in (Wan, WanI2V, QwenImage, ZImage, Flux2Klein)}
 
 
 def family_of(source: ModelSource, overrides: Mapping[str, Any]) -> type[PipelineTeacher]:

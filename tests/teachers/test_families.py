@@ -30,6 +30,7 @@ from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
 from pdmd.train.task import teacher_of
 from tests.support import tiny_pipelines
+from tests.support.new_families import documented_ltx
 from tests.support.trainers import trainer_at
 
 PROMPTS = ["a red circle", "two small blue squares moving left"]
@@ -101,10 +102,7 @@ def test_guided_latents_equal_the_stock_pipelines(name, tiny):
 
 
 def test_the_example_in_the_manual_is_a_whole_family(tmp_path, monkeypatch):
-    page, made = Path(__file__).parents[2] / "docs" / "extend.md", {}
-    (example,) = [block for block in page.read_text(encoding="utf-8").split("```") if "class LTX(" in block]
-    exec(example.removeprefix("python"), made)
-    monkeypatch.setitem(FAMILIES, "LTXPipeline", made["LTX"])
+    monkeypatch.setitem(FAMILIES, "LTXPipeline", documented_ltx())
     folder = tiny_pipelines.ltx(tmp_path / "ltx")
     model = load_model(str(folder), steps=3)
     pipeline, z = DiffusionPipeline.from_pretrained(folder), noise(model.teacher, [3, 4], 9)

@@ -370,9 +370,14 @@ class PipelineTeacher(Runner):
         batch_size = max(1, min(FRAME_AT_ONCE // frame_pixels, PIXELS_AT_ONCE // (self.frames * frame_pixels)))
         return np.concatenate([self.retry_offloaded(partial(self._decode, part)) for part in x.split(batch_size)])
 
-    def _decode(self, x: Tensor) -> np.ndarray:
+    def run_decoder(self, x: Tensor) -> Tensor:
+        """The autoencoder's pixels for latents, between -1 and 1: (n, 3, frames, H, W), or (n, 3, H, W) for images."""
         vae = self.pipeline.vae
-        frames = vae.decode(self.denormalised(x).to(vae.dtype), return_dict=False)[0]
+        frames: Tensor = vae.decode(self.denormalised(x).to(vae.dtype), return_dict=False)[0]
+        return frames
+
+    def _decode(self, x: Tensor) -> np.ndarray:
+        frames = self.run_decoder(x)
         self.check_pixels(frames)
         pixels = ((frames.float().clamp(-1, 1) + 1) * 127.5).round().to(torch.uint8)
         return pixels.reshape(len(x), 3, -1, *self.size).permute(0, 2, 3, 4, 1).cpu().numpy()
