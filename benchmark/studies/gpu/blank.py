@@ -70,7 +70,7 @@ def blank_teacher(spec: str, blueprint: Blueprint, compute: Compute) -> Pipeline
         **second,
         **blueprint.options,
     )
-    teacher = family(pipeline, spec, Path(spec), family.settings_for(pipeline, find_planned(spec).settings))
+    teacher = family(pipeline, spec, Path(spec), family.settings_for(pipeline, find_planned(spec).pipeline.settings))
     teacher.embeddings = _Embeddings({"embeds": torch.zeros(TOKENS, pipeline.transformer.config[family.text_width])})
     teacher.run_as(compute)
     return teacher
