@@ -7,6 +7,8 @@ from dataclasses import dataclass
 import cv2
 import numpy as np
 
+from .cells import median
+
 WINDOW = 7, 7  # cells over which structure is compared
 FLAT = 1.0  # squared grey levels: a window with less variance has no structure
 FLOW_SIDE = 60  # pixels on the short side of the pictures between which the flow is estimated
@@ -33,13 +35,22 @@ class Alignment:
     flip: str = ""
 
 
+@dataclass(frozen=True)
+class _Structure:
+    """A frame's luma without its local mean, and the variance of that in each window: float32 (rows, columns)."""
+
+    detail: np.ndarray
+    variance: np.ndarray
+
+
 def align(reference: np.ndarray, new: np.ndarray) -> Alignment:
     """How the luma of a new frame's cells, uint8 (rows, columns), fits that of its reference."""
-    as_it_is = similarity(reference, new)
+    before, after = _structure(reference), _structure(new)
+    as_it_is = _correlation(before, after)
     if as_it_is > CLOSE:
         return Alignment(as_it_is, as_it_is)
     for flip, view in FLIPS.items():
-        flipped = similarity(reference, new[view])
+        flipped = _correlation(before, _Structure(after.detail[view], after.variance[view]))
         if flipped > TURNED and 1 - flipped < (1 - as_it_is) / 2:
             return Alignment(as_it_is, flipped, flip=flip)
 
@@ -48,18 +59,23 @@ def align(reference: np.ndarray, new: np.ndarray) -> Alignment:
     x, y = cv2.split(places + flow)
     moved_back = cv2.remap(np.ascontiguousarray(new), x, y, cv2.INTER_CUBIC, borderMode=cv2.BORDER_REPLICATE)
     moves = flow / min(new.shape)
-    return Alignment(as_it_is, max(as_it_is, similarity(reference, moved_back)), _typical(moves), _bend(places, moves))
+    aligned = _correlation(before, _structure(moved_back))
+    return Alignment(as_it_is, max(as_it_is, aligned), _typical(moves), _bend(places, moves))
 
 
 def similarity(reference: np.ndarray, new: np.ndarray) -> float:
     """The median correlation of the windows in which the reference has structure: 1 for one scene, and about 0 for
     two. Neither a change of tone nor a ruined region lowers it, so it measures how much was redrawn."""
-    x, y = _structure(reference), _structure(new)
-    variance = cv2.blur(x * x, WINDOW)
-    if not (variance > FLAT).any():
+    return _correlation(_structure(reference), _structure(new))
+
+
+def _correlation(reference: _Structure, new: _Structure) -> float:
+    has_structure = reference.variance > FLAT
+    if not has_structure.any():
         return 1.0
-    correlations = cv2.blur(x * y, WINDOW) / np.sqrt(np.maximum(variance * cv2.blur(y * y, WINDOW), 1e-3))
-    return abs(float(np.median(correlations[variance > FLAT])))  # a negative shows the same scene
+    covariance = cv2.blur(reference.detail * new.detail, WINDOW)
+    correlations = covariance / np.sqrt(np.maximum(reference.variance * new.variance, 1e-3))
+    return abs(float(median(correlations[has_structure])))  # a negative shows the same scene
 
 
 def _bend(places: np.ndarray, moves: np.ndarray) -> float:
@@ -72,12 +88,13 @@ def _bend(places: np.ndarray, moves: np.ndarray) -> float:
 
 
 def _typical(moves: np.ndarray) -> float:
-    return float(np.median(np.hypot(moves[..., 0], moves[..., 1])))
+    return float(median(np.hypot(moves[..., 0], moves[..., 1])))
 
 
-def _structure(luma: np.ndarray) -> np.ndarray:
+def _structure(luma: np.ndarray) -> _Structure:
     picture = luma.astype(np.float32)
-    return picture - cv2.blur(picture, (5, 5))
+    detail = picture - cv2.blur(picture, (5, 5))
+    return _Structure(detail, cv2.blur(detail * detail, WINDOW))
 
 
 def _flow(reference: np.ndarray, new: np.ndarray) -> np.ndarray:

@@ -10,6 +10,7 @@ from functools import lru_cache
 
 import cv2
 import numpy as np
+from numpy.typing import ArrayLike
 
 #: The channels of a cell. DETAIL is what a viewer sees of the whole frame, and FINE_DETAIL is that of single pixels.
 LUMA, RED, BLUE, DETAIL, FINE_DETAIL = range(5)
@@ -45,6 +46,13 @@ def cells_of(frame: np.ndarray, earlier: np.ndarray | None = None) -> np.ndarray
 def sorted_cells(cells: np.ndarray) -> np.ndarray:
     """Each channel's values in rising order, float32 (CHANNELS, cells). They do not change if things only move."""
     return np.sort(np.ascontiguousarray(cells.reshape(-1, cells.shape[-1]).T, np.float32))
+
+
+def median(values: ArrayLike) -> np.floating:
+    """np.median of finite floats. It is several times as fast for a frame's cells, and a pair needs dozens."""
+    ordered = np.sort(values, axis=None)
+    middle = len(ordered) // 2
+    return ordered[middle] if len(ordered) % 2 else (ordered[middle - 1] + ordered[middle]) / 2
 
 
 def _resized(picture: np.ndarray, width: int, height: int) -> np.ndarray:

@@ -14,7 +14,7 @@ from pdmd.media import Frames, Size
 from ..media.glimpse import evenly
 from . import frame_statistics
 from .alignment import Alignment, align
-from .cells import BLUE, CHROMA, DETAIL, DOUBLING, FINE_DETAIL, LUMA, RED, TONE, cells_of, sorted_cells
+from .cells import BLUE, CHROMA, DETAIL, DOUBLING, FINE_DETAIL, LUMA, RED, cells_of, median, sorted_cells
 from .signature import Signature, Timeline, key_frame_indices
 
 NEARBY = np.ones((5, 5), np.uint8)  # drift may move a thing by two cells
@@ -127,7 +127,7 @@ def _differences(
         frames=frames,
         by_frame=dict(zip(MEASURES, measures.T, strict=True)),
         alignments=alignments,
-        in_place=dict(zip(IN_PLACE, np.median(in_place, axis=0).tolist(), strict=True)),
+        in_place={name: float(median(values)) for name, values in zip(IN_PLACE, in_place.T, strict=True)},
         timelines=timelines,
         spread=max(int(np.ptp(new)) for _, new in lumas),
     )
@@ -150,12 +150,17 @@ def _measures(reference: np.ndarray, new: np.ndarray) -> list[float]:
     contrast = cv2.meanStdDev(after[LUMA])[1].item() - cv2.meanStdDev(before[LUMA])[1].item()
     of_frame = size[LUMA], size[CHROMA].sum(), change[LUMA], contrast, doublings[DETAIL], doublings[FINE_DETAIL]
 
-    tones = cv2.merge(cv2.split(reference)[TONE]), cv2.merge(cv2.split(new)[TONE])
+    tones = _tone(reference), _tone(new)
     by_tone = _unexplained(*tones, TONE_FLOOR)
     by_detail = _unexplained(reference[..., DETAIL].copy(), new[..., DETAIL].copy(), DETAIL_FLOOR)
     row, column = divmod(int((by_tone + by_detail).argmax()), by_tone.shape[1])
     of_region = by_tone.max(), by_detail.max(), column / by_tone.shape[1], row / by_tone.shape[0]
     return [*of_frame, *of_region, cv2.norm(*tones, cv2.NORM_L1) / by_tone.size]
+
+
+def _tone(cells: np.ndarray) -> np.ndarray:
+    """A contiguous copy of the cells' tone, which OpenCV makes faster than numpy."""
+    return cv2.merge([cells[..., LUMA], cells[..., RED], cells[..., BLUE]])
 
 
 def _unexplained(reference: np.ndarray, new: np.ndarray, floor: float) -> np.ndarray:
@@ -177,8 +182,9 @@ def _in_place(reference: np.ndarray, new: np.ndarray) -> list[float]:
     """The values of IN_PLACE, from the cells of two frames."""
     change = new.astype(np.float32) - reference
     light = cv2.medianBlur(change[..., LUMA], 5)  # without the edges of things that have moved a little
-    local = abs(change[..., TONE] - cv2.blur(change[..., TONE], (7, 7)))
-    blotches = np.median(local[..., RED] + local[..., BLUE]) / (1 + np.median(local[..., LUMA]) / 2)
+    tone = _tone(change)
+    local = abs(tone - cv2.blur(tone, (7, 7)))
+    blotches = median(local[..., RED] + local[..., BLUE]) / (1 + median(local[..., LUMA]) / 2)
     is_kept = cv2.blur(local[..., LUMA], (3, 3)) < REDRAWN_LEVELS
     detail = cv2.blur(change[..., FINE_DETAIL] * is_kept, (6, 6)) / DOUBLING
     return [abs(light - light.mean()).mean(), blotches, -detail.min(), detail.max()]

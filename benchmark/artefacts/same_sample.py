@@ -14,12 +14,13 @@ limit, and a quotient above 1 fails. "Drift reaches" below means the worst of th
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import numpy as np
 
 from ..media.frame_format import size_in_words
 from .alignment import Alignment
+from .cells import median
 from .differences import Differences
 
 SIZE, LENGTH, SCENE = "size", "length", "scene"
@@ -96,7 +97,7 @@ class _Check:
 def damage_of(differences: Differences, tolerance: float = 1.0) -> list[Damage]:
     """Every check's outcome. Those that fail come first, beginning with the most telling.
     `tolerance` multiplies all limits."""
-    similarity = float(np.median([alignment.similarity for alignment in differences.alignments]))
+    similarity = float(median([alignment.similarity for alignment in differences.alignments]))
     slack = 1 + SLACK * min(1 - similarity, MAX_REDRAWN)
     outcomes = [_outcome(check, 1.0) for check in _format(differences)]
     outcomes += [_outcome(check, tolerance) for check in (*_scene(differences), *_regions(differences, tolerance))]
@@ -112,16 +113,17 @@ def rank_of(damage: Damage) -> int:
 def redrawn(alignments: Sequence[Alignment]) -> float:
     """How much of the scene was redrawn, from 0 to about 1. What has only moved does not count."""
     similarities = [a.aligned if a.aligned > MIN_ALIGNED or a.flip else a.similarity for a in alignments]
-    return max(0.0, 1 - float(np.median(similarities)))
+    return max(0.0, 1 - float(median(similarities)))
 
 
 def _outcome(check: _Check, tolerance: float) -> Damage:
-    excess = np.atleast_1d(check.excess) / tolerance
-    damage = Damage(check.cause, check.words, max(0.0, float(excess.max())), place=check.place)
-    if not check.frames:
-        return damage
-    failing = [check.frames[i] for i in np.flatnonzero(excess > 1).tolist()]
-    return replace(damage, frames=failing, worst_frame=check.frames[int(excess.argmax())])
+    excess = check.excess / tolerance
+    if not isinstance(excess, np.ndarray):
+        return Damage(check.cause, check.words, max(0.0, float(excess)), place=check.place)
+    worst = int(excess.argmax())
+    largest = max(0.0, float(excess[worst]))
+    failing = [check.frames[i] for i in np.flatnonzero(excess > 1).tolist()] if largest > 1 else []
+    return Damage(check.cause, check.words, largest, failing, check.frames[worst], check.place)
 
 
 def _format(differences: Differences) -> Iterator[_Check]:
@@ -142,7 +144,7 @@ def _scene(differences: Differences) -> Iterator[_Check]:
     words = OTHER_SCENE
     if differences.spread <= BLANK:
         words = "a blank picture"
-    elif np.median(differences.by_frame["fine_detail"]) > PURE_NOISE:
+    elif median(differences.by_frame["fine_detail"]) > PURE_NOISE:
         words = "nothing but noise"
     yield _Check(SCENE, words, odds * (1 - MAX_REDRAWN) / MAX_REDRAWN)
 
@@ -170,7 +172,7 @@ def _whole_frames(differences: Differences) -> Iterator[_Check]:
     for cause, words, sign in ("blur", "blurred", -1), ("noise", "added noise or texture", 1):
         yield _Check(cause, words, sign * values["detail"] / MAX_DETAIL, frames)
         fine = sign * values["fine_detail"] / MAX_FINE_DETAIL
-        yield _Check(cause, words, np.minimum(fine, np.median(fine)), frames)  # a codec's key frames have more of it
+        yield _Check(cause, words, np.minimum(fine, median(fine)), frames)  # a codec's key frames have more of it
     if differences.patterns:
         yield _Check("pattern", "a grid of blocks", differences.patterns["grid"] / MAX_GRID)
         yield _Check("pattern", "a seam or straight lines", differences.patterns["line"] / MAX_LINE)
@@ -187,7 +189,7 @@ def _in_place(differences: Differences) -> Iterator[_Check]:
 def _regions(differences: Differences, tolerance: float) -> Iterator[_Check]:
     values = differences.by_frame
     excess = np.maximum(values["region_tone"] / MAX_REGION_TONE, values["region_detail"] / MAX_REGION_DETAIL)
-    lasting = np.median(excess)
+    lasting = median(excess)
     if lasting <= tolerance:
         excess = np.maximum(np.minimum(excess, lasting), excess / (BRIEF_REGION + lasting))
     worst = excess.argmax()
@@ -202,7 +204,7 @@ def _time(differences: Differences) -> Iterator[_Check]:
     reference, new = (timeline[:length] for timeline in differences.timelines)
     later_frames = range(1, length)
     pace = np.log2((new[1:, 3] + STEP_FLOOR) / (reference[1:, 3] + STEP_FLOOR))
-    usual = float(np.median(pace))
+    usual = float(median(pace))
     yield _Check("speed", "more motion or jitter" if usual > 0 else "less motion", abs(usual) / MAX_SPEED)
     yield _Check("freeze", "the motion freezes", -pace / MAX_SLOWING, later_frames)
     yield _Check("jump", "a sudden jump", (pace - max(usual, 0)) / MAX_SPEEDING, later_frames)

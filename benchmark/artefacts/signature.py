@@ -66,7 +66,7 @@ class Signature:
         planes = np.frombuffer(content, np.uint8, offset=HEADER.itemsize + timeline.nbytes)
         if not planes.size or key_frames != len(key_frame_indices(length)) or not np.isfinite(timeline).all():
             raise ValueError("it has a damaged signature")
-        return Signature(np.moveaxis(planes.reshape(key_frames, CHANNELS, rows, columns), 1, -1), timeline)
+        return Signature(planes.reshape(key_frames, CHANNELS, rows, columns).transpose(0, 2, 3, 1), timeline)
 
 
 def key_frame_indices(length: int) -> list[int]:

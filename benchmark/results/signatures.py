@@ -46,8 +46,10 @@ def reader(path: Path, parse: Callable[[bytes], T]) -> Iterator[Callable[[str], 
     def read(key: str) -> T | None:
         if f"{key}.npy" not in members:
             return None
-        with _naming_damage(path), archive.open(f"{key}.npy") as member:
-            return parse(np.lib.format.read_array(member).tobytes())
+        with _naming_damage(path):
+            # The header of an .npy is one line. Parsing it would take as long as unpacking the bytes that follow.
+            _, _, content = archive.read(f"{key}.npy").partition(b"\n")
+            return parse(content)
 
     with _naming_damage(path):
         archive = zipfile.ZipFile(path)

@@ -91,16 +91,18 @@ class _Pairs:
         if not surveyed:
             may_share_scenes = self.results.samples[1].has("look") and not self.results.show_other_scenes
             return self._lacking(DAMAGED, "damaged pairs were not counted") if may_share_scenes else PairEvidence()
-        in_the_middle, at_the_start = [], []
+        in_the_middle, at_the_start, is_same_scene = [], [], []
         for base, student in surveyed:
             middle = len(base.cells) // 2 if len(base) == len(student) else 0
-            in_the_middle.append(align(base.cells[middle, ..., LUMA], student.cells[middle, ..., LUMA]))
+            lumas = base.cells[middle, ..., LUMA], student.cells[middle, ..., LUMA]
+            in_the_middle.append(similarity(*lumas))
+            is_similar = 1 - in_the_middle[-1] < MAX_REDRAWN  # aligning is slow, and never lowers the similarity
+            is_same_scene.append(is_similar or redrawn([align(*lumas)]) < MAX_REDRAWN)
             at_the_start.append(similarity(base.cells[0, ..., LUMA], student.cells[0, ..., LUMA]))
-        same_scenes = np.mean([redrawn([alignment]) < MAX_REDRAWN for alignment in in_the_middle])
-        evidence = self._damaged_pairs() if same_scenes >= MIN_SURVEYED_SHARE else PairEvidence()
+        evidence = self._damaged_pairs() if np.mean(is_same_scene) >= MIN_SURVEYED_SHARE else PairEvidence()
         if 2 * len(self.results.other_length) > len(self.results.student.items):  # only their beginnings are known
             return evidence
-        if np.median([alignment.similarity for alignment in in_the_middle]) > CLOSE:
+        if np.median(in_the_middle) > CLOSE:
             return replace(evidence, follows_its_base=True)
         return replace(evidence, shares_first_frames=bool(np.median(at_the_start) > CLOSE))
 
