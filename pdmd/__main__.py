@@ -27,10 +27,11 @@ def _collect_garbage_rarely() -> None:
 
 
 def _command_line() -> None:
-    from pdmd.cli import app
+    from pdmd.cli import app_for
 
+    words = arguments()
     with yielding_to_other_work():
-        app(args=arguments())
+        app_for(words)(args=words)
 
 
 if __name__ == "__main__":

@@ -5,8 +5,9 @@ Each command has a file in commands/ or in benchmark/commands/.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from copy import copy
 from pathlib import Path
 from typing import Annotated
 
@@ -55,7 +56,16 @@ def _advice_on_loras(command: str) -> Iterator[None]:
 
 for command in train, sample, bench, report, compare, history, prompts, reproduce, export, doctor:
     command_class = GroupedCommand if command.__name__ in LAYOUTS else None
-    app.command(cls=command_class)(_advice_on_loras(command.__name__)(command))
+    app.command(command.__name__, cls=command_class)(_advice_on_loras(command.__name__)(command))
+
+
+def app_for(words: Sequence[str]) -> typer.Typer:
+    """The app with only the command that the arguments begin with, or else with all commands. Typer builds the options
+    of every command before it runs any, which is slow."""
+    narrowed = copy(app)
+    named = [command for command in app.registered_commands if command.name in words[:1]]
+    narrowed.registered_commands = named or app.registered_commands
+    return narrowed
 
 
 def _version(value: bool) -> None:
