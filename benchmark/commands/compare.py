@@ -182,8 +182,10 @@ def compare(
         if isinstance(comparison, Comparison):
             if blind:
                 _check_can_vote(comparison)
-            _write_answer(comparison, outputs, has_page=bool(html or _measured_now(comparison, sides)))
-            _write_pages(comparison, [baseline, new], outputs, question)
+            has_page = bool(html or _measured_now(comparison, sides))
+            _write_answer(comparison, outputs, has_page)
+            if has_page or blind:
+                _write_pages(comparison, [baseline, new], outputs, question)
             fails = bool(comparison.failed) or (fail_if_undecided and comparison.verdict == UNDECIDED)
         elif isinstance(comparison, SameSeedComparison):
             needs_page = out or same_seed or not comparison.passed

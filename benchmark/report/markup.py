@@ -7,10 +7,9 @@ import hashlib
 import os
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup, escape
 
 from pdmd.errors import visible
@@ -18,6 +17,9 @@ from pdmd.io.files import relative_path
 
 from ..metrics.table import spec, title
 from . import charts
+
+if TYPE_CHECKING:
+    from jinja2 import Environment
 
 
 def isolated(value: object) -> Markup:
@@ -38,6 +40,8 @@ def relative_url(file: Path, folder: Path) -> str:
 
 @cache
 def _environment() -> Environment:
+    from jinja2 import Environment, FileSystemLoader, StrictUndefined  # slow to import, and only needed for pages
+
     env = Environment(
         loader=FileSystemLoader(Path(__file__).parents[1]),
         autoescape=True,

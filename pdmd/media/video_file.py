@@ -1,4 +1,7 @@
-"""Videos as a player shows them."""
+"""Videos as a player shows them.
+
+PyAV is slow to import, and images and saved results do not need it. So each function imports it itself.
+"""
 
 from __future__ import annotations
 
@@ -6,25 +9,22 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from fractions import Fraction
 from pathlib import Path
-from typing import Any, Literal, cast
+from typing import TYPE_CHECKING, Any, Literal, cast
 
-import av
 import numpy as np
-from av.container import InputContainer
-from av.format import Flags
-from av.stream import Disposition
-from av.video.codeccontext import VideoCodecContext
-from av.video.frame import VideoFrame
-from av.video.reformatter import VideoReformatter
-from av.video.stream import VideoStream
 
 from pdmd.errors import UserError
 
 from .picture import check_picture, is_wide, on_screen
 from .timing import MAX_FPS, Times
 
-#: PyAV 19 has no such argument, and reads titles that are not UTF-8 without it.
-OPEN_OPTIONS: dict[str, Any] = {"metadata_errors": "ignore"} if int(av.__version__.split(".")[0]) < 19 else {}
+if TYPE_CHECKING:
+    from av.container import InputContainer
+    from av.video.codeccontext import VideoCodecContext
+    from av.video.frame import VideoFrame
+    from av.video.reformatter import VideoReformatter
+    from av.video.stream import VideoStream
+
 ASPECT_TOLERANCE = 0.05  # how far pixels may be from square: programs that resize videos round
 #: FFmpeg's own decoders of these codecs drop transparency.
 ALPHA_DECODERS = {"vp8": "libvpx", "vp9": "libvpx-vp9"}
@@ -84,8 +84,10 @@ def seen_times(path: Path) -> Times:
 def video_frames(path: Path, times: Times, wanted: Collection[int]) -> Iterator[np.ndarray]:
     """The frames of a video that have the `wanted` numbers. Raises UserError if any frame cannot be read or is
     damaged, and OtherTimesError as soon as one appears at another time than in `times`."""
+    import av
+
     matrix: np.ndarray | None = None
-    count, aspect, converter = 0, Fraction(1), VideoReformatter()
+    count, aspect, converter = 0, Fraction(1), av.video.reformatter.VideoReformatter()
     with opened_video(path) as (container, stream):
         for number, frame in enumerate(_decoded(path, container, stream)):
             if number == times.count or (times.starts and frame.pts != times.starts[number]):
@@ -123,7 +125,7 @@ def _exact(rate: Fraction | None) -> Fraction | None:
 
 
 def _times(appearances: Sequence[Appearance], container: InputContainer, stream: VideoStream) -> Times:
-    raw = Flags(container.format.flags) & Flags.no_timestamps  # FFmpeg invents a rate for it
+    raw = _is_raw(container)  # FFmpeg invents a rate for it
     rate, unit = _exact(stream.average_rate), _exact(stream.time_base) or Fraction(1)
     fps = None if raw or not rate or rate > MAX_FPS else rate
     known = [(start, duration) for start, duration in appearances if start is not None]
@@ -133,11 +135,28 @@ def _times(appearances: Sequence[Appearance], container: InputContainer, stream:
     return Times(len(appearances), [start for start, _ in known], last + duration, unit, fps)
 
 
+def _is_raw(container: InputContainer) -> bool:
+    """Whether a file is a bare stream, without timestamps."""
+    import av
+
+    return av.format.Flags.no_timestamps in av.format.Flags(container.format.flags)
+
+
+def _open(path: Path, **options: Any) -> InputContainer:
+    import av
+
+    if int(av.__version__.split(".")[0]) < 19:  # PyAV 19 lacks this argument, and reads titles that are not UTF-8
+        options["metadata_errors"] = "ignore"
+    return av.open(str(path.absolute()), "r", **options)
+
+
 @contextmanager
 def opened_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
     """A video file and its first video stream. Raises UserError if opening or reading it fails."""
+    import av
+
     try:
-        with av.open(str(path.absolute()), **OPEN_OPTIONS) as container:
+        with _open(path) as container:
             if container.metadata.get("major_brand") in HEIF_BRANDS:
                 raise UserError(f"{path} is a HEIC photo, which pdmd cannot read; save it as JPEG or PNG")
             streams = _video_streams(container)
@@ -154,20 +173,24 @@ def opened_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
 
 def _video_streams(container: InputContainer) -> list[VideoStream]:
     """The video streams, without cover art."""
-    return [stream for stream in container.streams.video if not stream.disposition & Disposition.attached_pic]
+    import av
+
+    return [stream for stream in container.streams.video if not stream.disposition & av.stream.Disposition.attached_pic]
 
 
 def kind_by_ffmpeg(path: Path) -> Kind:
     """What a file with an unusual ending holds. FFmpeg detects MP3 and raw streams in almost any bytes, so these count
     only if the ending fits."""
+    import av
+
     try:
-        with av.open(str(path.absolute()), container_options=PROBE_OPTIONS, **OPEN_OPTIONS) as container:
+        with _open(path, container_options=PROBE_OPTIONS) as container:
             kind = container.format
             if container.metadata.get("major_brand") in HEIF_BRANDS:
                 return "image"
             if kind.name.startswith("image2") or kind.name.endswith("_pipe"):
                 return "unknown"
-            bare = kind.name == "mp3" or Flags(kind.flags) & Flags.no_timestamps
+            bare = kind.name == "mp3" or _is_raw(container)
             if bare and path.suffix[1:].lower() not in kind.extensions:
                 return "unknown"
             return "video" if _video_streams(container) else "nothing"
@@ -177,14 +200,18 @@ def kind_by_ffmpeg(path: Path) -> Kind:
 
 def _decoder(stream: VideoStream) -> VideoCodecContext:
     """The stream's decoder, or a decoder that keeps the alpha channel if the stream has one."""
+    import av
+
     name = ALPHA_DECODERS.get(stream.codec_context.name)
     if name is None or stream.metadata.get("alpha_mode") != "1" or name not in av.codecs_available:
         return stream.codec_context
-    return cast(VideoCodecContext, av.CodecContext.create(name, "r"))
+    return cast("VideoCodecContext", av.CodecContext.create(name, "r"))
 
 
 def _is_truncated(path: Path, container: InputContainer, reached: Fraction, fps: Fraction | None) -> bool:
     """Whether a file ends before it should. `reached` is when its last packet ends, in seconds."""
+    import av
+
     size = path.stat().st_size
     if container.format.name == "mpegts":  # it states no length, but consists of packets of one size
         return all(size % packet for packet in TS_PACKETS) or _ends_in_zeros(path, size)

@@ -9,10 +9,8 @@ from itertools import chain
 from pathlib import Path
 from typing import cast
 
-import av
 import cv2
 import numpy as np
-from av.video.stream import VideoStream
 
 from pdmd.errors import UserError
 from pdmd.io.files import write_atomically, write_bytes
@@ -65,6 +63,8 @@ def write_video(path: Path | str, frames: Iterable[np.ndarray], fps: float | Fra
 
     Raises UserError if the file cannot be written, and for H.264 if height or width is odd.
     """
+    import av  # slow to import, and only needed here
+
     if isinstance(frames, np.ndarray):
         _check_pixels(frames, 4)
     remaining = iter(frames)
@@ -79,7 +79,7 @@ def write_video(path: Path | str, frames: Iterable[np.ndarray], fps: float | Fra
     def write(part: Path) -> None:
         exact = {"fflags": "+bitexact"} if codec.suffix == ".mkv" else {}  # else it writes a random identifier
         with av.open(str(part.absolute()), "w", options=exact) as container:
-            stream = cast(VideoStream, container.add_stream(codec.codec, rate=as_fraction(fps)))
+            stream = cast(av.VideoStream, container.add_stream(codec.codec, rate=as_fraction(fps)))
             encoder = stream.codec_context
             encoder.width, encoder.height, encoder.pix_fmt = width, height, codec.pix_fmt
             encoder.options = {**codec.options}

@@ -135,6 +135,13 @@ def test_help_imports_no_slow_library() -> None:
     assert not modules & SLOW
 
 
+def test_a_comparison_imports_no_library_for_videos_or_pages_before_it_needs_them() -> None:
+    """Imports take most of the time in which two saved results are compared."""
+    done = python("import sys, pdmd.benchmark.pairs_or_sets; print(*sys.modules)")
+    assert done.returncode == 0, done.stderr
+    assert not {"av", "jinja2", "pandas", "scipy.stats"} & set(done.stdout.split())
+
+
 @pytest.mark.integration
 def test_bad_input_is_refused_before_torch_is_imported(tmp_path) -> None:
     for name, content in {"there/notes.txt": "mine", "begun/config.json": '{"version": 1, "config": {}}'}.items():

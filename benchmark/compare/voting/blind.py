@@ -14,8 +14,6 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-import av
-
 from pdmd.errors import UserError, visible
 from pdmd.io.checksums import sha256
 from pdmd.io.files import write_atomically
@@ -132,6 +130,8 @@ def _plays_at(path: Path, size: Size) -> bool:
 
 def _repack(path: Path, copy: Path) -> None:
     """Copy a video's stream into a new container, without re-encoding and without metadata."""
+    import av  # slow to import, and only needed here
+
     with opened_video(path) as (source, stream), av.open(str(copy), "w") as target:
         track = target.add_stream_from_template(stream)
         for packet in source.demux(stream):
