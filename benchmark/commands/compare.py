@@ -126,7 +126,7 @@ def compare(
         Path | None, typer.Option(help="Write everything as JSON to this file; - is standard output.")
     ] = None,
     other_noise: Annotated[
-        bool, typer.Option("--other-noise", help="Allow different seeds, if both have the same number per prompt.")
+        bool, typer.Option("--other-noise", help="Allow the two sides to have different seeds.")
     ] = False,
     fail_if_undecided: Annotated[
         bool, typer.Option("--fail-if-undecided", help="Exit with code 1 if the verdict is undecided, too.")

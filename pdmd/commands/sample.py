@@ -113,7 +113,7 @@ def sample(
             warn(warning)
     if images and isinstance(loaded, Sampler):
         _follow_shape(loaded.teacher, source, images[0])
-    print(visible(f"{loaded.name}: {getattr(loaded, 'sampling', '')}"), file=sys.stderr)
+    print(visible(f"sampling {loaded.name}: {getattr(loaded, 'sampling', '')}"), file=sys.stderr)
     if source.kind == MIXTURE and not seed:
         from pdmd.sample.modes import plot_samples
 

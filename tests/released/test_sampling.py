@@ -50,7 +50,7 @@ def test_bench_and_sample_name_each_origin_and_what_was_overridden(models, cli, 
         printed = capsys.readouterr().out
         assert [phrase for phrase in phrases if phrase not in printed] == [], printed
 
-    assert cli("sample", "wan", "--prompt=a fox", "--steps=2") == 0
+    assert cli("sample", models / "wan", "--prompt=a fox", "--steps=2") == 0
     printed = capsys.readouterr()
     assert printed.out == "sample.mp4\n"
     assert "2 steps (your options)" in printed.err
