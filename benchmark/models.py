@@ -219,12 +219,14 @@ def _teacher_row(rows: Sequence[Row], overrides: Overrides) -> Row:
         return Row(origin_of(first))
 
     of_teacher = Overrides(overrides.compute) if overrides.lora else overrides  # with --lora, they are the LoRA's
-    keys = "sha256", "fine_tune", "settings", *(["negative_prompt"] if of_teacher.negative_prompt is None else [])
     teachers, identities = [], []
     for source in students:
         assert source.student
         teachers.append(of_teacher.applied_to(origin_of(source)))
-        identities.append([teachers[-1].source.options.get("guidance"), *map(source.student.teacher.get, keys)])
+        recorded = {key: source.student.teacher.get(key) for key in ("sha256", "fine_tune", "settings")}
+        if of_teacher.negative_prompt is None:
+            recorded["negative_prompt"] = source.student.teacher.get("negative_prompt")
+        identities.append(recorded | {"guidance": teachers[-1].source.options.get("guidance")})
         if identities[-1] != identities[0]:
             raise UserError(
                 f"{students[0].name} and {source.name} differ in their teacher, its fine-tune or its guidance; "

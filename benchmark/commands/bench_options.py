@@ -168,7 +168,7 @@ class Options:
         str | None,
         typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32, if there are prompts]"),
     ] = None
-    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress bars.")] = False
+    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress bars or settings.")] = False
     json: Annotated[Path | None, typer.Option(help="Write the numbers as JSON to this file; - is standard output.")] = (
         None
     )

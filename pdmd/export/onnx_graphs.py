@@ -88,7 +88,7 @@ def write_experts(model: Sampler, folder: Path) -> None:
         "grid": list(grid),
         "experts": [k + 1 for k in expert_of_step],
         "guidance": guidance,
-        "negative_prompt": teacher.negative_prompt,
+        "negative_prompt": teacher.negative_prompt_text,
         "latent": list(x.shape[1:]),
         "fps": teacher.fps,
         "model": without_path(model.identity),

@@ -23,7 +23,7 @@ def outlook(model: Any, samples: int, frames: int | None) -> str:
         return ""
     identity, latent_frames = model.identity, 1 + (size.frames - 1) // FRAMES_PER_LATENT
     length = (1 + ((frames or size.frames) - 1) // FRAMES_PER_LATENT) / latent_frames
-    passes = model.record.steps * (2 if size.guided and guides(model.record.guidance) else 1)
+    passes = identity["steps"] * (2 if size.guided and guides(identity["guidance"]) else 1)
     flops, device = samples * passes * size.forward_flops(length), identity.get("device", "cpu")
     if flops < SHORT_RUN_FLOPS:
         return ""

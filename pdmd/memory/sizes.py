@@ -18,6 +18,7 @@ from pdmd.errors import UserError, explained
 from pdmd.io.hub import HubError
 from pdmd.teachers.interface import DTYPES, TokenLimit
 from pdmd.teachers.runtime.embeddings import model_class
+from pdmd.teachers.sources.headers import warn_once
 from pdmd.teachers.sources.names import ModelSource, find_planned
 from pdmd.teachers.sources.published import Blueprint
 from pdmd.train.sizes import size_settings, size_shares
@@ -97,7 +98,7 @@ def block_activations(dtype: str, hidden: float, feed_forward: float, blocks: fl
 
 def size_in(blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) -> Size:
     """The sizes of a teacher that is built from a blueprint, by its family's formulas. `overrides` are keys as in a
-    pdmd.json. Raises KeyError if it has no formulas, or if the blueprint lacks a value."""
+    pdmd.json. Raises KeyError if it has no family, or if the blueprint lacks a value."""
     import diffusers
     from diffusers.configuration_utils import FrozenDict
 
@@ -123,7 +124,7 @@ def size_in(blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) ->
     if level_per_token:  # the first frame replaces a frame of the latent
         first_frame_latent = math.prod(latent) // latent[1]
     tokens, feed_forward = math.prod(latent[1:]) // 4, getattr(config, "ffn_dim", 4 * width)
-    block_layers = WITH_FORMULAS[blueprint.pipeline].adapted_layers  # a user's family may adapt fewer layers
+    block_layers = WITH_FORMULAS.get(blueprint.pipeline, family).adapted_layers  # a user's family may adapt fewer
     in_blocks = {name: m for name, m in layers.items() if re.fullmatch(block_layers, name)}
     per_token = sum(m.weight.numel() for name, m in in_blocks.items() if not PROMPT_LAYERS.search(name))
     return Size(
@@ -188,8 +189,6 @@ def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> 
     not give the sizes."""
     if not source.takes_prompts:
         raise UserError(f"{source.name} takes no prompts and is small; pdmd train --dry-run says what it needs")
-    from pdmd.memory.counting import count
-    from pdmd.teachers.load_empty import empty_teacher
     from pdmd.teachers.load_pipeline import FAMILIES, WITH_FORMULAS, family_of
 
     model, overrides = source.pipeline.unpacked(), overrides or {}
@@ -198,9 +197,24 @@ def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> 
         if family in FAMILIES.values() and model.files.class_name in WITH_FORMULAS:
             size = size_in(model.blueprint, {**model.settings, **overrides})
         else:
-            teacher = empty_teacher(model, family, overrides)
-            size = counted_size(teacher, count(teacher))
+            size = _counted_or_guessed(model, family, overrides)
     return replace(size, bounds=tuple(model.student.bounds)) if model.student else size
+
+
+def _counted_or_guessed(model: ModelSource, family: type[PipelineTeacher], overrides: Mapping[str, Any]) -> Size:
+    """A user's family may need real values to run. It then gets the formulas of the built-in families."""
+    from pdmd.memory.counting import count
+    from pdmd.teachers.load_empty import empty_teacher
+    from pdmd.teachers.load_pipeline import FAMILIES
+
+    try:
+        teacher = empty_teacher(model, family, overrides)
+        return counted_size(teacher, count(teacher))
+    except UserError as error:
+        if family not in FAMILIES.values():
+            raise
+        warn_once(f"{error}; so its estimate assumes 2 x 2 patches, and can be many times too low")
+    return size_in(model.blueprint, {**model.settings, **overrides})
 
 
 def size_of_run(source: ModelSource, config: Config) -> Size:

@@ -29,6 +29,7 @@ from pdmd.teachers import Compute, Teacher
 from pdmd.teachers.family import student_identity
 from pdmd.teachers.interface import AS_PIPELINE, GUIDANCE_OFF
 from pdmd.teachers.load import load_student, load_teacher
+from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.teachers.sources.names import FUNCTION, SIZE_KEYS, ModelSource, of_module
 from pdmd.teachers.sources.sampling import EULER, Strength
 from pdmd.teachers.sources.sampling_record import SamplingRecord
@@ -109,10 +110,10 @@ def load_source(source: ModelSource, compute: Compute | None = None) -> Model:
     # A module is tried out as it will be sampled, because its functions may need the caller's autocast.
     with sampling_modes() if source.module else ordinary_modes():
         if source.teacher_of:
-            return _load_origin(source, compute)
+            return _load_origin(source, source.teacher_of, compute)
         record = resolve(source)
         if source.student:
-            return _load_student(source, record, compute)
+            return _load_student(source, source.student, record, compute)
         if record.sampler == EULER:
             return _load_guided(source, record, compute)
 
@@ -159,20 +160,17 @@ def _warn_of_differences(source: ModelSource, record: SamplingRecord, teacher: T
         )
 
 
-def _load_origin(source: ModelSource, compute: Compute) -> Guided:
+def _load_origin(source: ModelSource, student: ModelSource, compute: Compute) -> Guided:
     """A student's teacher, as it was in training."""
-    assert source.teacher_of
     try:
         model = _load_guided(source, resolve(source), compute)
     except UserError as error:
-        raise UserError(f"cannot load the teacher of {source.teacher_of.name}: {error}") from error
+        raise UserError(f"cannot load the teacher of {student.name}: {error}") from error
     check_unchanged(model.teacher, source)
     return model
 
 
-def _load_student(source: ModelSource, record: SamplingRecord, compute: Compute) -> Student:
-    student = source.student
-    assert student
+def _load_student(source: ModelSource, student: StudentFile, record: SamplingRecord, compute: Compute) -> Student:
     teacher, experts, identity = load_student(source, compute)
     if size := record.options(*SIZE_KEYS):
         teacher.resize(size)

@@ -33,9 +33,10 @@ def resolve(source: ModelSource) -> SamplingRecord:
     from pdmd.sample.foreign import choice  # loads diffusers
 
     model = source.alias_of or source
-    layers = [Layer(Origin.OWN_FILE, model.pipeline.settings if model.student else model.settings)]
-    if model.student and model.student.lora:  # the settings above are its base's
-        layers.append(_as_trained(model.student.grid, Origin.TRAINING).only("steps", "guidance"))
+    layers = [Layer(Origin.OWN_FILE, model.settings)]
+    if model.student and model.student.lora:
+        trained = _as_trained(model.student.grid, Origin.TRAINING).only("steps", "guidance")
+        layers = [Layer(Origin.TRAINING, {**model.pipeline.settings, **trained.values})]
     own_settings = merged(layers)
 
     # A LoRA's header and a public student's name fill in what the user has not stated. Training follows neither.
@@ -43,9 +44,10 @@ def resolve(source: ModelSource) -> SamplingRecord:
     if headers:
         layers.append(_as_trained(headers[0].grid, "the LoRA's header"))
         options = _with_header(source, headers, layers[-1])
+        layers.append(Layer("in the order of the LoRAs' headers", options).only("lora_strength"))
     public = None if source.teacher_of or "grid" in options else _public_student(source, options)
     if public:
-        layers += public.layers
+        layers[1:1] = public.layers  # below the header
         overrides, options = _with_official_defaults(source, options, merged(public.layers))
     settings = own_settings | overrides
     layers += [Layer(Origin.TRAINING if source.teacher_of else Origin.YOUR_FILE, source.overrides), *source.layers]
@@ -105,10 +107,9 @@ def _states(source: ModelSource, key: str) -> bool:
 
 
 def _with_header(source: ModelSource, headers: Sequence[Header], trained: Layer) -> Values:
-    """The options for the LoRA files of a student of pdmd, in any order. Warns if the samples will not be its own."""
+    """The options for a pdmd student's LoRA files, with its `grid` if that applies. Warns of other samples."""
     options = {key: value for key, value in trained.values.items() if not _states(source, key)} | source.options
-    if options.get("timesteps") and "scheduler" not in source.options:
-        del options["scheduler"]
+    options["scheduler"] = source.options.get("scheduler") or (None if options.get("timesteps") else EULER)
     options["lora"], options["lora_strength"] = by_transformer(source, source.loras, options.get("lora_strength", 1.0))
 
     values, steps = {**source.overrides, **options}, trained.values["steps"]

@@ -232,7 +232,7 @@ class Guided(Sampler):
     def record(self) -> SamplingRecord:
         teacher = self.teacher
         record = replace(super().record, steps=self.steps, shift=teacher.shift, grid=self._student_grid(self.steps))
-        return replace(record, guidance=teacher.guidance, negative_prompt=teacher.negative_prompt)
+        return replace(record, guidance=teacher.guidance, negative_prompt=teacher.negative_prompt_text)
 
     @property
     def identity(self) -> dict[str, Any]:

@@ -304,8 +304,8 @@ class Teacher(protocol.Teacher, Protocol):
         return
 
     @property
-    def negative_prompt(self) -> str:
-        """The negative prompt."""
+    def negative_prompt_text(self) -> str:
+        """The negative prompt. The shorter name is left to users' families, which may have such an attribute."""
         return ""
 
     def set_negative_prompt(self, prompt: str) -> None:

@@ -61,7 +61,7 @@ def _teacher_of(source: ModelSource, student: StudentFile) -> ModelSource:
     else:
         fine_tune = recorded.get("fine_tune") or {}
         loras = [_find_lora(file, checksum, source) for file, checksum in fine_tune.get("files", {}).items()]
-        name, strength = _find_teacher(source), float(fine_tune.get("strength", 1.0))
+        name, strength = _find_teacher(source, student), float(fine_tune.get("strength", 1.0))
         guidance, negative_prompt = _guidance(recorded.get("guidance")), recorded.get("negative_prompt")
     try:
         teacher = find_model(name, student.teacher_pin)
@@ -125,13 +125,12 @@ def _places(name: str, source: ModelSource) -> list[Path]:
     return [folder / Path(name).name for folder in (Path(), source.folder.parent)]
 
 
-def _find_teacher(source: ModelSource) -> str:
+def _find_teacher(source: ModelSource, student: StudentFile) -> str:
     from pdmd.teachers.students.model_card import stated_name  # loads diffusers
 
-    assert source.student
-    if source.student.lora:
-        return relocated(source.student.lora.base, source.folder)
-    name = stated_name(source.student.teacher)
+    if student.lora:
+        return relocated(student.lora.base, source.folder)
+    name = stated_name(student.teacher)
     if name in EMBEDDED or HUB_ID.fullmatch(name):
         return name
     for folder in _places(name, source):

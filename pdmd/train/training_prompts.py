@@ -79,7 +79,7 @@ def prompts_of(
     domain_of(teacher.domain).check_prompts(prompts.texts, f"prompts {path}")
     if warn:
         placed = [(where, row["text"]) for where, row in rows]
-        warnings = prompt_warnings(placed, teacher.token_limits(), teacher.negative_prompt)
+        warnings = prompt_warnings(placed, teacher.token_limits(), teacher.negative_prompt_text)
         for warning in filter(None, [column_warning(teacher, rows, path), *warnings]):
             warn(warning)
     return dict.fromkeys(lengths, prompts)
@@ -136,7 +136,7 @@ def _default_prompts(
     if teacher.domain == "open" and len(texts) < count:
         warn(f"pdmd has only {len(texts):,} different captions, not prompt_count={count}; for more, --set prompts=FILE")
     placed = [(f"pdmd's caption {i}", text) for i, text in enumerate(texts, start=1)]
-    for warning in prompt_warnings(placed, teacher.token_limits(), teacher.negative_prompt):
+    for warning in prompt_warnings(placed, teacher.token_limits(), teacher.negative_prompt_text):
         warn(warning)
     return built_in
 

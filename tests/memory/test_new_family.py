@@ -7,6 +7,7 @@ import pytest
 
 from pdmd.config import make_config
 from pdmd.memory import estimate, sizes
+from pdmd.teachers import load_teacher
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.load_pipeline import FAMILIES
 from tests.support import real_size_pipelines, tiny_pipelines
@@ -51,3 +52,20 @@ def test_adapting_fewer_layers_of_a_built_in_family_saves_no_operations(monkeypa
     size = sizes.find_size("wan2.1-1.3b")
     assert size.per_rank < built_in.per_rank
     assert size.forward_flops() == built_in.forward_flops()
+
+
+@pytest.mark.integration
+def test_a_family_that_needs_real_values_gets_a_guess_and_a_warning(cli, tmp_path, monkeypatch, capsys):
+    class WithNumpy(documented_ltx()):
+        def velocity(self, net, x, t, cond):
+            next(net.parameters()).numpy()
+
+    monkeypatch.setitem(FAMILIES, "LTXPipeline", WithNumpy)
+    assert cli("train", "--teacher", tiny_pipelines.ltx(tmp_path / "ltx"), "--dry-run") == 0
+    assert "can be many times too low" in capsys.readouterr().err
+
+
+@pytest.mark.integration
+def test_a_family_takes_the_shift_of_a_multistep_scheduler(tmp_path, monkeypatch):
+    monkeypatch.setitem(FAMILIES, "LTXPipeline", documented_ltx())
+    assert load_teacher(str(tiny_pipelines.with_unipc(tiny_pipelines.ltx(tmp_path / "ltx")))).shift == 3

@@ -90,9 +90,8 @@ class PipelineModel:
         self.frames = settings.frames or (arguments.default(kind, length) or 0 if length else 1)
         for name, levels in self.levels.items():
             if len(levels) != settings.steps:
-                raise OptionError(
-                    f"{self.name} has {len(levels)} {name}, but takes {settings.steps} steps; remove either"
-                )
+                problem = f"{self.name} has {len(levels)} {name}, but takes {settings.steps} steps"
+                raise OptionError(f"{problem}; remove either")
 
     def with_steps(self, steps: int) -> PipelineModel:
         """The model with another number of steps, on the same networks."""

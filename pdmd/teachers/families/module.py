@@ -216,8 +216,8 @@ class ModuleTeacher(Teacher):
         self.guidance, self.negative = 1.0, None
 
     @property
-    def negative_prompt(self) -> str:
-        return self._negative_prompt
+    def negative_prompt_text(self) -> str:
+        return self.negative_prompt
 
     def set_negative_prompt(self, prompt: str) -> None:
         if self.guidance != 1 and not self.model.condition:
@@ -226,7 +226,7 @@ class ModuleTeacher(Teacher):
             raise OptionError(
                 f"{self.name} has no guidance, so a negative prompt has no effect; set a guidance above 1"
             )
-        self._negative_prompt = prompt
+        self.negative_prompt = prompt
         self.negative = None if self.guidance == 1 else self.encode([prompt])
 
     @torch.no_grad()

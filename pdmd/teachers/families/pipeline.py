@@ -153,7 +153,7 @@ class PipelineTeacher(Runner):
         return min(self.tokenizer.model_max_length, LONGEST_PROMPT)
 
     @property
-    def negative_prompt(self) -> str:
+    def negative_prompt_text(self) -> str:
         """The negative prompt, which conditions the unconditional branch of guidance."""
         return self.settings.negative_prompt
 
@@ -233,7 +233,8 @@ class PipelineTeacher(Runner):
 
     @property
     def shift(self) -> float:
-        return self.settings.shift or self.pipeline.scheduler.config.shift
+        config = self.pipeline.scheduler.config
+        return self.settings.shift or config.get("shift", config.get("flow_shift", 1.0))
 
     @property
     def stock_arguments(self) -> dict[str, Any]:
@@ -257,7 +258,11 @@ class PipelineTeacher(Runner):
         """Names the settings that were changed and have no effect."""
         defaults, sentences = self.defaults(self.pipeline), []
         is_guided = any(weight != 1 for weight in self.weights)
-        if not is_guided and self.negative_prompt.strip() and self.negative_prompt != defaults.negative_prompt:
+        if (
+            not is_guided
+            and self.negative_prompt_text.strip()
+            and self.negative_prompt_text != defaults.negative_prompt
+        ):
             sentences.append("negative_prompt has no effect without guidance; set guidance above 1")
         if defaults.frames == 1 and self.fps != defaults.fps:
             sentences.append("fps has no effect, because it makes images")
@@ -284,8 +289,8 @@ class PipelineTeacher(Runner):
         if self.embeddings is None:
             return False
         changes = self.tuned_encoders_sha256
-        self.embeddings.add([*prompts, self.negative_prompt], self._embed_alone, self.device, progress, changes)
-        self._check_width(*self.embeddings.rows([self.negative_prompt], self._embed_alone, self.device, changes))
+        self.embeddings.add([*prompts, self.negative_prompt_text], self._embed_alone, self.device, progress, changes)
+        self._check_width(*self.embeddings.rows([self.negative_prompt_text], self._embed_alone, self.device, changes))
         return True
 
     @torch.no_grad()
@@ -294,7 +299,9 @@ class PipelineTeacher(Runner):
         memory, and encodes every batch that `encode_ahead` has not encoded."""
         if self.embeddings is not None:
             changes = self.tuned_encoders_sha256
-            rows = self.embeddings.rows([*prompts, self.negative_prompt], self._embed_alone, self.device, changes)[:-1]
+            rows = self.embeddings.rows([*prompts, self.negative_prompt_text], self._embed_alone, self.device, changes)[
+                :-1
+            ]
         elif encoded := self.encoded.get(tuple(prompts)):
             rows = encoded
         else:
@@ -314,7 +321,7 @@ class PipelineTeacher(Runner):
         self.encoded = {}
         unique = list(dict.fromkeys(map(tuple, batches))) if self.embeddings is None else []
         if unique:
-            unique.append((self.negative_prompt,))
+            unique.append((self.negative_prompt_text,))
             self.encoded = dict(zip(unique, self.retry_offloaded(partial(self._embed_batches, unique)), strict=True))
 
     @contextmanager
@@ -359,7 +366,7 @@ class PipelineTeacher(Runner):
     @cached_property
     def _negative_cond(self) -> Any:
         """The condition of the negative prompt, on the device: a `Cond` with one row."""
-        return self.encode([self.negative_prompt]).to(self.device)
+        return self.encode([self.negative_prompt_text]).to(self.device)
 
     def grid(self, steps: int) -> tuple[float, ...]:
         return time_grid(steps, self.shift)
@@ -420,8 +427,8 @@ class PipelineTeacher(Runner):
         if self.overrides:
             identity["settings"] = self.overrides
         identity |= self._configuration(self.source.files.configuration_sha256) | self.resized
-        if self.negative_prompt != self.unstated_prompt:
-            identity["negative_prompt"] = self.negative_prompt
+        if self.negative_prompt_text != self.unstated_prompt:
+            identity["negative_prompt"] = self.negative_prompt_text
         return identity
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:

@@ -160,7 +160,7 @@ class WanI2V(Wan):
     @cached_property
     def _negative_cond(self) -> Tensor:
         """The embedding of the negative prompt. A sample keeps its own first frame."""
-        return super().encode([self.negative_prompt]).to(self.device)
+        return super().encode([self.negative_prompt_text]).to(self.device)
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: FirstFrames) -> Tensor:
         given = cond.given.to(x)

@@ -9,8 +9,6 @@ from typing import Any
 from pdmd.teachers.interface import GUIDANCE_OFF, Guidance
 from pdmd.teachers.sources.sampling import Layer, Origin, Strength, merged, short_name
 
-LONGEST_PHRASE = 50  # characters; a longer one, such as a negative prompt, is cut
-
 
 @dataclass(frozen=True)
 class SamplingRecord:
@@ -71,9 +69,10 @@ def in_words(record: SamplingRecord) -> str:
 
 
 def _by_origin(origins: Mapping[str, str]) -> str:
+    """The phrases, grouped by their origins. A long phrase, such as a negative prompt, loses its middle."""
     groups: dict[str, list[str]] = {}
     for phrase, origin in origins.items():
-        groups.setdefault(origin, []).append(phrase[:LONGEST_PHRASE] + "..." * (len(phrase) > LONGEST_PHRASE))
+        groups.setdefault(origin, []).append(f"{phrase[:40]}...{phrase[-15:]}" if len(phrase) > 60 else phrase)
     return "; ".join(f"{', '.join(phrases)} ({origin})" for origin, phrases in groups.items())
 
 

@@ -147,7 +147,7 @@ def with_call_unpacked(kind: Any, overrides: dict[str, Any], allowed: Collection
             if setting == "guidance" and isinstance(value, int | float):
                 value += guidance_offset(kind)
             if overrides.get(setting, value) != value:
-                raise UserError(f"{SETTINGS_FILE}: {setting} and the call's {name} differ; remove one of them")
+                raise UserError(f"{SETTINGS_FILE} or its base's: {setting} and the call's {name} differ; remove either")
             unpacked[setting] = value
     return unpacked | {"call": call}
 
