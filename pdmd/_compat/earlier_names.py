@@ -1,4 +1,4 @@
-"""Keeps programs for earlier versions working: their calls, their attributes and their import paths.
+"""Keeps programs for earlier versions working: two decorators for their calls, and a finder for their import paths.
 
 The tables are in compat.py, and in benchmark/compat.py.
 """
@@ -18,13 +18,6 @@ from types import ModuleType
 from typing import Any, TypeVar, cast
 
 Function = TypeVar("Function", bound=Callable[..., Any])
-#: A teacher's members in version 0.8.0, and their names today.
-TEACHER_MEMBERS = {
-    "prove": "check_parity",
-    "recall": "restore_from_student",
-    "no_prompt": "negative_prompt_text",
-    "_no_prompt": "_negative_cond",
-}
 
 
 def also_accepts(earlier_form: str, **types: type) -> Callable[[Function], Function]:
@@ -69,23 +62,6 @@ def earlier_keywords(**todays_names: str) -> Callable[[Function], Function]:
         return cast(Function, renaming)
 
     return decorate
-
-
-def alias_teacher_members(family: type) -> None:
-    """Give the members that a teacher's class defines both their earlier name and today's. A family can then override
-    either, and call either on `super()`."""
-    for earlier, today in TEACHER_MEMBERS.items():
-        owner = next((base for base in family.__mro__ if vars(base).keys() & {earlier, today}), object)
-        if earlier in vars(owner) and today not in vars(owner):
-            member = vars(owner)[earlier]
-            setattr(family, today, member if callable(member) else attribute_alias(earlier))
-        elif today in vars(owner) and earlier not in vars(owner):
-            setattr(family, earlier, vars(owner)[today])
-
-
-def attribute_alias(name: str) -> Any:
-    """An attribute that reads and writes the attribute with this name."""
-    return property(lambda self: getattr(self, name), lambda self, value: setattr(self, name, value))
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ adapter_files.py  reads such a file as changes of parameters
 layer_names.py    finds the layers that it names; original_names.py has the makers' names of some networks
 solvers.py        the noise of a seed, and the Euler steps of a teacher and of a student
 prompt_text.py    warnings about prompts that are cut, or that have a web UI's weights
-compat.py         what programs and runs of earlier versions need
+compat.py         what programs and runs of earlier versions need; earlier_members.py keeps renamed members working
 families/         one file for each model family
 runtime/          precision, offloading, gradient checkpointing, LoRA adapters, the cache of prompt embeddings
 sources/          model names, folders and the hub, before any weights are loaded

@@ -11,9 +11,9 @@ from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, get_args
 
 from pdmd import protocol
-from pdmd._compat.earlier_names import alias_teacher_members, attribute_alias
 from pdmd.errors import OptionError, UserError, check_choices, check_known, first_line
 from pdmd.io.arguments import as_device, as_dtype
+from pdmd.teachers.earlier_members import alias_teacher_members, attribute_alias
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
     import numpy as np

@@ -8,7 +8,6 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 
-from pdmd._compat.earlier_names import earlier_keywords
 from pdmd.errors import UserError, explained, warn
 from pdmd.flow_model import FlowModel
 from pdmd.io.arguments import as_path
@@ -38,7 +37,6 @@ def _family(kind: str) -> Family:
     return family
 
 
-@earlier_keywords(prove="check_parity")
 def load_teacher(
     spec: str | FlowModel | ModelSource,
     guidance: Guidance | None = None,
@@ -48,6 +46,7 @@ def load_teacher(
     lora: Sequence[str] = (),
     strength: Strength = 1.0,
     settings: Mapping[str, Any] | None = None,
+    prove: bool = True,  # the earlier name of `check_parity`
     check_parity: bool = True,
 ) -> Teacher:
     """Load a teacher by built-in name, from a folder in the diffusers format or a single file, or by hub id.
@@ -71,7 +70,7 @@ def load_teacher(
     teacher = _family(source.kind).load_teacher(source, options)
     if negative_prompt is not None:
         teacher.set_negative_prompt(negative_prompt)
-    if check_parity:
+    if check_parity and prove:
         teacher.check_parity()
     return teacher
 

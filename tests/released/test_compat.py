@@ -169,8 +169,9 @@ def test_a_family_may_override_and_call_a_teachers_members_by_their_earlier_name
 def test_a_family_may_set_an_earlier_name_in_a_mixin_or_on_itself():
     from pdmd.teachers import load_teacher
 
-    teacher = load_teacher("sprites")
-    teacher.__class__ = type("Mine", (type("Mixin", (), {"no_prompt": "red"}), type(teacher)), {})
+    wan = load_teacher("sprites")
+    family = type("Mine", (type("Mixin", (), {"no_prompt": "red"}), type(wan)), {})
+    teacher = family(wan.pipeline, wan.name, wan.folder, wan.settings)
     assert teacher.identity()["negative_prompt"] == "red"
     teacher.no_prompt, teacher.negative_prompt = "blue", "an attribute of its own"
     assert teacher.identity()["negative_prompt"] == "blue"
