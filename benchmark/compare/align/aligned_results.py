@@ -17,6 +17,7 @@ from ...media.frame_format import format_of, nearly
 from ...media.manifest import grouped
 from ...media.matching.pairing import JointTable, without_common_seed
 from ...results.judging import JUDGING
+from ...results.result import Result
 from ...results.saved import LEADING_COLUMNS, Key, SavedResult, key_of
 from ..gate_files import SMALL_FRAMES
 
@@ -196,6 +197,24 @@ class AlignedResults:
         columns = rows[0].keys() & rows[-1].keys() - {*LEADING_COLUMNS, "why", "sha256", "problems"}
         same = all(base[key][name] == student[key][name] for key in base for name in columns)
         return same and self.base.prompts == self.student.prompts
+
+    @property
+    def is_unchanged(self) -> bool:
+        """Whether a model has the same files as its own baseline. A teacher is often accepted as the baseline too, and
+        a student should never equal that one."""
+        base, student = self.base.result, self.student.result
+        return self.same_files and base.is_baseline and _is_same_model(base, student)
+
+
+def _is_same_model(base: Result, student: Result) -> bool:
+    """Whether two results with the same files are meant to be of one model. pdmd's students may be trained again in a
+    folder of any name. Other models need the same name, and the same LoRAs."""
+    before, after = base.generation.get("model", {}), student.generation.get("model", {})
+    if before.get("kind") != after.get("kind"):
+        return False
+    if before.get("kind") == "student":
+        return True
+    return base.model == student.model and before.get("fine_tune") == after.get("fine_tune")
 
 
 def _by_sample(saved: SavedResult) -> dict[Key, Row]:

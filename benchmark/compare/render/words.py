@@ -20,6 +20,7 @@ from .sampling import SAMPLING, other_sampling
 UNGUARDED = "nothing here checks that the samples show their prompts: look at them before you trust a gain"
 ARTEFACT_CAVEAT = "artefacts also raise motion and diversity"
 SAME_FILES = "both folders hold the same files: was the student's LoRA applied?"
+UNCHANGED = "it is unchanged: its baseline has the same files"
 HEADLINE_COUNTS = 3  # further artefacts stand in a headline by their names alone
 DIGITS = 2  # significant digits of a change
 LARGE_CHANGE = 1.2  # the factor from which the headline names a clear change of tone
@@ -72,6 +73,8 @@ def verdict_words(comparison: Comparison) -> str:
         names = dict.fromkeys(title(gate.metric.removesuffix(DIS)) for gate in comparison.undecided)
         outcome = f"undecided on {with_and(list(names))}"
     remarks = "; ".join(filter(None, [artefacts, tone_words(comparison), *comparison.caveats]))
+    if comparison.results.is_unchanged:
+        return "; ".join(filter(None, [outcome, UNCHANGED, remarks]))
     if remarks:
         outcome += f", but {remarks}" if outcome == PASSED else f"; {remarks}"
     return f"{outcome}; {SAME_FILES}" if comparison.same_files else outcome

@@ -61,6 +61,7 @@ def test_a_missing_folder_is_not_blamed_on_an_option_that_compare_lacks(cli, ref
     assert "--media" not in message
 
 
+@pytest.mark.integration
 def test_two_folders_of_clips_are_measured_and_compared(cli, tmp_path, capsys) -> None:
     clips(tmp_path / "base/clips", 6, NAMES)
     clips(tmp_path / "student/clips", 3, NAMES)
@@ -95,7 +96,7 @@ def test_a_result_keeps_what_its_clips_had(cli, tmp_path, capsys) -> None:
     assert cli("compare", "baseline", "bench/motion/clips", "--accept", "--reason", "a good one") == 0
     capsys.readouterr()
     assert cli("compare", "baseline", "bench/motion/clips") == 0
-    assert "passed; both folders hold the same files" in capsys.readouterr().out
+    assert "passed; it is unchanged" in capsys.readouterr().out
     shutil.rmtree(tmp_path / "clips")
     clips(tmp_path / "clips", 2, NAMES)
     assert cli("compare", "baseline", "clips") == 1
@@ -150,6 +151,7 @@ def test_flow_is_measured_like_that_of_an_old_result(cli, refused, tmp_path, cap
     assert "flow is measured" not in capfd.readouterr().err
 
 
+@pytest.mark.integration
 def test_a_student_that_lacks_clips_of_its_base_fails(tmp_path) -> None:
     base = clips(tmp_path / "base", 6, [f"m{i:03}" for i in range(1, 9)])
     student = clips(tmp_path / "student", 6, [f"m{i:03}" for i in range(1, 7)])
@@ -161,6 +163,7 @@ def test_a_student_that_lacks_clips_of_its_base_fails(tmp_path) -> None:
     assert not pdmd.compare(student, base, out=tmp_path / "out", quiet=True).failed  # a base may have fewer
 
 
+@pytest.mark.integration
 def test_damaged_clips_and_pairs_of_other_sizes_are_left_out_and_named(tmp_path) -> None:
     names = [f"clip {i:02}" for i in range(20)]
     base, student = (clips(tmp_path / name, 6, names) for name in ("base", "student"))
@@ -223,6 +226,7 @@ def test_folders_without_a_common_name_are_refused(cli, tmp_path, capsys) -> Non
     assert "no prompt or file name is in both" in capsys.readouterr().err
 
 
+@pytest.mark.integration
 def test_images_are_compared_without_a_network(cli, tmp_path, capsys) -> None:
     """A good student makes other images. Another student repeats its first image for each prompt."""
     rng = np.random.default_rng(0)
@@ -247,6 +251,7 @@ def test_images_are_compared_without_a_network(cli, tmp_path, capsys) -> None:
     assert [(count["new"], count["of"]) for count in repeats["odd"] if count["name"] == "repeat"] == [(12, 12)]
 
 
+@pytest.mark.integration
 def test_python_compares_and_measures(tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
     base, student = clips(tmp_path / "base", 4, NAMES), clips(tmp_path / "student", 2, NAMES)
