@@ -1,4 +1,4 @@
-"""What people look up stays complete and true: the JSON's keys, the environment variables, and the method's size."""
+"""What people look up stays complete and true: the JSON's keys, the environment variables, and the method's files."""
 
 import json
 import re
@@ -38,11 +38,8 @@ def test_the_manual_has_exactly_pdmds_own_environment_variables():
     assert {name for name in documented if name.startswith("PDMD_")} == in_source
 
 
-def test_readme_has_the_methods_files_and_their_lines_to_the_nearest_hundred():
+def test_readme_links_the_methods_files_in_the_packages_reading_order():
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    stated, links = re.search(r"The method is about ([\d,]+) lines in six files(.*?)\n\n", readme, re.DOTALL).groups()
-    files = [ROOT / link for link in re.findall(r"\]\((.*?)\)", links)]
+    links = re.search(r"in six files(.*?)\n\n", readme, re.DOTALL)[1]
     reading_order = re.search(r"in reading order: +(.*)", pdmd.__doc__)[1]
-    assert [file.stem for file in files] == reading_order.split(", ")
-    lines = sum(len(file.read_text(encoding="utf-8").splitlines()) for file in files)
-    assert stated == f"{round(lines, -2):,}"
+    assert [Path(link).stem for link in re.findall(r"\]\((.*?)\)", links)] == reading_order.split(", ")

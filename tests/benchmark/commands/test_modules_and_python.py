@@ -40,7 +40,10 @@ def test_the_student_of_a_module_is_gated_from_the_command_line(run, cli, capfd,
     assert list(pdmd.results("out/run").prompt) == ["a", "b", "c", "a"]
     assert cli(*options, "--model", TEACHER) == 0  # the teacher alone, as a job measures its baseline
     assert cli("compare", "baseline", "out/teacher", "--accept", "--reason=first") == 0
-    assert cli("compare", "baseline", "out/run") in (0, 1)
+    (tmp_path / "gates.toml").write_text("[gate.sharpness]\nmargin = 0.02\n")  # the student loses about 40 %
+    assert cli("compare", "baseline", "out/teacher", "--gates=gates.toml") == 0
+    assert cli("compare", "baseline", "out/run", "--gates=gates.toml") == 1
+    assert "run against teacher: FAILED: sharpness" in capfd.readouterr().out
 
 
 def test_a_modules_student_and_its_teacher_must_be_named_together(run, refused, wan_folder) -> None:
@@ -87,6 +90,7 @@ def test_a_function_keeps_its_callers_no_grad(tmp_path) -> None:
         assert names_of(pdmd.bench("motion", [make], tmp_path, limit=1, quiet=True, reports=False)) == ["make"]
 
 
+@pytest.mark.integration
 def test_a_built_in_module_needs_no_teacher_option(tmp_path) -> None:
     pdmd.distill("pans", "sgts", out=tmp_path / "run", quiet=True, **SHORT | {"generator_steps": 1})
     options = {"with_teacher": True, "steps": 2, "limit": 1, "batch_size": 1, "quiet": True, "reports": False}
