@@ -85,7 +85,7 @@ def subset_interval(amounts: np.ndarray, weights: np.ndarray, tails: tuple[float
 
 
 def _subset_sums(terms: np.ndarray, power: int) -> np.ndarray:
-    """The sums of the terms (n, ...) over all subsets of the n rows, or else over 2^power random subsets."""
+    """The sums of the terms (n, k) over all subsets of the n rows, or else over 2^power random subsets."""
     if len(terms) <= power:
         sums = np.zeros((1, *terms.shape[1:]))
         for term in terms:
@@ -95,7 +95,7 @@ def _subset_sums(terms: np.ndarray, power: int) -> np.ndarray:
     sums = np.zeros((subsets, *terms.shape[1:]))
     for block in np.array_split(terms, math.ceil(len(terms) * subsets / BLOCK)):
         bits = np.unpackbits(np.frombuffer(rng.bytes(len(block) * subsets // 8), np.uint8))
-        sums += bits.reshape(len(block), subsets).T @ block
+        sums += (block.T @ bits.reshape(len(block), subsets)).T  # a product with the transposed bits is slower
     return sums
 
 
