@@ -5,22 +5,27 @@ import gc
 import os
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 import typer.main
 
-import pdmd  # noqa: F401
+from pdmd._startup._allocator import reuse_freed_memory
 from tests.support import installation, sandbox
+from tests.support.preloaded import preloaded_python
 
 collect_ignore = ["acceptance"] if sys.platform == "win32" else []  # they need a pseudo-terminal
+#: The new objects after which garbage is collected. Building even a tiny pipeline exceeds Python's 700 many times.
+YOUNG_OBJECTS = 20_000
 
 
 def pytest_configure():
     """Hide the machine's GPUs, also from the processes that a test starts, so that all machines run the same code. CUDA
     reads the variable when it is first asked, which a test module's imports may do."""
     os.environ["CUDA_VISIBLE_DEVICES"] = ""
+    reuse_freed_memory()  # as the program does
+    gc.set_threshold(YOUNG_OBJECTS)
 
 
 @pytest.fixture(autouse=True, scope="session")
@@ -54,14 +59,43 @@ def no_weights_of_the_user(tmp_path_factory):
 
 @pytest.fixture(autouse=True, scope="session")
 def shared_parser():
-    """typer builds the parser of all commands only once, and not again for each command that a test runs."""
+    """typer builds the parser of each command only once, and not again each time that a test runs the command."""
+    build, parsers = typer.main.get_command, {}
+
+    def get_command(app: typer.Typer):
+        commands = tuple(app.registered_commands)  # pdmd copies its app for each call
+        if commands not in parsers:
+            parsers[commands] = build(app)
+        return parsers[commands]
+
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(typer.main, "get_command", functools.cache(typer.main.get_command))
+        patch.setattr(typer.main, "get_command", get_command)
         yield
 
 
+@pytest.fixture(autouse=True, scope="session")
+def no_waiting():
+    """A command in this process does not watch the machine's load for a tenth of a second, and does not wait for the
+    disk, which only a power cut would show."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("pdmd.io.command.LOAD", Path(os.devnull))
+        patch.setattr(os, "fsync", os.fstat)  # it still needs an open file
+        yield
+
+
+def pytest_collection():
+    """Imports create a million objects and hardly any garbage."""
+    gc.disable()
+
+
 def pytest_collection_finish():
-    """What was imported stays, so the garbage collector need not look through its 600,000 objects again and again."""
+    gc.freeze()
+    gc.enable()
+
+
+@pytest.fixture(autouse=True, scope="module")
+def frozen_imports():
+    """What earlier files have imported stays. So pdmd's own collections, one for each model, need not search it."""
     gc.collect()
     gc.freeze()
 
@@ -108,6 +142,16 @@ def wheel(tmp_path_factory) -> Path:
 def installed(wheel: Path, tmp_path_factory) -> Path:
     """The bin folder of an environment outside the checkout, into which the wheel was installed."""
     return installation.install(wheel, tmp_path_factory.mktemp("installed"))
+
+
+@pytest.fixture(scope="session")
+def warm_python() -> Iterator[Path]:
+    """A `python` that need not import the libraries, if this system can fork them."""
+    if sys.platform != "linux":
+        yield Path(sys.executable)
+        return
+    with preloaded_python(Path(sys.executable), os.environ) as python:
+        yield python
 
 
 @pytest.fixture

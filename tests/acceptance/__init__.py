@@ -2,7 +2,6 @@
 
 manual       finds the commands in README.md and docs/, shortens them, and lists why some are not run
 terminal     types a command into a pseudo-terminal, and reads its screen
-preloaded    spares most commands the import of their libraries
 screens      what each command has to show
 stand_ins    the tiny models and files that take the place of those in the manual
 

@@ -12,13 +12,23 @@ from threading import Thread
 import pytest
 
 from tests.support.hub import Hub
+from tests.support.preloaded import preloaded_python, write_program
 
-from .preloaded import preloaded_pdmd
+from .manual import SHORT_CONSTANTS
 from .stand_ins import MODELS
 from .terminal import Terminal
 
 #: The libraries' programs that the manual names.
 PROGRAMS = "nox", "torchrun", "tensorboard"
+#: What the preloaded `pdmd` does before any command.
+SETUP = f"""
+import pkgutil, pdmd.cli, pdmd.commands.job, pdmd.benchmark.run, pdmd.teachers.load_pipeline
+
+for name, value in {SHORT_CONSTANTS!r}.items():
+    owner, _, constant = name.rpartition(".")
+    assert hasattr(pkgutil.resolve_name(owner), constant), name
+    setattr(pkgutil.resolve_name(owner), constant, value)
+"""
 
 
 @pytest.fixture(scope="session")
@@ -65,9 +75,11 @@ def environment(programs: Path, hub: Hub, tmp_path_factory) -> dict[str, str]:
 
 @pytest.fixture(scope="session")
 def preloaded(programs: Path, environment: dict[str, str]) -> Iterator[Path]:
-    """The folder of a `pdmd` that need not import its libraries."""
-    with preloaded_pdmd(programs / "python", environment) as folder:
-        yield folder
+    """The folder of a shortened `pdmd` and of a `torchrun` that need not import their libraries."""
+    with preloaded_python(programs / "python", environment, SETUP) as python:
+        for name in "pdmd", "torchrun":
+            write_program(python.with_name(name), python, programs / name)
+        yield python.parent
 
 
 @pytest.fixture

@@ -41,10 +41,24 @@ REPLACED = {
     "warm_start=40": "warm_start=1",
     "phase_steps=[100]": "phase_steps=[1]",
 }
-SHORT_TRAINING = "--set batch=2 --set accumulate=1 --set pool=128 --set prompt_count=8"
+SHORT_TRAINING = "--set batch=2 --set accumulate=1 --set pool=4 --set prompt_count=8"
 UPDATES = 4
+#: What no option shortens. Validation would take most of a short training. README's first commands keep all of these.
+SHORT_VALIDATION = {
+    "pdmd.train.validation_set.PROMPTS": 2,
+    "pdmd.train.validation_set.SEEDS": 2,
+    "pdmd.train.validation_set.EXTRA_PROMPTS": 2,
+    "pdmd.train.validation_set.FINISH_STEPS": 2,
+    "pdmd.domains.pans.Pans.validation_seeds": 2,
+}
+SHORT_CONSTANTS = SHORT_VALIDATION | {
+    "pdmd.benchmark.features.dino.SIDE2": 56,
+    "pdmd.benchmark.reproduce.one_dimension.STEPS": 20,
+    "pdmd.benchmark.reproduce.one_dimension.EULER_STEPS": 10,
+}
 #: The fewest prompts that a gate judges, and the fewest images that a set may have.
 FEW_PROMPTS, FEW_IMAGES = 4, 20
+ONE_BATCH = f"--limit {FEW_PROMPTS} --batch-size {FEW_PROMPTS}"  # a larger batch would be padded
 
 
 @dataclass(frozen=True)
@@ -98,15 +112,17 @@ def shortened(line: str, names: dict[str, str] | None = None, on_card: bool = Fa
     if kind == "train" and "--resume" not in line and "--dry-run" not in line:
         return f"{line} --set generator_steps={UPDATES} {SHORT_TRAINING}"
     if kind == "demo":
-        return f"{line} -- --set generator_steps={UPDATES} {SHORT_TRAINING} --limit {FEW_PROMPTS}"
+        return f"{line} -- --set generator_steps={UPDATES} {SHORT_TRAINING} {ONE_BATCH}"
     if kind == "bench" and "--suite diversity" in line:
-        return f"{line} --limit 2"  # of eight samples each
+        return f"{line} --limit 2 --seeds 4"
+    if kind == "bench" and "--suite" in line and not on_card:  # a card chooses its own batch size
+        return f"{line} {ONE_BATCH}"
     if kind == "bench" and ("--suite" in line or "prepare-i2v" in line):
         return f"{line} --limit {FEW_PROMPTS}"
     if kind == "bench" and "--with-teacher" in line:
         return f"{line} --limit {FEW_IMAGES}"
     if kind == "reproduce" and "--set" in line:
-        return f"{line} --limit 2 --set generator_steps=2 --set batch=2"
+        return f"{line} --teacher tiny-sprites --limit 2 --set generator_steps=2 {SHORT_TRAINING}"
     if kind == "tensorboard":
         return f"{line} --port 0"
     return line

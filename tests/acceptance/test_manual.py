@@ -10,9 +10,12 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+import numpy as np
 import pytest
 
-from tests.support.film_clips import FILMS
+from pdmd.media import write_video
+from tests.support import tiny_pipelines
+from tests.support.film_clips import changed, film, setting
 
 from . import screens, stand_ins
 from .manual import NOT_RUN, PAGES, ROOT, commands_of, kind_of, shortened
@@ -25,6 +28,8 @@ CORE_PAGES = "README.md", "docs/compare.md", "docs/measure.md", "docs/models.md"
 OWN_MODULES = ROOT / "tests/support/own_modules.py"
 #: What the placeholders on a page stand for.
 NAMES = {"RUN": "runs/wan", "DIR": "exported", "BASE": "sprites", "STUDENT": "my-student"}
+#: The frames, rows and columns in which README's new.mp4 is damaged.
+BLACK_TILE = np.s_[8:13, :40, -60:]
 
 
 @dataclass(frozen=True)
@@ -53,13 +58,14 @@ class Reader:
             "my.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(Z_IMAGE)),
             "my-style.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(SD15), "unet"),
             "my-fine-tune.safetensors": lambda file: stand_ins.write_checkpoint(file, self.stand_in(SD15)),
+            "tiny-sprites": lambda model: tiny_pipelines.wan(model, height=64, width=64),
             "mine.py": stand_ins.write_function,
             "my_teacher.py": lambda file: file.write_text(f"{OWN_MODULES.read_text()}\nmake = images\n"),
             "edits.jsonl": stand_ins.write_prompts_with_images,
             "other-edits.jsonl": stand_ins.write_prompts_with_images,
             "clips": lambda clips: stand_ins.write_clips(clips, ["m001", "m002", "m003", "m004"]),
-            "reference.mp4": lambda file: shutil.copy(FILMS[0], file),
-            "new.mp4": lambda file: shutil.copy(FILMS[0], file),
+            "reference.mp4": lambda file: write_video(file, film(0), 8),
+            "new.mp4": lambda file: write_video(file, changed(0, setting(BLACK_TILE, 0)), 8),
             "votes": self.vote,
             "runs/wan": lambda _: self.train(f"--teacher {WAN} --out runs/wan"),
             "runs/my-student": lambda _: self.train_from_images("runs/my-student"),
@@ -121,7 +127,8 @@ def test_every_documented_command_is_run_or_has_a_reason() -> None:
 @pytest.mark.integration
 def test_the_three_uses_of_readme(cold_terminal, stand_in) -> None:
     lines = [command.line for command in commands_of("README.md") if command.heading == THREE_USES]
-    trained, measured, compared = Reader(cold_terminal, stand_in).follow(lines)
+    trained = screens.run(cold_terminal, f"{shortened(lines[0])} --set pool=128")  # a small pool shows no bar
+    measured, compared = Reader(cold_terminal, stand_in).follow(lines[1:])
     for phase in 1, 2:
         assert trained.had_row(f"^phase {phase}, step" + screens.BAR), trained
     assert trained.had_row("^samples for the next phase" + screens.BAR), trained
@@ -147,5 +154,10 @@ def test_the_commands_of_a_page(page: str, terminal, stand_in) -> None:
             assert screen.code == 1, screen
             by_sample = ".mp4" in screen.command or "--same-seed" in screen.command
             assert ("the motion freezes" if by_sample else "FAILED: 5 of 10 clips stand still") in screen.prose
+    if page == "README.md":
+        (pair,) = [screen for screen in shown if "new.mp4" in screen.command]
+        (documented,) = re.findall(r"new\.mp4 against .*", (ROOT / page).read_text(encoding="utf-8"))
+        assert pair.code == 1, pair
+        assert documented in pair.prose
     if page == "docs/cifar.md":  # so what an unconditional training suggests has run, too
         assert set(screens.suggestions(shown[0])) <= set(lines_of(page))

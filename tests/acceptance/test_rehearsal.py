@@ -33,7 +33,7 @@ from tests.support.tiny_judge import write_judge
 from tests.support.tiny_pipelines import enlarge_vocabulary
 
 from . import stand_ins
-from .manual import FEW_PROMPTS, ROOT, commands_of, shortened
+from .manual import FEW_PROMPTS, ROOT, SHORT_VALIDATION, commands_of, shortened
 from .stand_ins import FLUX1, MODELS, WAN, WAN_A14B, WAN_LIGHTNING
 
 SCALE = 1 / 500
@@ -150,6 +150,8 @@ def machine(tmp_path, monkeypatch, cli, model_folder, judge) -> Iterator[Machine
         fetched.update({weights.SOURCES[name]: path for name, path in downloads.items()})
         return downloads
 
+    for name, value in SHORT_VALIDATION.items():
+        monkeypatch.setattr(name, value)
     monkeypatch.setattr(scorers, "fetch_missing", fetch_missing)
     monkeypatch.setattr(weights, "_cached", fetched.get)
     monkeypatch.setattr(scorers, "GPU_BYTES", SCALE * scorers.GPU_BYTES)

@@ -80,6 +80,7 @@ def test_remedies_follow_the_students_run(cli, refused, wan_folder, tmp_path):
     assert ("checkpoint" in remedy("flicker", student), "more fits" in remedy("flicker", student)) == (True, False)
 
 
+@pytest.mark.integration
 def test_a_lack_of_memory_halves_the_batch_and_then_asks_for_smaller_samples(cli, capfd, wan_folder, monkeypatch):
     flow, command = Guided._euler_steps, (*ONE_CLIP, wan_folder, "--scheduler", "euler")
 

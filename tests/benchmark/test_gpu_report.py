@@ -41,6 +41,7 @@ def test_a_part_that_crashes_keeps_its_rows(code, error, log):
     assert bool(part["log"]) == bool(log)
 
 
+@pytest.mark.integration
 @needs_linux
 def test_a_part_that_hangs_is_killed_with_its_children():
     child = "p = subprocess.Popen(['sleep', '60']); print(p.pid, flush=True); time.sleep(60)"

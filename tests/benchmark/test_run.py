@@ -107,6 +107,7 @@ def test_single_images_have_no_flow_and_are_never_dynamic(renderer, tmp_path) ->
     assert "one frame has no flow" in reasons["optical_flow_dis"]
 
 
+@pytest.mark.integration
 def test_raft_takes_the_place_of_dis(renderer, tmp_path, random_weights) -> None:
     weights = {"raft": random_weights("raft")}
     (path,) = run_suite(Request(replace(SUITE, frames=2), [renderer], tmp_path, weights=weights, limit=1, quiet=True))
@@ -203,6 +204,7 @@ def test_a_plain_run_says_how_to_measure_the_same_model_again(renderer, tmp_path
     assert made.missing[0].command.endswith(f" && {again}")
 
 
+@pytest.mark.integration
 def test_a_teacher_is_sampled_with_the_steps_and_the_guidance_asked_for(tmp_path, cli, capsys) -> None:
     words = ("bench", "--model", "sprites", "--limit", 1, "--batch-size", 1, "--quiet", "--out", tmp_path)
     assert cli(*words, "--steps", 2, "--guidance", 1.5) == 0

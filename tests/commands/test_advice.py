@@ -117,6 +117,7 @@ def test_a_setting_that_cannot_change_leads_to_a_new_run(type_in, tmp_path):
     assert "start_from" not in type_in("train --resume --out run --set seed=1")[1]
 
 
+@pytest.mark.integration
 def test_a_damaged_log_is_moved_out_of_the_run(type_in, tmp_path):
     """Under another name in the run, such as metrics-2.jsonl, it would still be read."""
     assert type_in(MIXTURE)[0] == 0
@@ -126,6 +127,7 @@ def test_a_damaged_log_is_moved_out_of_the_run(type_in, tmp_path):
     assert type_in("train --resume --out run --set generator_steps=5")[0] == 0
 
 
+@pytest.mark.integration
 def test_the_mixture_says_that_it_takes_no_prompts(type_in, tmp_path):
     (tmp_path / "p.txt").write_text("a cat\n")
     code, message = type_in(f"{MIXTURE} --set prompts=p.txt")
@@ -155,6 +157,7 @@ def test_the_dry_run_of_a_resumed_run_offers_what_it_accepts(cli, capfd, wan_fol
         assert cli(*resume, "--set", setting) == 0, setting
 
 
+@pytest.mark.integration
 def test_a_checkpoint_given_as_the_teacher_leads_to_start_from(type_in):
     """Its export would be refused as a teacher too."""
     assert type_in(f"{MIXTURE} --set checkpoint_every=2")[0] == 0
@@ -163,6 +166,7 @@ def test_a_checkpoint_given_as_the_teacher_leads_to_start_from(type_in):
     assert (code, type_in(f"{MIXTURE} --out further {option}")[0]) == (2, 0)
 
 
+@pytest.mark.integration
 def test_a_teacher_with_adapters_in_its_weights_is_told_to_merge_them(type_in, wan_folder, tmp_path):
     (file,) = shutil.copytree(wan_folder, tmp_path / "tuned").glob("transformer/*.safetensors")
     plain = {name: x.clone() for name, x in load_file(file).items()}

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import inspect
 import json
+import os
 import shlex
 import shutil
 from collections.abc import Callable, Iterator, Mapping
@@ -105,7 +106,6 @@ OF_A_RESUMED_RUN = ["runs/killed/config.json", "runs/killed/metrics.jsonl", "run
 def type_in(*words: str) -> int:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("sys.argv", ["pdmd", *words])
-        patch.setattr("pdmd.io.command.machine_is_busy", lambda: False)  # it waits for a tenth of a second
         with pytest.raises(SystemExit) as stop:
             main()
     return int(stop.value.code or 0)
@@ -164,9 +164,28 @@ def make_results() -> None:
     Path("votes/ann.json").write_text(json.dumps({"pdmd_votes": 1, "question": "?", "session": "ann", "votes": votes}))
 
 
-def files_here() -> Files:
-    paths = [path for path in Path().rglob("*") if "__pycache__" not in path.parts]
-    return {path.as_posix(): None if path.is_dir() else path.read_bytes() for path in paths}
+#: The content of the files that were read, by path, after the inode, size and time of change that they had then.
+LAST_READ: dict[str, tuple[tuple[int, int, int], bytes]] = {}
+
+
+def content_of(name: str) -> bytes:
+    """Reads a file only if it has changed, since the folder is compared after each of thousands of calls."""
+    status = os.stat(name)
+    version = status.st_ino, status.st_size, max(status.st_ctime_ns, status.st_mtime_ns)
+    if name not in LAST_READ or LAST_READ[name][0] != version:
+        LAST_READ[name] = version, Path(name).read_bytes()
+    return LAST_READ[name][1]
+
+
+def files_here(prefix: str = "") -> Files:
+    files: Files = {}
+    for entry in os.scandir(prefix or "."):
+        name = prefix + entry.name
+        if not entry.is_dir():
+            files[name] = content_of(name)
+        elif entry.name != "__pycache__":
+            files |= {name: None, **files_here(f"{name}/")}
+    return files
 
 
 @pytest.fixture(scope="module")
@@ -199,8 +218,9 @@ def restore(before: Files) -> Files:
     for name in sorted(after, reverse=True):
         if name not in before or before[name] != after[name]:
             Path(name).rmdir() if after[name] is None else Path(name).unlink()
+            LAST_READ.pop(name, None)  # its successor may get the same inode within one tick of the clock
     for name, content in sorted(before.items()):
-        if not Path(name).exists():
+        if name not in after or after[name] != content:
             Path(name).mkdir() if content is None else Path(name).write_bytes(content)
     return after
 

@@ -135,6 +135,7 @@ def test_help_imports_no_slow_library() -> None:
     assert not modules & SLOW
 
 
+@pytest.mark.integration
 def test_a_comparison_imports_no_library_for_videos_or_pages_before_it_needs_them() -> None:
     """Imports take most of the time in which two saved results are compared."""
     done = python("import sys, pdmd.benchmark.pairs_or_sets; print(*sys.modules)")
@@ -293,6 +294,7 @@ def test_the_doctor_says_what_does_not_work_and_what_does(cli, capsys, monkeypat
     assert "ok    video        wrote and read H.264: 5 frames" in said
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(not shutil.which("bash"), reason="needs bash")
 def test_a_shell_completes_commands_and_options(tmp_path) -> None:
     script = """source ~/.bashrc

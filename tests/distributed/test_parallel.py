@@ -241,10 +241,12 @@ def test_two_processes_train_two_networks_or_several_sizes_as_one_does(tmp_path,
     same_student(tmp_path / f"two-{run}", tmp_path / "one")
 
 
+@pytest.mark.integration
 def test_processes_that_disagree_about_the_best_student_do_not_wait_for_each_other(folder, two_processes):
     assert (folder / "judged" / "student" / "student.json").is_file()
 
 
+@pytest.mark.integration
 def test_a_signal_to_one_process_saves_all_and_one_process_resumes(folder, two_processes):
     """Two processes logged the steps before the signal."""
     run = folder / "stopped"
@@ -255,6 +257,7 @@ def test_a_signal_to_one_process_saves_all_and_one_process_resumes(folder, two_p
     same_losses(run, folder / "one-lora")
 
 
+@pytest.mark.integration
 def test_two_processes_resume_where_one_of_an_earlier_version_stopped(folder, two_processes):
     run = folder / "begun"
     assert {path.suffix for path in checkpoints.list_checkpoints(run / "checkpoints")} == {".pt", ""}
@@ -262,6 +265,7 @@ def test_two_processes_resume_where_one_of_an_earlier_version_stopped(folder, tw
     same_student(run, folder / "one-lora")
 
 
+@pytest.mark.integration
 def test_a_killed_process_ends_the_run_with_one_line_and_leaves_the_checkpoint(folder, two_processes):
     ended, lines = two_processes
     assert ended == KILLED
@@ -273,6 +277,7 @@ def test_a_killed_process_ends_the_run_with_one_line_and_leaves_the_checkpoint(f
     same_losses(folder / "killed", folder / "one-mixture")
 
 
+@pytest.mark.integration
 def test_a_damaged_checkpoint_or_one_of_another_teacher_is_one_line(folder, two_processes):
     run = Run.reopen(folder / "two-mixture")
     run.close()

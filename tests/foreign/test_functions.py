@@ -38,6 +38,7 @@ def calls(folder) -> int:
     return len((folder / "calls.txt").read_text().splitlines())
 
 
+@pytest.mark.integration
 def test_its_samples_are_reused_only_while_its_first_sample_stays(mine, bench, tmp_path, capfd):
     result = bench("motion", "--model", mine) / "mine-make"
     assert "states no frame rate, so its clips get 16 a second" in capfd.readouterr().err

@@ -50,6 +50,7 @@ def test_a_pipeline_that_fits_stays_on_the_card(wan) -> None:
     assert gpu.uploaded - weights < 0.001 * weights
 
 
+@pytest.mark.integration
 def test_a_pipeline_that_does_not_fit_is_offloaded_and_makes_the_same_clip(wan, capsys) -> None:
     """The card holds the text encoder, but not the other parts and their work beside it."""
     with card(10 * TEXT_ENCODER) as large:
@@ -64,6 +65,7 @@ def test_a_pipeline_that_does_not_fit_is_offloaded_and_makes_the_same_clip(wan, 
     assert "offloaded" in capsys.readouterr().err
 
 
+@pytest.mark.integration
 def test_a_pipeline_whose_work_does_not_fit_beside_its_weights_is_offloaded(wan, capsys) -> None:
     """Wan2.2-TI2V-5B has 24 GB of weights, and decodes with 20 more."""
     with card(10 * TEXT_ENCODER) as gpu:
@@ -85,6 +87,7 @@ def test_a_lora_is_merged_on_a_card_that_its_network_fills() -> None:
     assert torch.equal(net[0].weight, expected[0].weight)
 
 
+@pytest.mark.integration
 def test_an_offloaded_pipeline_runs_on_the_card_of_its_process(wan) -> None:
     """diffusers reads "cuda" as cuda:0. The simulated card refuses tensors for another."""
     with card(1.01 * TEXT_ENCODER, index=3) as gpu:

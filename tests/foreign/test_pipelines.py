@@ -244,6 +244,7 @@ def test_a_modular_pipeline_wherever_its_parts_are(tmp_path):
         load_teacher(str(folder))
 
 
+@pytest.mark.integration
 def test_a_lora_from_the_hub_is_found_in_the_cache_later(sd, tmp_path):
     lora = write_lora(tmp_path / "repository" / "v2" / "style.safetensors", load(sd).unet, "unet")
     expected = load_model(str(sd), lora=str(lora)).generate([PROMPT], [0])

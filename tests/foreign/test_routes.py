@@ -60,6 +60,7 @@ def test_a_small_change_arrives_whole_in_bfloat16(share) -> None:
     assert torch.equal(changed(weight, 0 * change), weight)
 
 
+@pytest.mark.integration
 def test_every_route_merges_a_lora_into_the_same_bfloat16_weights(wan, tmp_path) -> None:
     student = write_student(wan, 1, tmp_path / "student", change=1e-3)
     lora = [str(student / "expert_1.safetensors")]
@@ -79,6 +80,7 @@ def test_every_route_merges_a_lora_into_the_same_bfloat16_weights(wan, tmp_path)
     assert [torch.equal(net.get_parameter(name), expected) for net in routes] == [True] * len(routes)
 
 
+@pytest.mark.integration
 def test_an_export_in_float32_keeps_its_lora_when_it_is_loaded_in_bfloat16(wan, tmp_path) -> None:
     """Its base was stored in bfloat16, so the nearest bfloat16 of most weights is the base's."""
     base = tiny_pipelines.in_bfloat16(tiny_pipelines.wan21(tmp_path / "wan"))
@@ -230,6 +232,7 @@ def test_a_folder_of_clips_that_is_named_first_is_the_base(wan, bench, tmp_path)
         assert [line.split("|")[1].strip() for line in lines if line.endswith("| base |")] == [base]
 
 
+@pytest.mark.integration
 def test_two_commands_time_a_pipeline_and_a_student_alike(wan, run, bench, cli, tmp_path, capfd) -> None:
     """The pipeline takes no batches, and the student takes batches of 8."""
     bench("motion", "--model", wan)

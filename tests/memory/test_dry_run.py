@@ -62,6 +62,7 @@ def test_cogvideox_2b_fits_24_gb_with_tiles(tmp_path):
     assert advice.requirements(size, make_config(None, folder), 1)["on"]["RTX 4090"]["enough_memory"]
 
 
+@pytest.mark.integration
 def test_sdxl_is_counted_if_invisible_watermark_is_installed(monkeypatch, tmp_path):
     """Its watermarker reads the pixels, which have no values in a dry run."""
     folder = str(stock_pipelines.save(stock_pipelines.sdxl, tmp_path / "sdxl"))
@@ -92,6 +93,7 @@ def test_a_sample_that_does_not_fit_the_gpu_is_decoded_in_tiles(capsys):
         in_tiles_if_needed(vae, latent, never_fits)
 
 
+@pytest.mark.integration
 def test_the_stated_cache_of_prompts_is_a_close_upper_bound(tmp_path):
     folder = str(stock_pipelines.save(stock_pipelines.flux1, tmp_path / "flux"))
     prompts = ["a red fox", "a dog in the rain"]
@@ -160,6 +162,7 @@ def test_the_dry_run_refuses_what_training_refuses(refused, wan_folder, tmp_path
     assert problem in refused(*command, "--dry-run")
 
 
+@pytest.mark.integration
 def test_the_dry_run_checks_a_published_model_without_its_files(refused, cli, tmp_path, capfd):
     command = "train", "--teacher=wan2.2-i2v-a14b", "--dry-run"
     assert "not multiples of 16" in refused(*command, "--set=sizes=[1080x1920]")

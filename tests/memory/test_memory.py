@@ -216,6 +216,7 @@ def test_the_command_prints_memory_hours_and_dollars(monkeypatch, capsys):
     assert by_hub_id == lines[:-2]  # nothing is downloaded, which no test can
 
 
+@pytest.mark.integration
 def test_the_command_prints_what_would_fit_and_what_would_be_cheaper(monkeypatch, capsys):
     """The options are printed as one adds them to the command."""
     lines = printed(monkeypatch, capsys, [GPU("usual", 80, 10**6, 10**6)], teacher="wan2.1-14b")

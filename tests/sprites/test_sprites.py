@@ -85,6 +85,7 @@ def test_other_texts_are_refused(text):
         grammar.parse(text)
 
 
+@pytest.mark.integration
 def test_training_never_sees_held_out_prompts():
     texts = grammar.training_prompts(2000, seed=0, image=False) + grammar.training_prompts(500, seed=0, image=True)
     assert not any(map(grammar.held_out, texts))

@@ -134,6 +134,7 @@ def test_from_the_teacher_to_a_sheet_and_an_export(cli, tmp_path, teacher_folder
     assert not any(str(teacher_folder.parent) in text for text in texts)
 
 
+@pytest.mark.integration
 def test_the_card_samples_a_student_of_two_experts_in_plain_diffusers(cli, tmp_path, teacher_folder):
     settings = "generator_steps=4", "batch=2", "pool=2", "probe_every=0", "lr=1e-3", "ema=0", "dtype=float32"
     options = [f"--set={setting}" for setting in settings]

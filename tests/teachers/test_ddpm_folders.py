@@ -142,6 +142,7 @@ def test_a_run_resumes_only_with_its_teachers_configuration(model, cli, tmp_path
     assert cli(*longer) == 0
 
 
+@pytest.mark.integration
 def test_start_from_takes_a_pipeline_that_predicts_the_same(model, cli, tmp_path, refused):
     tuned = shutil.copytree(model, tmp_path / "tuned")
     net = UNet2DModel.from_pretrained(model / "unet")

@@ -210,6 +210,7 @@ def test_a_student_of_a_fine_tune_fits_the_published_base(tiny, tmp_path):
         assert json.loads((out / "student.json").read_text())["teacher"]["fine_tune"]["strength"] == 0.8
 
 
+@pytest.mark.integration
 def test_a_file_that_does_not_fit_is_one_line(tiny, tmp_path, refused):
     (file,) = own(tiny("z-image"), tmp_path / "own")
     wide = own(tiny_pipelines.wan(tmp_path / "wide", heads=3), tmp_path / "wide-own")[0]

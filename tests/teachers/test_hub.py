@@ -140,6 +140,7 @@ def test_a_new_process_finds_a_model(hub, tmp_path) -> None:
     assert done.stdout == f"{MODEL}@{commit}\n", done.stderr
 
 
+@pytest.mark.integration
 def test_a_mirror_without_a_listing_serves_the_same_model(hub, wan_folder, tmp_path) -> None:
     folder = sharded(wan_folder, tmp_path / "files")
     hub.publish(MODEL, folder)

@@ -126,6 +126,7 @@ def test_weights_held_are_at_most_a_tenth_more_than_one_transformer():
     assert one < sum(held.values()) <= 1.10 * one
 
 
+@pytest.mark.integration
 def test_a_run_trains_adapters_alone(wan_folder, tmp_path):
     settings = (*tiny_pipelines.EXACT, *SHORT, *LORA, "ema=0.5")
     whole = Run.create(tmp_path / "run", make_config("phased", str(wan_folder), None, settings))

@@ -28,6 +28,7 @@ def next_lines(out: str) -> list[str]:
     return [line.strip() for line in out.partition("next:\n")[2].splitlines()]
 
 
+@pytest.mark.integration
 def test_a_run_ends_with_its_metric_its_plot_and_commands_that_lead_to_a_comparison(tmp_path, cli, capsys):
     assert cli("train", "--teacher", "mixture", "--recipe", "mixture-paper", "--out", "runs/phased", *SHORT) == 0
     out = capsys.readouterr().out

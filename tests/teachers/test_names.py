@@ -77,6 +77,7 @@ def test_an_option_whose_value_is_a_list_is_no_part(here) -> None:
     assert (list(files.parts), files.options) == (["vae"], {"layers": [2, 5]})
 
 
+@pytest.mark.integration
 def test_a_training_resolves_its_teacher_once(wan_folder, cli, monkeypatch) -> None:
     """Answers that are asked for twice can disagree."""
     folders, read = [], PipelineFolder.read

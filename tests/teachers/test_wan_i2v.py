@@ -96,6 +96,7 @@ def test_default_prompts_are_true_of_their_first_frames(folder):
         assert not stated or reader.fidelity(stated, reader.read(image[None])) == 1
 
 
+@pytest.mark.integration
 def test_training_on_pairs_of_a_file(pairs, tmp_path):
     """Two phases of adapters with validation on."""
     settings = (*SHORT, f"prompts={pairs}", "student=lora", "student_rank=2", "fake=lora", "probe_every=1")
@@ -169,6 +170,7 @@ def test_sample_takes_an_image_where_the_model_does(folder, tmp_path, cli, refus
     assert "model mixture takes no --image" in refused(*mixture)
 
 
+@pytest.mark.integration
 def test_the_bench_runs_on_first_frames(folder, tmp_path, cli):
     words = ("--suite", "motion-i2v", "--model", folder, "--limit", 2, "--dtype", "bfloat16", "--quiet")
     assert cli("bench", *words, "--out", tmp_path) == 0

@@ -54,6 +54,7 @@ def test_a_change_moves_back_with_a_run_whose_later_checkpoints_are_deleted(run,
     assert changes_in(run / "student/student.json") == [(1, "lr", 5e-4, 1e-4)]
 
 
+@pytest.mark.integration
 def test_a_change_that_no_update_uses_is_named(run, cli, capsys):
     assert cli(*RESUME, "--set=warm_start_lr=1e-4") == 0
     assert "no remaining update of run uses warm_start_lr" in capsys.readouterr().err

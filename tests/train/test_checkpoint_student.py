@@ -63,6 +63,7 @@ def test_a_checkpoint_has_the_student_of_a_run_that_ends_there(tmp_path, method,
     assert weights(student_in(long, 6)) == weights(long / "student")
 
 
+@pytest.mark.integration
 def test_a_run_that_was_extended_twice_keeps_the_students_of_its_ends(cli, tmp_path):
     run = trained(tmp_path / "run", "sgts", "generator_steps=2")
     for total in 4, 6:
@@ -101,6 +102,7 @@ def test_commands_take_a_run_that_is_in_use_and_leave_it_untouched(stopped, cli,
     assert torch.allclose(*latents, atol=1e-5)
 
 
+@pytest.mark.integration
 def test_one_benchmark_takes_all_checkpoints(stopped, cli, tmp_path):
     assert cli("bench", "--model=run/checkpoints", "--json=all.json") == 0
     assert list(json.loads((tmp_path / "all.json").read_text())) == [f"run-step-00000{step}" for step in (1, 2, 3)]

@@ -6,7 +6,6 @@ import re
 import shlex
 import signal
 import subprocess
-import sys
 import threading
 from contextlib import closing
 from dataclasses import replace
@@ -63,6 +62,7 @@ def test_the_command_trains_the_same_weights(cli, whole, capsys):
     assert torch.equal(weights(pdmd.load_student("runs/own_modules-images-phased", images())), whole)
 
 
+@pytest.mark.integration
 def test_a_named_teacher_gets_the_commands_weights_and_keeps_the_threads(cli, tmp_path, monkeypatch):
     threads = [3]
     monkeypatch.setattr(torch, "get_num_threads", lambda: threads[-1])
@@ -144,6 +144,7 @@ def test_the_students_files_sample_without_pdmd(run):
     assert torch.equal(x, student.latents(["a", "c"], [0, 1]))
 
 
+@pytest.mark.integration
 def test_a_checkpoint_is_a_student_and_a_start(run, whole, tmp_path):
     assert torch.equal(weights(pdmd.load_student(run / "checkpoints/step-000006", images())), whole)
     for name, start in {"run": run, "checkpoint": run / "checkpoints/step-000006"}.items():
@@ -151,6 +152,7 @@ def test_a_checkpoint_is_a_student_and_a_start(run, whole, tmp_path):
     assert (run / "student/student.json").is_file()
 
 
+@pytest.mark.integration
 def test_a_folder_alone_runs_no_code(cli, tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("mine.py").write_text("from tests.support.own_modules import images\nopen('ran', 'w').close()\n")
@@ -340,6 +342,7 @@ def test_a_module_without_conditions_trains_in_a_thread(tmp_path):
     assert students[0].generate(["", ""], [0, 1]).shape == (2, 1, 4, 4, 3)
 
 
+@pytest.mark.integration
 def test_a_module_on_a_card_trains_there(tmp_path):
     with card(10**8):
         teacher = images(seeded().cuda(), to_pixels=lambda x: x * torch.full((1, 4, 4), 0.5, device="cuda") + 0.5)
@@ -403,10 +406,10 @@ def test_bench_names_bad_input(arguments, message, tmp_path):
 
 
 @pytest.mark.long
-def test_two_processes_train_a_module_as_one_does(tmp_path, whole):
+def test_two_processes_train_a_module_as_one_does(tmp_path, whole, warm_python):
     def train(function: str) -> subprocess.CompletedProcess:
         words = "train", "--method=phased", f"--teacher={FILE}:{function}", "--processes=2", f"--out={function}", *SETS
-        return subprocess.run([sys.executable, "-m", "pdmd", *words], cwd=tmp_path, capture_output=True, text=True)
+        return subprocess.run([warm_python, "-m", "pdmd", *words], cwd=tmp_path, capture_output=True, text=True)
 
     done = train("images")
     assert done.returncode == 0, done.stderr

@@ -134,6 +134,7 @@ def test_the_manual_shows_the_class_of_the_example():
     assert EXAMPLE.read_text().partition("class Projected")[2] in page
 
 
+@pytest.mark.integration
 def test_a_run_needs_its_class_again_and_its_student_does_not(cli, capsys):
     file = Path("my idea.py")
     file.write_text(EXAMPLE.read_text() + "class Other(Trainer): ...\n")

@@ -84,6 +84,7 @@ def test_a_learning_rate_that_is_stated_with_a_new_length_is_used(cli, tmp_path,
     assert settings_of(tmp_path / "run")["lr"] == expected
 
 
+@pytest.mark.integration
 def test_a_recipe_undoes_no_advice_but_may_be_edited(cli, tmp_path):
     recipe, run, job = tmp_path / "job.toml", tmp_path / "run", (*JOB, "--recipe=job.toml")
     recipe.write_text("generator_steps = 2\naccumulate = 1\nlr = 1e-3")

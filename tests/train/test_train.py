@@ -93,6 +93,7 @@ def test_resume_from_any_kept_checkpoint(whole, tmp_path):
     assert weights(run) == weights(whole)
 
 
+@pytest.mark.integration
 def test_a_longer_second_phase_leaves_the_first_expert_as_it_is(whole, tmp_path):
     longer = weights(run_once(tmp_path / "run", "ema=0.9", "early_steps=6", "generator_steps=20", "pool=0"))
     assert [longer[name] == weights(whole)[name] for name in sorted(longer)] == [True, False]
@@ -298,6 +299,7 @@ def test_a_run_that_is_short_for_its_ema_gets_a_warning(tmp_path, monkeypatch, c
     assert (warning in capsys.readouterr().err) == bool(share)
 
 
+@pytest.mark.integration
 def test_a_signal_while_a_run_starts_or_its_student_is_written_is_one_line(tmp_path, monkeypatch, cli, capsys):
     def killed(*_: object, **__: object) -> None:
         signal.raise_signal(signal.SIGTERM)

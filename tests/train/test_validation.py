@@ -274,6 +274,7 @@ def test_a_run_that_hardly_learns_says_so_after_its_first_steps(tmp_path, monkey
     assert said == []
 
 
+@pytest.mark.integration
 def test_progress_is_measured_as_a_fraction_of_what_guidance_changes(monkeypatch):
     config = make_config("phased", "sprites", None, ("prompt_count=8", "steps=2"))
     task = prepare(config)

@@ -110,6 +110,7 @@ def test_every_method_with_a_critic_can_have_one(cli, tmp_path, method, capfd):
     assert "warm start, step" in capfd.readouterr().err
 
 
+@pytest.mark.integration
 def test_it_learns_and_every_expert_starts_from_it(cli, tmp_path):
     """With no updates in either phase, the student is the warm start's."""
     lengths = "--set=generator_steps=60", "--set=warm_start=60", "--set=phase_steps=[0]"

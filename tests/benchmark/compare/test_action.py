@@ -200,6 +200,7 @@ def test_a_comment_stays_shorter_than_github_takes() -> None:
     assert len(report.shortened("x" * 100_000)) < 65_000
 
 
+@pytest.mark.integration
 def test_a_pair_from_the_same_seed_is_annotated_and_commented(act, api: Api) -> None:
     base, student = (str(ACTION.parents[2] / "examples" / side / FROZEN) for side in ("base", "student"))
     done = act(base=base, student=student)

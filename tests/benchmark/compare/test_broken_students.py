@@ -83,6 +83,7 @@ def alarms(suite: str, margins: float, runs: int) -> float:
     return failed / runs
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("suite", ["diversity", "motion"])
 def test_default_gates_alarm_as_docs_compare_md_promises(suite: str) -> None:
     assert alarms(suite, 0, 50) == 0

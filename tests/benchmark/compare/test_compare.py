@@ -541,6 +541,7 @@ def test_accept_keeps_the_history_and_needs_no_comparable_baseline(old, tmp_path
     ]
 
 
+@pytest.mark.integration
 def test_a_slow_slide_is_judged_against_the_first_baseline(old, tmp_path) -> None:
     """Each step loses 10 % of the motion, which a gate of 20 % lets pass. The third fails until it is accepted."""
     values, base = flow(1), tmp_path / "base"

@@ -50,6 +50,7 @@ def pans(folder: Path, speed: float, last_blur: float = 0) -> Path:
     return folder
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("student", "prompts", "least", "most"),
     [
@@ -133,6 +134,7 @@ def test_grain_neither_hides_blur_nor_counts_as_sharpness() -> None:
     assert frame_sharpness(blurred) < 0.7 * frame_sharpness(sharp)
 
 
+@pytest.mark.integration
 def test_clips_whose_ends_fall_apart_fail_by_the_default_gates_only(tmp_path) -> None:
     base, student = pans(tmp_path / "base", 3), pans(tmp_path / "student", 3, last_blur=2)
     assert pdmd.compare(base, student, flow="dis-2", quiet=True).failed == ["sharpness"]

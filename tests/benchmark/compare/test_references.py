@@ -83,6 +83,7 @@ def test_missing_frames_reach_the_headline_and_junit() -> None:
         assert "4 of 4 clips lack frames (13 instead of 17)" in text
 
 
+@pytest.mark.integration
 def test_a_clip_has_to_start_from_its_image_however_that_is_resized() -> None:
     with Path("prompts.jsonl").open("w") as file:
         for number in range(4):
@@ -108,6 +109,7 @@ def test_a_clip_has_to_start_from_its_image_however_that_is_resized() -> None:
     assert "FAILED: 4 of 4 clips do not start from their input image" in pdmd.compare(base, mirrored).summary[0]
 
 
+@pytest.mark.integration
 def test_without_the_images_a_clip_has_to_start_as_the_base_s_does() -> None:
     assert "wrong_start" in compared(folder("base"), folder("student", first=4), suite="motion-i2v").failed
 
@@ -127,6 +129,7 @@ def discolours(frames: np.ndarray) -> np.ndarray:
     return frames + np.maximum(2 * TIME - 1, 0) * (70, -40, 70)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("change", "words"), [(discolours, "colours after about [12] second"), (melts, "detail after")]
 )
@@ -140,11 +143,13 @@ def test_a_model_of_other_scenes_fails_if_its_clips_decay(change, words: str) ->
     assert "drifting" not in compared("results/base", "results/student", gates="gates.toml").failed
 
 
+@pytest.mark.integration
 def test_decay_needs_four_clips_and_a_base_that_is_steadier() -> None:
     assert compared(folder("few", count=3), folder("fewer", discolours, count=3)).statuses["drifting"] == "undecided"
     assert "colours" not in compared(folder("base", discolours), folder("student", discolours, first=4)).summary[0]
 
 
+@pytest.mark.integration
 def test_a_student_that_only_moves_more_does_not_decay() -> None:
     for side, speed in ("base", 1), ("student", 8):
         for number, file in enumerate(FILMS):
@@ -179,6 +184,7 @@ def test_a_pair_of_another_scene_is_named_and_excuses_no_damage() -> None:
     assert "damaged" in compared(base, "damaged").failed
 
 
+@pytest.mark.integration
 def test_a_gross_colour_cast_fails_in_half_of_the_clips() -> None:
     for number in range(12):
         frames = film(number % 6)[:, ::2, number // 6 * 96 :][:, :, :64]
@@ -187,6 +193,7 @@ def test_a_gross_colour_cast_fails_in_half_of_the_clips() -> None:
     assert "drifting" in compared("base", "student").failed
 
 
+@pytest.mark.integration
 def test_another_tool_s_clips_are_held_against_their_first_frames(cli) -> None:
     folder("images", images=True), folder("base"), folder("student", lambda x: np.roll(x, 14, axis=2))
     assert (

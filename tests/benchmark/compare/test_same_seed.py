@@ -111,6 +111,7 @@ def test_the_picture_keeps_a_user_s_file() -> None:
     assert [file.read_text() for file in Path().glob("*.earlier*")] == ["mine"]
 
 
+@pytest.mark.integration
 def test_memory_hardly_grows_with_the_length() -> None:
     peaks = []
     for repeats in 1, 1, 10:  # the first call imports
@@ -157,6 +158,7 @@ def test_one_failed_pair_fails_the_folder_in_every_format(cli) -> None:
     assert not list(Path().glob("*.earlier"))
 
 
+@pytest.mark.integration
 def test_no_sample_is_dropped_in_silence() -> None:
     folder("base", count=2), folder("new", unchanged, count=3)
     Path("new", FILMS[0].name).write_bytes(b"cut short")
@@ -199,6 +201,7 @@ def test_psnr_and_ssim_equal_scikit_image_s() -> None:
         assert psnr(x, y) == pytest.approx(metrics.peak_signal_noise_ratio(x, y))
 
 
+@pytest.mark.integration
 def test_lpips_equals_the_package_s_and_has_its_own_column(cli, random_weights) -> None:
     import torch
 
@@ -216,6 +219,7 @@ def test_lpips_equals_the_package_s_and_has_its_own_column(cli, random_weights) 
     assert all(f"{value} ({ends})" in report.replace("\\", "") for value, ends in comparison.mean_cells().values())
 
 
+@pytest.mark.integration
 def test_the_manual_s_example_runs_without_torch() -> None:
     (example,) = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "same-seed.md").read_text("utf-8"), re.DOTALL)
     Path("test_example.py").write_text(example)

@@ -80,6 +80,7 @@ def meta_names(state: dict[str, torch.Tensor]) -> dict[str, torch.Tensor]:
     return named
 
 
+@pytest.mark.integration
 def test_dinov3_is_transformers_own_network(state, encoder, images, parity) -> None:
     with torch.random.fork_rng(devices=[]):
         net = DINOv3ViTModel(DINOv3ViTConfig(num_register_tokens=4)).eval()
@@ -93,6 +94,7 @@ def test_dinov3_is_transformers_own_network(state, encoder, images, parity) -> N
     assert (embeddings[0] * embeddings[1]).sum() < 0.999  # the images are told apart
 
 
+@pytest.mark.integration
 def test_every_format_of_dinov3_is_one_network(state, tmp_path) -> None:
     old = {name.removeprefix("model."): t for name, t in hub_names(state).items()}  # as facebook's files have them
     for named in hub_names(state), old, meta_names(state):

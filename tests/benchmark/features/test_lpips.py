@@ -26,6 +26,7 @@ def images() -> np.ndarray:
     return np.concatenate([smooth.permute(0, 2, 3, 1).numpy().astype(np.uint8), flat])
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("net", "name"), [("alex", "alexnet"), ("vgg", "vgg16")])
 def test_every_pair_equals_the_package(net: str, name: str, images, random_weights, monkeypatch, parity) -> None:
     plain = functools.partial(torchvision.models.vgg16, init_weights=False)  # seconds faster to build

@@ -51,6 +51,7 @@ def test_a_clip_scores_the_mean_of_its_frames(network, monkeypatch) -> None:
     assert np.std(alone) > 1e-5
 
 
+@pytest.mark.integration
 def test_the_published_layout_gives_the_scores_of_the_authors_network(tmp_path) -> None:
     """google-research's model gave these scores with flax 0.3.3, for this file and for the patches of these frames,
     with VBench's GELU and standard deviation."""

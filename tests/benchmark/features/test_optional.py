@@ -108,6 +108,7 @@ def test_all_optional_networks_are_tested() -> None:
     assert {name for name, source in weights.SOURCES.items() if not source.required} == set(OPTIONAL)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("stage", ERRORS)
 @pytest.mark.parametrize("name", OPTIONAL)
 def test_a_failure_costs_only_the_networks_own_metrics(name, stage, failing, cli, capfd) -> None:

@@ -71,6 +71,7 @@ def make_heir(make_renderer):
     return Heir
 
 
+@pytest.mark.integration
 def test_models_start_from_rendered_first_frames(make_renderer, make_heir, tmp_path) -> None:
     blind = make_renderer("blind")
     blind.first_frames = True  # it takes the first frame and shows another

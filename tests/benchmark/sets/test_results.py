@@ -90,6 +90,7 @@ def test_students_of_the_mixture_are_gated_by_their_modes(cli, tmp_path):
     assert [file.parent.name for file in tmp_path.rglob("stale.txt")] == ["untrained"]
 
 
+@pytest.mark.integration
 def test_the_sets_file_of_an_earlier_version_opens(cli, tmp_path, refused):
     (tmp_path / "old").mkdir()
     shutil.copy(ROOT / "reports/cifar-methods/sets.json", tmp_path / "old")

@@ -94,6 +94,7 @@ def test_a_checkpoints_unused_tensors_are_named(checkpoint, capsys, name):
     assert "not used: control_model.gate.weight and 1 more\n" in capsys.readouterr().err
 
 
+@pytest.mark.integration
 def test_further_layers_of_a_denoiser_are_refused(checkpoint, changed):
     with pytest.raises(UserError, match=r"has model\.diffusion_model\.gate\.weight, for which"):
         single_file.converted(checkpoint("sd15", **{"model.diffusion_model.gate.weight": torch.rand(3)}))

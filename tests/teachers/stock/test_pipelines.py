@@ -113,6 +113,7 @@ def test_a_student_is_a_teacher_again(stock, tmp_path):
     assert difference(student, run_card(tmp_path / "whole", "", student.teacher.pipeline_class)) < 1e-4
 
 
+@pytest.mark.integration
 def test_sprites_through_its_own_loop_is_the_wan_family(tmp_path):
     """For clips and for single frames."""
     (tmp_path / "pdmd.json").write_text('{"base": "sprites", "steps": 3, "call": {"max_sequence_length": 16}}')

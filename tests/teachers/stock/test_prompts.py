@@ -110,6 +110,7 @@ def test_long_captions_are_advised_only_where_they_help(tokens: int, images: boo
     assert ("60 to 150 words" in capsys.readouterr().err) == advised
 
 
+@pytest.mark.integration
 def test_a_teacher_without_guidance_logs_no_share_of_guidance(stock, tmp_path) -> None:
     (tmp_path / "p.txt").write_text("a red fox")
     config = config_of(stock("flux1"), tmp_path, "probe_every=1", f"prompts={tmp_path / 'p.txt'}")

@@ -54,6 +54,7 @@ def test_the_denoiser_and_the_encoders_are_never_on_the_device_together(stock, t
     assert seen == {(True, False), (False, True)}
 
 
+@pytest.mark.integration
 def test_the_cache_holds_a_prompt_once_without_padding_or_the_negative_prompt(stock, tmp_path):
     """Wan pads to 512 tokens. This prompt has five words and an end mark, and the encoder is 16 wide."""
     load_teacher(str(stock("wan21_i2v")), embeddings=tmp_path).store(PROMPTS[:1], [picture(0)], None)

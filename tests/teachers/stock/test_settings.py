@@ -80,11 +80,13 @@ def test_a_negative_prompt_without_guidance_is_named(stock):
     assert load_teacher(str(stock("flux1")), 2.0, negative_prompt="blurry").differences() == []
 
 
+@pytest.mark.integration
 def test_null_in_the_call_is_the_default(stock):
     teacher = load_teacher(str(stock("sd15")), settings={"call": {"negative_prompt": None, "height": None}})
     assert behaviour(teacher) == behaviour(load_teacher(str(stock("sd15"))))
 
 
+@pytest.mark.integration
 def test_no_student_is_trained_with_a_scale_that_would_weaken_its_adapters(changed, refused):
     folder = changed("sd2", call={"cross_attention_kwargs": {"scale": 0.5}})
     assert "--set teacher_lora_strength" in refused("train", "--teacher", folder, "--out", "run")

@@ -72,6 +72,7 @@ def test_a_single_file_makes_the_round_trip(stock, checkpoint, tmp_path, monkeyp
     assert "| licence | unknown: " in (tmp_path / "lora" / "README.md").read_text()
 
 
+@pytest.mark.integration
 def test_a_fine_tune_that_predicts_v_is_known_by_its_marks(checkpoint):
     """diffusers would sample it as if it predicted noise."""
     teacher = load_teacher(str(checkpoint("sdxl", v_pred=torch.empty(0), ztsnr=torch.empty(0))), settings={"steps": 4})
