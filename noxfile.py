@@ -5,8 +5,9 @@ nox -s demo             distil the built-in teacher with Phased DMD, measure the
 nox -s tests            the quick tests; `nox -s tests -- -k flow` passes on to pytest
 nox -s integration      those of several seconds: short trainings, benchmarks, the wheel, what releases stored
 nox -s acceptance       the manual's commands in a terminal, and programs written for earlier releases
-nox -s long             those of ten seconds to a minute or two, which CI runs in a job of their own
-nox -s faults           those of kills, damaged files and simulated GPUs, which CI runs at night
+nox -s thorough         `integration` and `acceptance` in one run, as .ci/run has them
+nox -s long             those of ten seconds to a minute or two
+nox -s faults           those of kills, damaged files and simulated GPUs
 nox -s slow             the minutes-long ones; `nox -s slow -- -m "slow and not hours"` leaves out whole trainings
 nox -s weights          download the makers' weights for the paper's four metrics, and test the metrics with them
 nox -s lowest           tests with the lowest versions that pyproject.toml allows
@@ -47,12 +48,16 @@ nox.options.reuse_venv = "yes"
 ENV = {"HF_HUB_OFFLINE": "1"}
 #: Some containers forbid Python to cache bytecode. Every process would then compile torch again.
 KEEP_BYTECODE = {"PYTHONDONTWRITEBYTECODE": ""}
-#: The options that spread tests over the cores. A process takes up to 4.5 GB.
-ALL_CORES = ["--numprocesses", "auto", "--maxprocesses", "4", "--dist", "worksteal"]
+#: The options that spread tests over the cores. A process takes up to 4.5 GB. It gets whole files, so that their
+#: fixtures are built once, and in their own order, which begins with the slowest.
+ALL_CORES = ["--numprocesses", "auto", "--maxprocesses", "4", "--dist", "loadfile", "--no-loadscope-reorder"]
 #: The marks of tests that neither `tests` nor `integration` runs.
 OTHER_SESSIONS = "long or slow or fault or acceptance or released"
+INTEGRATION, ACCEPTANCE = f"integration and not ({OTHER_SESSIONS})", "acceptance or released"
 #: What a comparison is written as, and its file's ending.
 REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
+#: The accepted results of the default students, each with the gates for a retraining.
+BASELINES = Path("reports/baselines")
 
 #: The demo's suites, each with its folder and a batch size that divides its number of samples. Large batches are
 #: faster for the built-in model.
@@ -199,13 +204,19 @@ def tests(session: nox.Session) -> None:
 @nox.session
 def integration(session: nox.Session) -> None:
     """The tests that take several seconds: short trainings, benchmarks, the wheel, and what releases stored."""
-    run_tests(session, f"integration and not ({OTHER_SESSIONS})")
+    run_tests(session, INTEGRATION)
 
 
 @nox.session
 def acceptance(session: nox.Session) -> None:
     """The manual's commands in a terminal, and the programs that were written for earlier releases."""
-    run_tests(session, "acceptance or released")
+    run_tests(session, ACCEPTANCE)
+
+
+@nox.session
+def thorough(session: nox.Session) -> None:
+    """The tests of `integration` and `acceptance` in one run, in which they share their imports and the wheel."""
+    run_tests(session, f"({INTEGRATION}) or {ACCEPTANCE}")
 
 
 @nox.session
@@ -441,35 +452,63 @@ def check_control(session: nox.Session, run: Path, out: Path) -> None:
         session.error(f"the control {run} has passed the gate of optical flow; SGTS or the gate has changed")
 
 
+def holds_baseline(session: nox.Session, baseline: Path, result: Path, report: Path) -> bool:
+    """Whether a result fails none of its baseline's gates. Prints the table, and writes `report` with each ending in
+    REPORTS."""
+    files = [f"--{kind}={report}.{end}" for kind, end in REPORTS.items()]
+    try:
+        session.run("pdmd", "compare", baseline, result, f"--gates={baseline / 'gates.toml'}", *files, env=ENV)
+    except CommandFailed:
+        return False
+    return True
+
+
+def regress_pans(session: nox.Session, run: Path, out: Path) -> list[str]:
+    """Train the default student of `pans`, and measure its motion. Returns its baseline's name if a gate fails."""
+    train(session, run, str(out), "pans")
+    options = [f"--model={run}", f"--out={out}", "--flow=dis-2", "--quiet"]  # also where RAFT's weights are cached
+    session.run("pdmd", "bench", "--suite=motion", *options, env=ENV)
+    return [] if holds_baseline(session, BASELINES / "pans", out / run.name, out / "regression") else ["pans"]
+
+
+def regress_sprites(session: nox.Session, runs: Path, out: Path) -> list[str]:
+    """Train the default students of both `sprites` teachers, and run their suites. Returns the suites that fail."""
+    failed = []
+    for teacher, suites in {"sprites": ["diversity", "motion"], "sprites-i2v": ["motion-i2v"]}.items():
+        train(session, runs / teacher, str(out), teacher)
+        options = [f"--model={runs / teacher}", f"--out={out}", "--flow=dis-1", "--quiet"]
+        session.run("pdmd", "bench", "--suite=all", *options, env=ENV)
+        for suite in suites:
+            if not holds_baseline(session, BASELINES / suite, out / suite / teacher, out / suite):
+                failed.append(suite)
+    return failed
+
+
 @nox.session
 def regression(session: nox.Session) -> None:
     """Train the default phased students, run their suites, compare each with its baseline; a failed gate fails it.
 
-    Everything lands under bench/regression/: a Markdown, an HTML and a JUnit file a suite, and in paper/ the paper's
-    four metrics. It begins anew, since what another state of the code has left there would be judged in place of this
-    one; `-- --resume` continues. A last student, the control, has to fail.
+    Everything lands under bench/regression/: a Markdown, an HTML and a JUnit file a baseline, and in paper/ the paper's
+    four metrics. A last student, the control, has to fail. `-- --pans` runs only the student of `pans`, as CI does.
+
+    It begins anew, since what another state of the code has left there would be judged in place of this one;
+    `-- --resume` continues.
     """
+    parser = argparse.ArgumentParser("nox -s regression --", allow_abbrev=False)
+    parser.add_argument("--pans", action="store_true")
+    parser.add_argument("--resume", action="store_true")
+    chosen = parser.parse_args(split_arguments(session)[1])
     install(session)
-    out = Path("bench/regression")
-    if "--resume" not in session.posargs:
-        for folder in (out, Path("runs/regression")):
+    runs, out = Path("runs/regression"), Path("bench/regression")
+    pans_run, pans_out = runs / "pans-phased", out / "pans"
+    if not chosen.resume:
+        for folder in (pans_run, pans_out) if chosen.pans else (runs, out):
             shutil.rmtree(folder, ignore_errors=True)
-    for teacher in "sprites", "sprites-i2v":
-        run = Path("runs/regression") / teacher
-        train(session, run, str(out), teacher)
-        session.run(
-            "pdmd", "bench", "--suite=all", f"--model={run}", f"--out={out}", "--flow=dis-1", "--quiet", env=ENV
-        )
-    failed = []
-    for baseline in (Path("reports/baselines") / suite for suite in ("diversity", "motion", "motion-i2v")):
-        (new,) = (path.parent for path in (out / baseline.name).glob("*/result.json"))
-        files = [f"--{kind}={out / baseline.name}.{end}" for kind, end in REPORTS.items()]
-        try:
-            gates = f"--gates={baseline / 'gates.toml'}"  # of a retraining: closer than those of two models
-            session.run("pdmd", "compare", str(baseline), str(new), gates, *files, env=ENV)
-        except CommandFailed:
-            failed.append(baseline.name)
-    measure_paper_metrics(session, Path("runs/regression/sprites"), out / "paper")
-    check_control(session, Path("runs/regression/pans-sgts"), out / "control")
+
+    failed = regress_pans(session, pans_run, pans_out)
+    if not chosen.pans:
+        failed += regress_sprites(session, runs, out)
+        measure_paper_metrics(session, runs / "sprites", out / "paper")
+        check_control(session, runs / "pans-sgts", out / "control")
     if failed:
         session.error(f"worse than the baseline, or not comparable with it: {', '.join(failed)}")

@@ -24,6 +24,13 @@ jobs:
           cache: pip
           cache-dependency-path: constraints.txt
       - run: bash .ci/run
+      - run: cat bench/regression/pans/regression.md >> "$GITHUB_STEP_SUMMARY" || true
+        if: always()
+      - if: always()
+        uses: actions/upload-artifact@v7
+        with:
+          name: regression
+          path: bench/regression/pans/regression.*
   long:
     runs-on: ubuntu-latest
     timeout-minutes: 75

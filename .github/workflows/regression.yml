@@ -61,5 +61,6 @@ jobs:
           name: regression
           path: |
             bench/regression/*/*/
+            bench/regression/pans/
             bench/regression/paper/
             runs/regression/*/metrics.jsonl

@@ -184,4 +184,4 @@ def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Ro
         (path,) = run_suite(Request(get_suite("motion"), [model], out, limit=limit, device=device, quiet=True))
         yield metrics_row("this student", path) | {"seconds": time.monotonic() - start}
     if BASELINE.exists():
-        yield metrics_row("a student from a CPU, 240 steps", BASELINE / "result.json")
+        yield metrics_row("the default student, from a CPU", BASELINE / "result.json")
