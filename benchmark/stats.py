@@ -85,7 +85,7 @@ def subset_interval(amounts: np.ndarray, weights: np.ndarray, tails: tuple[float
 
 
 def _subset_sums(terms: np.ndarray, power: int) -> np.ndarray:
-    """The sums of the terms (n, k) over all subsets of the n rows, or else over 2^power random subsets."""
+    """The sums of the terms (n,) or (n, k) over all subsets of the n rows, or else over 2^power random subsets."""
     if len(terms) <= power:
         sums = np.zeros((1, *terms.shape[1:]))
         for term in terms:

@@ -17,7 +17,7 @@ from ...media.frame_format import format_of, nearly
 from ...media.manifest import grouped
 from ...media.matching.pairing import JointTable, without_common_seed
 from ...results.judging import JUDGING
-from ...results.result import Result
+from ...results.result import media_folder
 from ...results.saved import LEADING_COLUMNS, Key, SavedResult, key_of
 from ..gate_files import SMALL_FRAMES
 
@@ -202,19 +202,19 @@ class AlignedResults:
     def is_unchanged(self) -> bool:
         """Whether a model has the same files as its own baseline. A teacher is often accepted as the baseline too, and
         a student should never equal that one."""
-        base, student = self.base.result, self.student.result
-        return self.same_files and base.is_baseline and _is_same_model(base, student)
+        return self.same_files and self.base.result.is_baseline and _is_same_model(self.base, self.student)
 
 
-def _is_same_model(base: Result, student: Result) -> bool:
-    """Whether two results with the same files are meant to be of one model. pdmd's students may be trained again in a
-    folder of any name. Other models need the same name, and the same LoRAs."""
-    before, after = base.generation.get("model", {}), student.generation.get("model", {})
-    if before.get("kind") != after.get("kind"):
-        return False
-    if before.get("kind") == "student":
+def _is_same_model(base: SavedResult, student: SavedResult) -> bool:
+    """Whether two results with the same files are meant to be of one model. pdmd's students may be trained again under
+    any name. Of another tool's samples only the folder is known. Other models keep their name, weights and LoRAs."""
+    before, after = base.result.generation.get("model", {}), student.result.generation.get("model", {})
+    if before.get("kind") == after.get("kind") == "student":
         return True
-    return base.model == student.model and before.get("fine_tune") == after.get("fine_tune")
+    base_folder, student_folder = media_folder(base.result, base.path), media_folder(student.result, student.path)
+    if base_folder and student_folder:
+        return base_folder.resolve() == student_folder.resolve()
+    return all(before.get(key) == after.get(key) for key in ("kind", "name", "sha256", "fine_tune"))
 
 
 def _by_sample(saved: SavedResult) -> dict[Key, Row]:

@@ -35,7 +35,9 @@ def write_result(folder: Path, model: dict, is_accepted: bool) -> None:
         (STUDENT, False, STUDENT, SAME_FILES),
         (TEACHER, True, STUDENT, SAME_FILES),
         (TEACHER, True, TEACHER | {"fine_tune": {"files": ["lightning.safetensors"]}}, SAME_FILES),
-        (FOLDER, True, FOLDER | {"name": "student"}, SAME_FILES),
+        (TEACHER, True, TEACHER | {"sha256": "0" * 64}, SAME_FILES),
+        (FOLDER | {"path": "../lora/videos"}, True, FOLDER | {"path": "../lora/videos"}, UNCHANGED),
+        (FOLDER | {"path": "../teacher/videos"}, True, FOLDER | {"path": "../lora/videos"}, SAME_FILES),
     ],
 )
 def test_only_a_model_that_equals_its_own_baseline_is_unchanged(base, is_accepted, student, remark, cli, tmp_path):
@@ -49,7 +51,7 @@ def test_only_a_model_that_equals_its_own_baseline_is_unchanged(base, is_accepte
     assert ("LoRA applied" in page, "It is unchanged" in page) == (remark == SAME_FILES, remark == UNCHANGED)
 
 
-def test_the_default_student_still_makes_the_clips_of_the_first_release(cli, capsys) -> None:
+def test_the_default_students_result_is_unchanged_since_the_first_release(cli, capsys) -> None:
     """If a better student becomes the baseline, keep the result that it replaces as this test's second sample."""
     assert (
         cli("compare", FIRST_RELEASE, ROOT / "reports/baselines/motion", "--gates", FIRST_RELEASE / "gates.toml") == 0
