@@ -11,10 +11,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from pdmd.benchmark.artefacts.detectors import ARTEFACTS
 from pdmd.benchmark.compare.gate_files import default_gates, read_gates
 from pdmd.benchmark.compare.judge.gates import FAILED, PASSED, Outcome, decide
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.paired_tests import PairedValues
+from pdmd.benchmark.results.saved import read_saved
 
 BASELINES = Path(__file__).parents[3] / "reports" / "baselines"
 ROWS = [json.loads(line) for line in Path(__file__).with_name("broken.jsonl").open(encoding="utf-8")]
@@ -55,11 +57,14 @@ def test_a_broken_student_fails_a_gate_and_a_sound_one_none(student: str, broken
     assert student != "whole" or statuses == {PASSED}
 
 
-@pytest.mark.parametrize("suite", ["diversity", "motion", "motion-i2v"])
-def test_every_baseline_has_the_gates_of_a_retraining(suite: str) -> None:
-    gates = read_gates(BASELINES / suite / "gates.toml")
-    assert gates.suite == suite
-    assert "fidelity" in {gate.metric for gate in gates.gates}
+@pytest.mark.parametrize("name", ["diversity", "motion", "motion-i2v", "pans"])
+def test_every_baseline_judges_prompt_accuracy_blur_and_artefacts(name: str) -> None:
+    gates, baseline = read_gates(BASELINES / name / "gates.toml"), read_saved(BASELINES / name)
+    assert gates.suite == baseline.result.suite
+    measured = {metric.name for metric in baseline.result.metrics}
+    assert {"fidelity", "sharpness"} <= measured & {gate.metric for gate in gates.gates}
+    assert [artefact for artefact in ARTEFACTS if gates.allows(artefact)] == []
+    assert "look" in baseline.items[0]  # without it, no artefact is counted
 
 
 def alarms(suite: str, margins: float, runs: int) -> float:
