@@ -49,7 +49,7 @@ ENV = {"HF_HUB_OFFLINE": "1"}
 #: Some containers forbid Python to cache bytecode. Every process would then compile torch again.
 KEEP_BYTECODE = {"PYTHONDONTWRITEBYTECODE": ""}
 #: The options that spread tests over the cores. A process takes up to 4.5 GB. It gets whole files, so that their
-#: fixtures are built once, and in their own order, which begins with the slowest.
+#: fixtures are built once, in alphabetical order, which puts the slow acceptance tests first.
 ALL_CORES = ["--numprocesses", "auto", "--maxprocesses", "4", "--dist", "loadfile", "--no-loadscope-reorder"]
 #: The marks of tests that neither `tests` nor `integration` runs.
 OTHER_SESSIONS = "long or slow or fault or acceptance or released"
@@ -463,9 +463,9 @@ def holds_baseline(session: nox.Session, baseline: Path, result: Path, report: P
     return True
 
 
-def regress_pans(session: nox.Session, run: Path, out: Path) -> list[str]:
+def regress_pans(session: nox.Session, run: Path, out: Path, settings: list[str]) -> list[str]:
     """Train the default student of `pans`, and measure its motion. Returns its baseline's name if a gate fails."""
-    train(session, run, str(out), "pans")
+    session.run("pdmd", "train", "--method=phased", "--teacher=pans", *settings, f"--out={run}", "--resume", env=ENV)
     options = [f"--model={run}", f"--out={out}", "--flow=dis-2", "--quiet"]  # also where RAFT's weights are cached
     session.run("pdmd", "bench", "--suite=motion", *options, env=ENV)
     return [] if holds_baseline(session, BASELINES / "pans", out / run.name, out / "regression") else ["pans"]
@@ -490,6 +490,7 @@ def regression(session: nox.Session) -> None:
 
     Everything lands under bench/regression/: a Markdown, an HTML and a JUnit file a baseline, and in paper/ the paper's
     four metrics. A last student, the control, has to fail. `-- --pans` runs only the student of `pans`, as CI does.
+    `--set KEY=VALUE` then goes to its training, and otherwise to those of `sprites`.
 
     It begins anew, since what another state of the code has left there would be judged in place of this one;
     `-- --resume` continues.
@@ -497,7 +498,8 @@ def regression(session: nox.Session) -> None:
     parser = argparse.ArgumentParser("nox -s regression --", allow_abbrev=False)
     parser.add_argument("--pans", action="store_true")
     parser.add_argument("--resume", action="store_true")
-    chosen = parser.parse_args(split_arguments(session)[1])
+    settings, others = split_arguments(session)
+    chosen = parser.parse_args(others)
     install(session)
     runs, out = Path("runs/regression"), Path("bench/regression")
     pans_run, pans_out = runs / "pans-phased", out / "pans"
@@ -505,7 +507,7 @@ def regression(session: nox.Session) -> None:
         for folder in (pans_run, pans_out) if chosen.pans else (runs, out):
             shutil.rmtree(folder, ignore_errors=True)
 
-    failed = regress_pans(session, pans_run, pans_out)
+    failed = regress_pans(session, pans_run, pans_out, settings if chosen.pans else [])
     if not chosen.pans:
         failed += regress_sprites(session, runs, out)
         measure_paper_metrics(session, runs / "sprites", out / "paper")

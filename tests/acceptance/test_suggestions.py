@@ -35,7 +35,7 @@ def test_what_a_training_suggests(kind: str, terminal) -> None:
 
 
 def test_ctrl_c_saves_and_says_how_to_resume(cold_terminal, terminal) -> None:
-    steps = 200  # seconds, so the key comes long before the end
+    steps = 200  # they take seconds, so the key comes long before the end
     command = f"pdmd train --teacher mixture --set generator_steps={steps} --out {shlex.quote(RUN)}"
     stopped = cold_terminal.type(command, ctrl_c_at=screens.LOSSES)
     assert stopped.code == 130, stopped
