@@ -10,7 +10,7 @@ nox -s long             those of ten seconds to a minute or two
 nox -s faults           those of kills, damaged files and simulated GPUs
 nox -s slow             the minutes-long ones; `nox -s slow -- -m "slow and not hours"` leaves out whole trainings
 nox -s weights          download the makers' weights for the paper's four metrics, and test the metrics with them
-nox -s lowest           tests with the lowest versions that pyproject.toml allows
+nox -s lowest           tests with the lowest versions that pyproject.toml allows; `-- --quick` is .ci/run's part
 nox -s newest           the same tests with the newest versions that there are
 nox -s lint             ruff, mypy, layers of imports, workflows
 nox -s docs             the documentation as a website, in site/
@@ -100,13 +100,16 @@ TORTURE = [
 ]
 #: What other versions of libraries are tried with: model families, LoRA, media files, metrics.
 VERSIONS = [f"tests/teachers/test_{name}.py" for name in ("families", "ddpm", "lora", "fine_tune", "hub")]
-VERSIONS += ["tests/teachers/stock"]
+VERSIONS += ["tests/teachers/stock", "tests/libraries"]
 VERSIONS += ["tests/export", "tests/distributed", "tests/media", "tests/memory/test_simulated_gpu.py"]
 VERSIONS += [f"tests/benchmark/features/test_{name}.py" for name in ("dino", "lpips", "musiq")]
 VERSIONS += [
     f"tests/benchmark/metrics/test_{name}.py"
     for name in ("optical_flow", "dynamic_degree", "dinov3_similarity", "lpips", "factor_diversity", "prompt_match")
 ]
+#: What `nox -s lowest -- --quick` runs, without the tests of other sessions.
+QUICK_VERSIONS = ["tests/libraries", "tests/media", "tests/method", "tests/benchmark/compare/test_same_seed.py"]
+QUICK_VERSIONS += [f"tests/teachers/test_{name}.py" for name in ("families", "lora")]
 
 
 def install(session: nox.Session, extra: str = "[dev]") -> None:
@@ -119,6 +122,10 @@ def install(session: nox.Session, extra: str = "[dev]") -> None:
     session.env.update(KEEP_BYTECODE)
     session.log("installing the tested versions: minutes the first time, seconds later")
     session.install("--no-compile", "-c", "constraints.txt", "-e", f".{extra}")
+
+
+def tested_versions() -> dict[str, str]:
+    return dict(re.findall(r"^([\w-]+)==(\S+)", Path("constraints.txt").read_text(), re.MULTILINE))
 
 
 def own_torch() -> tuple[Path, str] | None:
@@ -134,7 +141,7 @@ def install_around(session: nox.Session, folder: Path, torch: str) -> None:
     code = "import sysconfig; print(sysconfig.get_path('purelib'))"
     packages = Path(str(session.run("python", "-c", code, silent=True)).strip())
     (packages / "own_torch.pth").write_text(f"{folder}\n")
-    pins = dict(re.findall(r"^([\w-]+)==(\S+)", Path("constraints.txt").read_text(), re.MULTILINE))
+    pins = tested_versions()
     asked = tomllib.loads(Path("pyproject.toml").read_text())["project"]["dependencies"]
     names = {re.split("[<>=~!]", requirement)[0] for requirement in asked} - {"torch", "torchvision"}
     session.install(f"torch=={torch}", "torchvision", *(f"{name}=={pins[name]}" for name in sorted(names)))
@@ -263,27 +270,36 @@ def weights(session: nox.Session) -> None:
     session.run("pytest", "-rs", *which, *session.posargs, env=env)
 
 
-def try_versions(session: nox.Session, versions: list[str]) -> None:
-    """The tests of what libraries do for pdmd, with these versions of them, and else the newest."""
+def try_versions(session: nox.Session, versions: list[str], tests: list[str]) -> None:
+    """Run tests, given as arguments of pytest, with these versions of libraries, and else the newest."""
     session.env.update(KEEP_BYTECODE)
     extra = tomllib.loads(Path("pyproject.toml").read_text())["project"]["optional-dependencies"]["dev"]
     tools = [tool for tool in extra if not tool.startswith("import-linter")]  # it excludes the lowest rich
     session.install("--no-compile", "--upgrade", "--upgrade-strategy=eager", *versions, "-e", ".", *tools)
-    chosen = ["-m", "not slow", *(session.posargs or VERSIONS)]
-    session.run("pytest", *ALL_CORES, *chosen, env=ENV | {"OMP_NUM_THREADS": "1"})
+    session.run("pytest", *ALL_CORES, "-m", "not slow", *tests, env=ENV | {"OMP_NUM_THREADS": "1"})
 
 
 @nox.session
 def lowest(session: nox.Session) -> None:
-    """The tests of model families, LoRA, media and metrics, with the lowest versions that pyproject.toml allows."""
-    project = tomllib.loads(Path("pyproject.toml").read_text())["project"]
-    try_versions(session, [requirement.replace(">=", "==") for requirement in project["dependencies"]])
+    """The tests of model families, LoRA, media and metrics, with the lowest versions that pyproject.toml allows.
+
+    `-- --quick` runs a few minutes of them, and keeps the tested torch, which spares a download of gigabytes.
+    """
+    versions = {"click": "8.1.8", "pyarrow": "17"}  # later ones break the lowest typer and numpy, unknown to pip
+    for requirement in tomllib.loads(Path("pyproject.toml").read_text())["project"]["dependencies"]:
+        name, floor = requirement.partition(",")[0].split(">=")
+        versions[name] = floor
+    tests = [argument for argument in session.posargs if argument != "--quick"]
+    if "--quick" in session.posargs:
+        versions |= {name: tested_versions()[name] for name in ("torch", "torchvision")}
+        tests += ["-m", f"not ({OTHER_SESSIONS})", *QUICK_VERSIONS]
+    try_versions(session, [f"{name}=={version}" for name, version in versions.items()], tests or VERSIONS)
 
 
 @nox.session
 def newest(session: nox.Session) -> None:
     """The same tests with the newest versions, as `pip install` brings them without constraints.txt."""
-    try_versions(session, [])
+    try_versions(session, [], session.posargs or VERSIONS)
 
 
 @nox.session

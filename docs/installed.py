@@ -28,7 +28,7 @@ class BuildWithManual(build_py):
     def run(self) -> None:
         super().run()
         if not self.editable_mode:
-            Manual(Path.cwd().resolve(), Path(self.build_lib).resolve() / "pdmd").install()
+            Manual(Path(__file__).resolve().parents[1], Path(self.build_lib).resolve() / "pdmd").install()
 
 
 class Manual:

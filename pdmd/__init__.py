@@ -8,7 +8,7 @@ A run:                         train/, distributed/ (many processes), memory/ (e
 Using a student:               sample/, export/
 The models:                    teachers/; domains/ (what prompts are about), sprites/ and pans/ (the test worlds)
 Files:                         io/, media/ (videos and images), prompt_files/
-Plumbing:                      _startup/, _compat/ (earlier versions)
+Plumbing:                      libraries/ (the user's versions), _startup/, _compat/ (earlier versions)
 The benchmark:                 pdmd.benchmark, which is the folder benchmark/ of a checkout
 """
 

@@ -67,7 +67,7 @@ class Stream(IntEnum):
 def random_stream(*key: int) -> torch.Generator:
     """The random generator for a key such as (seed, Stream.UPDATE, phase, step). A resumed run gets the same
     numbers."""
-    return torch.Generator().manual_seed(int(np.random.SeedSequence(key).generate_state(1, np.uint64)[0] >> 1))
+    return torch.Generator().manual_seed(int(np.random.SeedSequence(key).generate_state(1, np.uint64)[0]) >> 1)
 
 
 def draw_stop(phase: Phase, rng: torch.Generator) -> int:

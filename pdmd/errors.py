@@ -165,6 +165,12 @@ def warn(text: str) -> None:
     print(f"warning: {visible(text)}", file=sys.stderr)
 
 
+@cache
+def warn_once(text: str) -> None:
+    """Print a warning unless this process has printed it already."""
+    warn(text)
+
+
 def _visible(c: str) -> str:
     if unicodedata.category(c) not in ("Cc", "Cf", "Cs", "Zl", "Zp") or c in JOINERS:
         return c

@@ -7,8 +7,10 @@ __version__ = "0.9.0"
 
 def is_newer(version: str) -> bool:
     """Whether this version, as a file states it, is newer than the installed one."""
-    return _numbers(version) > _numbers(__version__)
+    return version_numbers(version) > version_numbers(__version__)
 
 
-def _numbers(version: str) -> list[int]:
-    return [int(number) for number in re.findall(r"\d{1,9}", version)[:3]]
+def version_numbers(version: str) -> list[int]:
+    """The first three numbers of a version, by which versions sort: [2, 10, 0] for "2.10" and for "2.10.0a0+cpu"."""
+    numbers = [int(number) for number in re.findall(r"\d{1,9}", version)]
+    return [*numbers, 0, 0, 0][:3]

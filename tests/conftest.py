@@ -12,6 +12,7 @@ import pytest
 import typer.main
 
 from pdmd._startup._allocator import reuse_freed_memory
+from pdmd.libraries.requirements import FEATURES, LibraryError, unmet
 from tests.support import installation, sandbox
 from tests.support.preloaded import preloaded_python
 
@@ -98,6 +99,17 @@ def frozen_imports():
     """What earlier files have imported stays. So pdmd's own collections, one for each model, need not search it."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call():
+    """Skip a test whose feature is refused because a library is older than the tested one, as in `nox -s lowest`."""
+    try:
+        return (yield)
+    except LibraryError as error:
+        if any(map(unmet, FEATURES)):
+            pytest.skip(str(error))
+        raise
 
 
 def pytest_sessionfinish(session):

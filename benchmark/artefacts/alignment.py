@@ -81,7 +81,7 @@ def _correlation(reference: _Structure, new: _Structure) -> float:
 def _bend(places: np.ndarray, moves: np.ndarray) -> float:
     """How far points move against their neighbours, once the camera's affine move and its parallax are taken away."""
     points = np.dstack([places, np.ones(places.shape[:2])])
-    of_camera = points @ np.linalg.lstsq(points.reshape(-1, 3), moves.reshape(-1, 2))[0]
+    of_camera = points @ np.linalg.lstsq(points.reshape(-1, 3), moves.reshape(-1, 2), rcond=None)[0]
     remaining = moves - of_camera
     against_neighbours = remaining - cv2.GaussianBlur(remaining, (0, 0), NEIGHBOURHOOD)
     return max(0.0, _typical(against_neighbours) - PARALLAX * _typical(of_camera))

@@ -13,12 +13,17 @@ from typing import Any
 import cv2
 import numpy as np
 
+from pdmd.libraries.requirements import require
+
 from ..metrics.quality.words_right import asked_words, words_right
 from .estimators import NETWORK_LOCK, Estimator
 
 
 class Ocr(Estimator):
-    """The reader behind `words_right`."""
+    """The reader behind `words_right`. Raises LibraryError if its libraries are missing."""
+
+    def __init__(self) -> None:
+        require("ocr")
 
     @cached_property
     def engine(self) -> Any:

@@ -24,6 +24,7 @@ from torchvision.transforms.v2 import functional as tvf
 from pdmd.errors import UserError, first_line, out_of_memory
 from pdmd.io.checksums import sha256
 from pdmd.io.files import parse_json
+from pdmd.libraries.differences import dtype_option
 from pdmd.media import Frames
 
 from .estimators import LACK_OF_MEMORY, NETWORK_LOCK, Network
@@ -92,10 +93,11 @@ class QwenVL(Network):
         from transformers.utils import logging
 
         logging.disable_progress_bar()
+        precision = dtype_option("transformers", "auto")
         try:
             with weights_errors("qwen_vl", self.path):
                 net, info = AutoModelForImageTextToText.from_pretrained(
-                    self.path, dtype="auto", local_files_only=True, use_safetensors=True, output_loading_info=True
+                    self.path, **precision, local_files_only=True, use_safetensors=True, output_loading_info=True
                 )
                 if info["missing_keys"]:
                     raise ValueError(f"it has no {min(info['missing_keys'])}")

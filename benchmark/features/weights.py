@@ -19,10 +19,12 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from pdmd.errors import UserError, causes, first_line, out_of_memory, suggest
+from pdmd.errors import UserError, causes, first_line, out_of_memory, suggest, warn_once
 from pdmd.io import hub
 from pdmd.io.checksums import hub_sha256, sha256
 from pdmd.io.files import refuse_pointers
+from pdmd.libraries.installed import version_of
+from pdmd.libraries.requirements import LibraryError, problem_of, require
 
 from ..metrics.table import METRICS
 
@@ -144,11 +146,20 @@ def check_paths(paths: Mapping[str, Path]) -> None:
 
 def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | None:
     """A network's weights: the user's own from `paths`, else those in the caches. If there are none, None; with
-    `fetch`, they are downloaded."""
+    `fetch`, they are downloaded.
+
+    If the network's libraries are missing or too old, cached weights are left out with a warning. Asking for the
+    network by `paths` or `fetch` then raises LibraryError.
+    """
+    if name in paths or fetch:
+        require(name)
     path = paths.get(name) or _cached(SOURCES[name])
     if fetch and path is None:
         _announce([name])
         return download(name)
+    if path and (problem := problem_of(name)):
+        warn_once(f"continuing without {metrics_of(name)}, since {SOURCES[name].what} {problem}")
+        return None
     return path
 
 
@@ -156,12 +167,20 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
     """Download the networks whose weights are neither in `paths` nor cached. Returns their paths by name, or the error
     of an optional network.
 
-    Their names and sizes are printed first. Raises UserError if a required network cannot be downloaded.
+    Their names and sizes are printed first. Raises UserError if a required network cannot be downloaded, or lacks a
+    library.
     """
-    missing = [name for name in names if find(name, paths) is None]
+    fetched: dict[str, Path | UserError] = {}
+    for name in names:
+        try:
+            require(name)
+        except LibraryError as error:
+            if SOURCES[name].required:
+                raise LibraryError(f"--fetch: {error}") from error
+            fetched[name] = error
+    missing = [name for name in names if name not in fetched and find(name, paths) is None]
     missing.sort(key=lambda name: not SOURCES[name].required)  # so that a failure comes before gigabytes
     _announce(missing)
-    fetched: dict[str, Path | UserError] = {}
     for name in missing:
         try:
             fetched[name] = download(name)
@@ -246,7 +265,7 @@ def overview() -> list[str]:
     """For each network the metrics that need it, and where its weights are or how to get them."""
     lines = []
     for name, source in SOURCES.items():
-        path = find(name, {})
+        path = _cached(source)
         lines.append(f"{'ok  ' if path else 'none'}  {name:12} {source.what}, for {metrics_of(name)}")
         lines.append(f"{'':18} {path or fetch_command(name)}")
     return lines
@@ -338,7 +357,7 @@ def _cached(source: WeightsSource) -> Path | None:
     if file := source.torch_file or source.url:
         path = _hub_path(file)
         return path if path.is_file() else None
-    for repository in source.repositories:
+    for repository in source.repositories if version_of("huggingface-hub") else ():
         snapshot = hub.in_cache(repository)
         if snapshot and not source.whole and HUB_FILE in snapshot.files:
             return snapshot.folder / HUB_FILE

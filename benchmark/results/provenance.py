@@ -9,27 +9,27 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Mapping
-from contextlib import suppress
 from datetime import UTC, datetime
 from functools import cache
-from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
+from pdmd.libraries.installed import OPENCV, version_of
 from pdmd.version import __version__
 
 PACKAGES = (
-    "pdmd",
     "torch",
     "torchvision",
     "diffusers",
     "transformers",
+    "peft",
     "timm",
     "lpips",
     "numpy",
     "scipy",
-    "opencv-python-headless",
+    OPENCV,
     "av",
+    "pillow",
 )
 
 #: An absolute path in a text, in quotes or without spaces.
@@ -93,11 +93,8 @@ def _threads() -> int:
 @cache
 def packages() -> dict[str, str | None]:
     """The versions of the packages that a result depends on."""
-    versions: dict[str, str | None] = dict.fromkeys(PACKAGES)
-    for name in PACKAGES:
-        with suppress(PackageNotFoundError):
-            versions[name] = __version__ if name == "pdmd" else version(name)  # a clone may be newer than its install
-    return versions
+    versions: dict[str, str | None] = {"pdmd": __version__}  # a clone may be newer than its installation
+    return versions | {name: version_of(name) for name in PACKAGES}
 
 
 def git_commit() -> dict[str, Any] | None:

@@ -21,6 +21,7 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import digest, json_sha256, state
 from pdmd.io.files import cache_folder, parse_json, read_cached, write_cached
 from pdmd.io.progress import Update
+from pdmd.libraries.installed import OPENCV
 
 from ..features.estimators import HAS_FAILED, LACK_OF_MEMORY
 from ..media.manifest import Sample
@@ -33,8 +34,8 @@ from .workers import TaskProgress, in_parallel
 #: Fields of an item that come from its sample, not from measuring.
 SAMPLE_FIELDS = ("id", "seed", "prompt", "file", "why", "sha256")
 #: Raise it if you change how files are decoded (pdmd/media/), or the statistics of a sample (artefacts/).
-STATISTICS_VERSION = 4
-DECODERS = ("av", "opencv-python-headless")  # packages whose versions may change the decoded pixels
+STATISTICS_VERSION = 5
+DECODERS = ("av", OPENCV, "pillow")  # packages whose versions may change the decoded pixels
 CHECKSUM_KEY = "check"  # in a cached score: the checksum of the rest
 STATISTICS_KEY = "signs"  # in a cached item: its `statistics`
 

@@ -28,7 +28,7 @@ class DeclareOperators:
     library: Any = None
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> None:
-        if name == "torchvision":
+        if name == "torchvision" and importlib.util.find_spec("torch"):
             sys.meta_path.remove(self)
             self.library = declare_missing_operators()
 

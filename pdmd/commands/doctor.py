@@ -8,28 +8,18 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Callable
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from pdmd.errors import check_known, first_line, visible
-from pdmd.io.command import INSTALL
+from pdmd.libraries.installed import OPENCV, is_before, version_of
+from pdmd.libraries.requirements import FEATURES, FLOORS, LibraryError, advice_on, problem_of, require, unmet
 
-PACKAGES = (
-    "torch",
-    "torchvision",
-    "diffusers",
-    "transformers",
-    "peft",
-    "timm",
-    "lpips",
-    "opencv-python-headless",
-    "av",
-)
-#: The checks that need torch.
-NEED_TORCH = ("packages", "device", "torchvision", "teacher")
+SHOWN = ("torch", "torchvision", "diffusers", "transformers", "peft", "timm", "lpips", "numpy", OPENCV, "av")
+#: The checks that only run if this feature can.
+NEEDS = {"device": "models", "torchvision": "raft", "teacher": "diffusers", "video": "compare"}
 
 
 def doctor(
@@ -43,7 +33,7 @@ def doctor(
     """Check the installation.
 
     It shows versions and devices, runs the built-in teacher, writes and reads a video, and says which weights the
-    benchmark has.
+    benchmark has, and which features lack a library.
     """
     from pdmd.benchmark.features import weights
 
@@ -74,24 +64,40 @@ def check() -> bool:
         "video": _video,
         "disk": lambda: f"{shutil.disk_usage('.').free / 2**30:.0f} GiB free here",
     }
-    if find_spec("torch") is None:
-        print(f"none  torch        pdmd compare works without it; for the rest, in a clone: {INSTALL}")
-        for name in NEED_TORCH:
-            del checks[name]
     passed = True
     for name, run in checks.items():
+        if name in NEEDS and unmet(NEEDS[name]):
+            continue
         try:
             print(f"ok    {name:12} {run()}")
         except Exception as error:  # any error is a finding
             passed = False
-            print(f"FAIL  {name:12} {type(error).__name__}: {first_line(error)}")
+            kind = "" if isinstance(error, LibraryError) else f"{type(error).__name__}: "
+            print(f"FAIL  {name:12} {kind}{first_line(error)}")
+    for line in _lacking_features():
+        print(f"none  {line}")
     return passed
 
 
 def _packages() -> str:
-    import importlib.metadata
+    """The installed versions. Raises LibraryError if one is too old, or if comparing lacks a package."""
+    require("compare")
+    too_old = [package for package, floor in FLOORS.items() if is_before(package, floor)]
+    if too_old:
+        raise LibraryError(f"pdmd {advice_on({package: FLOORS[package] for package in too_old})}")
+    installed = [package for package in SHOWN if version_of(package)]
+    return ", ".join(f"{'opencv' if package == OPENCV else package} {version_of(package)}" for package in installed)
 
-    return ", ".join(f"{name} {importlib.metadata.version(name)}" for name in PACKAGES)
+
+def _lacking_features() -> list[str]:
+    """A line for each feature that cannot run here. If torch is lacking, one line stands for all that need it."""
+    if "torch" in unmet("models"):
+        return [f"{'torch':12} pdmd compare works without it, but training or sampling {problem_of('models')}"]
+    lines = []
+    for name, feature in FEATURES.items():
+        if problem := problem_of(name):
+            lines.append(f"{'feature':12} {feature.title} {problem}")
+    return lines
 
 
 def _device() -> str:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from pdmd.errors import Interrupted, Stopped, UserError, visible, warn
 from pdmd.flow_model import FlowModel
 from pdmd.io.files import check_new, check_place
+from pdmd.libraries.requirements import require
 from pdmd.teachers import MIXTURE, MODULE
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.names import RUNS, ModelSource, check_name, find_model, find_module, find_planned
@@ -311,6 +312,10 @@ def _check_settings(config: Config, source: ModelSource, has_begun: bool) -> Non
 
     check_device(config.device)
     processes.check_own_device(config.device)
+    if config.context > 1:
+        require("context")
+    if config.attention != "torch":
+        require("attention")
     if source.module:
         check_module_settings(source.module, vars(config), vars(Config()))
     distilled = [(source.alias_of or source).name] if source.is_distilled and not source.module else []

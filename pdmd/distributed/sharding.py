@@ -112,10 +112,10 @@ def shard(net: nn.Module, device: torch.device, context: int = 1) -> nn.Module:
     `shards_as_one`. The parameters are gathered while a block runs, and the backward pass averages the gradients."""
     from torch.distributed.fsdp import fully_shard
 
-    # FSDP warns that an output which is a view must not be modified in place. pdmd never does that.
-    warnings.filterwarnings("ignore", message="FSDP2-wrapped module .* returned a view")
     if world_size() == 1 or is_sharded(net):
         return net
+    # FSDP warns that an output which is a view must not be modified in place. pdmd never does that.
+    warnings.filterwarnings("ignore", message="FSDP2-wrapped module .* returned a view")
     # With context parallelism, diffusers gathers tokens through a deprecated function of torch.
     warnings.filterwarnings("ignore", message=".*all_gather_tensor. is deprecated")
     if context > 1 and hasattr(net, "enable_parallelism"):  # an adapter uses its base's context parallelism

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from pdmd.errors import INTERRUPTED, Stopped, UserError, causes, first_line, out_of_memory, visible
 from pdmd.io.files import with_home
+from pdmd.libraries.requirements import missing_module
 from pdmd.version import __version__
 
 if TYPE_CHECKING:
@@ -23,7 +24,6 @@ if TYPE_CHECKING:
 
 LOAD = Path("/proc/loadavg")  # its fourth word starts with the number of threads that run now
 LOAD_SAMPLES = 10
-INSTALL = "pip install -c constraints.txt -e ."
 TEXT_OPTIONS = ("--prompt", "--negative-prompt", "--reason")  # options whose values are not paths
 DEBUG = "--debug"
 #: The exit code after an error that pdmd did not expect.
@@ -157,7 +157,7 @@ def _line_for(error: Exception) -> str | None:
     if isinstance(error, (UserError, OSError)):
         return str(error)
     if isinstance(error, ModuleNotFoundError) and error.name and not error.name.startswith("pdmd"):
-        return f"this needs {error.name.partition('.')[0]}, which is not installed; in a clone of pdmd: {INSTALL}"
+        return missing_module(error.name)
     return None
 
 

@@ -15,10 +15,12 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from pdmd.errors import UserError, causes, first_line
 from pdmd.io.checksums import SUMS, listed_in
 from pdmd.io.files import parse_json, write_text
+from pdmd.libraries.differences import has_answer, reason_phrase
 
 WORD = r"[A-Za-z0-9][\w.-]*"
 #: owner/name, or owner/name@revision with a branch, a tag or a commit.
@@ -237,7 +239,7 @@ def _reason(repository: str, error: Exception) -> tuple[str, int | None]:
     from huggingface_hub import constants, errors
 
     chain = list(causes(error))
-    answer = next((cause for cause in chain if isinstance(cause, errors.HfHubHTTPError)), None)
+    answer: Any = next(filter(has_answer, chain), None)
     if isinstance(answer, errors.GatedRepoError):
         return f"it is gated; accept its terms at {constants.ENDPOINT}/{repository}, then log in: hf auth login", None
     if isinstance(answer, errors.RepositoryNotFoundError):
@@ -245,7 +247,7 @@ def _reason(repository: str, error: Exception) -> tuple[str, int | None]:
     if isinstance(answer, errors.RevisionNotFoundError):
         return "the hub has no such branch, tag or commit", NOT_FOUND
     if answer is not None:
-        status, said = answer.response.status_code, answer.server_message or answer.response.reason_phrase
+        status, said = answer.response.status_code, answer.server_message or reason_phrase(answer.response)
         advice = "; try again later" if status in (408, 429) or status >= 500 else ""
         return f"the hub answered {status} ({said[:200]}){advice}", status
     if isinstance(error, errors.HFValidationError):

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Literal, cast
 import numpy as np
 
 from pdmd.errors import UserError
+from pdmd.libraries.differences import colour_options, is_cover_art, lacks_timestamps, open_options
 
 from .picture import check_picture, is_wide, on_screen
 from .timing import MAX_FPS, Times
@@ -125,7 +126,7 @@ def _exact(rate: Fraction | None) -> Fraction | None:
 
 
 def _times(appearances: Sequence[Appearance], container: InputContainer, stream: VideoStream) -> Times:
-    raw = _is_raw(container)  # FFmpeg invents a rate for it
+    raw = lacks_timestamps(container)  # FFmpeg invents a rate for it
     rate, unit = _exact(stream.average_rate), _exact(stream.time_base) or Fraction(1)
     fps = None if raw or not rate or rate > MAX_FPS else rate
     known = [(start, duration) for start, duration in appearances if start is not None]
@@ -135,19 +136,10 @@ def _times(appearances: Sequence[Appearance], container: InputContainer, stream:
     return Times(len(appearances), [start for start, _ in known], last + duration, unit, fps)
 
 
-def _is_raw(container: InputContainer) -> bool:
-    """Whether a file is a bare stream, without timestamps."""
-    import av
-
-    return av.format.Flags.no_timestamps in av.format.Flags(container.format.flags)
-
-
 def _open(path: Path, **options: Any) -> InputContainer:
     import av
 
-    if int(av.__version__.split(".")[0]) < 19:  # PyAV 19 lacks this argument, and reads titles that are not UTF-8
-        options["metadata_errors"] = "ignore"
-    return av.open(str(path.absolute()), "r", **options)
+    return av.open(str(path.absolute()), "r", **options, **open_options())
 
 
 @contextmanager
@@ -173,9 +165,7 @@ def opened_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
 
 def _video_streams(container: InputContainer) -> list[VideoStream]:
     """The video streams, without cover art."""
-    import av
-
-    return [stream for stream in container.streams.video if not stream.disposition & av.stream.Disposition.attached_pic]
+    return [stream for stream in container.streams.video if not is_cover_art(stream)]
 
 
 def kind_by_ffmpeg(path: Path) -> Kind:
@@ -190,7 +180,7 @@ def kind_by_ffmpeg(path: Path) -> Kind:
                 return "image"
             if kind.name.startswith("image2") or kind.name.endswith("_pipe"):
                 return "unknown"
-            bare = kind.name == "mp3" or _is_raw(container)
+            bare = kind.name == "mp3" or lacks_timestamps(container)
             if bare and path.suffix[1:].lower() not in kind.extensions:
                 return "unknown"
             return "video" if _video_streams(container) else "nothing"
@@ -268,13 +258,17 @@ def _with_square_pixels(path: Path, frame: VideoFrame, aspect: Fraction) -> Vide
 def _rgb_pixels(frame: VideoFrame, stream: VideoStream, converter: VideoReformatter) -> np.ndarray:
     """The pixels of a frame, uint8 (H, W, 3), RGB, on white. One converter for all frames of a video saves much of its
     time."""
+
+    def converted(layout: str) -> np.ndarray:
+        return converter.reformat(frame, format=layout, **colour_options(frame)).to_ndarray()
+
     colours = stream.codec_context.color_trc, stream.codec_context.color_primaries
     if is_wide(*colours):
-        return on_screen(converter.reformat(frame, format="rgb48le").to_ndarray(), *colours)
+        return on_screen(converted("rgb48le"), *colours)
     alpha_is_padding = stream.codec_context.name == "rawvideo"  # AVI fills up 32 bits
     if alpha_is_padding or not any(part.is_alpha for part in frame.format.components):
-        return converter.reformat(frame, format="rgb24").to_ndarray()
-    rgba = converter.reformat(frame, format="rgba").to_ndarray().astype(np.uint16)
+        return converted("rgb24")
+    rgba = converted("rgba").astype(np.uint16)
     colour, alpha = rgba[..., :3], rgba[..., 3:]
     return ((colour * alpha + 255 * (255 - alpha) + 127) // 255).astype(np.uint8)
 

@@ -14,11 +14,11 @@ from torch import nn
 
 from pdmd.config import Config
 from pdmd.distributed.sharding import blocks_of
-from pdmd.errors import UserError, explained
+from pdmd.errors import UserError, explained, warn_once
 from pdmd.io.hub import HubError
+from pdmd.libraries.differences import dtype_option
 from pdmd.teachers.interface import DTYPES, TokenLimit
 from pdmd.teachers.runtime.embeddings import model_class
-from pdmd.teachers.sources.headers import warn_once
 from pdmd.teachers.sources.names import ModelSource, find_planned
 from pdmd.teachers.sources.published import Blueprint
 from pdmd.train.sizes import size_settings, size_shares
@@ -161,7 +161,7 @@ def build_encoder(blueprint: Blueprint) -> nn.Module:
     kind = model_class(config.pop("_class_name"))
     if kind is None:
         raise UserError("its text encoder is not a model of transformers")
-    net: nn.Module = kind._from_config(kind.config_class(**config), dtype=torch.bfloat16)
+    net: nn.Module = kind._from_config(kind.config_class(**config), **dtype_option("transformers", torch.bfloat16))
     return net
 
 

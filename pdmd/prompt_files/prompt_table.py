@@ -10,6 +10,7 @@ from typing import Any
 
 from pdmd.errors import UserError, first_line, visible
 from pdmd.io.csv_file import as_written
+from pdmd.libraries.installed import install_command, version_of
 
 TABLES = {".csv": ",;\t", ".tsv": "\t,;"}  # by ending: what may stand between cells, the usual first
 PARQUET = b"PAR1"  # what such a file begins with
@@ -25,7 +26,8 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
     try:
         from pyarrow.parquet import ParquetFile
     except ImportError as error:
-        raise UserError(f"cannot read prompts {name}: Parquet needs pyarrow; run: pip install pyarrow") from error
+        advice = first_line(error) if version_of("pyarrow") else f"run: {install_command({'pyarrow': None})}"
+        raise UserError(f"cannot read prompts {name}: Parquet needs pyarrow; {advice}") from error
     try:
         file = ParquetFile(io.BytesIO(content))
         names = file.schema_arrow.names

@@ -14,6 +14,7 @@ from torch import nn
 
 from pdmd.errors import OptionError, UserError, first_line, out_of_memory, warn
 from pdmd.io.checksums import sha256
+from pdmd.libraries.requirements import require
 from pdmd.teachers.adapter_files import ParameterChange, peft_config_of, read_changes
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.layer_names import TEXT_ENCODER, Convert, EncoderNames, LayerNames, Targets
@@ -47,6 +48,7 @@ def merge(
         _warn_of_other_training(file, pipeline, (settings.call or {}).get("clip_skip"))
         if not changes_encoders(file):
             continue
+        require("encoder_lora", f"{file} changes a text encoder, and so")
         with teacher.encoders_on_device() if teacher else nullcontext(), _fitting(file, name):
             changes = _encoder_changes(pipeline, file, factor)  # DoRA depends on the encoders' weights
             if teacher:

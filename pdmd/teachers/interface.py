@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, get_args
 from pdmd import protocol
 from pdmd.errors import OptionError, UserError, check_choices, check_known, first_line
 from pdmd.io.arguments import as_device, as_dtype
+from pdmd.libraries.differences import cpu_has_bfloat16
 from pdmd.teachers.earlier_members import alias_teacher_members, attribute_alias
 
 if TYPE_CHECKING:  # commands refuse bad input before they load torch
@@ -183,11 +184,8 @@ def compute_in(device: str, dtype: str | None = None) -> Compute:
 
 def faster_dtype(device: str) -> Dtype:
     """bfloat16 on CUDA and on CPUs that have instructions for it. Other CPUs emulate it slowly, so they get float32."""
-    import torch
-
     if device == "cpu":
-        features = torch.cpu.get_capabilities()
-        return "bfloat16" if features.get("avx512_bf16") or features.get("amx_bf16") else "float32"
+        return "bfloat16" if cpu_has_bfloat16() else "float32"
     return "bfloat16" if device.startswith("cuda") else "float32"
 
 

@@ -21,6 +21,7 @@ def empty_teacher(source: ModelSource, family: type[PipelineTeacher], overrides:
     """A pipeline as a teacher whose networks have no weights. It needs only the small files, and raises UserError if
     they cannot be read."""
     files = source.files
+    files.check_classes(source.name)
     with explained(f"cannot read {source.name}"):
         given = dict.fromkeys(family.unused_parts)
         given |= {part: family.absent_encoder(files, part) for part in family.encoders}

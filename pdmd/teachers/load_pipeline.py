@@ -12,7 +12,7 @@ import torch
 import transformers
 from torch import nn
 
-from pdmd.errors import UserError, explained
+from pdmd.errors import UserError, explained, warn_once
 from pdmd.io.checksums import SUMS, check_sums
 from pdmd.teachers.families.flux2_klein import Flux2Klein
 from pdmd.teachers.families.pipeline import PipelineTeacher
@@ -34,7 +34,6 @@ from pdmd.teachers.runtime.fused_lora import fuse_adapters, is_rounded_away
 from pdmd.teachers.runtime.lora import Adapted, merged_in_place, plain
 from pdmd.teachers.runtime.reading import read_pipeline
 from pdmd.teachers.runtime.stored_weights import load_network, round_stochastically
-from pdmd.teachers.sources.headers import warn_once
 from pdmd.teachers.sources.kinds import pipeline_class
 from pdmd.teachers.sources.model_files import MERGED, recorded_overrides, refuse_newer
 from pdmd.teachers.sources.names import SHIPPED, ModelSource

@@ -11,7 +11,8 @@ import json
 import re
 import shutil
 import warnings
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
 from itertools import accumulate
 from pathlib import Path
 from typing import Any
@@ -42,7 +43,13 @@ FILE_BYTES = 2**30
 #: The start of such a file's name. The files that differ only in it have the shards of the same tensors.
 RANK_IN_NAME = re.compile(r"^shard-\d+-")
 
-warnings.filterwarnings("ignore", message="torch.distributed is disabled")  # it is, with one process
+
+@contextmanager
+def _in_one_process_too() -> Iterator[None]:
+    """Hide torch's warning that a checkpoint is saved or loaded without a group of processes."""
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", message="torch.distributed is disabled")
+        yield
 
 
 def list_checkpoints(folder: Path) -> list[Path]:
@@ -181,6 +188,7 @@ def critic_steps_in(checkpoint: Path) -> int:
     return int(json.loads(note.read_bytes()).get(CRITIC_STEPS, 0)) if note.is_file() else 0
 
 
+@_in_one_process_too()
 def save(trainer: RunTrainer, folder: Path, keep: int, critic_steps: int = 0, of_subclass: bytes = b"") -> Path:
     """Write a checkpoint and return its path. Only the newest `keep` remain. In the middle of an update, `of_subclass`
     is the subclass's state from before it. Raises UserError on all ranks if any rank cannot write."""
@@ -242,6 +250,7 @@ def load(trainer: RunTrainer, checkpoint: Path) -> None:
     subclass_state.restore(trainer, checkpoint)
 
 
+@_in_one_process_too()
 def load_network(net: nn.Module, checkpoint: Path, group: str) -> None:
     """Load one group of a checkpoint's tensors, such as "average", into the parameters of a network that is not
     sharded. Raises UserError if the checkpoint is damaged, has been removed, or does not fit."""
@@ -311,6 +320,7 @@ def _load_file(trainer: RunTrainer, path: Path) -> None:
         raise UserError(f"the checkpoint does not fit this teacher: {first_line(error)}") from error
 
 
+@_in_one_process_too()
 def _load_folder(trainer: RunTrainer, folder: Path) -> None:
     import torch.distributed.checkpoint as dcp
 

@@ -24,19 +24,19 @@ import re
 import shlex
 import shutil
 from collections.abc import Iterable, Mapping
-from importlib.metadata import version
 from itertools import chain
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import torch
-from torch.utils.tensorboard import SummaryWriter
 
 from pdmd.config import ADVISED_CHANGES, RECORDED_CHANGES, Config
 from pdmd.distributed import processes
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn_once
 from pdmd.io.files import check_new, lock_folder, parse_json, without_path, write_bytes
+from pdmd.libraries.installed import version_of
+from pdmd.libraries.requirements import problem_of
 from pdmd.media import contact_sheet, write_png
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_files import STUDENT_FILE, Change, has_student, pin_record
@@ -70,7 +70,7 @@ class Run:
         self.student = folder / STUDENT
         self.metrics = folder / "metrics.jsonl"
         self._pending = folder / "pending.json"
-        self._tensorboard: SummaryWriter | None = None
+        self._tensorboard: Any = None
         self._lock = lock_folder(folder) if processes.rank() == 0 else None
 
     @classmethod
@@ -145,12 +145,12 @@ class Run:
 
         Returns warnings about other versions or threads. Raises UserError if the teacher or the prompts changed.
         """
-        versions, threads = {name: version(name) for name in LIBRARIES}, torch.get_num_threads()
+        versions = {name: version_of(name) for name in LIBRARIES if version_of(name)}
         now = {
             "teacher": without_path(teacher),
             "prompts": prompts,
             "versions": versions,
-            "threads": threads,
+            "threads": torch.get_num_threads(),
         }
         now = json.loads(json.dumps(now))  # tuples become lists, as in the file
         if self.begun_with:
@@ -232,7 +232,7 @@ class Run:
             except (ValueError, KeyError, TypeError, RecursionError) as error:
                 raise UserError(f"{path} is damaged; move it out of the run to resume without its values") from error
             write_bytes(path, b"".join(earlier_lines))
-        self._tensorboard = SummaryWriter(self.folder / "tensorboard", purge_step=step + 1)
+        self._open_tensorboard(purge_step=step + 1)
 
     def teacher_row(self) -> dict[str, Any]:
         """The last row of the log that has the teacher's validation metrics; empty if none can be read."""
@@ -279,9 +279,19 @@ class Run:
         self._plot(step, values)
 
     def _plot(self, step: int, row: Mapping[str, float]) -> None:
-        self._tensorboard = self._tensorboard or SummaryWriter(self.folder / "tensorboard")
-        for name, value in row.items():
+        if self._tensorboard is None:
+            self._open_tensorboard()
+        for name, value in row.items() if self._tensorboard else ():
             self._tensorboard.add_scalar(name, value, step)
+
+    def _open_tensorboard(self, purge_step: int | None = None) -> None:
+        """Without TensorBoard, a run has only metrics.jsonl."""
+        if problem := problem_of("tensorboard"):
+            warn_once(f"this run logs only to {self.metrics.name}, since TensorBoard's log {problem}")
+            return
+        from torch.utils.tensorboard import SummaryWriter
+
+        self._tensorboard = SummaryWriter(self.folder / "tensorboard", purge_step=purge_step)
 
     def preview(self, name: str, pixels: np.ndarray) -> None:
         """Write a contact sheet of clips uint8 (n, frames, H, W, 3), with up to five frames of each clip in a row."""

@@ -18,6 +18,7 @@ from torch.utils._pytree import tree_leaves, tree_map_only
 
 from pdmd.distributed import sharding
 from pdmd.errors import first_line
+from pdmd.libraries.requirements import require
 from pdmd.protocol import Cond
 from pdmd.teachers.interface import Compute
 from pdmd.teachers.runtime.runner import ATTENTION, Runner
@@ -108,6 +109,7 @@ def _prepared(block: nn.Module, compute: Compute) -> nn.Module:
     """A copy of the block with these settings. diffusers raises an error if the backend is not installed."""
     block = copy.deepcopy(block).to(compute.device)
     if backend := ATTENTION.get(compute.attention):
+        require("attention")
         from diffusers.models import attention_dispatch
 
         name = attention_dispatch.AttentionBackendName(backend)

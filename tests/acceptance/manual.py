@@ -25,6 +25,10 @@ NOT_RUN = {
     ),
     "pip install --force-reinstall -c constraints.txt torch==2.13.0+cu126 torchvision==0.28.0+cu126 "
     "--extra-index-url https://download.pytorch.org/whl/cu126": NEEDS_INDEX,
+    "pip install -c constraints.txt -e .": f"{NEEDS_INDEX}; every session of nox runs it",
+    "pip install ./light": f"{NEEDS_INDEX}; tests/released/test_package.py builds its wheel",
+    "pip list --format=freeze --exclude pdmd > mine.txt": "it only serves the next command",
+    'pip install -c mine.txt "./light[all]"': f"{NEEDS_INDEX}; tests/released/test_package.py builds its wheel",
     "pip install --no-deps -e .": f"{NEEDS_INDEX}; the workflow systems.yml runs it",
     "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14": f"{NEEDS_INDEX}; `nox -s tests` runs it",
 }

@@ -13,6 +13,7 @@ import torch
 
 from tests.support.published_networks import musiq_shapes
 from tests.support.renderer import Renderer
+from tests.support.versions import skip_without
 
 
 @pytest.fixture
@@ -61,6 +62,8 @@ def random_weights(tmp_path_factory) -> Callable[[str], Path]:
 
     @functools.cache
     def file(network: str) -> Path:
+        if network == "dinov3":
+            skip_without(network)
         path = tmp_path_factory.mktemp(network) / "weights.pth"
         torch.save(random_tensors(network), path)
         return path

@@ -215,9 +215,7 @@ def test_a_missing_library_ends_a_command_in_one_line(monkeypatch, capsys) -> No
     with pytest.raises(SystemExit) as end:
         run_command(lambda: importlib.import_module("torch"))
     assert end.value.code == 2
-    assert capsys.readouterr().err == (
-        "pdmd: this needs torch, which is not installed; in a clone of pdmd: pip install -c constraints.txt -e .\n"
-    )
+    assert capsys.readouterr().err == "pdmd: this needs torch, which is not installed; run: pip install 'torch>=2.10'\n"
 
 
 WITHOUT_FCNTL = """

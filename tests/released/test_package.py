@@ -14,8 +14,9 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from pdmd.libraries.requirements import FEATURES, FLOORS
 from pdmd.version import __version__
-from tests.support.installation import FOLDERS, ROOT, run
+from tests.support.installation import FOLDERS, ROOT, build_wheel, run
 from tests.support.two_folders import write_clips
 
 pytestmark = pytest.mark.integration
@@ -94,6 +95,29 @@ def test_compare_only_asks_for_a_part_of_what_pyproject_asks_for() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     assert compare_only()
     assert {*compare_only()} <= {Requirement(r).name for r in project["dependencies"]}
+    assert {*compare_only()} == {*FEATURES["compare"].packages}
+
+
+def test_the_light_wheel_has_all_files_and_brings_neither_torch_nor_opencv(wheel: Path, tmp_path: Path) -> None:
+    """pip would write the headless OpenCV over a user's opencv-python, also for rapidocr."""
+    light = build_wheel(tmp_path, "light")
+    contents = []
+    for file in wheel, light:
+        with zipfile.ZipFile(file) as archive:
+            contents.append({x.filename: x.CRC for x in archive.infolist() if x.filename.startswith("pdmd/")})
+    assert light.name == wheel.name
+    assert contents[0] == contents[1]
+    assert "pdmd/docs/more/LICENSE" in contents[1]
+    distribution = metadata.PathDistribution(zipfile.Path(light, f"pdmd-{__version__}.dist-info/"))
+    assert [script.value for script in distribution.entry_points] == ["pdmd.__main__:main"]
+
+    def required(extra: str) -> set[str]:
+        requirements = map(Requirement, distribution.requires or [])
+        return {r.name for r in requirements if not r.marker or r.marker.evaluate({"extra": extra})}
+
+    assert required("") == {*compare_only()} - {"opencv-python-headless"}
+    assert required("opencv") == {*compare_only()}
+    assert {*FLOORS} - required("all") == {"opencv-python-headless", "rapidocr", "onnxruntime"}
 
 
 HIDING = """

@@ -13,9 +13,9 @@ from threading import Lock, Thread
 from urllib.parse import unquote
 
 import pytest
-from huggingface_hub import constants
-from huggingface_hub.utils import close_session
+from huggingface_hub import constants, file_download, utils
 
+close_session = getattr(utils, "close_session", None) or utils.reset_sessions  # its name before version 1
 GATE, CUT = "gate", "cut"
 REQUEST = re.compile(r"(?:/api/models)?/([^/]+/[^/]+)/(revision|resolve)/([^/]+)/?(.*)")
 
@@ -103,7 +103,9 @@ def serving(cache: Path, folder_of: Callable[[str], Path | None] = lambda _: Non
     with Hub(folder_of) as hub, pytest.MonkeyPatch.context() as patch:
         Thread(target=hub.serve_forever, args=(0.01,), daemon=True).start()
         endpoint = hub.address
-        patch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", endpoint + "/{repo_id}/resolve/{revision}/{filename}")
+        template = endpoint + "/{repo_id}/resolve/{revision}/{filename}"
+        for module in constants, file_download:  # before version 1, the latter has its own copy
+            patch.setattr(module, "HUGGINGFACE_CO_URL_TEMPLATE", template, raising=False)
         patch.setattr(constants, "ENDPOINT", endpoint)
         patch.setattr(constants, "HF_HUB_CACHE", str(cache))
         patch.setattr(constants, "HF_HUB_OFFLINE", False)

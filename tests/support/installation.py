@@ -12,7 +12,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 #: Folder of the checkout -> where its files lie in the wheel.
 FOLDERS = {"pdmd": "pdmd", "benchmark": "pdmd/benchmark", "prompts": "pdmd/prompts", "docs": "pdmd/docs"}
-NO_SOURCE = shutil.ignore_patterns("__pycache__", "*.py[co]", ".*")
+NO_SOURCE = shutil.ignore_patterns("__pycache__", "*.py[co]", ".*", "build", "*.egg-info")
 
 
 def run(*command: str | Path, cwd: Path, timeout: float = 900) -> str:
@@ -29,16 +29,16 @@ def run(*command: str | Path, cwd: Path, timeout: float = 900) -> str:
     return text
 
 
-def build_wheel(work: Path) -> Path:
-    """The wheel, built from a copy of the sources: build/ and *.egg-info of earlier builds cannot leak into it."""
+def build_wheel(work: Path, project: str = ".") -> Path:
+    """The wheel of the folder `project`, built from a copy of the sources, into which no earlier build leaks."""
     source, out = work / "source", work / "wheel"
-    for folder in *FOLDERS, "reports", "examples":
+    for folder in *FOLDERS, "reports", "examples", "light":
         shutil.copytree(ROOT / folder, source / folder, ignore=NO_SOURCE)
-    for name in ("pyproject.toml", "README.md", "CONTRIBUTING.md", "LICENSE"):
+    for name in ("pyproject.toml", "README.md", "CONTRIBUTING.md", "LICENSE", "compare-only.txt"):
         shutil.copy(ROOT / name, source)
     # No build isolation: isolation would fetch setuptools anew; the dev extra brings it.
     pip_wheel = [sys.executable, "-m", "pip", "wheel", "--no-deps", "--no-build-isolation", "--no-index"]
-    run(*pip_wheel, "--wheel-dir", out, source, cwd=source)
+    run(*pip_wheel, "--wheel-dir", out, source / project, cwd=source)
     (built,) = out.glob("*.whl")
     return built
 

@@ -15,6 +15,8 @@ import transformers
 from tokenizers import Tokenizer, models, pre_tokenizers, processors
 from torch import nn
 
+from tests.support.versions import skip_before, skip_without
+
 Built = tuple[Any, dict[str, Any]]
 
 #: The first tokens have the ids that the encoders' configurations state.
@@ -209,6 +211,7 @@ def kontext() -> Built:
 
 def qwen_edit() -> Built:
     """The pipeline enlarges its image to a megapixel, so the autoencoder has to shrink it by much."""
+    skip_before("transformers", "5")
     net = diffusers.QwenImageTransformer2DModel(
         **TWO_HEADS, num_layers=2, in_channels=16, out_channels=4, joint_attention_dim=WIDTH, axes_dims_rope=ROPE_AXES
     )
@@ -221,6 +224,7 @@ def qwen_edit() -> Built:
 
 
 def klein_edit() -> Built:
+    skip_without("Flux2KleinPipeline")
     net = diffusers.Flux2Transformer2DModel(
         **TWO_HEADS, num_layers=1, num_single_layers=1, in_channels=16, joint_attention_dim=3 * WIDTH,
         timestep_guidance_channels=16, axes_dims_rope=(4, 4, 4, 4), guidance_embeds=False,
@@ -249,6 +253,7 @@ def hunyuan_video() -> Built:
 
 def hunyuan_video15() -> Built:
     """It guides with a guider, and its call has no callback."""
+    skip_before("diffusers", "0.37")
     net = diffusers.HunyuanVideo15Transformer3DModel(
         **TWO_HEADS, num_layers=1, num_refiner_layers=1, in_channels=9, out_channels=4, text_embed_dim=WIDTH,
         text_embed_2_dim=WIDTH, image_embed_dim=8, rope_axes_dim=ROPE_AXES, target_size=16, task_type="t2v",

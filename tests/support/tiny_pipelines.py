@@ -4,24 +4,25 @@ A model's scheduler and prompts decide whether pdmd samples it with Euler steps 
 like `sprites`, and takes Euler steps. Those in MODELS take the route of their published models.
 """
 
+from __future__ import annotations
+
 import json
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
+import diffusers
 import numpy as np
 import torch
+import transformers
 from diffusers import (
     AutoencoderKL,
-    AutoencoderKLFlux2,
     AutoencoderKLLTXVideo,
     AutoencoderKLQwenImage,
     AutoencoderKLWan,
     DDPMPipeline,
     DDPMScheduler,
     FlowMatchEulerDiscreteScheduler,
-    Flux2KleinPipeline,
-    Flux2Transformer2DModel,
     LTXPipeline,
     LTXVideoTransformer3DModel,
     QwenImagePipeline,
@@ -31,17 +32,12 @@ from diffusers import (
     WanImageToVideoPipeline,
     WanPipeline,
     WanTransformer3DModel,
-    ZImagePipeline,
-    ZImageTransformer2DModel,
 )
 from safetensors.torch import load, save_file
 from transformers import (
     PreTrainedTokenizerFast,
     Qwen2_5_VLConfig,
     Qwen2_5_VLForConditionalGeneration,
-    Qwen3Config,
-    Qwen3ForCausalLM,
-    Qwen3Model,
     T5Config,
     T5EncoderModel,
     UMT5Config,
@@ -51,6 +47,7 @@ from transformers import (
 from pdmd import sprites
 from pdmd.teachers.families.images import pack
 from pdmd.teachers.families.pipeline import PipelineTeacher
+from tests.support.versions import skip_without
 
 
 def build_tokenizer() -> PreTrainedTokenizerFast:
@@ -190,6 +187,7 @@ def wan_5b_i2v(folder: Path) -> Path:
 
 def qwen_image(folder: Path, z_dim: int = 4, out_channels: int = 4, guidance_embeds: bool = False, **settings) -> Path:
     """Qwen-Image, with the real scheduler's settings for smaller images."""
+    skip_without("QwenImagePipeline")
     with torch.random.fork_rng():
         torch.manual_seed(0)
         vae = AutoencoderKLQwenImage(
@@ -226,8 +224,8 @@ def chat_tokenizer() -> PreTrainedTokenizerFast:
     return tokenizer
 
 
-def qwen3_config(layers: int, **config) -> Qwen3Config:
-    return Qwen3Config(
+def qwen3_config(layers: int, **config) -> transformers.Qwen3Config:
+    return transformers.Qwen3Config(
         vocab_size=len(build_tokenizer()), hidden_size=16, intermediate_size=16, num_hidden_layers=layers,
         num_attention_heads=2, num_key_value_heads=1, head_dim=8, pad_token_id=0, bos_token_id=1, eos_token_id=1,
         **config,
@@ -242,32 +240,36 @@ IMAGE_VAE = {
 
 def z_image(folder: Path, channels: int = 4, **settings) -> Path:
     """Z-Image, with the scheduler's settings as published."""
+    skip_without("ZImagePipeline")
     with torch.random.fork_rng():
         torch.manual_seed(0)
         vae = AutoencoderKL(**IMAGE_VAE, scaling_factor=0.36, shift_factor=0.12)
-        transformer = ZImageTransformer2DModel(
+        transformer = diffusers.ZImageTransformer2DModel(
             in_channels=channels, dim=32, n_layers=2, n_refiner_layers=1, n_heads=2, n_kv_heads=2, cap_feat_dim=16,
             axes_dims=[4, 6, 6], axes_lens=[64, 16, 16],
         )  # fmt: skip
-        text = Qwen3Model(qwen3_config(layers=2))
-    pipeline = ZImagePipeline(FlowMatchEulerDiscreteScheduler(shift=6.0), vae, text, chat_tokenizer(), transformer)
+        text = transformers.Qwen3Model(qwen3_config(layers=2))
+    pipeline = diffusers.ZImagePipeline(
+        FlowMatchEulerDiscreteScheduler(shift=6.0), vae, text, chat_tokenizer(), transformer
+    )
     return _save(folder, pipeline, **{**IMAGE, "guidance": 4.0, **settings})
 
 
 def flux2_klein(folder: Path, channels: int = 16, **settings) -> Path:
     """FLUX.2-klein: the prompt's embedding is taken from layers 9, 18 and 27."""
+    skip_without("Flux2KleinPipeline")
     with torch.random.fork_rng():
         torch.manual_seed(0)
-        vae = AutoencoderKLFlux2(**IMAGE_VAE)
+        vae = diffusers.AutoencoderKLFlux2(**IMAGE_VAE)
         vae.bn.running_mean.normal_()
         vae.bn.running_var.uniform_(1, 4)
-        transformer = Flux2Transformer2DModel(
+        transformer = diffusers.Flux2Transformer2DModel(
             in_channels=channels, num_layers=1, num_single_layers=2, attention_head_dim=16, num_attention_heads=2,
             joint_attention_dim=48, timestep_guidance_channels=16, axes_dims_rope=(4, 4, 4, 4), guidance_embeds=False,
         )  # fmt: skip
-        text = Qwen3ForCausalLM(qwen3_config(layers=27))
+        text = transformers.Qwen3ForCausalLM(qwen3_config(layers=27))
     scheduler = FlowMatchEulerDiscreteScheduler(use_dynamic_shifting=True)
-    pipeline = Flux2KleinPipeline(scheduler, vae, text, chat_tokenizer(), transformer)
+    pipeline = diffusers.Flux2KleinPipeline(scheduler, vae, text, chat_tokenizer(), transformer)
     return _save(folder, pipeline, **{**IMAGE, "guidance": 4.0, **settings})
 
 

@@ -42,7 +42,8 @@ def teacher_folder(tmp_path_factory) -> Path:
 def stock_images(folder: Path, steps: int = 4) -> torch.Tensor:
     generators = [torch.Generator().manual_seed(seed) for seed in SEEDS]
     pipe = DDIMPipeline.from_pretrained(folder)
-    return pipe(len(SEEDS), generators, num_inference_steps=steps, output_type="pt").images
+    images = pipe(len(SEEDS), generators, num_inference_steps=steps, output_type="np").images
+    return torch.from_numpy(images).permute(0, 3, 1, 2)
 
 
 def latents(model) -> torch.Tensor:
@@ -231,7 +232,7 @@ def test_a_damaged_or_unsupported_folder_is_refused(refused, tmp_path, file, cha
 
 @pytest.mark.parametrize(("instructions", "dtype"), [({"avx512_bf16": True}, "bfloat16"), ({"avx2": True}, "float32")])
 def test_the_recipe_takes_bfloat16_only_where_the_cpu_has_it(teacher_folder, monkeypatch, instructions, dtype):
-    monkeypatch.setattr(torch.cpu, "get_capabilities", lambda: instructions)
+    monkeypatch.setattr(torch.cpu, "get_capabilities", lambda: instructions, raising=False)
     assert make_config(teacher=str(teacher_folder)).dtype == dtype
 
 

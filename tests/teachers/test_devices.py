@@ -11,6 +11,7 @@ from tokenizers.models import Unigram
 from transformers import T5TokenizerFast
 
 from pdmd.errors import UserError
+from pdmd.libraries.installed import is_before
 from pdmd.sample import load_model
 from pdmd.teachers import Compute, Lora, check_device, compute_in, interface
 from pdmd.teachers.families.wan import Wan
@@ -155,7 +156,7 @@ def test_a_rare_character_is_spelt_as_the_tokenizers_file_says(wan_folder, tmp_p
     (folder / "model_index.json").write_text(json.dumps(index | {"tokenizer": ["transformers", "T5TokenizerFast"]}))
     expected = by_file.encode("a漢").ids
     assert len(expected) == 1 + len("漢".encode())
-    assert 2 in T5TokenizerFast.from_pretrained(folder / "tokenizer")("a漢").input_ids
+    assert is_before("transformers", "5") or 2 in T5TokenizerFast.from_pretrained(folder / "tokenizer")("a漢").input_ids
     assert load_teacher(str(folder)).pipeline.tokenizer("a漢").input_ids == expected
 
 

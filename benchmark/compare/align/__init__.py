@@ -2,6 +2,7 @@
 
 values.py           `align`: everything that the gates will look at
 comparable.py       gives paired samples the same id, and checks that both results measured the same thing
+libraries.py        the libraries whose versions differ between the results
 aligned_results.py  two results with matched ids, and which of their samples can be compared
 paired_values.py    one metric's values in both results
 equal_noise.py      optical flow, measured again where one clip is noisier than its partner

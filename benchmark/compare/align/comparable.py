@@ -23,6 +23,7 @@ from ...results.result import Metric, Result, media_folder
 from ...results.saved import SavedResult, check_has_samples
 from ..pair.checks import check_pairs, formats_of
 from .aligned_results import AlignedResults
+from .libraries import VERSION_KEYS, of_estimators
 
 #: The settings that two results must share, and their keys in generation.json. If a result does not record a setting,
 #: items.csv decides. The batch size may differ: it only changes the last digits of samples.
@@ -40,8 +41,6 @@ SETTINGS = {
 }
 #: What may differ in an estimator's provenance: the device, and the path of its weights. Their sha256 may not.
 INCIDENTAL = ("device", "weights", "trunk_weights")
-#: Library versions may differ too, since the method is the same. A comparison mentions them in a note.
-LIBRARIES = ("opencv", "timm", "rapidocr", "package")
 
 
 #: Properties that have to agree: the name of each, its value in the base, and its value in the student.
@@ -162,7 +161,7 @@ def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
     for name, record in base.result.provenance.items():
         other = student.result.provenance.get(name)
         if isinstance(record, Mapping) and isinstance(other, Mapping) and "name" in record:
-            for key in sorted((record.keys() | other.keys()) - {*INCIDENTAL, *LIBRARIES}):
+            for key in sorted((record.keys() | other.keys()) - {*INCIDENTAL, *VERSION_KEYS}):
                 yield f"{key} of the {name} estimator", record.get(key), other.get(key)
 
 
@@ -198,24 +197,6 @@ def _averaged_formats(saved: SavedResult) -> set[FrameFormat]:
 def _without_versions(metric: Metric, result: Result) -> str:
     """A metric's estimator, without the versions of libraries that its name may have."""
     text = metric.estimator
-    for version in _libraries(result).values():
+    for version in of_estimators(result).values():
         text = text.replace(version, "")
     return text
-
-
-def _libraries(result: Result) -> dict[tuple[str, str], str]:
-    """The versions of the libraries behind a result's estimators, by estimator and library."""
-    records = {
-        name: record for name, record in result.provenance.items() if isinstance(record, Mapping) and "name" in record
-    }
-    return {(name, key): str(record[key]) for name, record in records.items() for key in LIBRARIES if key in record}
-
-
-def other_libraries(base: SavedResult, student: SavedResult) -> Iterator[str]:
-    """A note for each library whose version differs between the two results."""
-    after = _libraries(student.result)
-    for (name, key), before in _libraries(base.result).items():
-        version = after.get((name, key), before)
-        if version != before:
-            what = name if key == "package" else key
-            yield f"measured with {what} {before} and {version}, whose last digits differ: in doubt, measure both again"

@@ -21,8 +21,9 @@ from ...results.saved import FIRST_BASELINE, SavedResult, locate, read_saved
 from ...results.values import corrected_for_blank
 from ...suites import NO_PROMPTS
 from .aligned_results import AlignedResults
-from .comparable import check_comparable, other_libraries
+from .comparable import check_comparable
 from .equal_noise import under_equal_noise
+from .libraries import other_libraries
 from .paired_values import pair_all
 
 
@@ -75,7 +76,8 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
             values, noise_notes = under_equal_noise(values, results)
         all_values.append(values)
     notes = [*_left_out(all_values), *_pairing(results), *_blank_frames(results), *_not_samples(results)]
-    background = [*noise_notes, *_how_compared(results), *results.pairs.readings, *other_libraries(base, student)]
+    notes += other_libraries(base.result, student.result)
+    background = [*noise_notes, *_how_compared(results), *results.pairs.readings]
     return Aligned(results, all_values, noise_notes, notes, background)
 
 

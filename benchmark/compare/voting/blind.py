@@ -18,6 +18,7 @@ from pdmd.errors import UserError, visible
 from pdmd.io.checksums import sha256
 from pdmd.io.files import write_atomically
 from pdmd.io.outputs import write_output
+from pdmd.libraries.differences import add_stream_like
 from pdmd.media import Size, path_inside, read_video, write_png
 from pdmd.media.video_file import opened_video
 
@@ -133,7 +134,7 @@ def _repack(path: Path, copy: Path) -> None:
     import av  # slow to import, and only needed here
 
     with opened_video(path) as (source, stream), av.open(str(copy), "w") as target:
-        track = target.add_stream_from_template(stream)
+        track = add_stream_like(target, stream)
         for packet in source.demux(stream):
             if packet.dts is not None:  # the last one is empty
                 packet.stream = track

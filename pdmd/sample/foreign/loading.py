@@ -14,6 +14,7 @@ from torch.utils._pytree import tree_map, tree_map_only
 
 from pdmd.errors import UserError, explained, warn, without_logged_warnings
 from pdmd.io.checksums import cached_sha256, json_sha256
+from pdmd.libraries.differences import dtype_option, todays_tokenizer_name
 from pdmd.sample.foreign import modular
 from pdmd.sample.samplers import OFFLOADED
 from pdmd.teachers.families.stock.recording import in_float32
@@ -74,12 +75,13 @@ def fill_modular_pipeline(pipeline: Any, files: PipelineFolder, dtype: torch.dty
 
 
 def _read_part(library: str, model: str, folder: Path, weights: list[str], dtype: torch.dtype) -> Any:
-    module = import_module(library if library in LIBRARIES else f"diffusers.pipelines.{library}")
-    kind = getattr(module, model)
+    with todays_tokenizer_name():
+        kind = getattr(import_module(library if library in LIBRARIES else f"diffusers.pipelines.{library}"), model)
     if not issubclass(kind, nn.Module):
         return kind.from_pretrained(folder)
     variant = variant_of(weights[0]) if weights else None
-    return kind.from_pretrained(folder, dtype=dtype, variant=variant)
+    precision = dtype_option("diffusers" if issubclass(kind, diffusers.ModelMixin) else "transformers", dtype)
+    return kind.from_pretrained(folder, **precision, variant=variant)
 
 
 def convert_for_autoencoder(pipeline: Any, dtype: torch.dtype) -> bool:

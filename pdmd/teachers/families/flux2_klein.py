@@ -8,11 +8,10 @@ from dataclasses import replace
 from typing import Any
 
 import torch
-from diffusers import Flux2KleinPipeline
-from diffusers.pipelines.flux2.pipeline_flux2_klein import compute_empirical_mu
 from torch import Tensor, nn
 
 from pdmd.flow import time_grid
+from pdmd.libraries.differences import pipeline_or_placeholder
 from pdmd.teachers.families.images import PATCH, ImageTeacher, pack, unpack
 from pdmd.teachers.families.pipeline import ComfyUI
 from pdmd.teachers.interface import AS_PIXELS
@@ -25,7 +24,7 @@ class Flux2Klein(ImageTeacher):
     """A FLUX.2-klein teacher. Its time shift depends on the number of steps."""
 
     family = "flux2-klein"
-    pipeline_class = Flux2KleinPipeline
+    pipeline_class = pipeline_or_placeholder("Flux2KleinPipeline")
     text_width = "joint_attention_dim"
     adapted_layers = (
         r"transformer_blocks\.\d+\.(attn\.(to_(q|k|v|out\.0)|add_(q|k|v)_proj|to_add_out)|ff(_context)?\.linear_(in|out))"
@@ -67,6 +66,8 @@ class Flux2Klein(ImageTeacher):
     def _shift(self, steps: int) -> float:
         if self.settings.shift or not self.pipeline.scheduler.config.use_dynamic_shifting:
             return super().shift
+        from diffusers.pipelines.flux2.pipeline_flux2_klein import compute_empirical_mu  # not in every diffusers
+
         return math.exp(compute_empirical_mu(math.prod(side // self.multiple for side in self.size), steps))
 
     def grid(self, steps: int) -> tuple[float, ...]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from diffusers import ZImagePipeline
 from torch import Tensor, nn
 
+from pdmd.libraries.differences import pipeline_or_placeholder
 from pdmd.teachers.families.images import ImageTeacher
 from pdmd.teachers.families.pipeline import ComfyUI
 from pdmd.teachers.runtime.embeddings import Rows, Text
@@ -16,7 +16,7 @@ from pdmd.teachers.sources.published import PUBLISHED
 
 class ZImage(ImageTeacher):
     family = "z-image"
-    pipeline_class = ZImagePipeline
+    pipeline_class = pipeline_or_placeholder("ZImagePipeline")
     text_width = "cap_feat_dim"
     packed = 1
     template_tokens = 8

@@ -25,7 +25,7 @@ from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import write_bytes
 from pdmd.io.hub import INDEX
 from pdmd.io.progress import Update
-from pdmd.teachers.runtime.stored_weights import complete_encoder
+from pdmd.libraries.differences import dtype_option
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, variant_of
 
 #: Part of every cache key. Increase it when the same prompt and encoder give a different embedding.
@@ -223,9 +223,11 @@ def precision(device: torch.device | str) -> torch.dtype:
 def load_encoder(files: PipelineFolder, part: str, dtype: torch.dtype) -> nn.Module:
     """A pipeline's text encoder, frozen, on the CPU. Raises UserError if it cannot be loaded or lacks weights, which
     transformers would initialise randomly."""
+    from pdmd.teachers.runtime.stored_weights import complete_encoder  # a module's run needs neither diffusers nor peft
+
     model_type, folder = encoder_class(files, part), files.path / part
     with explained(f"cannot load {folder}"):
-        options = {"dtype": dtype, "variant": next(map(variant_of, files.weights_of(part)), None)}
+        options = dtype_option("transformers", dtype) | {"variant": next(map(variant_of, files.weights_of(part)), None)}
         encoder, loading_info = model_type.from_pretrained(folder, **options, output_loading_info=True)
         complete_encoder(encoder, [files.path / file for file in files.weights_of(part)], loading_info)
     if lacks_text_model(encoder):

@@ -7,6 +7,7 @@ from typing import Any
 
 import torch
 
+from pdmd.libraries.differences import dtype_option, todays_tokenizer_name
 from pdmd.teachers.runtime.embeddings import follow_tokenizer_file
 from pdmd.teachers.runtime.stored_weights import complete_network
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
@@ -24,7 +25,8 @@ def read_pipeline(files: PipelineFolder, kind: Any, given: Mapping[str, Any], dt
     dtypes = {**dtypes, AUTOENCODER: torch.float32}
     reads_weights = any(files.weights_of(name) for name in files.parts if name not in given)
     variant = files.variant if reads_weights else None  # diffusers refuses a variant whose files are not downloaded
-    pipeline = kind.from_pretrained(files.path, dtype=dtypes, variant=variant, **given)
+    with todays_tokenizer_name():
+        pipeline = kind.from_pretrained(files.path, **dtype_option("diffusers", dtypes), variant=variant, **given)
     for name, part in pipeline.components.items():
         if name not in given:
             complete(part, files, name, files.weights_of(name))

@@ -33,9 +33,6 @@ WEIGHTS_ON_GPU = 0.85
 RECOMPILE_LIMIT = 64
 T = TypeVar("T")
 
-# Trained weights stay in float32 under autocast, on purpose. torch's RMSNorm warns of that, and computes correctly.
-warnings.filterwarnings("ignore", message="Mismatch dtype between input and weight")
-
 
 def place(net: nn.Module) -> torch.device:
     return next(net.parameters()).device
@@ -128,6 +125,9 @@ class Runner(Teacher):
     def prepare(self, net: Any) -> nn.Module:
         """Set up the attention backend, gradient checkpointing and compilation, and return the network. Raises
         UserError if one of them is not available."""
+        if self.compute.dtype != "float32":
+            # Trained weights stay in float32 under autocast. torch's RMSNorm warns of that, and computes correctly.
+            warnings.filterwarnings("ignore", message="Mismatch dtype between input and weight")
         if backend := ATTENTION.get(self.compute.attention):
             sharding.keep_dtype(net)
             try:

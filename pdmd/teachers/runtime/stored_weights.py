@@ -11,6 +11,7 @@ import torch
 from diffusers import ModelMixin
 from torch import nn
 
+from pdmd.libraries.differences import dtype_option
 from pdmd.teachers.runtime.lora import encoder_parameter, rounded
 from pdmd.teachers.sources.headers import (
     NEEDS_SPARSE_ATTENTION,
@@ -30,7 +31,7 @@ CHANGES_WEIGHTS = re.compile(r"lora[._]|lokr_|hada_|absmax|quant_state|qweight|w
 
 def load_network(architecture: Any, folder: Path, dtype: torch.dtype = torch.float32) -> Any:
     """A network of diffusers from its own folder. Raises ValueError as `complete_network` does."""
-    net = architecture.from_pretrained(folder, dtype=dtype, variant=variant(folder))
+    net = architecture.from_pretrained(folder, **dtype_option("diffusers", dtype), variant=variant(folder))
     complete_network(net, [folder / name for name in chosen_weights(file.name for file in folder.glob("*"))])
     return net
 

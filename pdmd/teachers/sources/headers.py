@@ -5,11 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
-from functools import cache
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import warn
+from pdmd.errors import warn_once
 
 #: Tensors that only say how a program should compute in eight bits. pdmd computes in 16 or 32.
 QUANTISATION_MARK = re.compile(r"(^|\.)(scaled_fp8|scale_input|input_scale|comfy_quant)$")
@@ -65,12 +64,6 @@ def has_scales(files: Iterable[Path]) -> bool:
 
 def warn_of_unused(place: Path, names: Iterable[str]) -> None:
     warn_once(f"{place} has tensors that are not used: {listed(names)}")
-
-
-@cache
-def warn_once(text: str) -> None:
-    """A command may read a model several times."""
-    warn(text)
 
 
 @dataclass(frozen=True)

@@ -19,6 +19,7 @@ from pdmd.io.checksums import SUMS, check_student, listed_in
 from pdmd.io.files import refuse_pointers, with_home
 from pdmd.io.hub import HUB_ID, INDEX, MODULAR_INDEX
 from pdmd.io.python_file import function_in
+from pdmd.libraries.requirements import FEATURES, require
 from pdmd.teachers.interface import EMBEDDED, MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources import single_file
 from pdmd.teachers.sources.download import small_files
@@ -261,6 +262,7 @@ class ModelSource:
     def _downloaded(self) -> ModelSource:
         if self.snapshot and self.snapshot.failure and (lacking := self._lacking()):
             raise hub.HubError(f"the cache lacks {lacking[0]} of {self.name}, and pdmd {self.snapshot.failure}")
+        self.files.check_classes(self.name)
         if self.snapshot:
             self.snapshot.download(self.large_files)
             self.snapshot.keep_for_offline_use()
@@ -297,11 +299,23 @@ def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> Mod
     if source.student and source.student.teacher.get("domain") in BUILT_IN_MODULES:
         teacher = _built_in_module(source.student.teacher["domain"])
         source = replace(source, module=teacher.module, settings=teacher.settings)
+    _require_libraries(source)
     if source.kind == MODULE and (module or source.module) is None:
         raise needs_module(name)
     if source.kind != MODULE and module is not None:
         raise OptionError(f"{name} is not the student of a FlowModel, so {module.name} cannot be its teacher")
     return replace(source, module=module) if module else source
+
+
+def _require_libraries(source: ModelSource) -> None:
+    """Raises LibraryError if a library is missing or too old for a model."""
+    require("diffusers" if source.kind in (PIPELINE, UNCONDITIONAL) else "models", source.name)
+    _require_pipeline(source.files.class_name, source.name)
+
+
+def _require_pipeline(class_name: str, model: str) -> None:
+    if class_name in FEATURES:
+        require(class_name, model)
 
 
 def needs_module(name: object) -> UserError:
@@ -332,6 +346,7 @@ def find_module(teacher: FlowModel | str | None) -> ModelSource | None:
 
 def of_module(module: FlowModel) -> ModelSource:
     """The source of a user's own module, which has no files."""
+    require("models")
     return ModelSource(module.name, module.name, MODULE, PipelineFolder(Path(), (), {}), module=module)
 
 
@@ -360,6 +375,7 @@ def find_sampled(name: str) -> ModelSource:
     Such a name runs code, so it must come from the user, and never from a model's files."""
     check_sampled(name)
     if match := FUNCTION_NAME.fullmatch(name):
+        require("models")
         return ModelSource(name, match[2], FUNCTION, PipelineFolder(Path(match[1]), (), {}))
     return find_model(name)
 
@@ -384,6 +400,7 @@ def find_planned(name: str, pin: str = "") -> ModelSource:
     blueprint = PUBLISHED[keys[base]].blueprint
     files = PipelineFolder(Path(base), (), {"_class_name": blueprint.pipeline})
     model = ModelSource(base, base, PIPELINE, files, planned=blueprint)
+    _require_libraries(model)
     return model if base == name else _alias(model, name, overrides)
 
 
@@ -408,9 +425,11 @@ def _find(name: str, pin: str) -> ModelSource:
             f"start_from={quote(name)}; for other uses, export it: pdmd export {quote(name)} DIR"
         )
     if not path.exists():
+        _require_for_hub_id(name)
         snapshot, files = small_files(name, pin)
         return replace(_described(name, snapshot.repository, files), snapshot=snapshot)
     if path.is_file():
+        require("diffusers", name)
         checkpoint = single_file.read_checkpoint(path)
         files = PipelineFolder(path, (), {"_class_name": checkpoint.architecture.pipeline})
         return ModelSource(name, str(path.resolve()), PIPELINE, files, settings=checkpoint.settings)
@@ -422,6 +441,14 @@ def _find(name: str, pin: str) -> ModelSource:
             read_student(folder)
             check_student(folder)  # a student's checksums say better which file is damaged
         raise
+
+
+def _require_for_hub_id(name: str) -> None:
+    """Raises LibraryError for what is known before any file is downloaded."""
+    require("diffusers", name)
+    for key, hub_id in HUB_IDS.items():
+        if hub_id == hub.split(name)[0]:
+            _require_pipeline(PUBLISHED[key].blueprint.pipeline, name)
 
 
 def names_checkpoint(name: str) -> bool:

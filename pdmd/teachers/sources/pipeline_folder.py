@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -18,6 +19,7 @@ from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import cached_sha256, json_sha256, sha256
 from pdmd.io.files import cache_folder, parse_json
 from pdmd.io.hub import INDEX, MODULAR_INDEX, shards_in
+from pdmd.libraries.requirements import LibraryError, missing_class
 
 #: The cache of checkpoints that were converted from a single file, each in a folder with that file's checksum as name.
 CONVERTED = "converted"
@@ -213,6 +215,12 @@ class PipelineFolder:
             elif weights and self.is_network(part) and not self.has_all(self.weights_of(part)):
                 lacking.append(f"the weights of {part}")
         return [what for what in lacking if not what.endswith(SAFETY_CHECKER)]
+
+    def check_classes(self, model: str) -> None:
+        """Raises LibraryError if diffusers or transformers is too old for one of its networks."""
+        for part, (library, name) in self.parts.items():
+            if library in LIBRARIES and self.is_network(part) and not hasattr(import_module(library), name):
+                raise LibraryError(f"the {part} of {model} is a {name}, {missing_class(library)}")
 
     def has_all(self, weights: Sequence[str]) -> bool:
         """Whether these downloaded files are all weights of a network: one whole file, or all shards of a list."""

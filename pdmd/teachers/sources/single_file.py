@@ -11,12 +11,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from pdmd.errors import UserError, explained
+from pdmd.errors import UserError, explained, warn_once
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.files import cache_folder, parse_json, refuse_pointers, whole_folder, write_text
+from pdmd.libraries.differences import dtype_option
 from pdmd.teachers.sources.checkpoint_sampling import CheckpointSampling, read_sampling
 from pdmd.teachers.sources.download import small_files
-from pdmd.teachers.sources.headers import listed, open_tensors, scales_in, warn_of_unused, warn_once
+from pdmd.teachers.sources.headers import listed, open_tensors, scales_in, warn_of_unused
 from pdmd.teachers.sources.pipeline_folder import CONVERTED
 
 #: The prefixes of the U-Net's tensors, and of those of the other networks.
@@ -144,7 +145,8 @@ def _convert(file: Path, checkpoint: Checkpoint, to: Path) -> None:
         plain = Path(scratch, file.name) if checkpoint.has_scales else file
         if checkpoint.has_scales:  # diffusers would drop them, and reads a pipeline only from a file
             save_file(dequantised(load_file(file)), plain)
-        pipeline = getattr(diffusers, kind.pipeline).from_single_file(str(plain), config=str(config.path), dtype=dtype)
+        precision = dtype_option("diffusers", dtype)
+        pipeline = getattr(diffusers, kind.pipeline).from_single_file(str(plain), config=str(config.path), **precision)
         if checkpoint.sampling.scheduler:  # SD 1.5's own scheduler cannot rescale its betas
             options = checkpoint.sampling.scheduler | {"clip_sample": False}
             pipeline.scheduler = diffusers.DDIMScheduler.from_config(pipeline.scheduler.config, **options)

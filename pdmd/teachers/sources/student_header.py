@@ -6,10 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn_once
 from pdmd.io.files import parse_json
 from pdmd.io.strict import read
-from pdmd.teachers.sources.headers import warn_once
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.sampling import Strength, lora_file
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import numpy as np
 import pytest
 import torch
+import transformers
 from matplotlib.cbook import get_sample_data
 from PIL import Image
 from safetensors.torch import save_file
-from transformers import AutoImageProcessor, AutoModel, DINOv3ViTConfig, DINOv3ViTModel
+from transformers import AutoImageProcessor, AutoModel
 
 from pdmd.benchmark.features import dino, weights
 from pdmd.benchmark.features.dino import POSITIONS, SIDE3, Dinov2, Dinov3, preprocess, to_timm
@@ -83,7 +84,7 @@ def meta_names(state: dict[str, torch.Tensor]) -> dict[str, torch.Tensor]:
 @pytest.mark.integration
 def test_dinov3_is_transformers_own_network(state, encoder, images, parity) -> None:
     with torch.random.fork_rng(devices=[]):
-        net = DINOv3ViTModel(DINOv3ViTConfig(num_register_tokens=4)).eval()
+        net = transformers.DINOv3ViTModel(transformers.DINOv3ViTConfig(num_register_tokens=4)).eval()
     prefix = "" if any(name.startswith("model.") for name in net.state_dict()) else "model."  # by its version
     net.load_state_dict({name.removeprefix(prefix): t for name, t in hub_names(state).items()})
     with torch.no_grad():

@@ -25,10 +25,12 @@ from pdmd.errors import UserError
 from pdmd.media import LOSSLESS, read_video, write_png, write_video
 from tests.support.added_metrics import without_added
 from tests.support.tiny_judge import write_judge
+from tests.support.versions import skip_without
 
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory) -> Path:
+    skip_without("qwen_vl")
     return write_judge(tmp_path_factory.mktemp("qwen") / "model")
 
 

@@ -99,7 +99,7 @@ NUMBERS = {
     "steadiness": (1, 0.99924),
     "camera_followed": (1, 0.12500),  # the camera's way to the right
 }
-STATISTICS = (4, {"noise": 0.3211, "softness": 1.9295, "colour": 104.1095, "hues": 120.8333, "unrest": 0.0594})
+STATISTICS = (5, {"noise": 0.3211, "softness": 1.9295, "colour": 104.1095, "hues": 120.8333, "unrest": 0.0594})
 
 
 def test_a_changed_number_needs_a_new_version() -> None:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from pdmd.errors import UserError
+from pdmd.libraries.requirements import LibraryError, missing_class
 from pdmd.teachers.families.stock.refusal import refusal
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.runtime.embeddings import model_class
@@ -23,7 +24,7 @@ def stock_family(files: PipelineFolder, spec: str) -> type[StockTeacher]:
     name, parts = files.class_name, list(files.parts)
     kind = pipeline_class(name)
     if kind is None:
-        raise UserError(f"{spec} is a {name}, which the installed diffusers does not have; try a newer diffusers")
+        raise LibraryError(f"{spec} is a {name}, {missing_class('diffusers')}")
     denoisers = [part for part in parts if DENOISER.search(part)]
     if problem := _problem(kind, parts, denoisers):
         raise refusal(spec, name, problem)

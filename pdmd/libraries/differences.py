@@ -1,0 +1,152 @@
+"""What differs between the supported versions of libraries. Each function says from which version on it is needless."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+from importlib import import_module
+from typing import TYPE_CHECKING, Any
+
+from pdmd.libraries.installed import is_before
+
+if TYPE_CHECKING:
+    from av.container import InputContainer, OutputContainer
+    from av.video.frame import VideoFrame
+    from av.video.stream import VideoStream
+
+# diffusers and transformers
+
+#: From these versions on, `from_pretrained` takes `dtype`. An earlier pipeline ignores it, and loads in float32.
+TAKES_DTYPE = {"diffusers": "0.40", "transformers": "4.56"}
+
+
+def dtype_keyword(library: str) -> str:
+    """The argument of a library's `from_pretrained` that sets the precision."""
+    return "torch_dtype" if is_before(library, TAKES_DTYPE[library]) else "dtype"
+
+
+def dtype_option(library: str, dtype: Any) -> dict[str, Any]:
+    return {dtype_keyword(library): dtype}
+
+
+def pipeline_or_placeholder(name: str) -> Any:
+    """A pipeline class of diffusers, or an empty class of that name if diffusers is too old. Its family can then be
+    imported, and FEATURES refuses its models."""
+    import diffusers
+
+    return getattr(diffusers, name, None) or type(name, (), {})
+
+
+@contextmanager
+def todays_tokenizer_name() -> Iterator[None]:
+    """In this block, transformers 4 knows its plain fast tokenizer by the name that transformers 5 writes into a
+    pipeline's model_index.json, such as that of `sprites`."""
+    if not is_before("transformers", "5"):
+        yield
+        return
+
+    def is_news(record: logging.LogRecord) -> bool:
+        return "TokenizersBackend" not in record.getMessage()
+
+    logger = logging.getLogger("transformers.tokenization_utils_base")
+    import_module("transformers.processing_utils")  # it replaces the module `transformers`
+    transformers: Any = import_module("transformers")
+    transformers.TokenizersBackend = transformers.PreTrainedTokenizerFast
+    logger.addFilter(is_news)
+    try:
+        yield
+    finally:
+        logger.removeFilter(is_news)
+        del transformers.TokenizersBackend
+
+
+@contextmanager
+def autocast_without_weights() -> Iterator[None]:
+    """In this block, an encoder of transformers 4 can run on the meta device. Its rotary embedding turns autocast off
+    for its device, which torch refuses for that one."""
+    import torch
+
+    autocast = torch.autocast
+
+    def unless_meta(device_type: str, *args: Any, **kwargs: Any) -> Any:
+        return nullcontext() if device_type == "meta" else autocast(device_type, *args, **kwargs)
+
+    if is_before("transformers", "5"):
+        vars(torch)["autocast"] = unless_meta
+    try:
+        yield
+    finally:
+        vars(torch)["autocast"] = autocast
+
+
+# huggingface_hub
+
+
+def has_answer(error: BaseException) -> bool:
+    """Whether an error has the hub's answer. Before version 1, a file that is not in the cache is an HTTP error too."""
+    from huggingface_hub.errors import HfHubHTTPError
+
+    return isinstance(error, HfHubHTTPError) and error.response is not None
+
+
+def reason_phrase(response: Any) -> str:
+    """Such as "Not Found". Before version 1, the response is one of requests, and not of httpx."""
+    return str(response.reason if is_before("huggingface-hub", "1") else response.reason_phrase)
+
+
+# torch
+
+
+def cpu_has_bfloat16() -> bool:
+    """Whether the CPU has instructions for bfloat16. torch lists a CPU's features from 2.11 on."""
+    import torch
+
+    if not hasattr(torch.cpu, "get_capabilities"):
+        return bool(torch.cpu._is_avx512_bf16_supported() or torch.cpu._is_amx_tile_supported())
+    features = torch.cpu.get_capabilities()
+    return bool(features.get("avx512_bf16") or features.get("amx_bf16"))
+
+
+# PyAV
+
+
+def open_options() -> dict[str, Any]:
+    """The options that let PyAV open a file whose title is not UTF-8. PyAV 19 does so by itself."""
+    return {"metadata_errors": "ignore"} if is_before("av", "19") else {}
+
+
+def lacks_timestamps(container: InputContainer) -> bool:
+    """Whether a file is a bare stream. PyAV 14 has made the flags an enum."""
+    import av
+
+    if is_before("av", "14"):
+        return bool(container.format.no_timestamps)  # type: ignore[attr-defined,unused-ignore]
+    return av.format.Flags.no_timestamps in av.format.Flags(container.format.flags)
+
+
+def is_cover_art(stream: VideoStream) -> bool:
+    """PyAV says so from 14.1 on. In earlier versions, cover art is a picture without a frame rate."""
+    import av
+
+    if is_before("av", "14.1"):
+        return not stream.average_rate and stream.codec_context.name in ("mjpeg", "png")
+    return bool(stream.disposition & av.stream.Disposition.attached_pic)
+
+
+def add_stream_like(container: OutputContainer, template: VideoStream) -> VideoStream:
+    """A new stream that takes the packets of another. It has its own method from PyAV 14 on."""
+    if is_before("av", "14"):
+        return container.add_stream(template=template)  # type: ignore[call-overload,unused-ignore]
+    return container.add_stream_from_template(template)
+
+
+def colour_options(frame: VideoFrame) -> dict[str, Any]:
+    """The options with which PyAV converts a frame to RGB by the matrix and the range that it states. Before 17, PyAV
+    ignores both unless it is asked to change one of them."""
+    import av
+
+    if not (is_before("av", "17") and frame.format.name.startswith("yuv")):
+        return {}
+    is_full_range = frame.color_range == int(av.video.reformatter.ColorRange.JPEG)
+    return {"dst_colorspace": "ITU601", "src_color_range": "JPEG" if is_full_range else None}

@@ -1,0 +1,140 @@
+"""The table of the libraries that each feature needs. A feature is refused when it is used, and `pdmd doctor` reads the
+same table."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from pdmd.errors import UserError
+from pdmd.libraries.installed import OPENCV, install_command, is_before, package_of, version_of
+
+#: The lowest versions, as in pyproject.toml. An installation for comparing has told pip only a few of them.
+FLOORS = {
+    "torch": "2.10",  # in earlier ones, a file can run code in spite of `weights_only` (CVE-2026-24747)
+    "diffusers": "0.35.1",
+    "transformers": "4.49",
+    "peft": "0.17.1",
+    "accelerate": "1.0",
+    "huggingface-hub": "0.34.3",
+    "safetensors": "0.4.5",
+    "ftfy": "6.3",
+    "sentencepiece": "0.2",
+    "torchvision": "0.25",
+    "timm": "1.0.12",
+    "lpips": "0.1.4",
+    "rapidocr": "3.10",
+    "onnxruntime": "1.20",
+    OPENCV: "4.10.0.84",
+    "av": "13.1",
+    "numpy": "1.26",
+    "pillow": "10.4",
+    "pandas": "2.2.2",
+    "scipy": "1.12",
+    "typer": "0.15.2",
+    "rich": "13",
+    "matplotlib": "3.9",
+    "tensorboard": "2.18",
+    "jinja2": "3.1",
+    "pyyaml": "6.0.1",
+}
+
+
+class LibraryError(UserError):
+    """A feature needs a library that is missing or too old."""
+
+
+@dataclass(frozen=True)
+class Feature:
+    """Something that pdmd does with libraries.
+
+    title     its name in messages
+    packages  the packages that it needs, from their FLOORS on
+    newer     the first version of each package that it needs above the floor
+    gaps      for a package, the first of some versions that do not work, and the first that works again
+    """
+
+    title: str
+    packages: tuple[str, ...] = ()
+    newer: Mapping[str, str] = field(default_factory=dict)
+    gaps: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+
+
+TORCH = ("torch", "safetensors")
+#: The key is the class of a pipeline, the name of a metric's network, or a name that the feature's own code uses.
+FEATURES = {
+    "compare": Feature("comparing", ("av", "jinja2", "numpy", OPENCV, "pillow", "rich", "scipy", "typer")),
+    "models": Feature("training or sampling", TORCH),
+    "diffusers": Feature(
+        "a diffusers model",
+        (*TORCH, "diffusers", "transformers", "peft", "accelerate", "huggingface-hub", "ftfy", "sentencepiece"),
+        gaps={"transformers": ("5.0", "5.3")},
+    ),
+    "QwenImagePipeline": Feature("Qwen-Image", newer={"transformers": "4.57"}),
+    "ZImagePipeline": Feature("Z-Image", newer={"diffusers": "0.37", "transformers": "4.57"}),
+    "Flux2KleinPipeline": Feature("FLUX.2-klein", newer={"diffusers": "0.37", "transformers": "4.57"}),
+    "context": Feature("context parallelism", newer={"diffusers": "0.37"}),
+    "attention": Feature("an attention backend", newer={"diffusers": "0.42"}),
+    "encoder_lora": Feature("a LoRA for a text encoder", gaps={"transformers": ("5.0", "5.13")}),
+    "raft": Feature("RAFT", (*TORCH, "torchvision")),
+    "lpips_trunk": Feature("LPIPS", (*TORCH, "torchvision", "lpips")),
+    "dinov2": Feature("DINOv2", (*TORCH, "torchvision", "transformers", "huggingface-hub")),
+    "dinov3": Feature("DINOv3", (*TORCH, "torchvision", "huggingface-hub"), newer={"timm": "1.0.21"}),
+    "musiq": Feature("MUSIQ", TORCH),
+    "qwen_vl": Feature("Qwen-VL", (*TORCH, "torchvision"), newer={"transformers": "5.16"}),
+    "ocr": Feature("the suite text", ("torch", "rapidocr", "onnxruntime")),
+    "tensorboard": Feature("TensorBoard's log", ("tensorboard",)),
+    "plots": Feature("a plot", ("matplotlib",)),
+    "tables": Feature("pdmd.results", ("pandas",)),
+}
+
+
+def unmet(name: str) -> dict[str, str]:
+    """The packages that a feature lacks or finds too old, each with the first version that would do."""
+    feature, lacking = FEATURES[name], {}
+    floors = {package: FLOORS[package] for package in feature.packages} | dict(feature.newer)
+    for package, floor in floors.items():
+        if version_of(package) is None or is_before(package, floor):
+            lacking[package] = floor
+    for package, (first_bad, first_good) in feature.gaps.items():
+        if is_before(package, first_good) and not is_before(package, first_bad):
+            lacking[package] = first_good
+    return lacking
+
+
+def problem_of(name: str) -> str:
+    """What a feature lacks, and what to do; empty if it can run."""
+    lacking = unmet(name)
+    return advice_on(lacking) if lacking else ""
+
+
+def advice_on(lacking: Mapping[str, str]) -> str:
+    """Such as "needs timm 1.0.21 or newer, but this is 1.0.12; run: pip install ..."."""
+    if "torch" in lacking and version_of("torch"):  # kernels may have been compiled for it
+        old_torch = f"needs torch {lacking['torch']} or newer, but this is {version_of('torch')}"
+        return f"{old_torch}; use pdmd in another environment for that"
+    missing = [package for package in lacking if version_of(package) is None]
+    needs = [f"{', '.join(missing)}, which {'is' if len(missing) == 1 else 'are'} not installed"] if missing else []
+    for package, floor in lacking.items():
+        if package not in missing:
+            needs.append(f"{package} {floor} or newer, but this is {version_of(package)}")
+    return f"needs {', and '.join(needs)}; run: {install_command(lacking)}"
+
+
+def require(name: str, user: str | None = None) -> None:
+    """Raises LibraryError unless a feature can run. `user` is the model or file that needs it."""
+    if problem := problem_of(name):
+        raise LibraryError(f"{user or FEATURES[name].title} {problem}")
+
+
+def missing_module(module: str) -> str:
+    """What to say if a module cannot be imported."""
+    package = package_of(module)
+    if package not in FLOORS:  # only its name is known, and a package of that name may be a stranger's
+        return f"this needs the module {package}, which is not installed"
+    return f"this needs {package}, which is not installed; run: {install_command({package: FLOORS[package]})}"
+
+
+def missing_class(library: str) -> str:
+    """How a sentence about a class ends that is in none of the FEATURES, and that the installed library lacks."""
+    return f"which the installed {library} does not have ({version_of(library)}); try: pip install --upgrade {library}"
