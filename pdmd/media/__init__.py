@@ -1,13 +1,16 @@
 """Video and image files as arrays, and back.
 
-reading.py     a clip or image of any kind as frames; start here
-writing.py     videos, PNG files and contact sheets
-kinds.py       what a path holds, and whether it may be opened
-video_file.py  decoding by FFmpeg
-image_file.py  decoding by Pillow, also of animations
-picture.py     limits of size, and conversion of colours to sRGB
-timing.py      resampling to a constant frame rate
-pixels.py      tensors, arrays, PIL images and the outputs of pipelines as pixels
+reading.py      a clip or image of any kind as frames; start here
+writing.py      videos, PNG files and contact sheets
+sample_file.py  an image or a clip in the format of its name, without loss
+compression.py  the loss of a file, applied to other frames
+kinds.py        what a path holds, and whether it may be opened
+video_file.py   decoding by FFmpeg
+image_file.py   decoding by Pillow, also of animations
+array_file.py   .npy files
+picture.py      limits of size, and conversion of colours to sRGB
+timing.py       resampling to a constant frame rate
+pixels.py       tensors, arrays, PIL images and the outputs of pipelines as pixels
 """
 
 from pdmd.media.kinds import VIDEOS, Kind, frame_files, is_named_as_frame, kind_of, path_inside

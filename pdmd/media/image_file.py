@@ -39,7 +39,7 @@ T = TypeVar("T")
 def image_times(path: Path) -> Times:
     """When the frames of an animation appear; an image is a single frame without a time. Raises UserError if the file
     cannot be read, exceeds the limits or is cut short."""
-    with _opened(path) as image:
+    with opened_image(path) as image:
         check_picture(path, *image.size)
         if image.format in ("PNG", "AVIF") and _is_hdr(path):
             raise UserError(f"{path} is an HDR picture; save it with standard colours (sRGB)")
@@ -59,13 +59,13 @@ def image_frames(path: Path) -> Iterator[np.ndarray]:
 
     Pillow takes no more memory than the picture needs, whatever a hostile file claims.
     """
-    with _opened(path) as image:
+    with opened_image(path) as image:
         yield from _map_frames(image, lambda frame: rgb_pixels(path, frame))
 
 
 def image_size(path: Path) -> tuple[int, int]:
     """The stored width and height, from the header alone. Raises UserError if the file cannot be read."""
-    with _opened(path) as image:
+    with opened_image(path) as image:
         return image.size
 
 
@@ -79,14 +79,14 @@ def is_animated(path: Path) -> bool:
 
 def _image_passes(path: Path, predicate: Callable[[Image.Image], bool]) -> bool:
     try:
-        with _opened(path) as image:
+        with opened_image(path) as image:
             return predicate(image)
     except UserError:
         return False
 
 
 @contextmanager
-def _opened(path: Path) -> Iterator[Image.Image]:
+def opened_image(path: Path) -> Iterator[Image.Image]:
     """An image file. Raises UserError if opening or reading it fails."""
     try:
         with _our_settings():

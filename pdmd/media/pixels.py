@@ -29,13 +29,14 @@ def as_pixels(output: Any, strict: bool = False) -> np.ndarray:
     `strict` is for pixels of unknown origin: what can be read in two ways is refused too, and a PIL image is read as
     its file would be, upright and on white.
     """
-    x = _as_array(output, strict)
+    x = as_array(output, strict)
+    shape = x.shape
     while x.ndim > 4 and len(x) == 1:  # a batch of one clip
         x = x[0]
     if x.ndim == 5:
         raise ValueError(f"its shape {x.shape} is a batch of {len(x)} clips; give one at a time")
     if x.ndim not in (3, 4) or 3 not in (x.shape[-3], x.shape[-1]) or not x.size:
-        raise ValueError(f"its sample has the shape {x.shape}; {_shape_advice(x.shape)}")
+        raise ValueError(f"its sample has the shape {shape}; {_shape_advice(shape)}")
     if strict:
         _check_one_layout(x, listed=isinstance(output, list | tuple) and len(output) > 1)
     if x.shape[-1] != 3:
@@ -53,7 +54,8 @@ def samples_of(output: Any) -> Any:
     return output
 
 
-def _as_array(output: Any, strict: bool) -> np.ndarray:
+def as_array(output: Any, strict: bool = False) -> np.ndarray:
+    """What `as_pixels` takes, as an array in its own layout and range. Raises ValueError for anything else."""
     torch = sys.modules.get("torch")  # whoever has a tensor has imported it
     if torch and isinstance(output, torch.Tensor):
         tensor = output.detach().cpu()
@@ -63,7 +65,7 @@ def _as_array(output: Any, strict: bool) -> np.ndarray:
     if isinstance(output, Image.Image):
         return _as_its_file(output) if strict else np.asarray(output.convert("RGB"))
     if isinstance(output, list | tuple) and output:
-        frames = [_as_array(frame, strict) for frame in output]
+        frames = [as_array(frame, strict) for frame in output]
         if len({(frame.shape, frame.dtype.kind) for frame in frames}) > 1:
             raise ValueError("its frames differ in shape or type; give all of them in one form and size")
         return np.stack(frames)
@@ -74,7 +76,7 @@ def _as_array(output: Any, strict: bool) -> np.ndarray:
     are_images = samples is getattr(output, "images", None)
     if strict and are_images and len(samples) > 1:
         raise ValueError(f"it is a pipeline's output of {len(samples)} images; give one of its .images at a time")
-    return _as_array(samples, strict)
+    return as_array(samples, strict)
 
 
 def _as_its_file(image: Image.Image) -> np.ndarray:
@@ -86,8 +88,10 @@ def _as_its_file(image: Image.Image) -> np.ndarray:
 
 
 def _shape_advice(shape: tuple[int, ...]) -> str:
-    if len(shape) == 4 and shape[0] == 3 and shape[1] != 1:
-        return "if that is (3, frames, height, width), put the frames first with .swapaxes(0, 1)"
+    if len(shape) >= 4 and shape[-4] == 3 and shape[-3] != 1:
+        axis = len(shape) - 4  # of the channels, behind those of a batch of one
+        layout = f"({'1, ' * axis}3, frames, height, width)"
+        return f"if that is {layout}, put the frames first with .swapaxes({axis}, {axis + 1})"
     return "give RGB as (height, width, 3) or (3, height, width), and for a clip the frames in front of that"
 
 

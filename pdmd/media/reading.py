@@ -13,6 +13,7 @@ from PIL import Image
 
 from pdmd.errors import UserError
 
+from .array_file import array_frames, holds_array
 from .image_file import image_frames, image_times
 from .kinds import check_file, frame_files, holds_images
 from .timing import STILL_FPS, Times, even
@@ -93,6 +94,8 @@ class Clip:
     def _decode(self, numbers: Collection[int]) -> Iterator[np.ndarray]:
         if self.path.is_dir():
             return read_frames(self.path, numbers)
+        if holds_array(self.path):
+            return (frame for number, frame in enumerate(array_frames(self.path)) if number in numbers)
         if not holds_images(self.path):
             return video_frames(self.path, self.times, numbers)
         return (frame for number, frame in enumerate(image_frames(self.path)) if number in numbers)
@@ -133,6 +136,8 @@ def read_through(path: Path, measure: Callable[[Clip], T], moving: bool = False,
 def _times(path: Path) -> Times:
     if files := frame_files(path):
         return Times(len(files), fps=FOLDER_FPS)
+    if holds_array(path):
+        return Times(len(array_frames(path)))
     return image_times(path) if holds_images(path) else stated_times(path)
 
 

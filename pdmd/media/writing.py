@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from fractions import Fraction
 from itertools import chain
@@ -16,6 +16,15 @@ from pdmd.errors import UserError
 from pdmd.io.files import write_atomically, write_bytes
 
 AVX512 = 256  # OpenCV's CPU_AVX512_SKX, which its Python does not name
+
+
+@dataclass(frozen=True)
+class Encoder:
+    """One of FFmpeg's encoders, with its format of pixels and its options."""
+
+    name: str
+    pix_fmt: str
+    options: Mapping[str, str]
 
 
 @dataclass(frozen=True)
@@ -41,6 +50,10 @@ class Codec:
             options["x264-params"] = "asm=AVX2"  # with AVX-512, x264 writes other bytes each time
         return {name: str(value) for name, value in options.items() if value is not None}
 
+    @property
+    def encoder(self) -> Encoder:
+        return Encoder(self.codec, self.pix_fmt, self.options)
+
 
 #: Containers that store the exact frame rate.
 CONTAINERS = {"libx264": ".mp4", "ffv1": ".mkv"}
@@ -63,31 +76,42 @@ def write_video(path: Path | str, frames: Iterable[np.ndarray], fps: float | Fra
 
     Raises UserError if the file cannot be written, and for H.264 if height or width is odd.
     """
-    import av  # slow to import, and only needed here
-
     if isinstance(frames, np.ndarray):
         _check_pixels(frames, 4)
+    encode_video(Path(path), frames, fps, codec.encoder)
+
+
+def encode_video(path: Path, frames: Iterable[np.ndarray], fps: float | Fraction, encoder: Encoder) -> None:
+    """As `write_video`, with any of FFmpeg's encoders. The ending of the file's name decides the container."""
+    import av  # slow to import, and only needed here
+
     remaining = iter(frames)
     first = next(remaining)
     _check_pixels(first, 3)
     height, width = first.shape[:2]
-    if codec.pix_fmt == "yuv420p" and (height % 2 or width % 2):
+    if encoder.pix_fmt == "yuv420p" and (height % 2 or width % 2):
         raise UserError(
             f"cannot write {path}: H.264 needs even sides, and the frames are {width} x {height}; use --lossless"
         )
+    if encoder.name not in av.codecs_available:
+        raise UserError(f"cannot write {path}: this PyAV lacks the encoder {encoder.name}; install its wheel from PyPI")
 
     def write(part: Path) -> None:
-        exact = {"fflags": "+bitexact"} if codec.suffix == ".mkv" else {}  # else it writes a random identifier
+        is_matroska = path.suffix.lower() in (".mkv", ".webm")
+        exact = {"fflags": "+bitexact"} if is_matroska else {}  # else it writes a random identifier
         with av.open(str(part.absolute()), "w", options=exact) as container:
-            stream = cast(av.VideoStream, container.add_stream(codec.codec, rate=as_fraction(fps)))
-            encoder = stream.codec_context
-            encoder.width, encoder.height, encoder.pix_fmt = width, height, codec.pix_fmt
-            encoder.options = {**codec.options}
+            stream = cast(av.VideoStream, container.add_stream(encoder.name, rate=as_fraction(fps)))
+            context = stream.codec_context
+            context.width, context.height, context.pix_fmt = width, height, encoder.pix_fmt
+            context.options = {**encoder.options}
             for frame in chain([first], remaining):
                 container.mux(stream.encode(av.VideoFrame.from_ndarray(np.ascontiguousarray(frame), format="rgb24")))
             container.mux(stream.encode())
 
-    write_atomically(Path(path), write)
+    try:
+        write_atomically(path, write)
+    except av.FFmpegError as error:
+        raise UserError(f"cannot write {path}: {encoder.name} refuses these frames ({error.strerror})") from error
 
 
 def write_png(path: Path | str, image: np.ndarray) -> None:

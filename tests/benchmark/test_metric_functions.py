@@ -119,6 +119,7 @@ REFUSED_CLIPS = {
     "may have the frames or the channels first; give a list": as_tensor(CLIP[:3]),
     "may have the channels first or last": torch.rand(4, 3, 64, 3),
     r"\(3, 4, 64, 72\); .* put the frames first": as_tensor(CLIP).transpose(0, 1),
+    r"\(1, 3, 4, 64, 72\); .* \.swapaxes\(1, 2\)": as_tensor(CLIP).transpose(0, 1)[None],
     r"\(4, 1, 64, 72\); give RGB": as_tensor(CLIP)[:, :1],
     "a batch of 3 clips; give one at a time": video_output(CLIPS, "np"),
     "output of 3 images": image_output(IMAGES, "pil"),

@@ -1,0 +1,47 @@
+"""An image or a clip in numpy's .npy format, in one of the layouts that pixels.py reads."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import numpy as np
+
+from pdmd.errors import UserError
+from pdmd.io.files import write_atomically
+
+from .picture import check_picture
+from .pixels import as_pixels
+
+ARRAY = ".npy"
+
+
+def holds_array(path: Path) -> bool:
+    return path.suffix.lower() == ARRAY
+
+
+def read_array(path: Path) -> np.ndarray:
+    """The array as it was stored, mapped into memory. Raises UserError if it cannot be read; nothing is unpickled."""
+    try:
+        return np.lib.format.open_memmap(path, mode="r")
+    except Exception as error:  # whatever a damaged header makes numpy raise
+        raise UserError(f"{path} is not an array of numbers, or it is cut short; save it with numpy.save") from error
+
+
+def array_frames(path: Path) -> np.ndarray:
+    """The file's frames, uint8 (F, H, W, 3). Raises UserError unless it holds one image or clip."""
+    try:
+        frames = as_pixels(read_array(path), strict=True)
+    except ValueError as error:
+        raise UserError(f"cannot read {path}: {error}") from error
+    check_picture(path, frames.shape[2], frames.shape[1])
+    return frames
+
+
+def write_array(path: Path, array: np.ndarray) -> None:
+    """Raises UserError if the file cannot be written."""
+
+    def write(part: Path) -> None:
+        with part.open("wb") as file:
+            np.save(file, array, allow_pickle=False)
+
+    write_atomically(path, write)
