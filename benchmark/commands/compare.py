@@ -191,6 +191,9 @@ def compare(
             needs_page = out or same_seed or not comparison.passed
             _write_pairs(comparison, outputs, page_of_pairs if needs_page else None)
             fails = not comparison.passed
+            if fail_if_undecided and comparison.caveats and not fails:
+                unchecked = "; ".join(comparison.caveats)
+                warn(f"--fail-if-undecided does not apply to --same-seed, so the exit code is 0 although {unchecked}")
         else:
             _write_set_comparison(comparison, outputs, out)
             fails = fail_if_undecided or bool(comparison.failures)

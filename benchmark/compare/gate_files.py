@@ -130,7 +130,8 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
     limits = {name: getattr(file, metric.gate) for name, metric in PAIR_METRICS.items()}
     pair_limits = {name: limit for name, limit in limits.items() if limit is not None}
     if not file.gate and file.min_speedup is None and not pair_limits:
-        raise UserError(f"gates {where}: there is no gate; write [gate.METRIC] and a margin")
+        advice = "write [gate.METRIC] and a margin, or for two files and --same-seed a limit such as min_psnr = 25"
+        raise UserError(f"gates {where}: there is no gate; {advice}")
     for name, row in file.gate.items():
         if not spec(name).by_prompt:
             raise UserError(f"gates {where}: {name} is not a mean over prompts, and a gate can only judge such means")

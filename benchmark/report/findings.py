@@ -149,6 +149,15 @@ def junit_suite(name: str, classname: str, cases: Sequence[Case]) -> ET.Element:
     return suite
 
 
+def junit_root(suites: Sequence[ET.Element]) -> ET.Element:
+    """The element around the suites, with their totals. The schema junit-10.xsd allows `skipped` only on a suite."""
+    root = ET.Element("testsuites", name=suites[0].attrib["name"])
+    for key in "tests", "failures", "errors":
+        root.set(key, str(sum(int(suite.attrib[key]) for suite in suites)))
+    root.extend(suites)
+    return root
+
+
 def junit_document(root: ET.Element) -> str:
     ET.indent(root)
     return ET.tostring(root, encoding="utf-8", xml_declaration=True).decode() + "\n"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import html
 import json
-import xml.etree.ElementTree as ET
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -15,7 +14,7 @@ from pdmd.errors import visible
 from ...artefacts.detectors import ARTEFACTS, INFLATED
 from ...metrics.table import title
 from ...report import findings
-from ...report.findings import COUNTS, Case, Findings, markdown_list, markdown_table
+from ...report.findings import Case, Findings, markdown_list, markdown_table
 from ...report.markdown import escape
 from ...report.terminal import print_for_people
 from ..align.aligned_results import AlignedResults
@@ -102,11 +101,7 @@ def junit(comparison: Comparison, more_cases: Sequence[Case] = ()) -> str:
     first = comparison.first
     if first is not None:
         suites.append(findings.junit_suite(f"{name}, since the first baseline", f"{classname}.first", _cases(first)))
-    root = ET.Element("testsuites", name=suites[0].attrib["name"])
-    for key in COUNTS:
-        root.set(key, str(sum(int(suite.attrib[key]) for suite in suites)))
-    root.extend(suites)
-    return findings.junit_document(root)
+    return findings.junit_document(findings.junit_root(suites))
 
 
 def _cases(comparison: Comparison) -> list[Case]:

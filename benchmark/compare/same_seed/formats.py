@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import xml.etree.ElementTree as ET
 from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
@@ -10,7 +9,7 @@ from typing import Any
 from ...metrics.quality.to_base import LPIPS_TO_BASE, PAIR_METRICS
 from ...report import findings, markup
 from ...report.exhibits import picture_uri
-from ...report.findings import COUNTS, Case, Findings
+from ...report.findings import Case, Findings
 from ...report.terminal import print_for_people
 from ...report.time_plot import time_plot
 from .check import CheckedPair
@@ -71,9 +70,7 @@ def junit(comparison: SameSeedComparison, more_cases: Sequence[Case] = ()) -> st
     if comparison.caveats:
         cases.append(Case("caveats", "not measured", "; ".join(comparison.caveats)))
     suite = findings.junit_suite(f"pdmd compare {SUITE}", f"pdmd.{SUITE}", [*cases, *more_cases])
-    root = ET.Element("testsuites", {key: suite.attrib[key] for key in ("name", *COUNTS)})
-    root.append(suite)
-    return findings.junit_document(root)
+    return findings.junit_document(findings.junit_root([suite]))
 
 
 def record(comparison: SameSeedComparison) -> dict[str, Any]:

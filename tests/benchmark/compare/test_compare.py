@@ -439,7 +439,8 @@ def test_exit_codes_and_files(old, tmp_path) -> None:
     assert "FAILED: prompt accuracy (gate fidelity)" in text
     assert "-0.26 (-0.3 to -0.21) -0.07 FAILED" in " ".join(text.split())
     assert out[0].read_text().startswith("## motion")
-    assert ET.fromstring(out[1].read_bytes()).tag == "testsuites"
+    root = ET.fromstring(out[1].read_bytes())
+    assert (root.tag, set(root.attrib)) == ("testsuites", {"name", "tests", "failures", "errors"})  # junit-10.xsd
     written = json.loads(out[2].read_text())
     assert written["passed"] is False
     assert written["failures"] == ["fidelity: 0.26 worse (0.21 to 0.3), more than the 0.07 allowed: FAILED"]
