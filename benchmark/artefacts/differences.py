@@ -55,6 +55,9 @@ class Differences:
     rates       the frame rates, if they differ
     patterns    by how much `grid` and `line` of frame_statistics.py have risen
     misplaced   for some frames, how many times as close they are to another frame of the reference as to their own
+    rearranged  the median `distance` that no change of light or colour explains, in grey levels of one channel
+
+    Signatures give none of the last five.
     """
 
     frames: Sequence[int]
@@ -67,6 +70,7 @@ class Differences:
     rates: tuple[float, float] | None = None
     patterns: Mapping[str, float] = field(default_factory=dict)
     misplaced: Sequence[float] = ()
+    rearranged: float = 0.0
 
     @property
     def length(self) -> int:
@@ -98,7 +102,9 @@ def differences_of(reference: Frames, new: Frames) -> Differences:
         if index == length // 2:
             patterns = _patterns(before, after)
     differences = _differences(range(length), measures, key_cells, (timelines[0].values(), timelines[1].values()))
-    return replace(differences, sizes=sizes, patterns=patterns, misplaced=_misplaced(*previews))
+    values = differences.by_frame
+    rearranged = float(median(values["distance"] - values["luma"] - values["chroma"])) / 3
+    return replace(differences, sizes=sizes, patterns=patterns, misplaced=_misplaced(*previews), rearranged=rearranged)
 
 
 def differences_of_signatures(reference: Signature, new: Signature) -> Differences:

@@ -35,6 +35,9 @@ CERTAIN = 100.0  # the quotient of a difference that has no degrees, such as ano
 
 # 1. The scene
 MAX_REDRAWN = 0.45  # drift reaches 0.2, and other scenes begin at 0.75
+#: The samples of a network with random weights share much structure, whatever their seed. So a scene is another one too
+#: if it is redrawn a little and lies far from its reference. Drift reaches 13 grey levels, and such seeds begin at 16.
+SLIGHTLY_REDRAWN, MAX_REARRANGED = 0.1, 15.0
 MIN_ALIGNED = 0.85  # the similarity from which a scene has only moved; two scenes can be warped to 0.7
 MAX_SHIFT = 0.03  # of the short side; 4-bit weights reach 0.02
 MAX_BEND = 0.008  # drift reaches 0.006, and visibly melting shapes have 0.015
@@ -147,6 +150,8 @@ def _scene(differences: Differences) -> Iterator[_Check]:
     elif median(differences.by_frame["fine_detail"]) > PURE_NOISE:
         words = "nothing but noise"
     yield _Check(SCENE, words, odds * (1 - MAX_REDRAWN) / MAX_REDRAWN)
+    if not any(alignment.flip for alignment in differences.alignments):
+        yield _Check(SCENE, words, min(share / SLIGHTLY_REDRAWN, differences.rearranged / MAX_REARRANGED))
 
     for alignment in differences.alignments:
         if alignment.flip:
