@@ -17,12 +17,13 @@ from pdmd.media.picture import check_picture
 
 from ...artefacts.detectors import MISSING
 from ...artefacts.differences import Differences, at_size_of, differences_of
-from ...artefacts.same_sample import CAUSES, CERTAIN, LENGTH, OTHER_SCENE, SCENE, SIZE, Damage, damage_of, rank_of
+from ...artefacts.same_sample import CAUSES, CERTAIN, LENGTH, OTHER_SCENE, SCENE, SIZE, Damage, rank_of
 from ...media.frame_format import FrameFormat, frame_format
 from ...media.matching.file_names import listed
 from ...metrics.quality.to_base import LPIPS_TO_BASE, PAIR_METRICS, PSNR, SSIM, psnr, ssim
 from ...scores.python_inputs import measure_clip
 from ...scores.workers import FramesWithProgress, TaskProgress
+from .lossy import damage_beyond_compression
 
 if TYPE_CHECKING:
     from ...features.lpips import Lpips
@@ -124,16 +125,16 @@ def check_pair(pair: Pair, rule: Rule, task: TaskProgress | None = None) -> Chec
         missing = [Damage(MISSING, "the new sample is missing", CERTAIN)]
         return CheckedPair(pair, [], missing, 0.0) if MISSING in rule.allow else CheckedPair(pair, missing)
 
-    def measure(reference: Frames, new: Frames) -> tuple[Differences, dict[str, float]]:
+    def measure(reference: Frames, new: Frames) -> tuple[Differences, list[Damage], dict[str, float]]:
         for sample in reference, new:
             if isinstance(sample, np.ndarray):
                 check_picture(Path("a sample"), sample.shape[2], sample.shape[1])
         frames = FramesWithProgress(new, task, 1 + rule.has_metrics) if task else new
         differences = replace(differences_of(reference, frames), rates=_other_rates(reference, new))
-        return differences, _metrics(reference, frames, rule.lpips) if rule.has_metrics else {}
+        outcomes = damage_beyond_compression(reference, new, differences, rule.tolerance, rule.allow)
+        return differences, outcomes, _metrics(reference, frames, rule.lpips) if rule.has_metrics else {}
 
-    differences, metrics = pair.read(measure)
-    outcomes = damage_of(differences, rule.tolerance)
+    differences, outcomes, metrics = pair.read(measure)
     failed: dict[str, Damage] = {}
     for outcome in outcomes:
         if outcome.fails:
