@@ -9,6 +9,9 @@
 
 A clip or image is a file, a tensor, an array, a PIL image, a list of frames, or a pipeline's output. Floats run from 0
 to 1. docs/metrics.md#in-python lists the layouts.
+
+Each function runs in `ordinary_modes`, with its imports: the caller's autocast would change the values, and some
+libraries draw random numbers when they are imported.
 """
 
 from __future__ import annotations
@@ -46,6 +49,7 @@ FOLDER_SETTINGS = ("suite", "clips", "most_must_pair")
 COMPARISON_SETTINGS = ("as_sets", "downscale", "needs_pairs", "ballots", "same_seed", "tolerance", "allow")
 
 
+@ordinary_modes()
 def compare(
     base: Folder, student: Folder, gates: Folder | None = None, same_noise: bool = True, **settings: Any
 ) -> Comparison | SetComparison | SameSeedComparison:
@@ -67,31 +71,44 @@ def compare(
 
     sides, gates_file = (as_path("base", base), as_path("student", student)), optional(as_path, "gates", gates)
     same_noise, settings = as_flag("same_noise", same_noise), _settings("pdmd.compare", settings, COMPARISON_SETTINGS)
-    with restoring_bars(), ordinary_modes():
+    with restoring_bars():
         comparison = as_pairs_or_sets(*sides, gates_file if gates else None, same_noise, **settings)
         return shown(comparison) if isinstance(comparison, Comparison) else comparison
 
 
 def assert_same_sample(
-    new: Clip, reference: Clip, *, tolerance: float = 1.0, allow: Iterable[str] = (), picture: Folder | None = None
+    new: Clip,
+    reference: Clip,
+    *,
+    tolerance: float = 1.0,
+    allow: Iterable[str] = (),
+    min_psnr: float | None = None,
+    min_ssim: float | None = None,
+    batch: bool | None = None,
+    picture: str | Path | None = None,
 ) -> None:
-    """Check that an image or a clip is still its reference from the same seed, apart from harmless drift.
+    """Check that an image, a clip or each sample of a batch is still its reference from the same seed, apart from
+    harmless drift. With PDMD_UPDATE_REFERENCES=1, missing references are written and failing ones are replaced.
 
-    `tolerance` multiplies all limits, and `allow` names causes that may pass, such as "blur". Raises AssertionError
-    with what is wrong, and with the path of a PNG that shows it: `picture`, or by default a temporary file. Raises
-    UserError if a sample cannot be read.
+    `tolerance` multiplies the rule's limits, and `allow` names causes that may pass, such as "blur". `min_psnr` (dB)
+    and `min_ssim` are further limits. `batch` says whether several images are a batch or the frames of a clip; by
+    default pdmd guesses.
+
+    Raises AssertionError with what is wrong, and with the paths of the new sample and of a PNG that shows the
+    difference. `picture` names that PNG or a folder for both; the default is the folder PDMD_FAILURES, or a temporary
+    one. Raises UserError if a sample cannot be read, or if a reference is missing.
     """
     __tracebackhide__ = True  # pytest then points at the caller's line
-    from .compare.same_seed.assertion import failure_of
-    from .compare.same_seed.check import Rule
+    limits = converted({"tolerance": tolerance, "allow": allow, "min_psnr": min_psnr, "min_ssim": min_ssim})
+    with ordinary_modes(), _measuring("assert_same_sample"):
+        from .compare.same_seed.assertion import failure_of, rule_of
 
-    rule = Rule(**converted({"tolerance": tolerance, "allow": allow}))
-    with _measuring("assert_same_sample"):
-        failure = failure_of(new, reference, rule, optional(as_path, "picture", picture))
+        failure = failure_of(new, reference, rule_of(**limits), picture, optional(as_flag, "batch", batch))
     if failure:
         raise AssertionError(failure)
 
 
+@ordinary_modes()
 def results(folder: Folder, **settings: Any) -> DataFrame:
     """Every sample's numbers as a pandas DataFrame: a row per sample, with its prompt, seed, file and each metric.
 
@@ -110,7 +127,7 @@ def results(folder: Folder, **settings: Any) -> DataFrame:
         from .compare.measure import measure
         from .compare.pair.sides import pair
 
-        with restoring_bars(), ordinary_modes():
+        with restoring_bars():
             saved = measure(pair([path], **settings))
     return sample_frame(saved, path)
 
@@ -127,6 +144,7 @@ def _settings(function: str, settings: dict[str, Any], further: Iterable[str]) -
     return values | ({"suite": as_text("suite", values["suite"])} if "suite" in values else {})
 
 
+@ordinary_modes()
 def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
     """The mean length of RAFT's optical flow over a clip, in pixels a frame. Higher means more motion.
 
@@ -145,6 +163,7 @@ def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None,
         return measure_clip(clip, measure, moving=True)
 
 
+@ordinary_modes()
 def optical_flow_dis(clip: Clip) -> float:
     """The mean length of the optical flow by OpenCV's DIS, in pixels a frame. DIS needs no weights, and its values are
     not comparable with RAFT's."""
@@ -156,6 +175,7 @@ def optical_flow_dis(clip: Clip) -> float:
         return measure_clip(clip, lambda frames, _: mean_flow(frames, Dis()), moving=True)
 
 
+@ordinary_modes()
 def dynamic_degree(
     clip: Clip, fps: float | None = None, device: str = "cpu", weights: Folder | None = None, fetch: bool = False
 ) -> bool:
@@ -181,6 +201,7 @@ def dynamic_degree(
         return measure_clip(clip, measure, moving=True)
 
 
+@ordinary_modes()
 def dinov3_similarity(
     images: Iterable[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False
 ) -> float:
@@ -201,6 +222,7 @@ def dinov3_similarity(
         return dinov3_similarity(SeedsView("", pixels, dinov3()))
 
 
+@ordinary_modes()
 def lpips(images: Iterable[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
     """The mean LPIPS distance over all pairs of images. Higher means more diverse. Clips are compared by
     their middle frames.
@@ -219,6 +241,7 @@ def lpips(images: Iterable[Clip], device: str = "cpu", weights: Folder | None = 
         return lpips(SeedsView("", pixels, trunk()))
 
 
+@ordinary_modes()
 def prompt_match(
     clip: Clip,
     prompt: str,
@@ -269,10 +292,9 @@ def _network(name: str, device: object, weights: object, fetch: object) -> Calla
 
 @contextmanager
 def _measuring(metric: str) -> Iterator[None]:
-    """Turn a ValueError in this block into a UserError that names the metric. The caller's modes of torch, such as
-    autocast, are switched off, because they would change the value."""
+    """Turn a ValueError in this block into a UserError that names the metric."""
     try:
-        with restoring_bars(), ordinary_modes():
+        with restoring_bars():
             yield
     except ValueError as error:
         raise UserError(f"{metric}: {error}") from error

@@ -58,7 +58,7 @@ _SETTINGS_BY_CONVERTER: dict[Callable[[str, Any], Any], str] = {
     as_flag: "as_sets clips downscale fetch lossless media_first most_must_pair needs_pairs quiet reports "
     "same_seed with_teacher with_untrained",
     as_int: "batch_size height limit seeds width",
-    as_float: "guidance tolerance",
+    as_float: "guidance min_psnr min_ssim tolerance",
     as_device: "device",
     as_dtype: "dtype",
     _as_weights: "weights",

@@ -19,7 +19,7 @@ T = TypeVar("T")
 def measure_clip(clip: Any, measure: Callable[[Frames, Fraction | None], T], moving: bool = False) -> T:
     """Call `measure` with a clip's frames and frame rate. An image is a single frame, and a file is decoded while it is
     measured; `moving` is that of `read_through`. Raises ValueError if `clip` is not one clip or image."""
-    if _is_file(clip):
+    if is_file(clip):
         return read_through(Path(clip), lambda video: measure(video, video.fps), moving)
     return measure(_pixels(clip, "the clip"), None)
 
@@ -27,7 +27,7 @@ def measure_clip(clip: Any, measure: Callable[[Frames, Fraction | None], T], mov
 def file_or_pixels(sample: Any, name: str) -> Path | np.ndarray:
     """A sample in a form that can be read more than once. Raises ValueError, which calls it by `name`, if it is not
     one clip or image."""
-    return Path(sample) if _is_file(sample) else _pixels(sample, name)
+    return Path(sample) if is_file(sample) else _pixels(sample, name)
 
 
 def middle_frames(samples: Any) -> np.ndarray:
@@ -37,11 +37,11 @@ def middle_frames(samples: Any) -> np.ndarray:
     """
     samples = samples_of(samples)
     is_one_image = getattr(samples, "ndim", None) in (2, 3)
-    if _is_file(samples) or is_one_image or not isinstance(samples, Iterable):
+    if is_file(samples) or is_one_image or not isinstance(samples, Iterable):
         raise ValueError("it needs two or more images of one size, as a list or a batch")
     images = []
     for index, sample in enumerate(samples):
-        if _is_file(sample):
+        if is_file(sample):
             images += read_through(Path(sample), lambda video: video.pick([len(video) // 2]))
         else:
             frames = _pixels(sample, f"images[{index}]")
@@ -55,16 +55,16 @@ def middle_frames(samples: Any) -> np.ndarray:
 def _pixels(sample: Any, name: str) -> np.ndarray:
     """A sample in memory, or a list of its frames' files, as uint8 (frames, H, W, 3). Errors call it by `name`."""
     try:
-        if _is_column(sample):
+        if is_column(sample):
             sample = list(sample)
         if isinstance(sample, list | tuple):
-            sample = [_frame_in(Path(frame)) if _is_file(frame) else frame for frame in sample]
+            sample = [_frame_in(Path(frame)) if is_file(frame) else frame for frame in sample]
         return as_pixels(sample, strict=True)
     except ValueError as error:
         raise ValueError(f"cannot read {name}: {error}") from error
 
 
-def _is_column(sample: Any) -> bool:
+def is_column(sample: Any) -> bool:
     """Whether a sample has its frames or their files in a Series, an array of objects or strings, or an iterator."""
     holds_objects = getattr(sample, "ndim", None) == 1 and getattr(sample.dtype, "kind", None) in ("O", "U")
     return holds_objects or isinstance(sample, Iterator)
@@ -77,5 +77,5 @@ def _frame_in(file: Path) -> np.ndarray:
     return frames[0]
 
 
-def _is_file(sample: Any) -> bool:
+def is_file(sample: Any) -> bool:
     return isinstance(sample, str | PathLike)

@@ -93,6 +93,7 @@ def usual_arguments(function: str, weights: Callable[[str], Path]) -> dict[str, 
             return {"clip": pixels(), "prompt": texts("a cat"), "fps": FPS, **network(write_judge(Path("judge")))}
         case "assert_same_sample":
             rule = {"tolerance": FPS, "allow": [*lists("blur"), "blur"], "picture": paths("difference.png")}
+            rule |= {"min_psnr": FPS, "min_ssim": ints(1), "batch": flags(False)}
             return {"new": pixels(), "reference": pixels(), **rule}
         case "results":
             return {"folder": paths("base"), "suite": texts("motion"), **measuring()}

@@ -4,8 +4,15 @@ and no statistics, since a single pair decides; artefacts/same_sample.py has the
 steps.py      from two paths to a SameSeedComparison; start here
 pairs.py      which files belong together
 check.py      one pair: its verdict, and its PSNR, SSIM and LPIPS
+lossy.py      a second look at a pair whose reference is a lossy file
 result.py     all pairs, and their answer in words
 formats.py    the terminal, Markdown, JUnit XML, JSON and the page (page.html.j2)
 pictures.py   a pair beside its difference
-assertion.py  the same check inside a test
+
+The same check inside a test:
+
+assertion.py   `assert_same_sample`; start here
+batches.py     which new sample belongs to which reference
+references.py  writes and replaces references
+failures.py    keeps the new sample and the picture of a failure
 """

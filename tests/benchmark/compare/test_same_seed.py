@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tracemalloc
 import xml.etree.ElementTree as ET
+from itertools import combinations
 from pathlib import Path
 
 import cv2
@@ -22,6 +23,7 @@ from pdmd.errors import UserError
 from pdmd.media import read_video, write_png, write_video
 from tests.support.engine_faults import IN_SPACE, IN_TIME
 from tests.support.film_clips import FILMS, changed, drifted, film, folder, setting, swapped, unchanged
+from tests.support.viewer_students import levels
 
 ROOT = Path(__file__).parents[3]
 MOVING = 3  # a clip with much motion
@@ -95,6 +97,16 @@ def test_tiny_and_odd_sizes_get_a_verdict(shape: tuple[int, int]) -> None:
     assert line_of(second // 2, first)
 
 
+def test_seeds_that_share_much_structure_are_other_scenes() -> None:
+    """Tiny pipelines with random weights draw one pattern under every seed's noise, and two seeds passed at 13 dB."""
+    rng = np.random.default_rng(0)
+    shared = rng.normal(0, 55, (16, 16, 1))
+    seeds = [levels(128 + shared + rng.normal(0, 45, (16, 16, 3))).repeat(2, 0).repeat(2, 1) for _ in range(4)]
+    for first, second in combinations(seeds, 2):
+        assert line_of(first, second).startswith("another scene")
+    assert line_of(levels(seeds[0] + rng.normal(0, 1, seeds[0].shape)), seeds[0]) == ""
+
+
 def test_an_assertion_takes_pixels_in_any_form_and_leaves_a_picture() -> None:
     assert line_of(map(Image.fromarray, drifted(0)), np.moveaxis(film(0), -1, 1) / 255) == ""
     with pytest.raises(AssertionError) as raised:
@@ -108,7 +120,7 @@ def test_the_picture_keeps_a_user_s_file() -> None:
     Path("picture.png").write_text("mine")
     for number in 0, 1:
         assert line_of(swapped(film(number)[0]), film(number)[0])
-    assert [file.read_text() for file in Path().glob("*.earlier*")] == ["mine"]
+    assert [file.read_text() for file in Path().glob("picture.png.earlier*")] == ["mine"]
 
 
 @pytest.mark.integration
@@ -153,7 +165,12 @@ def test_one_failed_pair_fails_the_folder_in_every_format(cli) -> None:
     assert mean["value"] == pytest.approx(np.mean([pair["ssim"] for pair in written["pairs"]]))
     assert mean["interval"]["low"] < mean["value"] < mean["interval"]["high"]
     root = ET.parse("out.xml").getroot()
-    assert (root.get("tests"), root.get("failures")) == ("5", "1")
+    assert root.attrib == {
+        "name": "pdmd compare same-seed",
+        "tests": "5",
+        "failures": "1",
+        "errors": "0",
+    }  # junit-10.xsd
     assert name not in Path("out.html").read_text() + Path("out.md").read_text()
     assert not list(Path().glob("*.earlier"))
 
@@ -171,6 +188,12 @@ def test_no_sample_is_dropped_in_silence() -> None:
     Path("new/cat.png").unlink()
     assert "cat.png" in pdmd.compare("base", "new", same_seed=True, quiet=True).failed
     assert pdmd.compare("base", "new", same_seed=True, allow="missing", quiet=True).failed == [FILMS[0].name]
+
+
+def test_a_sample_without_a_reference_is_named_and_keeps_the_released_exit_code(cli, capsys) -> None:
+    sides = folder("base", count=2, images=True), folder("new", unchanged, count=3, images=True)
+    assert cli("compare", *sides, "--same-seed", "--fail-if-undecided") == 0
+    assert f"exit code is 0 although there is no reference for {FILMS[2].stem}" in capsys.readouterr().err
 
 
 def test_a_baseline_needs_its_samples(cli, refused) -> None:
@@ -191,6 +214,8 @@ def test_the_metrics_can_be_gated(cli, refused) -> None:
         Path("gates.toml").write_text(text)
         assert cli("compare", *sides, "--same-seed", "--gates", "gates.toml") == code
     assert "add --same-seed" in refused("compare", *sides, "--gates", "gates.toml")
+    Path("gates.toml").write_text("")
+    assert "min_psnr = 25" in refused("compare", *sides, "--same-seed", "--gates", "gates.toml")
 
 
 def test_psnr_and_ssim_equal_scikit_image_s() -> None:
