@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Any
 from pdmd.errors import UserError, check_number
 from pdmd.io.arguments import as_device, as_flag, as_float, as_path, as_text, optional
 from pdmd.io.modes import ordinary_modes, restoring_bars
+from pdmd.libraries.requirements import require
 
 from .settings import checked, converted
 
@@ -318,6 +319,7 @@ def _load(name: str, device: str, path: Path | None, fetch: bool) -> Any:
 
     from .features import load, weights
 
+    require(name)
     check_device(device)
     if network := load(name, {name: path} if path else {}, device, fetch):
         return network

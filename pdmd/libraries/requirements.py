@@ -64,6 +64,7 @@ TORCH = ("torch", "safetensors")
 #: The key is the class of a pipeline, the name of a metric's network, or a name that the feature's own code uses.
 FEATURES = {
     "compare": Feature("comparing", ("av", "jinja2", "numpy", OPENCV, "pillow", "rich", "scipy", "typer")),
+    "avif": Feature("an AVIF file", newer={"pillow": "11.3"}),
     "models": Feature("training or sampling", TORCH),
     "diffusers": Feature(
         "a diffusers model",

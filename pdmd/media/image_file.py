@@ -17,6 +17,7 @@ import numpy as np
 from PIL import Image, ImageOps, PngImagePlugin
 
 from pdmd.errors import UserError
+from pdmd.libraries.requirements import require
 
 from .picture import check_picture, in_srgb
 from .timing import Times
@@ -100,6 +101,8 @@ def opened_image(path: Path) -> Iterator[Image.Image]:
     except Exception as error:  # whatever a damaged file makes Pillow raise
         if "MAX_TEXT" in str(error):
             raise UserError(f"{path} has more than {MAX_NOTE_BYTES >> 20} MB of notes; save it without them") from error
+        if path.suffix.lower() == ".avif":
+            require("avif", str(path))
         raise UserError(f"{path} is not a readable image of 8 or 16 bits a channel, or it is cut short") from error
 
 

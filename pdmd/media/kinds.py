@@ -46,7 +46,7 @@ def holds_images(path: Path) -> bool:
     """Whether Pillow reads the file. GIFs are recognised by their content: many that are offered as .gif are videos."""
     ending = path.suffix.lower()
     if ending not in VIDEOS:
-        return ending in IMAGES or is_picture(path)
+        return ending in IMAGES or ending == ".avif" or is_picture(path)  # an old Pillow knows no AVIF
     with path.open("rb") as file:
         return file.read(8).startswith((b"GIF8", b"\x89PNG"))
 

@@ -15,6 +15,7 @@ from pdmd.benchmark.features import weights
 from pdmd.errors import warn_once
 from pdmd.libraries import installed
 from pdmd.libraries.requirements import FEATURES, FLOORS, LibraryError, missing_module, problem_of
+from pdmd.media import read_video
 from pdmd.teachers.sources.published import HUB_IDS
 from pdmd.version import is_newer, version_numbers
 from tests.support.installation import ROOT, run
@@ -122,6 +123,13 @@ def test_the_advice_for_rapidocr_has_all_that_it_requires() -> None:
 def test_versions_in_a_gap_are_refused(pretend, version, is_refused) -> None:
     pretend(transformers=version)
     assert bool(problem_of("diffusers")) == is_refused
+
+
+def test_an_avif_file_is_not_called_damaged_if_pillow_is_too_old(pretend, tmp_path) -> None:
+    pretend(pillow="10.4.0")
+    (tmp_path / "a.avif").write_bytes(b"what this Pillow cannot read")
+    with pytest.raises(LibraryError, match=r"a\.avif needs pillow 11\.3 or newer"):
+        read_video(tmp_path / "a.avif")
 
 
 def test_cached_weights_without_their_library_cost_only_their_metric(pretend, tmp_path, monkeypatch, capsys) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import torch
 from diffusers import StableDiffusionPipeline
-from safetensors.torch import load_file, save_file
+from safetensors.torch import load, load_file, save_file
 from torch import Tensor
 
 from pdmd.errors import UserError
@@ -27,7 +27,7 @@ UNET_WEIGHTS = "unet/diffusion_pytorch_model.safetensors"
 
 def quantise(file: Path, scale_name: str) -> dict[str, Tensor]:
     """Store a file's matrices of attention in eight bits, with scales. Returns the file's true tensors."""
-    stored, true = load_file(file), load_file(file)
+    stored, true = load(file.read_bytes()), load(file.read_bytes())  # an old safetensors would write over its own map
     for name, x in true.items():
         if name.endswith(("to_v.weight", "v_proj.weight")):
             scale = x.abs().max() / 400
