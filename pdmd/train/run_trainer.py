@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from types import MappingProxyType
 from typing import Any, Literal
 
 import torch
@@ -39,6 +40,8 @@ class RunTrainer(Trainer):
     _pdmd_saves_subclass_only = False
     #: Whether the subclass has made a schedule for the learning rate in its first update (subclass_watch.py).
     _pdmd_has_late_schedule = False
+    #: By role, the factor by which the last update changed each group's learning rate before its step.
+    _pdmd_rate_factors: Mapping[str, list[float]] = MappingProxyType({})
 
     def __new__(cls, task: Task, done: int = 0) -> RunTrainer:
         combined: Any = cls if task.trainer is Trainer else type(task.trainer.__name__, (cls, task.trainer), {})

@@ -83,7 +83,7 @@ def packed(trainer: RunTrainer, verify: bool = True) -> bytes:
     state = added_state(trainer)
     content: dict[str, object] = {"state": state, "groups": groups, "base_rates": base_rates}
     if trainer._pdmd_has_late_schedule:
-        content["has_late_schedule"] = True
+        content |= {"has_late_schedule": True, "rate_factors": dict(trainer._pdmd_rate_factors)}
     try:
         return _stored(content, verify)
     except NOT_STORABLE as error:
@@ -140,6 +140,7 @@ def restore(trainer: RunTrainer, checkpoint: Path) -> None:
     content = _read(checkpoint / file_name(processes.rank() % count), trainer.teacher.device) if count else {}
     state = content.get("state")
 
+    trainer._pdmd_rate_factors = content.get("rate_factors", {})
     has_changed_rate = False
     for role, groups in content.get("groups", {}).items():
         optimizer, initial_groups = trainer.trainees[role].optimizer, trainer._pdmd_initial_groups[role]
@@ -151,7 +152,7 @@ def restore(trainer: RunTrainer, checkpoint: Path) -> None:
             is_rescaled = _rescale_rates(changed, old_rate, _base_rate(initial_group))
             has_changed_rate |= is_rescaled and "initial_lr" in initial_group
         if content.get("has_late_schedule"):
-            _restore_at_first_step(optimizer, groups, initial_groups)
+            _restore_at_first_step(optimizer, groups, initial_groups, trainer._pdmd_rate_factors.get(role, []))
         else:
             _restore_groups(optimizer, groups)
     if not state:
@@ -202,20 +203,34 @@ def _restore_groups(optimizer: Optimizer, changes: list[Group]) -> None:
             group[key] = np.array(value) if isinstance(group.get(key), np.ndarray) else value
 
 
-def _restore_at_first_step(optimizer: Optimizer, changes: list[Group], initial_groups: list[Group]) -> None:
+def _restore_at_first_step(
+    optimizer: Optimizer, changes: list[Group], initial_groups: list[Group], factors: list[float]
+) -> None:
     """Restore only what the subclass has not set by then. If it makes a schedule in its first update, and winds it
-    forward to `done`, it would take a restored learning rate for the initial one, and decay it twice."""
+    forward to `done`, it would take a restored learning rate for the initial one, and decay it twice. `factors`
+    say how the last update changed each group's rate before its step."""
 
     def restore_once(*_: object) -> None:
         if not changes:
             return
-        for changed, set_again in zip(changes, changed_settings(optimizer, initial_groups), strict=False):
+        groups = zip(changes, changed_settings(optimizer, initial_groups), initial_groups, strict=False)
+        for index, (changed, set_again, initial) in enumerate(groups):
+            saved_rate = changed.get("lr")
             for key in set_again:
                 changed.pop(key, None)
+            if saved_rate and set_again.get("lr") and initial.get("lr") and index < len(factors):
+                changed["lr"] = _continued_rate(set_again["lr"], initial["lr"], saved_rate, factors[index])
         _restore_groups(optimizer, changes)
         changes.clear()
 
     optimizer.register_step_pre_hook(restore_once)
+
+
+def _continued_rate(set_again: Any, initial: Any, saved: Any, factor: float) -> Any:
+    """The rate of a resumed run's first step. A subclass may have set the right rate, or have multiplied the initial
+    rate where it means the last one. The right candidate continues the last update's trend."""
+    expected, multiplied = saved * factor, saved * (set_again / initial)
+    return min(set_again, multiplied, key=lambda rate: abs(rate - expected))
 
 
 def _base_rate(group: Group) -> Any:

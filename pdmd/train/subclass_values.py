@@ -5,6 +5,8 @@ Only the types below are read, and only a few elements of each tensor. So no dat
 
 from __future__ import annotations
 
+import random
+import zlib
 from collections import deque
 from collections.abc import Hashable, Iterable, Set
 from contextlib import suppress
@@ -12,12 +14,15 @@ from numbers import Number
 from typing import Any
 
 import numpy as np
-from torch import Tensor, nn
+import torch
+from torch import Generator, Tensor, nn
 from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler
 
 #: In an attribute, a longer list or a larger tensor is taken for data, and is not read.
 MAX_ITEMS, MAX_ELEMENTS = 1000, 2**16
+#: A vector of bytes up to this length is read whole. The state of torch's generator for the CPU has 5,056.
+MAX_STATE_BYTES = 2**13
 #: About this many elements of a tensor are read.
 SAMPLED_ELEMENTS = 64
 
@@ -48,6 +53,8 @@ def _is_data(item: object) -> bool:
 
 
 def _parts_of(item: object) -> list[object]:
+    if isinstance(item, Tensor) and item.dtype == torch.uint8 and item.ndim == 1 and len(item) <= MAX_STATE_BYTES:
+        return [zlib.crc32(item.cpu().numpy().tobytes())]  # a generator's state, of which a draw changes a few bytes
     if isinstance(item, Tensor):
         return _sampled_elements(item)
     if isinstance(item, np.ndarray):
@@ -58,7 +65,16 @@ def _parts_of(item: object) -> list[object]:
         return list(values_in(item.state, is_saved=True))  # the moments, which are as large as the weights
     if isinstance(item, LRScheduler):
         return [item.state_dict()]
+    if isinstance(item, Generator | np.random.Generator | np.random.RandomState | random.Random):
+        return list(values_in(_state_of(item), is_saved=True))
     return list(_items_of(item))
+
+
+def _state_of(rng: Generator | np.random.Generator | np.random.RandomState | random.Random) -> object:
+    """A random generator's state, as a `state_dict` would hold it."""
+    if isinstance(rng, np.random.Generator):
+        return rng.bit_generator.state
+    return rng.getstate() if isinstance(rng, random.Random) else rng.get_state()
 
 
 def _items_of(item: Any) -> Any:

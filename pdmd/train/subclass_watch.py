@@ -45,15 +45,21 @@ class SubclassWatch:
             yield rates
             return
 
-        def note_rates(name: str, optimizer: Optimizer, *_: object) -> None:
-            for index, lr in enumerate(learning_rates_of(optimizer)):
+        rates_before = {role: learning_rates_of(trainee.optimizer) for role, trainee in trainer.trainees.items()}
+        factors: dict[str, list[float]] = {}
+
+        def note_rates(role: str, optimizer: Optimizer, *_: object) -> None:
+            name, used = RATE_NAMES[role], learning_rates_of(optimizer)
+            for index, lr in enumerate(used):
                 rates[f"{name}/{index}" if index else name] = lr
+            pairs = zip(used, rates_before[role], strict=False)
+            factors.setdefault(role, [lr / before if before else 1.0 for lr, before in pairs])
 
         generators, attributes = _global_generators(trainer.teacher.device), _with_items(_attributes(trainer))
         is_first_update = trainer.done in (self._first_done, trainer.schedule[trainer.stage].start)
         with ExitStack() as hooks:
             for role, trainee in trainer.trainees.items():
-                hooks.enter_context(trainee.optimizer.register_step_pre_hook(partial(note_rates, RATE_NAMES[role])))
+                hooks.enter_context(trainee.optimizer.register_step_pre_hook(partial(note_rates, role)))
             yield rates
         for library, state in _global_generators(trainer.teacher.device).items():
             if state != generators[library]:
@@ -62,6 +68,8 @@ class SubclassWatch:
                     "the seed nor resuming would repeat it; draw in draw_batch, from its rng"
                 )
         self._note_late_schedules(attributes, is_first_update)
+        if not is_first_update:  # the first update starts from the initial rates, and so shows no trend
+            trainer._pdmd_rate_factors = factors
         if trainer.done == self._first_done + 1:
             subclass_state.packed(trainer)  # refuses now what the first checkpoint would refuse after hours
 

@@ -4,6 +4,7 @@ import itertools
 import json
 import math
 import os
+import random
 import signal
 from collections import deque
 from pathlib import Path
@@ -265,8 +266,31 @@ class WithArrays(Trainer):
         return super().update()
 
 
+class DecaysToAFloor(Trainer):
+    """It remembers its first rate, but works from the last one."""
+
+    first = None
+
+    def update(self):
+        group = self.student.optimizer.param_groups[0]
+        self.first = self.first or group["lr"]
+        group["lr"] = max(0.5 * group["lr"], self.first / 100)
+        return super().update()
+
+
+class WarmsUp(DecaysToAFloor):
+    def update(self):
+        group = self.student.optimizer.param_groups[0]
+        self.first = self.first or group["lr"]
+        group["lr"] = self.first * (self.done + 1) / 8
+        return Trainer.update(self)
+
+
 @pytest.mark.filterwarnings("ignore:Detected call of")
-@pytest.mark.parametrize("subclass", [Wound, NotWound, WoundWithOtherState, RatesInADict, ByHandWithALog, WithArrays])
+@pytest.mark.parametrize(
+    "subclass",
+    [Wound, NotWound, WoundWithOtherState, RatesInADict, ByHandWithALog, WithArrays, DecaysToAFloor, WarmsUp],
+)
 def test_a_schedule_that_is_not_saved_resumes_exactly(subclass):
     stopped(subclass)
     for out in "run", "whole":
@@ -336,6 +360,28 @@ def test_state_that_is_not_saved_is_named_once(capsys):
     train(Forgetful, **SETTINGS)
     (warning,) = (line for line in capsys.readouterr().err.splitlines() if "warning" in line)
     assert "Forgetful changes self.recent, self.baseline, self.adam, which checkpoints do not save" in warning
+
+
+@pytest.mark.parametrize("is_saved", [False, True])
+def test_own_generators_are_named_unless_they_are_saved(capsys, is_saved):
+    class Jittered(Trainer):
+        of_torch, of_numpy, of_python = torch.Generator(), np.random.default_rng(0), random.Random(0)
+
+        def update(self):
+            torch.rand(1, generator=self.of_torch), self.of_numpy.random(), self.of_python.random()
+            return super().update()
+
+        def state_dict(self):
+            states = [self.of_torch.get_state(), self.of_numpy.bit_generator.state, self.of_python.getstate()]
+            return super().state_dict() | {"generators": states * is_saved}
+
+        def load_state_dict(self, state):
+            pytest.fail("this run is not resumed")
+
+    train(Jittered, **SETTINGS)
+    said = capsys.readouterr().err
+    assert ("changes self.of_torch, self.of_numpy, self.of_python, which" in said) != is_saved
+    assert ("warning" in said) != is_saved
 
 
 def test_a_draw_from_a_global_generator_is_named(capsys):
