@@ -45,10 +45,11 @@ RANK_IN_NAME = re.compile(r"^shard-\d+-")
 
 
 @contextmanager
-def _in_one_process_too() -> Iterator[None]:
-    """Hide torch's warning that a checkpoint is saved or loaded without a group of processes."""
+def _without_needless_warnings() -> Iterator[None]:
+    """Hide torch's warnings that there is only one process, and in torch 2.10 that its own code is deprecated."""
     with warnings.catch_warnings():
         warnings.filterwarnings("ignore", message="torch.distributed is disabled")
+        warnings.filterwarnings("ignore", message="TypedStorage is deprecated")
         yield
 
 
@@ -188,7 +189,7 @@ def critic_steps_in(checkpoint: Path) -> int:
     return int(json.loads(note.read_bytes()).get(CRITIC_STEPS, 0)) if note.is_file() else 0
 
 
-@_in_one_process_too()
+@_without_needless_warnings()
 def save(trainer: RunTrainer, folder: Path, keep: int, critic_steps: int = 0, of_subclass: bytes = b"") -> Path:
     """Write a checkpoint and return its path. Only the newest `keep` remain. In the middle of an update, `of_subclass`
     is the subclass's state from before it. Raises UserError on all ranks if any rank cannot write."""
@@ -250,7 +251,7 @@ def load(trainer: RunTrainer, checkpoint: Path) -> None:
     subclass_state.restore(trainer, checkpoint)
 
 
-@_in_one_process_too()
+@_without_needless_warnings()
 def load_network(net: nn.Module, checkpoint: Path, group: str) -> None:
     """Load one group of a checkpoint's tensors, such as "average", into the parameters of a network that is not
     sharded. Raises UserError if the checkpoint is damaged, has been removed, or does not fit."""
@@ -320,7 +321,7 @@ def _load_file(trainer: RunTrainer, path: Path) -> None:
         raise UserError(f"the checkpoint does not fit this teacher: {first_line(error)}") from error
 
 
-@_in_one_process_too()
+@_without_needless_warnings()
 def _load_folder(trainer: RunTrainer, folder: Path) -> None:
     import torch.distributed.checkpoint as dcp
 
