@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -49,9 +49,9 @@ class InMemory(ModelSource):
 
 @dataclass(frozen=True)
 class Overrides:
-    """What the command line changes in the models. Several `steps` or `strengths` make a sweep. `dtype` is the
-    precision if the user has stated one. The modules `in_place` are a program's own, and run where they are.
-    `is_program` says that `pdmd.bench` was called, and not the command."""
+    """What the command line changes in the models. Several `steps` or `strengths` make a sweep. `spacing` has the
+    settings of --shift or --timesteps. `dtype` is the precision if the user has stated one. The modules `in_place` are
+    a program's own, and run where they are. `is_program` says that `pdmd.bench` was called, and not the command."""
 
     compute: Compute
     steps: Sequence[int] = ()
@@ -60,6 +60,7 @@ class Overrides:
     lora: Sequence[str] = ()
     strengths: Sequence[float] = ()
     scheduler: str | None = None
+    spacing: Mapping[str, Any] = field(default_factory=dict)
     height: int | None = None
     width: int | None = None
     dtype: str | None = None
@@ -70,7 +71,8 @@ class Overrides:
     def change_sampling(self) -> bool:
         """Whether there is any option that a model may refuse."""
         values = self.guidance, self.negative_prompt, self.scheduler, self.height, self.width
-        return bool(self.steps or self.lora or self.strengths) or any(value is not None for value in values)
+        collections = self.steps, self.lora, self.strengths, self.spacing
+        return any(collections) or any(value is not None for value in values)
 
     def compute_of(self, source: ModelSource) -> Compute:
         """A module and its students run in the module's precision by default, as in training."""
@@ -81,7 +83,7 @@ class Overrides:
 
     def applied_to(self, source: ModelSource) -> Row:
         """A model with the steps, the guidance and the negative prompt."""
-        steps = self.steps[0] if self.steps else None
+        steps = self.steps[0] if len(set(self.steps)) == 1 else None
         source = source.with_options(steps=steps, guidance=self.guidance, negative_prompt=self.negative_prompt)
         return Row(source, sweep=self.steps)
 
@@ -89,11 +91,12 @@ class Overrides:
 @dataclass(frozen=True)
 class Row:
     """A model of the table, with all its settings in `source`. With several steps in `sweep` it stands for several
-    rows. `name` replaces the model's own."""
+    rows. `name` replaces the model's own, and `suffix` is added to it."""
 
     source: ModelSource
     sweep: Sequence[int] = ()
     name: str = ""
+    suffix: str = ""
 
     def matching(self, **options: Any) -> Row:
         """The row with options that it needs to match the other models."""
@@ -153,6 +156,8 @@ def _rows(sources: Sequence[ModelSource], overrides: Overrides, teacher_takes_ov
         raise UserError("--lora-strength needs a LoRA: add --lora FILE, or leave it out")
     if not pipelines and (overrides.lora or overrides.scheduler):
         raise UserError("--lora and --scheduler change a pipeline, but no student or function; name one with --model")
+    if not pipelines and overrides.spacing:
+        raise UserError("--shift and --timesteps change a pipeline, but no student or function; name one with --model")
     rows = []
     for source in sources:
         if _is_pipeline(source) and source.kind == MODULE:
@@ -174,7 +179,7 @@ def _is_pipeline(source: ModelSource) -> bool:
 def _rows_of_pipeline(source: ModelSource, overrides: Overrides) -> list[Row]:
     if overrides.lora or source.loras:  # its base is the model as it was named
         source = replace(source, alias_of=source.alias_of or source)
-    source = source.with_options(lora=overrides.lora, scheduler=overrides.scheduler)
+    source = source.with_options(lora=overrides.lora, scheduler=overrides.scheduler, **overrides.spacing)
     name = "-".join([Path(source.name).name, *dict.fromkeys(map(short_name, overrides.lora))])
     strengths: list[float | None] = list(dict.fromkeys(overrides.strengths)) if source.loras else []
     rows = []
@@ -251,11 +256,28 @@ def _with_euler_steps(row: Row) -> Row:
 
 
 def _describe(row: Row, memory: Memory, overrides: Overrides, untrained: Untrained | None) -> list[LazyModel]:
-    """Load a row, and return what is known of its models."""
-    load = partial(_load, row, overrides.compute_of(row.source), untrained)
+    """Load each model of a row, the first one last, and return what is known of them. The `untrained` rows follow the
+    first model."""
     name = row.name if overrides.lora and row.name else row.source.name  # with a LoRA it is another model
+    runs_user_code = row.source.kind in (FUNCTION, LOADED, MODULE)
+    variants = _sweep(row)
+    models: list[LazyModel] = []
     with working_on(name, has_options=overrides.change_sampling or untrained is not None):
-        return memory.describe(Group(load, runs_user_code=row.source.kind in (FUNCTION, LOADED, MODULE)))
+        for variant in reversed(variants):
+            its_untrained = untrained if variant is variants[0] else None
+            load = partial(_load, variant, overrides.compute_of(row.source), its_untrained)
+            models[:0] = memory.describe(Group(load, runs_user_code))
+    return models
+
+
+def _sweep(row: Row) -> list[Row]:
+    """A row for each number of steps. Each is loaded as with that option alone, because other settings may depend on
+    the steps."""
+    if len(set(row.sweep)) < 2:
+        return [row]
+    return [
+        Row(row.source.with_options(steps=n), name=row.name, suffix=f"-{n}-steps") for n in dict.fromkeys(row.sweep)
+    ]
 
 
 def _load(row: Row, compute: Compute, untrained: Untrained | None) -> list[Model]:
@@ -268,36 +290,22 @@ def _load(row: Row, compute: Compute, untrained: Untrained | None) -> list[Model
         raise OptionError(f"{source.name} is handed in ready to sample, so it takes no {' or '.join(source.options)}")
     else:
         model = load_model(source.model, compute=compute) if source.kind == FUNCTION else source.model
-    model.name = row.name or model.name
+    model.name = (row.name or model.name) + row.suffix
     with sampling_modes():
-        models = _sweep(model, row.sweep)
-        return _with_untrained(models, untrained) if untrained else models
+        return _with_untrained(model, untrained) if untrained else [model]
 
 
-def _sweep(model: Any, all_steps: Sequence[int]) -> list[Model]:
-    """A model with each of several numbers of steps, on the same networks. Otherwise only the model itself."""
-    if len(set(all_steps)) < 2:
-        return [model]
-    sweep = []
-    for steps in dict.fromkeys(all_steps):
-        variant = model.with_steps(steps)
-        variant.name = f"{model.name}-{steps}-steps"
-        sweep.append(variant)
-    return sweep
-
-
-def _with_untrained(models: Sequence[Model], untrained: Untrained) -> list[Model]:
-    """Insert the untrained rows after the first model, which must be a teacher."""
+def _with_untrained(teacher: Model, untrained: Untrained) -> list[Model]:
+    """The first model, which must be a teacher, and its untrained rows."""
     from pdmd.sample import Guided
 
     from .untrained import untrained_rows
 
-    teacher, *others = models
     if not isinstance(teacher, Guided):
         raise OptionError(
             f"--with-untrained needs a teacher with pdmd's own steps as the first model, not {teacher.name}"
         )
-    return [teacher, *untrained_rows(teacher, untrained.calls, untrained.solvers), *others]
+    return [teacher, *untrained_rows(teacher, untrained.calls, untrained.solvers)]
 
 
 def _teacher_first(teacher: Sequence[LazyModel], models: Sequence[LazyModel]) -> list[LazyModel]:

@@ -41,6 +41,13 @@ def _as_pattern(name: str, pattern: object) -> str:
     return "" if pattern is None else as_text(name, pattern)
 
 
+def _as_timesteps(name: str, timesteps: Any) -> str:
+    """Timesteps as the command line has them."""
+    if isinstance(timesteps, str):
+        return timesteps
+    return ",".join(str(t).removesuffix(".0") for t in _one_or_more(name, timesteps, as_float))
+
+
 def _as_weights(name: str, weights: Any) -> dict[str, Path]:
     """Files by the name of their network, from a mapping, or from texts NAME=PATH as on the command line."""
     if hasattr(weights, "items"):
@@ -58,7 +65,8 @@ _SETTINGS_BY_CONVERTER: dict[Callable[[str, Any], Any], str] = {
     as_flag: "as_sets clips downscale fetch lossless media_first most_must_pair needs_pairs quiet reports "
     "same_seed with_teacher with_untrained",
     as_int: "batch_size height limit seeds width",
-    as_float: "guidance min_psnr min_ssim tolerance",
+    as_float: "guidance min_psnr min_ssim shift tolerance",
+    _as_timesteps: "timesteps",
     as_device: "device",
     as_dtype: "dtype",
     _as_weights: "weights",

@@ -269,6 +269,7 @@ def _table_name(source: ModelSource) -> str:
 def _plan(options: Options, sources: Sequence[ModelSource], call: Call, is_program: bool) -> list[LazyModel]:
     """The models to measure. Prints how each is sampled."""
     from pdmd.teachers import compute_in
+    from pdmd.teachers.sources.sampling import spacing_options
 
     from ..models import Overrides, Untrained, plan_models
 
@@ -280,6 +281,7 @@ def _plan(options: Options, sources: Sequence[ModelSource], call: Call, is_progr
         options.lora or (),
         options.lora_strength or (),
         options.scheduler,
+        spacing_options(options.shift, options.timesteps),
         options.height,
         options.width,
         options.dtype,

@@ -14,7 +14,7 @@ def checked_suites(options: Options) -> list[Suite]:
     """The suites to run. Raises UserError for options that do not go together, and if a prompt file or a LoRA does not
     exist."""
     from pdmd.prompt_files.prompt_file import read_rows
-    from pdmd.teachers.sources.sampling import STRENGTHS, check_lora, check_sides
+    from pdmd.teachers.sources.sampling import STRENGTHS, check_lora, check_sides, spacing_options
 
     models, media, prompts = options.model or [], options.media or [], options.prompts
     if options.action and (options.action != "prepare-i2v" or media or len(models) > 1):
@@ -37,6 +37,8 @@ def checked_suites(options: Options) -> list[Suite]:
         raise UserError("--steps, --guidance, --negative-prompt are for sampling a teacher; --media is already there")
     if not models and (options.lora or options.lora_strength or options.scheduler):
         raise UserError("--lora, --lora-strength and --scheduler change a pipeline; name it with --model")
+    if spacing_options(options.shift, options.timesteps) and not models:
+        raise UserError("--shift and --timesteps change a pipeline; name it with --model")
     if media and not models and (options.height or options.width):
         raise UserError("--height and --width are for sampling a model; --media is already there")
     if options.seeds is not None and (options.action or (media and not models)):

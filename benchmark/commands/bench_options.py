@@ -8,7 +8,14 @@ from typing import Annotated
 
 import typer
 
-from pdmd.teachers.sources.sampling import HEIGHT_HELP, LORA_HELP, SCHEDULER_HELP, WIDTH_HELP
+from pdmd.teachers.sources.sampling import (
+    HEIGHT_HELP,
+    LORA_HELP,
+    SCHEDULER_HELP,
+    SHIFT_HELP,
+    TIMESTEPS_HELP,
+    WIDTH_HELP,
+)
 
 from ..suites import ALL, SUITES
 
@@ -48,6 +55,8 @@ class Options:
         typer.Option(metavar="X", help="The LoRA scale; repeat it for a sweep.  [1]"),
     ] = None
     scheduler: Annotated[str | None, typer.Option(metavar="NAME", help=SCHEDULER_HELP)] = None
+    shift: Annotated[float | None, typer.Option(help=SHIFT_HELP)] = None
+    timesteps: Annotated[str | None, typer.Option(metavar="T,T,...", help=TIMESTEPS_HELP)] = None
     base: Annotated[
         str | None,
         typer.Option(

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 #: The options that only make sense for models with prompts.
 PROMPT_OPTIONS = (
     *("action", "suite", "media", "names", "prompts", "seeds"),
-    *("lora", "lora_strength", "scheduler", "height", "width"),
+    *("lora", "lora_strength", "scheduler", "shift", "timesteps", "height", "width"),
 )
 #: The options that students of the teacher mixture use.
 MIXTURE_OPTIONS = ("model", "steps", "out", "quiet", "json", "with_teacher")

@@ -19,6 +19,8 @@ from pdmd.io.outputs import EARLIER, free_place, move_aside
 from pdmd.teachers.sources.model_files import PIN
 
 RECORD = "generation.json"
+#: Its key for the timesteps and the guidance that the network got.
+SCHEDULE = "schedule"
 #: What a benchmark writes beside that record, with the samples last. Anything else in the folder is the user's.
 RESULT_FILES = (
     *("result.json", "stale.txt", "report.md", "report.html", "clips.png", "seeds.png"),
@@ -50,7 +52,7 @@ def make_room(out: Path, record: Mapping[str, Any]) -> None:
     """Prepare a folder for the samples that this content of generation.json describes. Raises UserError if files cannot
     be moved."""
     try:
-        previous = _record_in(out)
+        previous = record_in(out)
         if previous is None:
             set_aside(out, (RECORD, *MANIFESTS), "files", "lists of samples that are not pdmd's")
         elif _name_of(previous) != _name_of(record) and any((out / "media").glob("[!.]*")):
@@ -61,7 +63,16 @@ def make_room(out: Path, record: Mapping[str, Any]) -> None:
         raise UserError(f"cannot move the earlier samples in {out}: {error.strerror}; give another --out") from error
 
 
-def _record_in(folder: Path) -> Mapping[str, Any] | None:
+def recorded_schedule(out: Path, record: Mapping[str, Any]) -> dict[str, Any]:
+    """The entry SCHEDULE of a folder's record, if its samples are those of this new `record`; otherwise empty."""
+    previous = record_in(out)
+    if previous is None or SCHEDULE not in previous:
+        return {}
+    is_same = _name_of(previous) == _name_of(record) and previous["media"] == record["media"]
+    return {SCHEDULE: previous[SCHEDULE]} if is_same else {}
+
+
+def record_in(folder: Path) -> Mapping[str, Any] | None:
     """None if there is no record. Without one, nothing says whose the samples are."""
     try:
         record = parse_json((folder / RECORD).read_bytes())

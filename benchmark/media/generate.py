@@ -6,7 +6,7 @@ The folder of one model and suite:
     manifest-K.jsonl    while rank K works: a line for each sample whose file is complete
     manifest.jsonl      all samples; written before the first is generated and after the last
     others.jsonl        samples that this run does not ask for: a run of fewer prompts does not lose the rest
-    generation.json     what made them: model, settings, prompt file
+    generation.json     what made them: model, settings, prompt file, and the timesteps that the network got
     earlier/            what other models of this name have left
 
 Scoring reads these files and nothing else. Generation is deterministic to the last bit. The other samples in a batch
@@ -21,7 +21,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from datetime import timedelta
 from functools import partial
 from inspect import signature
@@ -44,7 +44,7 @@ from pdmd.teachers.sources.model_files import pin_record
 from pdmd.teachers.sources.names import FUNCTION
 
 from ..suites import SEED_BLOCK, FirstFrame, Prompt, PromptSet, Suite, first_frames_record, prompts_record
-from .earlier import FILES, make_room, set_aside
+from .earlier import FILES, RECORD, SCHEDULE, make_room, recorded_schedule, set_aside
 from .manifest import Sample, is_file, line, read_manifest
 
 if TYPE_CHECKING:
@@ -205,9 +205,10 @@ def generate(
     wanted = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
     if shard.rank == 0:
         _adopt_earlier_samples(generation, out, wanted)
+        record = generation.record()
         if not any(sample.identity in wanted for sample in _listed_samples(out)):
-            make_room(out, generation.record())
-        write_text(out / "generation.json", json.dumps(generation.record(), indent=2) + "\n")
+            make_room(out, record)
+        _write_record(out, record | recorded_schedule(out, record))
         for half_written in (out / "media").glob(PART):
             half_written.unlink()
         old = _gather(out, wanted, lambda row: is_file(out, row.file) and digest(out / row.file) == row.sha256)
@@ -231,6 +232,8 @@ def generate(
     for batch in rank_batches:
         to_generate.append([wanted[key] for key in batch])
     for batch, videos in zip(rank_batches, generate_batches(generation, to_generate), strict=True):
+        if shard.rank == 0 and batch is rank_batches[0]:
+            record_schedule(generation, out, log)
         for key, video in zip(batch, videos, strict=True):
             if key not in samples:
                 samples[key] = _save(generation, out, *wanted[key], video, shard.rank)
@@ -241,6 +244,21 @@ def generate(
         if lost := [f"{prompt.id}-{seed}" for key, (prompt, seed) in wanted.items() if key not in samples]:
             raise UserError(f"{out} lacks sample {lost[0]}: the processes do not share one folder")
     return [samples[key] for key in wanted if key in samples]
+
+
+def record_schedule(generation: Generation, out: Path, log: Callable[[str], object]) -> None:
+    """After a model has made a batch: log what its network got, and add that to generation.json. Of a function, and of
+    a model of another class, it is not known."""
+    from pdmd.sample.schedule import Schedule  # imports torch
+
+    schedule = getattr(generation.model, "schedule", None)
+    if isinstance(schedule, Schedule):
+        log(f"sampled {generation.model.name} at {schedule}")
+        _write_record(out, generation.record() | {SCHEDULE: asdict(schedule)})
+
+
+def _write_record(out: Path, record: Mapping[str, Any]) -> None:
+    write_text(out / RECORD, json.dumps(record, indent=2) + "\n")
 
 
 def _save(generation: Generation, out: Path, prompt: Prompt, seed: int, video: np.ndarray, rank: int = 0) -> Sample:
@@ -288,7 +306,7 @@ def _look_alike(file: Path, other: Path) -> bool:
 
 def _check_same_model(generation: Generation, out: Path, rank: int) -> None:
     """Raises UserError unless this rank has the model that rank 0 has recorded. Rank 0 would reject its samples."""
-    record = out / "generation.json"
+    record = out / RECORD
     if not record.is_file():
         raise UserError(f"rank {rank} does not see {record}: the processes do not share one folder")
     recorded = parse_json(record.read_bytes())["model"]

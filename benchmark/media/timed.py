@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 from pdmd.io.progress import Update
 
 from ..speed import Speed
-from .generate import DEFAULT_COMPUTE, Generation, Shard, generate, generate_batches
+from .generate import DEFAULT_COMPUTE, Generation, Shard, generate, generate_batches, record_schedule
 
 if TYPE_CHECKING:
     import torch
@@ -67,6 +67,7 @@ def generate_and_time(
             if earlier and still_holds and earlier.seconds * earlier.batch_size > LONGEST_RETIMING_SECONDS:
                 return earlier
             next(generate_batches(generation, [first_batch]))
+            record_schedule(generation, out, log)
     speed = speed_of(model, stopwatch, generation.batch_size, first_sample)
     return speed if generation.batch_size == 1 else _with_unbatched(speed, generation, model)
 

@@ -17,8 +17,8 @@ if TYPE_CHECKING:  # folders of media need no torch
 
 @dataclass(eq=False)
 class Group:
-    """Models that share their networks, such as a sweep of steps. `load` makes them. `runs_user_code` says whether it
-    does, because what that code prints is never hidden."""
+    """Models that share their networks, such as a teacher and its untrained rows. `load` makes them.
+    `runs_user_code` says whether it does, because what that code prints is never hidden."""
 
     load: Callable[[], Sequence[Model]]
     runs_user_code: bool = False

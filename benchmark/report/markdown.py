@@ -185,6 +185,7 @@ def facts(result: Result) -> dict[str, str]:
     }
     return {
         "model": _plain(without_path(generation.get("model", {}))),
+        **({"its network got": _plain(generation["schedule"])} if "schedule" in generation else {}),
         **(sampled if result.has_prompts else {}),
         **({"computed on": _plain(generation["computed"])} if "computed" in generation else {}),
         "measured": f"{origin.get('created')} by {origin.get('command')}",

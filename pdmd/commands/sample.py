@@ -13,7 +13,17 @@ from pdmd.errors import UserError, check_number, visible, warn
 from pdmd.io.files import check_place, write_bytes
 from pdmd.io.markers import SAMPLE
 from pdmd.io.outputs import keeping_earlier
-from pdmd.teachers.sources.sampling import HEIGHT_HELP, LORA_HELP, SCHEDULER_HELP, STRENGTHS, WIDTH_HELP, check_sides
+from pdmd.teachers.sources.sampling import (
+    HEIGHT_HELP,
+    LORA_HELP,
+    SCHEDULER_HELP,
+    SHIFT_HELP,
+    STRENGTHS,
+    TIMESTEPS_HELP,
+    WIDTH_HELP,
+    check_sides,
+    spacing_options,
+)
 
 if TYPE_CHECKING:
     from pdmd.flow_model import FlowModel
@@ -52,6 +62,8 @@ def sample(
     lora: Annotated[list[str] | None, typer.Option(metavar="FILE", help=LORA_HELP)] = None,
     lora_strength: Annotated[float | None, typer.Option(help="The LoRA scale.  [1]")] = None,
     scheduler: Annotated[str | None, typer.Option(metavar="NAME", help=SCHEDULER_HELP)] = None,
+    shift: Annotated[float | None, typer.Option(help=SHIFT_HELP)] = None,
+    timesteps: Annotated[str | None, typer.Option(metavar="T,T,...", help=TIMESTEPS_HELP)] = None,
     device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu",
     dtype: Annotated[
         str | None, typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
@@ -73,11 +85,12 @@ def sample(
     check_sides(height, width)
     check_number("--steps", steps, 1, 1000)
     check_number("--guidance", guidance, 0, 1000)
+    spacing = spacing_options(shift, timesteps)
     for file in image or ():
         if not file.exists():
             raise UserError(f"--image {file} does not exist")
     module = _own_module(teacher)
-    source = find_trained(model, device, module=module)
+    source = find_trained(model, device, module=module).with_options(**spacing)
     source = source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt, scheduler=scheduler)
     source = source.with_options(height=height, width=width, lora=lora, lora_strength=lora_strength)
     unconditional = source.kind == UNCONDITIONAL
@@ -104,7 +117,7 @@ def sample(
     loaded = load_source(source, compute)
     if module and not module.has_pixels and not image:
         assert isinstance(loaded, Sampler)
-        print(visible(_write_array(loaded, prompt, seeds, frames, out or Path("sample.npy"))))
+        _report(loaded, _write_array(loaded, prompt, seeds, frames, out or Path("sample.npy")))
         return
     path = _output_path(loaded, prompt, image, frames, len(seeds), out)
     images = [_read_references(image)] * len(seeds) if image else None
@@ -118,11 +131,11 @@ def sample(
         from pdmd.sample.modes import plot_samples
 
         plot_samples(loaded, path)
-        print(visible(path))
+        _report(loaded, path)
         return
     if unconditional and len(seeds) > 1:
         _write_sheet(loaded, seeds, frames, path)
-        print(visible(path))
+        _report(loaded, path)
         return
     with progress_bars() as bars:
         if hasattr(loaded, "progress"):
@@ -137,6 +150,13 @@ def sample(
             write_png(file, pixels[0, 0])
         else:
             write_video(file, pixels[0], loaded.fps)
+    _report(loaded, path)
+
+
+def _report(model: Model, path: Path) -> None:
+    """Print what the model's network got, if that is known, and the path of the samples."""
+    if schedule := getattr(model, "schedule", None):
+        print(visible(f"sampled {model.name} at {schedule}"), file=sys.stderr)
     print(visible(path))
 
 

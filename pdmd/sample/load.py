@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -25,7 +24,8 @@ from pdmd.io.modes import ordinary_modes, restoring_bars, sampling_modes
 from pdmd.sample.foreign import function_model
 from pdmd.sample.resolve import resolve
 from pdmd.sample.samplers import Guided, Model, Student
-from pdmd.teachers import Compute, Teacher
+from pdmd.sample.schedule import missed_shift
+from pdmd.teachers import Compute
 from pdmd.teachers.family import student_identity
 from pdmd.teachers.interface import AS_PIPELINE, GUIDANCE_OFF
 from pdmd.teachers.load import load_student, load_teacher
@@ -131,7 +131,7 @@ def _load_guided(source: ModelSource, record: SamplingRecord, compute: Compute) 
     """A teacher with pdmd's Euler steps."""
     if record.timesteps:
         raise OptionError(f"{source.name} has timesteps, which the scheduler {EULER} does not take; remove either")
-    source = replace(source, overrides=record.overrides, layers=())
+    source = replace(source, overrides={**record.overrides, **record.options("shift")}, layers=())
     options = record.options("guidance", "negative_prompt")
     teacher = load_teacher(source, compute=compute, lora=record.lora, strength=record.lora_strength, **options)
     if options.get("guidance") in GUIDANCE_OFF or teacher.guidance == 0:
@@ -140,24 +140,23 @@ def _load_guided(source: ModelSource, record: SamplingRecord, compute: Compute) 
         teacher.resize(size)
     if record.boundaries and len(record.boundaries) == len(teacher.bounds):
         teacher.bounds = list(record.boundaries)
-    _warn_of_differences(source, record, teacher)
     model = Guided(teacher, record.steps, compute)
     model.resolved = record
+    _warn_of_differences(source, model)
     return model
 
 
-def _warn_of_differences(source: ModelSource, record: SamplingRecord, teacher: Teacher) -> None:
+def _warn_of_differences(source: ModelSource, model: Guided) -> None:
+    record, teacher = model.resolved, model.teacher
     for difference in teacher.differences():
         warn(difference)
     if record.noise and teacher.noise_order != AS_PIPELINE:
         warn(f"{source.name} takes pdmd's Euler steps, which start from other noise than its pipeline")
-    stated = None if source.teacher_of else record.shift
-    if stated and teacher.steps > 1 and not math.isclose(stated, teacher.shift, rel_tol=0.01):
+    shift = None if source.teacher_of else record.effective_shift
+    if shift and not model.follows_shift(shift):
+        difference = missed_shift(model.schedule.timesteps, model.steps, shift)
         advice = 'remove "call", or name a "scheduler"' if "call" in source.pipeline.settings else 'name a "scheduler"'
-        warn(
-            f"{source.name} states a shift of {stated:g}, but its pipeline's own loop spaces the steps like a shift "
-            f"of {teacher.shift:.3g}; for other noise levels, {advice} (docs/models.md)"
-        )
+        warn(f"{source.name} {difference} from its pipeline's own loop; {advice} (docs/models.md)")
 
 
 def _load_origin(source: ModelSource, student: ModelSource, compute: Compute) -> Guided:

@@ -8,15 +8,28 @@ from typing import Any
 from pdmd.errors import OptionError, UserError, warn
 from pdmd.teachers.interface import PIPELINE
 from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource
-from pdmd.teachers.sources.public_students import PublicStudent, needs_few_steps, recognised
-from pdmd.teachers.sources.sampling import EULER, LEVELS, SAMPLING_KEYS, Layer, Origin, lora_file, merged, split_keys
-from pdmd.teachers.sources.sampling_record import SamplingRecord, guides
+from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent, needs_few_steps, recognised
+from pdmd.teachers.sources.sampling import (
+    EULER,
+    LEVELS,
+    SAMPLING_KEYS,
+    SHIFT_OPTIONS,
+    Layer,
+    Origin,
+    lora_file,
+    merged,
+    short_name,
+    split_keys,
+)
+from pdmd.teachers.sources.sampling_record import SamplingRecord, Setting, guides, settings_in
 from pdmd.teachers.sources.student_header import Header, by_transformer, read_header
 
 #: Settings by their keys in a pdmd.json.
 Values = dict[str, Any]
 #: The arguments in `call` that state a setting too.
 IN_CALL = {"steps": ("num_inference_steps", *LEVELS), "guidance": ("guidance_scale", "true_cfg_scale")}
+#: A LoRA that is sampled without guidance in at most this many steps is taken for a few-step LoRA.
+FEW_STEPS = 8
 
 
 def resolve(source: ModelSource) -> SamplingRecord:
@@ -52,6 +65,9 @@ def resolve(source: ModelSource) -> SamplingRecord:
     settings = own_settings | overrides
     layers += [Layer(Origin.TRAINING if source.teacher_of else Origin.YOUR_FILE, source.overrides), *source.layers]
 
+    if settings.get("call") and "timesteps" in _typed_options(source):
+        settings["call"] = {name: value for name, value in settings["call"].items() if name not in LEVELS}
+
     # The sampler and the meaning of the arguments in `call` depend on the pipeline.
     kind, values = choice.class_of(source, public), settings | options
     sampler = choice.sampler_of(source, values, public)
@@ -60,7 +76,12 @@ def resolve(source: ModelSource) -> SamplingRecord:
     if kind and not model.student:
         values = choice.unpacked(kind, settings, options)
         layers = [choice.unpacked_layer(kind, layer) for layer in layers]
-    return _record({**values, **sampler.values, "pipeline_class": kind}, [sampler, *layers], options, overrides)
+    record = _record({**values, **sampler.values, "pipeline_class": kind}, [sampler, *layers], options, overrides)
+    if "shift" in options:
+        _check_shift(source, record, public)
+    if source.loras and not (public or headers or source.teacher_of or source.is_distilled):
+        _warn_of_base_schedule(source, record)
+    return record
 
 
 def _record(values: Values, layers: Sequence[Layer], options: Values, overrides: Values) -> SamplingRecord:
@@ -69,25 +90,59 @@ def _record(values: Values, layers: Sequence[Layer], options: Values, overrides:
         values.setdefault("sampler", scheduler)
         scheduler = None if scheduler == EULER else {"_class_name": scheduler}
     values |= {key: values.get(key) or None for key in ("steps", "timesteps")}  # 0 and [] stand for the default
-    return SamplingRecord(**values, scheduler=scheduler, layers=layers, overrides=overrides, option_names=set(options))
+    stated: list[Setting] = []
+    for layer in layers:
+        stated += settings_in(layer)
+    return SamplingRecord(**values, scheduler=scheduler, stated=stated, overrides=overrides, option_names=set(options))
+
+
+def _typed_options(source: ModelSource) -> Values:
+    """The options of the command, without the keys of a pdmd.json that count as options."""
+    return merged([layer for layer in source.layers if layer.origin == Origin.OPTIONS])
 
 
 def _check_options(source: ModelSource) -> None:
     name, options = source.name, source.options
-    of_pipelines = " or ".join(key for key in SAMPLING_KEYS if key in options)
+    of_pipelines = " or ".join(key for key in ("shift", *SAMPLING_KEYS) if key in options)
     is_student = source.student and not source.teacher_of
     if options.get("steps", 1) < 1:
         raise OptionError(f"{options['steps']} steps: sampling takes at least one")
-    if is_student and options.keys() - {*SIZE_KEYS, *SAMPLING_KEYS}:
-        raise OptionError(f"{name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
     if is_student and of_pipelines:
         raise OptionError(f"{name} is a student, which takes no {of_pipelines}")
+    if is_student and options.keys() - SIZE_KEYS:
+        raise OptionError(f"{name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
     if source.kind != PIPELINE and of_pipelines:
         raise OptionError(f"{name} is not a pipeline, and takes no {of_pipelines}")
     if "lora_strength" in options and not source.loras:
         raise OptionError(f"{name} has a LoRA strength, but no LoRA; name one, or leave out the strength")
     if isinstance(options.get("scheduler"), dict) and not isinstance(options["scheduler"].get("_class_name"), str):
         raise UserError('the scheduler lacks its name; write {"_class_name": "LCMScheduler"} with its options')
+
+
+def _check_shift(source: ModelSource, record: SamplingRecord, public: PublicStudent | None) -> None:
+    """Raises UserError if the option --shift would have no effect."""
+    if source.pipeline.predicts_noise:
+        raise OptionError(f"{source.name} is not a flow model, so it has no time shift; leave out --shift")
+    if record.effective_shift != record.shift or (public is FASTWAN and not record.scheduler):
+        raise OptionError(f"{source.name} has its own timesteps, which --shift does not change; use --timesteps")
+
+
+def _warn_of_base_schedule(source: ModelSource, record: SamplingRecord) -> None:
+    """Warn if an unknown LoRA seems to be made for few steps, and nobody has said at which timesteps."""
+    is_unguided = record.guidance is not None and not guides(record.guidance)
+    takes_few_steps = is_unguided and record.steps is not None and record.steps <= FEW_STEPS
+    named_so = list(filter(needs_few_steps, source.loras))
+    if not (named_so or takes_few_steps) or record.steps == 1 or record.timesteps or record.sigmas:
+        return
+    if source.pipeline.predicts_noise:
+        is_stated, advice = bool(record.scheduler), "--scheduler or --timesteps"
+    else:
+        in_scheduler = (record.scheduler or {}).keys() & SHIFT_OPTIONS
+        is_stated = "shift" in source.options or _states(source, "shift") or bool(in_scheduler)
+        advice = "--shift or --timesteps"
+    if not is_stated:
+        lora = short_name((named_so or source.loras)[0])
+        warn(f"{lora} seems to be a few-step LoRA, but gets the timesteps of its base; give its own {advice}")
 
 
 def _as_trained(grid: Sequence[float], origin: str) -> Layer:

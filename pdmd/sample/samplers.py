@@ -19,6 +19,7 @@ from pdmd.io.checksums import json_sha256
 from pdmd.io.modes import ordinary_modes, sampling_modes
 from pdmd.io.progress import Update
 from pdmd.regression import SHRINK, along_path, predict_and_correct
+from pdmd.sample.schedule import TRAINING_TIMESTEPS, Schedule, follows_shift
 from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, References, Teacher
 from pdmd.teachers.families.module import ModuleTeacher
@@ -117,6 +118,17 @@ class Sampler(ABC):
     @abstractmethod
     def network_calls(self) -> int:
         """How many network calls one sample takes."""
+
+    @property
+    @abstractmethod
+    def noise_levels(self) -> Sequence[float]:
+        """The noise level at which each step starts."""
+
+    @property
+    def schedule(self) -> Schedule:
+        """The timesteps and the guidance that its networks get."""
+        timesteps = self.teacher.timesteps_at(torch.tensor(self.noise_levels, dtype=torch.float32, device="cpu"))
+        return Schedule.of(timesteps.tolist(), self.network_calls, self.teacher.experts)
 
     def short_flow(self, x: Tensor, cond: Cond) -> Tensor:
         """Latents (n, ...) from noise x (n, ...), with no more steps than a warm-up needs."""
@@ -243,11 +255,24 @@ class Guided(Sampler):
         stated = {key: value for key, value in stated.items() if value}
         return weights | sampler | self.compute.stated_with(weights) | stated
 
-    def with_steps(self, steps: int) -> Guided:
-        """The teacher with another number of Euler steps, on the same networks."""
-        model = Guided(self.teacher, steps, self.compute)
-        model.resolved = self.resolved.with_steps(steps)
-        return model
+    @property
+    def sampling(self) -> str:
+        """The line leaves out a shift that does not describe the noise levels, as under a scheduler that stretches
+        them."""
+        shift = self.resolved.shift or self.teacher.shift
+        return in_words(replace(self.record, shift=shift if self.follows_shift(shift) else None))
+
+    @property
+    def noise_levels(self) -> Sequence[float]:
+        with sampling_modes():  # as in `network_calls`
+            return self._grid(self.steps)[:-1]
+
+    def follows_shift(self, shift: float) -> bool:
+        """Whether its noise levels are those of this time shift."""
+        return follows_shift([TRAINING_TIMESTEPS * t for t in self.noise_levels], self.steps, shift)
+
+    def _grid(self, steps: int) -> Sequence[float]:
+        return self._student_grid(steps) or self.teacher.grid(steps)
 
     def _student_grid(self, steps: int) -> Sequence[float] | None:
         """The noise levels of the student whose LoRA is merged into the teacher, if it has this many steps."""
@@ -260,7 +285,7 @@ class Guided(Sampler):
         return self._euler_steps(x, cond, min(WARM_UP_STEPS, self.steps))
 
     def _euler_steps(self, z: Tensor, cond: Cond, steps: int, progress: Update | None = None) -> Tensor:
-        grid = self._student_grid(steps) or self.teacher.grid(steps)
+        grid = self._grid(steps)
         return guided_flow(self.teacher, self.teacher.from_noise(z, grid[0]), cond, grid, True, progress)
 
     @property
@@ -282,6 +307,12 @@ class PredictorCorrector(Guided):
     @property
     def identity(self) -> dict[str, Any]:
         return super().identity | {"shrink": self.shrink}
+
+    @property
+    def noise_levels(self) -> Sequence[float]:
+        if self.shrink is None:
+            return super().noise_levels
+        return [(1 - step / self.steps) ** self.shrink for step in range(self.steps)]
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         if self.shrink is None:
@@ -355,6 +386,10 @@ class Student(Sampler):
     @property
     def network_calls(self) -> int:
         return len(self.expert_of_step)
+
+    @property
+    def noise_levels(self) -> Sequence[float]:
+        return self.grid[:-1]
 
 
 def unread_text(model: Model, prompts: Sequence[tuple[str, str]]) -> list[str]:

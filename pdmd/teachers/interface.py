@@ -266,6 +266,10 @@ class Teacher(protocol.Teacher, Protocol):
     def grid(self, steps: int) -> tuple[float, ...]:
         """The family's own noise levels for this many steps: 1 >= t_0 > ... > t_N = 0."""
 
+    def timesteps_at(self, t: Tensor) -> Tensor:
+        """The timesteps (n,) that stand for the noise levels t (n,) in this model."""
+        return 1000 * t
+
     def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
         """The noise levels of a student's steps: those that its method wants, unless the teacher's pipeline can sample
         only at others."""

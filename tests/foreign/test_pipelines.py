@@ -155,7 +155,9 @@ def test_a_call_that_changes_the_stated_shift_is_named(wan, tmp_path, capsys):
     assert "own loop" not in capsys.readouterr().err
     with_call = write_settings(tmp_path / "with-call", **settings, call={"max_sequence_length": 16})
     assert load_model(str(with_call)).identity["shift"] == pytest.approx(3.36, abs=0.01)
-    assert "like a shift of 3.36" in " ".join(capsys.readouterr().err.split())
+    assert "a shift of 5, which means the timesteps 1000 937.5 833.3 625, but" in " ".join(
+        capsys.readouterr().err.split()
+    )
 
 
 def test_another_scheduler_keeps_a_flows_time_shift(wan, tmp_path):
@@ -174,7 +176,7 @@ def test_another_scheduler_keeps_a_flows_time_shift(wan, tmp_path):
 def test_sigmas_reach_the_scheduler_of_a_pipeline_that_takes_none(wan, tmp_path):
     model = load_model(str(write_settings(tmp_path / "fixed", base=str(wan), steps=2, call={"sigmas": [1.0, 0.5]})))
     model.generate([PROMPT], [0])
-    assert model.pipeline.scheduler.timesteps.tolist() == [1000, 750]  # its shift is 3
+    assert model.pipeline.scheduler.timesteps.tolist() == [1000, 500]  # its own shift of 3 does not move them
 
 
 def test_a_seed_fixes_the_noise_of_a_scheduler_that_gets_no_generator(wan):

@@ -29,7 +29,9 @@ class FastWanScheduler(FlowMatchEulerDiscreteScheduler):
 
     def set_timesteps(self, num_inference_steps: int | None = None, device: Any = None, timesteps: Any = None) -> None:
         if timesteps is None and num_inference_steps != len(TIMESTEPS):
-            raise ValueError(f"FastWan takes {len(TIMESTEPS)} steps; for others, state its timesteps in a pdmd.json")
+            raise ValueError(
+                f"FastWan takes {len(TIMESTEPS)} steps, not {num_inference_steps}; give others as --timesteps"
+            )
         timesteps = timesteps or TIMESTEPS
         table = FlowMatchEulerDiscreteScheduler(shift=TABLE_SHIFT)
         levels = [table.sigmas[(table.timesteps - t).abs().argmin()].item() for t in timesteps]

@@ -1,22 +1,29 @@
-"""Counts and times the network calls of a pipeline that pdmd does not look into."""
+"""Counts and times the network calls of a pipeline that pdmd does not look into, and notes their timesteps."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from functools import wraps
+from inspect import signature
 from typing import Any
 
+import torch
 from torch import Tensor, nn
 
+from pdmd.sample.foreign.schedulers import subclass_with
+from pdmd.sample.schedule import Schedule
 from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, WHOLE_SAMPLE, Moment, Stopwatch
 
 
 class Meter:
-    """Watches the denoisers while one sample is made. What comes before their first call counts as the text encoder,
-    and what follows their last call as the decoder."""
+    """Watches the denoisers and the scheduler while one sample is made. What comes before the first call of a denoiser
+    counts as the text encoder, and what follows the last call as the decoder."""
 
-    def __init__(self, denoisers: Sequence[nn.Module], stopwatch: Stopwatch | None) -> None:
-        self.denoisers, self.stopwatch = denoisers, stopwatch
+    def __init__(self, denoisers: Sequence[nn.Module], scheduler: Any, stopwatch: Stopwatch | None) -> None:
+        self.denoisers, self.scheduler, self.stopwatch = denoisers, scheduler, stopwatch
+        #: The timestep of each of the scheduler's steps. They stay tensors, because reading one waits for the GPU.
+        self.timesteps: list[Any] = []
         #: The latents that went through a denoiser. A guided step has two, in one batch or in two.
         self.calls = 0
         self.first_call: Moment | None = None
@@ -26,6 +33,7 @@ class Meter:
     def one_sample(self) -> Iterator[None]:
         start = self._now()
         with ExitStack() as hooks:
+            hooks.enter_context(self._noting_timesteps())
             for net in self.denoisers:
                 hooks.enter_context(net.register_forward_pre_hook(self._before_call, with_kwargs=True))
                 hooks.enter_context(net.register_forward_hook(self._after_call))
@@ -39,6 +47,36 @@ class Meter:
         self.stopwatch.add(TEXT_ENCODER, start, self.first_call, 1)
         self.stopwatch.add(DENOISING, self.first_call, self.last_call, 1)
         self.stopwatch.add(DECODER, self.last_call, end, 1)
+
+    @property
+    def schedule(self) -> Schedule | None:
+        """That of the finished sample; None if the pipeline has no denoiser, or steps without a scheduler."""
+        if not (self.calls and self.timesteps):
+            return None
+        timesteps = [float(torch.as_tensor(t, device="cpu").max()) for t in self.timesteps]
+        return Schedule.of(timesteps, self.calls, self.denoisers)
+
+    @contextmanager
+    def _noting_timesteps(self) -> Iterator[None]:
+        """A scheduler's own list may have timesteps that the pipeline skips, so its steps are watched."""
+        kind = type(self.scheduler)
+        if not hasattr(kind, "step"):
+            yield
+            return
+        step_signature = signature(kind.step)
+
+        @wraps(kind.step)
+        def step(scheduler: Any, *args: Any, **kwargs: Any) -> Any:
+            timestep = step_signature.bind(scheduler, *args, **kwargs).arguments.get("timestep")
+            if scheduler is self.scheduler and timestep is not None:  # a copy of it may step the sound
+                self.timesteps.append(timestep)
+            return kind.step(scheduler, *args, **kwargs)
+
+        self.scheduler.__class__ = subclass_with(kind, step)
+        try:
+            yield
+        finally:
+            self.scheduler.__class__ = kind
 
     def _now(self) -> Moment | None:
         return self.stopwatch.now() if self.stopwatch else None

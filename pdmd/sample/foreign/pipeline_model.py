@@ -20,7 +20,9 @@ from pdmd.io.modes import sampling_modes
 from pdmd.io.progress import Update
 from pdmd.media.pixels import as_pixels
 from pdmd.sample.foreign import modular
+from pdmd.sample.foreign.differences import differences
 from pdmd.sample.foreign.fastwan import FastWanScheduler
+from pdmd.sample.foreign.levels import check_steps, moves_levels, passes_levels, with_levels
 from pdmd.sample.foreign.loading import (
     convert_for_autoencoder,
     fill_modular_pipeline,
@@ -30,7 +32,8 @@ from pdmd.sample.foreign.loading import (
 )
 from pdmd.sample.foreign.meter import Meter
 from pdmd.sample.foreign.noise import noise_order, starting_from
-from pdmd.sample.foreign.schedulers import chosen_scheduler, fix_levels, scheduler_class
+from pdmd.sample.foreign.schedulers import chosen_scheduler, is_flow, scheduler_class
+from pdmd.sample.schedule import Schedule
 from pdmd.sample.stopwatch import Stopwatch
 from pdmd.teachers import Compute, References, check_device
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT
@@ -54,6 +57,9 @@ DENOISER = re.compile(r"(.+_)?(unet|transformer)(_\d)?")
 GLOBAL_SEED_MASK = 0x5EED_5EED
 #: The steps that SANA-Sprint's default `intermediate_timesteps` is for.
 SPRINT_STEPS = 2
+#: Up to version 0.9.0, a flow's scheduler shifted stated timesteps and sigmas. Where that moved them, the identity now
+#: has this entry, so that the old samples are not reused.
+UNSHIFTED = {"levels": "as stated"}
 #: The fields of a record that a pipeline has defaults for.
 SETTINGS = tuple(field.name for field in fields(Settings) if field.name != "base")
 
@@ -64,6 +70,7 @@ class PipelineModel:
 
     weights        what identifies its weights and its scheduler's options
     network_calls  those of the last sample; None before it, and if the pipeline has no U-Net or transformer
+    schedule       that of the last sample; None likewise, and if the pipeline has no scheduler
     """
 
     pipeline: Any
@@ -73,6 +80,7 @@ class PipelineModel:
     compute: Compute
     weights: Mapping[str, Any]
     network_calls: int | None = None
+    schedule: Schedule | None = None
     progress: Update | None = None
     stopwatch: Stopwatch | None = None
     #: In a batch, a sample's noise could depend on the other samples.
@@ -92,10 +100,6 @@ class PipelineModel:
             if len(levels) != settings.steps:
                 problem = f"{self.name} has {len(levels)} {name}, but takes {settings.steps} steps"
                 raise OptionError(f"{problem}; remove either")
-
-    def with_steps(self, steps: int) -> PipelineModel:
-        """The model with another number of steps, on the same networks."""
-        return replace(self, record=self.record.with_steps(steps))
 
     @property
     def identity(self) -> dict[str, Any]:
@@ -151,7 +155,7 @@ class PipelineModel:
         prompts, seeds, frames, images = as_request(prompts, seeds, frames, images)
         samples = []
         for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
-            with during("sampling"):
+            with during("sampling"), self._metered(stopwatch=None):
                 samples.append(self._call(prompt, seed, frames, images[i] if images else None, "latent"))
         return torch.cat(samples)
 
@@ -162,22 +166,30 @@ class PipelineModel:
         with during("sampling"):
             while True:
                 try:
-                    return self._metered(prompt, seed, frames, images, stopwatch)
+                    with self._metered(stopwatch):
+                        return self._pixels(prompt, seed, frames, images)
                 except MemoryError as error:
                     failure = MemoryError(first_line(error.__cause__ or error))  # a traceback keeps the tensors alive
                 if not save_memory(self.pipeline, self.device, self.name):
                     raise failure
 
-    def _metered(
-        self, prompt: str, seed: int, frames: int | None, images: References | None, stopwatch: Stopwatch | None
-    ) -> np.ndarray:
-        meter = Meter(denoisers(self.pipeline), stopwatch)
+    def _pixels(self, prompt: str, seed: int, frames: int | None, images: References | None) -> np.ndarray:
+        output = self._call(prompt, seed, frames, images, "np")
+        with explained(f"{self.name}, with seed {seed}"):
+            return as_pixels(output)
+
+    @contextmanager
+    def _metered(self, stopwatch: Stopwatch | None) -> Iterator[None]:
+        """Watch the sample that is made in this block. The first one warns of settings that were not followed."""
+        scheduler = getattr(self.pipeline, "scheduler", None)
+        meter = Meter(denoisers(self.pipeline), scheduler, stopwatch)
         with meter.one_sample():
-            output = self._call(prompt, seed, frames, images, "np")
-            with explained(f"{self.name}, with seed {seed}"):
-                pixels = as_pixels(output)
-        self.network_calls = meter.calls or None
-        return pixels
+            yield
+        is_first = self.schedule is None
+        self.network_calls, self.schedule = meter.calls or None, meter.schedule
+        if is_first and self.schedule:
+            for difference in differences(self.record, self.schedule, is_flow(scheduler)):
+                warn(f"{self.name} {difference}")
 
     def _call(self, prompt: str, seed: int, frames: int | None, images: References | None, output_type: str) -> Any:
         """The first of the pipeline's outputs for one sample."""
@@ -192,6 +204,8 @@ class PipelineModel:
             optional["callback_on_step_end"] = self._report_step
         call = {name: value for name, value in optional.items() if name in parameters}
         call |= self._arguments(frames) | {"prompt": prompt + (self.record.prompt_suffix or "")}
+        if self.levels and not passes_levels(self.pipeline, self.levels):  # its scheduler has them
+            call = {name: value for name, value in call.items() if name not in LEVELS}
         if images is not None:
             call["image"] = self._as_pil(images)
         with (
@@ -280,7 +294,7 @@ def load_pipeline_model(source: ModelSource, stated: SamplingRecord, compute: Co
 
     if stated.sampler == FastWanScheduler.__name__:
         settings, pipeline.scheduler = replace(settings, shift=0.0), FastWanScheduler()
-    _set_scheduler(pipeline, name, stated, settings.shift)
+    identity |= _set_scheduler(pipeline, name, stated, settings)
     settings = _set_guidance(pipeline, name, stated, settings)
     pipeline.set_progress_bar_config(disable=True)
     move_to(pipeline, torch.device(compute.device), name)
@@ -306,19 +320,23 @@ def _check_arguments(kind: Any, name: str, stated: SamplingRecord) -> None:
         scheduler_class(stated.scheduler)
 
 
-def _set_scheduler(pipeline: Any, name: str, stated: SamplingRecord, shift: float) -> None:
+def _set_scheduler(pipeline: Any, name: str, stated: SamplingRecord, settings: Settings) -> dict[str, str]:
+    """Give a pipeline its scheduler, and return what that adds to its identity. Raises UserError if the scheduler
+    cannot follow the settings."""
     levels = stated.values(*LEVELS)
-    if not (stated.scheduler or shift or levels):
-        return
     if not _has_scheduler(pipeline):
-        raise OptionError(f"{name} has no scheduler to change; remove scheduler, shift and timesteps")
+        if stated.scheduler or settings.shift or levels:
+            raise OptionError(f"{name} has no scheduler to change; remove scheduler, shift and timesteps")
+        return {}
     try:
         with explained("its scheduler cannot be made"), without_logged_warnings():  # about options of its own scheduler
-            pipeline.scheduler = chosen_scheduler(pipeline.scheduler, stated.scheduler, shift)
-        if levels.keys() - call_parameters(type(pipeline)).keys():
-            fix_levels(pipeline.scheduler, levels)
+            chosen = pipeline.scheduler = chosen_scheduler(pipeline.scheduler, stated.scheduler, settings.shift)
+            if levels:
+                pipeline.scheduler = with_levels(pipeline, levels)
+        check_steps(pipeline, settings.steps, levels)
     except UserError as error:
-        raise UserError(f"{name}: {error}") from error
+        raise type(error)(f"{name}: {error}") from error
+    return UNSHIFTED if levels and moves_levels(chosen, pipeline.scheduler, levels) else {}
 
 
 def _set_guidance(pipeline: Any, name: str, stated: SamplingRecord, settings: Settings) -> Settings:

@@ -1,16 +1,15 @@
-"""Gives a pipeline another scheduler, another time shift, or fixed timesteps."""
+"""Gives a pipeline another scheduler, or another time shift."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from functools import wraps
+from collections.abc import Callable, Mapping
 from inspect import signature
 from typing import Any
 
 import diffusers
 
 from pdmd.errors import OptionError, UserError, suggest
-from pdmd.teachers.sources.sampling import EULER, LEVELS
+from pdmd.teachers.sources.sampling import EULER
 
 
 def scheduler_class(stated: Mapping[str, Any]) -> Any:
@@ -52,20 +51,14 @@ def chosen_scheduler(own: Any, stated: Mapping[str, Any] | None, shift: float) -
     return kind.from_config(own.config, **options | _options(stated or {}))
 
 
-def fix_levels(scheduler: Any, levels: Mapping[str, Any]) -> None:
-    """Make a scheduler take these `timesteps` or `sigmas`, for a pipeline that does not pass them on. Raises UserError
-    if the scheduler does not take them either."""
-    set_timesteps = scheduler.set_timesteps
-    for name in levels:
-        if name not in signature(set_timesteps).parameters:
-            raise OptionError(f"{type(scheduler).__name__} takes no {name}; remove them, or choose another scheduler")
+def subclass_with(kind: type, method: Callable[..., Any]) -> type:
+    """A scheduler's class with one method replaced, under the same name. A method that is set on the scheduler itself
+    would also serve its copies, which some pipelines make."""
+    return type(kind.__name__, (kind,), {method.__name__: method, "__module__": kind.__module__})
 
-    @wraps(set_timesteps)
-    def set_fixed_timesteps(num_inference_steps: int | None = None, *args: Any, **kwargs: Any) -> None:
-        others = {name: value for name, value in kwargs.items() if name not in LEVELS}
-        set_timesteps(None, *args, **others, **levels)
 
-    scheduler.set_timesteps = set_fixed_timesteps
+def is_flow(scheduler: Any) -> bool:
+    return scheduler is not None and _flow_shift(scheduler) is not None
 
 
 def is_plain_euler(config: Mapping[str, Any]) -> bool:
@@ -80,7 +73,7 @@ def _options(stated: Mapping[str, Any]) -> dict[str, Any]:
 
 def _flow_shift(scheduler: Any) -> float | None:
     """A flow's time shift; None for another kind of model. A configuration may carry keys that its class ignores."""
-    parameters, config = signature(type(scheduler)).parameters, scheduler.config
+    parameters, config = signature(type(scheduler)).parameters, getattr(scheduler, "config", {})
     if "use_flow_sigmas" in parameters:
         return float(config["flow_shift"]) if config["use_flow_sigmas"] else None
     return float(config["shift"]) if "shift" in parameters else None

@@ -97,6 +97,9 @@ class Ddpm(Teacher):
     def grid(self, steps: int) -> tuple[float, ...]:
         return time_grid(steps, self.shift)
 
+    def timesteps_at(self, t: Tensor) -> Tensor:
+        return self.schedule.timesteps(t)
+
     def from_noise(self, z: Tensor, t: float) -> Tensor:
         return radius(t) * z
 

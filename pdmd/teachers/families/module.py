@@ -174,6 +174,9 @@ class ModuleTeacher(Teacher):
     def grid(self, steps: int) -> tuple[float, ...]:
         return time_grid(steps, self.shift)
 
+    def timesteps_at(self, t: Tensor) -> Tensor:
+        return self.caller.schedule.timesteps(t) if self.caller.schedule else t
+
     def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
         return self.caller.schedule.student_grid(wanted) if self.caller.schedule else tuple(wanted)
 

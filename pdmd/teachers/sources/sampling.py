@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from itertools import pairwise
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -18,6 +19,14 @@ from pdmd.io.strict import Range
 EULER = "euler"
 #: The arguments of a scheduler's `set_timesteps` that fix its noise levels.
 LEVELS = ("timesteps", "sigmas")
+#: The options of a flow's scheduler that hold its time shift.
+SHIFT_OPTIONS = ("shift", "flow_shift")
+#: The options with which a flow's scheduler moves the noise levels that it is given, each with the value that does not.
+SPACING_OPTIONS = {
+    **dict.fromkeys(SHIFT_OPTIONS, 1.0),
+    **dict.fromkeys(["use_dynamic_shifting", "use_karras_sigmas", "use_exponential_sigmas", "use_beta_sigmas"], False),
+    "shift_terminal": None,
+}
 SAMPLING_KEYS = ("lora", "lora_strength", "scheduler", "timesteps", "prompt_suffix", "noise")
 #: A LoRA on the hub: owner/name or owner/name@revision, and then a file in it.
 HUB_LORA = re.compile(rf"({hub.WORD}/{hub.WORD}(?:@{hub.WORD})?)(?:/(.+\.safetensors))?", re.ASCII)
@@ -32,10 +41,14 @@ Strength = float | Sequence[float]
 IN_HUB_CACHE = re.compile(r"models--([^/]+?)--([^/]+)/snapshots/[^/]+")
 #: The most pixels on a side of a sample.
 MAX_SIDE = 16384
+#: The limits of --shift and of --timesteps.
+MIN_SHIFT, MAX_SHIFT, MAX_TIMESTEP = 0.01, 100, 1000
 #: The help of the options that `pdmd sample` and `pdmd bench` share.
 HEIGHT_HELP, WIDTH_HELP = (f"The samples' {side} in pixels.  [the model's own]" for side in ("height", "width"))
 LORA_HELP = "A LoRA to merge into the pipeline: a file, or owner/name/FILE on the hub; repeatable."
 SCHEDULER_HELP = f"A scheduler of diffusers, or {EULER} for the steps of pdmd's training.  [the pipeline's own]"
+SHIFT_HELP = "A flow's time shift. Without --scheduler, it takes Euler steps.  [the model's own]"
+TIMESTEPS_HELP = "A pipeline's timesteps, one for each step, such as 999,749,499,249.  [the scheduler's]"
 
 
 class Origin(StrEnum):
@@ -70,6 +83,25 @@ def check_sides(height: int | None, width: int | None) -> None:
     """Raises UserError if the options --height and --width are out of range."""
     check_number("--height", height, 1, MAX_SIDE)
     check_number("--width", width, 1, MAX_SIDE)
+
+
+def spacing_options(shift: float | None, timesteps: str | None) -> dict[str, Any]:
+    """The settings that the options --shift and --timesteps state. Raises UserError if one is out of range, or if both
+    are given."""
+    check_number("--shift", shift, MIN_SHIFT, MAX_SHIFT)
+    if timesteps is None:
+        return {} if shift is None else {"shift": shift}
+    if shift is not None:
+        raise UserError("--timesteps are used as they are, so --shift would have no effect; leave out either")
+    problem = f"--timesteps {timesteps}: give falling numbers from {MAX_TIMESTEP} to 0, such as 999,749,499,249"
+    try:  # an integer stays one, as in a pdmd.json
+        numbers = [int(word) if word.isdigit() else float(word) for word in timesteps.replace(",", " ").split()]
+    except ValueError:
+        raise UserError(problem) from None
+    is_falling = all(t > following for t, following in pairwise(numbers))
+    if not (numbers and is_falling and numbers[0] <= MAX_TIMESTEP and numbers[-1] >= 0):
+        raise UserError(problem)
+    return {"timesteps": numbers, "steps": len(numbers)}
 
 
 def split_keys(keys: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:

@@ -3,11 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
 from pdmd.teachers.interface import GUIDANCE_OFF, Guidance
-from pdmd.teachers.sources.sampling import Layer, Origin, Strength, merged, short_name
+from pdmd.teachers.sources.sampling import SHIFT_OPTIONS, SPACING_OPTIONS, Layer, Origin, Strength, short_name
+
+#: The settings that are printed, in their order. A scheduler's options and a call's arguments are settings each.
+PRINTED = (
+    *("sampler", "scheduler", "steps", "guidance", "shift", "grid", "timesteps", "sigmas", "height", "width"),
+    *("negative_prompt", "prompt_suffix", "noise", "lora", "lora_strength", "call"),
+)
+
+
+@dataclass(frozen=True)
+class Setting:
+    """A value with its origin. Two settings are equal if they have the same effect, whoever stated them. For an option
+    of the `scheduler` and an argument of the `call`, the value is its name and its value."""
+
+    key: str
+    value: Any
+    origin: str = field(default=Origin.DEFAULT, compare=False)
 
 
 @dataclass(frozen=True)
@@ -37,8 +53,8 @@ class SamplingRecord:
     domain: str | None = None
     image: bool | None = None
     call: Mapping[str, Any] | None = None  # the pipeline's arguments that have no field above
-    #: The origins: what each source has stated, the strongest last.
-    layers: Sequence[Layer] = ()
+    #: What any source has stated, whether or not it is used, with the strongest source last.
+    stated: Sequence[Setting] = ()
     #: A teacher's identity stores these two separately: what replaces its own pdmd.json, and the fields set on top.
     overrides: Mapping[str, Any] = field(default_factory=dict)
     option_names: Collection[str] = ()
@@ -50,63 +66,114 @@ class SamplingRecord:
     def options(self, *names: str) -> dict[str, Any]:
         return self.values(*(name for name in names if name in self.option_names))
 
-    def with_steps(self, steps: int) -> SamplingRecord:
-        """The record of another row in a sweep of steps."""
-        options = merged([layer for layer in self.layers if layer.origin == Origin.OPTIONS]) | {"steps": steps}
-        others = [layer for layer in self.layers if layer.origin != Origin.OPTIONS]
-        return replace(self, steps=steps, layers=[*others, Layer(Origin.OPTIONS, options)])
+    @property
+    def effective_shift(self) -> float | None:
+        """The time shift that spaces the steps: the scheduler's option, or else `shift`. None with stated levels."""
+        if self.grid or self.timesteps or self.sigmas:
+            return None
+        options = self.scheduler or {}
+        return next((options[name] for name in SHIFT_OPTIONS if name in options), self.shift)
+
+    @property
+    def used(self) -> list[Setting]:
+        """The settings that take effect, each with the strongest source that states its value."""
+        values = vars(self).copy()
+        if self.shift != self.effective_shift:
+            del values["shift"]
+        if self.scheduler and (self.timesteps or self.sigmas):
+            values["scheduler"] = {name: x for name, x in self.scheduler.items() if name not in SPACING_OPTIONS}
+        if not guides(self.guidance or 1):
+            del values["negative_prompt"]
+        used = []
+        for setting in settings_in(Layer(Origin.DEFAULT, values)):
+            sources = [stated for stated in self.stated if stated == setting]
+            used.append(sources[-1] if sources else setting)
+        return used
+
+    @property
+    def overridden(self) -> list[Setting]:
+        """The stated settings that take no effect. A value that several sources state has the strongest of them."""
+        used = self.used
+        overridden: list[Setting] = []
+        for setting in self.stated:
+            if setting in overridden:
+                overridden[overridden.index(setting)] = setting
+            elif setting not in used:
+                overridden.append(setting)
+        return overridden
+
+
+def settings_in(layer: Layer) -> list[Setting]:
+    """The PRINTED settings of one source. Values with the same effect become the same value."""
+    values = dict(layer.values)
+    scheduler = values.get("scheduler") or {}
+    if isinstance(scheduler, str):
+        scheduler = {"_class_name": scheduler}
+    values["sampler"] = values.get("sampler") or scheduler.get("_class_name")
+    if values.get("guidance") is not None:
+        values["guidance"] = _each(values["guidance"]) if guides(values["guidance"]) else [1.0]
+    if values.get("lora_strength") == 1:
+        del values["lora_strength"]
+    for key in "grid", "timesteps", "sigmas", "lora_strength":
+        if values.get(key) is not None:
+            values[key] = _each(values[key])
+    several = {
+        "scheduler": [(name, value) for name, value in scheduler.items() if not name.startswith("_")],
+        "lora": values.get("lora", ()),
+        "call": (values.get("call") or {}).items(),
+    }
+    settings = []
+    for key in PRINTED:
+        if key in several:
+            settings += [Setting(key, value, layer.origin) for value in several[key]]
+        elif values.get(key):
+            settings.append(Setting(key, values[key], layer.origin))
+    return settings
 
 
 def in_words(record: SamplingRecord) -> str:
     """Such as "Euler, 2 steps (your options); no guidance (default). Overridden: 4 steps (the LoRA's name)"."""
-    used = record if guides(record.guidance or 1) else replace(record, negative_prompt=None)
-    origins = dict.fromkeys(_phrases(vars(used)), str(Origin.DEFAULT))
-    overridden: dict[str, str] = {}
-    for layer in record.layers:
-        for phrase in _phrases(layer.values):
-            (origins if phrase in origins else overridden)[phrase] = layer.origin
-    return _by_origin(origins) + (f". Overridden: {_by_origin(overridden)}" if overridden else "")
+    overridden = record.overridden
+    return _by_origin(record.used) + (f". Overridden: {_by_origin(overridden)}" if overridden else "")
 
 
-def _by_origin(origins: Mapping[str, str]) -> str:
-    """The phrases, grouped by their origins. A long phrase, such as a negative prompt, loses its middle."""
+def _by_origin(settings: Sequence[Setting]) -> str:
+    """The settings in words, grouped by their origins. A long phrase, such as a negative prompt, loses its middle."""
     groups: dict[str, list[str]] = {}
-    for phrase, origin in origins.items():
-        groups.setdefault(origin, []).append(f"{phrase[:40]}...{phrase[-15:]}" if len(phrase) > 60 else phrase)
-    return "; ".join(f"{', '.join(phrases)} ({origin})" for origin, phrases in groups.items())
+    for setting in settings:
+        phrase = _phrase(setting)
+        groups.setdefault(setting.origin, []).append(f"{phrase[:40]}...{phrase[-15:]}" if len(phrase) > 60 else phrase)
+    # The files of a LoRA for two experts have one name.
+    return "; ".join(f"{', '.join(dict.fromkeys(phrases))} ({origin})" for origin, phrases in groups.items())
 
 
-def _phrases(values: Mapping[str, Any]) -> list[str]:
-    """A phrase for each setting that has a value. Values with the same effect get the same phrase."""
-    phrases = []
-    if sampler := values.get("sampler") or values.get("scheduler"):
-        name = sampler if isinstance(sampler, str) else str(sampler.get("_class_name"))
-        phrases.append(name[:1].upper() + name[1:])
-    if steps := values.get("steps"):
-        phrases.append(f"{steps} step{'s' * (steps != 1)}")
-    if values.get("guidance") is not None:
-        phrases.append(f"guidance {_numbers(values['guidance'])}" if guides(values["guidance"]) else "no guidance")
-    if values.get("grid"):  # it replaces the shift
-        values = {**values, "shift": None, "noise levels": [round(t, 2) for t in values["grid"]]}
-    for key in "shift", "noise levels", "timesteps", "sigmas", "height", "width":
-        if values.get(key):
-            phrases.append(f"{key} {_numbers(values[key])}")
-    for key in "negative_prompt", "prompt_suffix", "noise":
-        if values.get(key):
-            phrases.append(f"{key.replace('_', ' ')} {values[key]!r}")
-    phrases += [f"LoRA {short_name(name)}" for name in values.get("lora", ())]
-    if values.get("lora_strength", 1) != 1:
-        phrases.append(f"LoRA strength {_numbers(values['lora_strength'])}")
-    return phrases + [f"{name}={value!r}" for name, value in (values.get("call") or {}).items()]
+def _phrase(setting: Setting) -> str:
+    value = setting.value
+    match setting.key:
+        case "sampler":
+            return str(value[:1].upper() + value[1:])
+        case "scheduler" | "call":
+            return f"{value[0]}={value[1]!r}"
+        case "steps":
+            return f"{value} step{'s' * (value != 1)}"
+        case "guidance":
+            return f"guidance {numbers_in_words(value)}" if guides(value) else "no guidance"
+        case "grid":
+            return f"noise levels {numbers_in_words([round(t, 2) for t in value])}"
+        case "lora":
+            return f"LoRA {short_name(value)}"
+        case "lora_strength":
+            return f"LoRA strength {numbers_in_words(value)}"
+    return f"{setting.key.replace('_', ' ')} {repr(value) if isinstance(value, str) else numbers_in_words(value)}"
 
 
 def guides(guidance: Guidance) -> bool:
     return any(w not in GUIDANCE_OFF for w in _each(guidance))
 
 
-def _numbers(numbers: float | Sequence[float]) -> str:
+def numbers_in_words(numbers: float | Sequence[float]) -> str:
     return " ".join(f"{round(number, 3):g}" for number in _each(numbers))
 
 
-def _each(numbers: float | Sequence[float]) -> Sequence[float]:
-    return numbers if isinstance(numbers, Sequence) else [numbers]
+def _each(numbers: float | Sequence[float]) -> list[float]:
+    return list(numbers) if isinstance(numbers, Sequence) else [numbers]

@@ -112,7 +112,7 @@ def pipeline(name: str, size: float) -> float:
         teacher.pipeline.set_progress_bar_config(disable=True)
         convert_for_autoencoder(teacher.pipeline, torch.bfloat16)
         move_to(teacher.pipeline, GPU, name)
-        record = SamplingRecord(**teacher.settings.stated).with_steps(STEPS)
+        record = SamplingRecord(**teacher.settings.stated | {"steps": STEPS}, pipeline_class=type(teacher.pipeline))
         generate_one_batch(PipelineModel(teacher.pipeline, find_planned(name), name, record, COMPUTE, {}))
     return meter.peak
 

@@ -289,6 +289,9 @@ class StockTeacher(PipelineTeacher):
     def grid(self, steps: int) -> tuple[float, ...]:
         return self._grid_with(self.levels.scheduler(steps), steps)
 
+    def timesteps_at(self, t: Tensor) -> Tensor:
+        return self.levels.timesteps(t)
+
     def _grid_with(self, scheduler: Any, steps: int) -> tuple[float, ...]:
         with refusing(self.name, self.pipeline), torch.no_grad():
             return self.survey.unguided.grid(scheduler, steps, self.survey.example)

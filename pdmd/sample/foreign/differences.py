@@ -1,0 +1,50 @@
+"""Finds the settings that a pipeline has accepted and then not followed."""
+
+from __future__ import annotations
+
+from pdmd.sample.schedule import (
+    TRAINING_TIMESTEPS,
+    GuidanceKind,
+    Schedule,
+    are_close,
+    follows_shift,
+    listed,
+    missed_shift,
+)
+from pdmd.teachers.families.stock.arguments import guidance_argument
+from pdmd.teachers.sources.sampling import EULER
+from pdmd.teachers.sources.sampling_record import SamplingRecord, guides, numbers_in_words
+
+
+def differences(record: SamplingRecord, schedule: Schedule, is_flow: bool) -> list[str]:
+    """How a sample's schedule differs from a pipeline's complete record, for warnings that begin with its name."""
+    return list(filter(None, [_other_timesteps(record, schedule, is_flow), _other_guidance(record, schedule)]))
+
+
+def _other_timesteps(record: SamplingRecord, schedule: Schedule, is_flow: bool) -> str:
+    assert record.steps
+    stated, timesteps = record.timesteps, schedule.timesteps
+    if not stated and record.sigmas and is_flow:
+        stated = [TRAINING_TIMESTEPS * sigma for sigma in record.sigmas]
+    if stated and not are_close(timesteps, stated):
+        advice = "try another --scheduler"
+        return f"states the timesteps {listed(stated)}, but its network gets {listed(timesteps)}; {advice}"
+    if len(timesteps) < record.steps:
+        return f"states {record.steps} steps, but its pipeline takes only {len(timesteps)}"
+    shift = record.effective_shift
+    distinct = list(dict.fromkeys(timesteps))  # a solver of second order visits a timestep twice
+    if is_flow and shift and not follows_shift(distinct, record.steps, shift):
+        advice = f"state them with --timesteps, or use --scheduler {EULER}"
+        return f"{missed_shift(timesteps, record.steps, shift)}; {advice}"
+    return ""
+
+
+def _other_guidance(record: SamplingRecord, schedule: Schedule) -> str:
+    assert record.guidance is not None
+    has_cfg = schedule.guidance == GuidanceKind.CFG
+    if not guides(record.guidance):
+        return "states no guidance, but its pipeline takes several passes for a step" if has_cfg else ""
+    sets_embedded_scale = guidance_argument(record.pipeline_class) == "guidance_scale"
+    if has_cfg or (schedule.guidance == GuidanceKind.EMBEDDED and sets_embedded_scale):
+        return ""
+    return f"states guidance {numbers_in_words(record.guidance)}, which has no effect in its pipeline; use --guidance 1"

@@ -1,0 +1,104 @@
+"""Makes a pipeline sample at stated timesteps or sigmas, and refuses steps that its scheduler cannot take."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Mapping
+from functools import wraps
+from inspect import signature
+from typing import Any
+
+import numpy as np
+import torch
+
+from pdmd.errors import OptionError, first_line, without_logged_warnings
+from pdmd.sample.foreign.schedulers import is_flow, subclass_with
+from pdmd.teachers.sources.kinds import call_parameters
+from pdmd.teachers.sources.sampling import LEVELS, SPACING_OPTIONS
+
+#: The arguments of `set_timesteps` with which a pipeline chooses the noise levels.
+SPACING_ARGUMENTS = ("num_inference_steps", "mu", *LEVELS)
+
+
+def passes_levels(pipeline: Any, levels: Mapping[str, Any]) -> bool:
+    """Whether stated levels are arguments of the pipeline's call. A flow's levels never are, because its pipeline may
+    drop them, or add sigmas of its own."""
+    return levels.keys() <= call_parameters(type(pipeline)).keys() and not is_flow(pipeline.scheduler)
+
+
+def with_levels(pipeline: Any, levels: Mapping[str, Any]) -> Any:
+    """The scheduler with which a pipeline samples at these `timesteps` or `sigmas`, without shifting them. Raises
+    UserError if its scheduler cannot take them."""
+    scheduler = pipeline.scheduler
+    arguments = _arguments_for(scheduler, levels)
+    if passes_levels(pipeline, levels):
+        return scheduler
+    kind = type(scheduler)
+
+    @wraps(kind.set_timesteps)
+    def set_timesteps(self: Any, num_inference_steps: int | None = None, *args: Any, **kwargs: Any) -> None:
+        others = {name: value for name, value in kwargs.items() if name not in SPACING_ARGUMENTS}
+        kind.set_timesteps(self, None, *args, **others, **copy.deepcopy(arguments))  # UniPC changes its sigmas
+
+    if is_flow(scheduler):
+        unshifted = {name: value for name, value in SPACING_OPTIONS.items() if name in signature(kind).parameters}
+        scheduler = kind.from_config(scheduler.config, **unshifted)
+    scheduler.__class__ = subclass_with(kind, set_timesteps)
+    try:
+        copy.deepcopy(scheduler).set_timesteps()
+    except Exception as error:  # some schedulers take the argument only for other kinds of models
+        problem = f"{kind.__name__} cannot take these {' and '.join(levels)} ({first_line(error)})"
+        raise OptionError(f"{problem}; {_advice(scheduler)}") from error
+    return scheduler
+
+
+def _arguments_for(scheduler: Any, levels: Mapping[str, Any]) -> dict[str, Any]:
+    """The levels as arguments of `set_timesteps`. A flow's solver that takes only sigmas gets its timesteps as such."""
+    parameters, arguments = signature(scheduler.set_timesteps).parameters, dict(levels)
+    if is_flow(scheduler) and "sigmas" in parameters and "timesteps" not in parameters:
+        if "sigmas" not in arguments:
+            arguments["sigmas"] = [t / scheduler.config.num_train_timesteps for t in arguments.pop("timesteps")]
+        arguments["sigmas"] = np.array(arguments["sigmas"], dtype=float)  # it computes with them as they are
+    for name in arguments:
+        if name not in parameters:
+            raise OptionError(f"{type(scheduler).__name__} takes no {name}; {_advice(scheduler)}")
+    return arguments
+
+
+def _advice(scheduler: Any) -> str:
+    example = "FlowMatchEulerDiscreteScheduler" if is_flow(scheduler) else "EulerDiscreteScheduler"
+    if type(scheduler).__name__ == example:
+        return "correct or remove them"
+    return f"remove them, or choose another scheduler, such as {example}"
+
+
+def moves_levels(scheduler: Any, fixed: Any, levels: Mapping[str, Any]) -> bool:
+    """Whether a flow's own `scheduler` would sample at other noise levels than the `fixed` one from `with_levels`."""
+    if not is_flow(scheduler):
+        return False
+    scheduler, fixed = copy.deepcopy(scheduler), copy.deepcopy(fixed)
+    any_size = {"mu": 1.0} if scheduler.config.get("use_dynamic_shifting") else {}
+    with without_logged_warnings(), np.errstate(all="ignore"):
+        fixed.set_timesteps()
+        try:
+            scheduler.set_timesteps(**levels, **any_size)
+        except (TypeError, ValueError):  # it takes them only as `with_levels` passes them
+            return True
+    return not torch.equal(scheduler.sigmas, fixed.sigmas)
+
+
+def check_steps(pipeline: Any, steps: int, levels: Mapping[str, Any]) -> None:
+    """Raises UserError if a pipeline's scheduler refuses these steps, which the pipeline would show only in its first
+    sample. A scheduler is not tried if the pipeline may give it sigmas, or further arguments of its call."""
+    scheduler = pipeline.scheduler
+    parameters = signature(scheduler.set_timesteps).parameters.keys() if hasattr(scheduler, "set_timesteps") else set()
+    from_call = (parameters & call_parameters(type(pipeline)).keys()) - {"num_inference_steps", "timesteps", "device"}
+    if "num_inference_steps" not in parameters or "sigmas" in parameters or from_call:
+        return
+    try:
+        with without_logged_warnings():
+            copy.deepcopy(scheduler).set_timesteps(**levels or {"num_inference_steps": steps})
+    except ValueError as error:
+        raise OptionError(first_line(error)) from error
+    except TypeError:  # it needs an argument that only the pipeline knows
+        return

@@ -1,0 +1,94 @@
+"""What a network got for one sample: its timesteps and its guidance, and where they differ from the settings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any
+
+import torch
+from torch import nn
+
+from pdmd.flow import shift_time
+
+#: A flow's timestep at the noise level 1.
+TRAINING_TIMESTEPS = 1000
+#: A longer list of timesteps is printed without its middle.
+MAX_PRINTED = 8
+
+
+class GuidanceKind(StrEnum):
+    """How a network was guided. Results store these values."""
+
+    CFG = "cfg"  # with further passes of the network
+    EMBEDDED = "embedded"  # the scale is an input of a guidance-distilled network
+    NONE = "none"
+
+
+GUIDANCE_IN_WORDS = {
+    GuidanceKind.CFG: "with CFG",
+    GuidanceKind.EMBEDDED: "with an embedded guidance scale",
+    GuidanceKind.NONE: "without guidance",
+}
+
+
+@dataclass(frozen=True)
+class Schedule:
+    """The timesteps of one sample, in the units of the model's scheduler, and its guidance."""
+
+    timesteps: Sequence[float]
+    guidance: GuidanceKind
+
+    @staticmethod
+    def of(timesteps: Sequence[float], network_calls: int, denoisers: Sequence[nn.Module]) -> Schedule:
+        """The schedule of a sample that took `network_calls` passes of these networks."""
+        if network_calls > len(timesteps):
+            guidance = GuidanceKind.CFG
+        elif any(map(_embeds_guidance, denoisers)):
+            guidance = GuidanceKind.EMBEDDED
+        else:
+            guidance = GuidanceKind.NONE
+        return Schedule([round(t, 3) for t in timesteps], guidance)
+
+    def __str__(self) -> str:
+        noun = "timestep" if len(self.timesteps) == 1 else "timesteps"
+        return f"{noun} {listed(self.timesteps)}, {GUIDANCE_IN_WORDS[self.guidance]}"
+
+
+def _embeds_guidance(net: nn.Module) -> bool:
+    config: Any = getattr(net, "config", None)
+    return isinstance(config, Mapping) and bool(config.get("guidance_embeds") or config.get("time_cond_proj_dim"))
+
+
+def listed(timesteps: Sequence[float]) -> str:
+    """Timesteps as text, such as "1000 937.5 833.3 625"."""
+    words = [f"{t:.4g}" for t in timesteps]
+    return " ".join(words if len(words) <= MAX_PRINTED else [*words[:3], "...", *words[-2:]])
+
+
+def shifted_timesteps(steps: int, shift: float) -> list[float]:
+    """The timesteps of a flow that a time shift stands for."""
+    evenly_spaced = torch.linspace(1, 0, steps + 1, dtype=torch.float32, device="cpu")[:-1]
+    return (TRAINING_TIMESTEPS * shift_time(evenly_spaced, shift)).tolist()
+
+
+def follows_shift(timesteps: Sequence[float], steps: int, shift: float) -> bool:
+    """Whether a flow's timesteps are those of this time shift. diffusers' solvers are one timestep off before they
+    shift, which the shift magnifies, and then round down."""
+    return are_close(timesteps, shifted_timesteps(steps, shift), tolerance=1 + max(shift, 1 / shift))
+
+
+def are_close(timesteps: Sequence[float], expected: Sequence[float], tolerance: float = 1.0) -> bool:
+    """Whether two lists of timesteps agree. The default tolerance allows for a scheduler that takes integers."""
+    if len(timesteps) != len(expected):
+        return False
+    return all(abs(t - wanted) <= tolerance for t, wanted in zip(timesteps, expected, strict=True))
+
+
+def missed_shift(timesteps: Sequence[float], steps: int, shift: float) -> str:
+    """Says that a flow's timesteps are not those of its time shift, for a warning that begins with the model's name."""
+    expected = listed(shifted_timesteps(steps, shift))
+    return (
+        f"states a shift of {shift:g}, which means the timesteps {expected}, but its network gets {listed(timesteps)}"
+    )
