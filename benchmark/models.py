@@ -51,7 +51,8 @@ class InMemory(ModelSource):
 class Overrides:
     """What the command line changes in the models. Several `steps` or `strengths` make a sweep. `spacing` has the
     settings of --shift or --timesteps. `dtype` is the precision if the user has stated one. The modules `in_place` are
-    a program's own, and run where they are. `is_program` says that `pdmd.bench` was called, and not the command."""
+    a program's own, and run where they are. `is_program` says that `pdmd.bench` was called, and not the command. In a
+    `dry_run`, each model is planned from its small files in place of being loaded."""
 
     compute: Compute
     steps: Sequence[int] = ()
@@ -66,6 +67,7 @@ class Overrides:
     dtype: str | None = None
     in_place: Sequence[FlowModel] = ()
     is_program: bool = False
+    dry_run: bool = False
 
     @property
     def change_sampling(self) -> bool:
@@ -265,7 +267,9 @@ def _describe(row: Row, memory: Memory, overrides: Overrides, untrained: Untrain
     with working_on(name, has_options=overrides.change_sampling or untrained is not None):
         for variant in reversed(variants):
             its_untrained = untrained if variant is variants[0] else None
-            load = partial(_load, variant, overrides.compute_of(row.source), its_untrained)
+            load = partial(
+                _plan if overrides.dry_run else _load, variant, overrides.compute_of(row.source), its_untrained
+            )
             models[:0] = memory.describe(Group(load, runs_user_code))
     return models
 
@@ -293,6 +297,16 @@ def _load(row: Row, compute: Compute, untrained: Untrained | None) -> list[Model
     model.name = (row.name or model.name) + row.suffix
     with sampling_modes():
         return _with_untrained(model, untrained) if untrained else [model]
+
+
+def _plan(row: Row, compute: Compute, untrained: Untrained | None) -> list[Any]:
+    """As `_load`, for a dry run."""
+    from .dry_run.planned import plan_loaded, plan_model, with_untrained_rows
+
+    source = row.source
+    model = plan_loaded(source, source.model) if isinstance(source, InMemory) else plan_model(source, compute)
+    model.name = (row.name or model.name) + row.suffix
+    return with_untrained_rows(model, untrained.calls, untrained.solvers) if untrained else [model]
 
 
 def _with_untrained(teacher: Model, untrained: Untrained) -> list[Model]:

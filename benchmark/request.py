@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     from pdmd.sample import Model
 
 
+#: The number of prompts in the first round of a benchmark that is judged in rounds.
+FIRST_ROUND = 16
 DYNAMIC_DEGREE = "pdmd", "vbench"  # its implementations
 SAFE_FOLDER_NAME = str.maketrans("\\:", "--")  # replaces characters that Windows refuses
 

@@ -61,6 +61,14 @@ def load_networks(
 def _needed_networks(request: Request, matched: Sequence[Media]) -> set[str | None]:
     """The vision-language model is slow on a CPU and fills most of a small GPU, so on these devices it is used only if
     `request.weights` names it."""
+    needed = networks_of_metrics(request, matched)
+    if "qwen_vl" not in request.weights and not has_room(request.device):
+        needed.discard("qwen_vl")
+    return needed
+
+
+def networks_of_metrics(request: Request, matched: Sequence[Media]) -> set[str | None]:
+    """The names of the networks that a request's metrics use."""
     domains = {model.domain for model in request.models}
     domains.update(media.domain for media in matched)
     metrics: set[str] = set()
@@ -71,10 +79,7 @@ def _needed_networks(request: Request, matched: Sequence[Media]) -> set[str | No
             metrics.add("content")
     if not request.models and not any(media.has_seeds for media in matched):
         metrics = {name for name in metrics if not compares_seeds(name)}
-    needed = {METRICS[name].network for name in metrics} - ({"raft"} if request.flow else set())
-    if "qwen_vl" not in request.weights and not has_room(request.device):
-        needed.discard("qwen_vl")
-    return needed
+    return {METRICS[name].network for name in metrics} - ({"raft"} if request.flow else set())
 
 
 def _loaded(name: str, paths: Mapping[str, Path], download: Path | UserError | None, device: str) -> Any:

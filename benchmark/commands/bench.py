@@ -34,6 +34,7 @@ from .bench_without_prompts import WITHOUT_PROMPTS, Measured
 if TYPE_CHECKING:
     from pdmd.flow_model import FlowModel
     from pdmd.sample import Model
+    from pdmd.teachers import Compute
     from pdmd.teachers.sources.names import ModelSource
 
     from ..media.unloaded import LazyModel
@@ -104,21 +105,22 @@ def run_bench(options: Options, call: Call | None = None) -> list[Path]:
 
 def _result_folders(options: Options, suites: Sequence[Suite]) -> list[tuple[Path, str]]:
     """The folders into which the benchmark may write results, each with its suite."""
-    if options.action:
+    if options.action or options.dry_run:
         return []
     names = [suite.name for suite in suites] + ([] if options.suite else [UNCONDITIONAL, MIXTURE])
     return [(options.folder_of(name), name) for name in names]
 
 
 def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Measured:
-    from pdmd.teachers import compute_in
     from pdmd.train.trained import with_each_checkpoint
 
     from ..results import provenance
 
     is_program, call = call is not None, call or Call()
     check_models_exist(options, list(call.in_memory))
-    compute_in(options.device, options.dtype)  # refuses an unknown device or dtype
+    _compute(options)  # refuses an unknown device or dtype
+    if options.dry_run and (options.teacher or call.teacher):
+        raise UserError("--dry-run cannot estimate your own module; time a short run with --limit 2")
     command = provenance.command()
     if not options.model and not options.media:
         name = _newest_model(options.teacher)
@@ -133,7 +135,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         if of_kind and not forces_suite:
             return bench_of_kind(options, of_kind)
     requests = _requests(options, suites, command, call)  # refuses bad input before a model is loaded
-    if names and not options.quiet:
+    if names and not (options.quiet or options.dry_run):
         print(f"loading {visible(', '.join(names))}")  # it can take minutes
     models = _plan(options, sources, call, is_program) if sources else []
     if options.batch_size is None:
@@ -152,6 +154,9 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     checked = [replace(request, base=_base_of(request, sources)) for request in checked]
     if teacher and teacher.module and teacher.module.condition and not options.prompts:
         checked = [_with_prompts_of(teacher.module, request) for request in checked]
+    if options.dry_run:
+        _print_cost(options, checked, models)
+        return Measured({}, [])
     if call.prompts:  # only now, so that a refused call leaves no file
         file = prompt_file(call.prompts, options.out or Path("bench", options.suite or ""))
         checked = [replace(request, prompts=file) for request in checked]
@@ -159,6 +164,38 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     for request in checked:
         paths += _run(request, sources) if call.shows_results else _run_silently(request)
     return Measured({str(path): parse_json(path.read_bytes()) for path in paths}, paths)
+
+
+def _compute(options: Options) -> Compute:
+    """How the models run. Raises UserError for an unknown device or dtype. A dry run may name a GPU of another
+    machine."""
+    from pdmd.teachers import compute_in
+
+    if _lacks_gpu(options):
+        return replace(compute_in("cpu", options.dtype or "bfloat16"), device=options.device)
+    return compute_in(options.device, options.dtype)
+
+
+def _lacks_gpu(options: Options) -> bool:
+    """Whether this is a dry run for a GPU, on a machine that has none."""
+    if not (options.dry_run and options.device.partition(":")[0] == "cuda"):
+        return False
+    import torch
+
+    return not torch.cuda.is_available()
+
+
+def _print_cost(options: Options, requests: Sequence[Request], models: Sequence[LazyModel]) -> None:
+    from rich.text import Text
+
+    from ..dry_run.cost import dry_run
+    from ..report.terminal import print_for_people
+
+    planned = [model.load() for model in models]
+    requests = [replace(request, models=planned) for request in requests]
+    any_batch_size = _lacks_gpu(options) and options.batch_size is None
+    for line in dry_run(requests, options.device, options.dtype or "bfloat16", any_batch_size):
+        print_for_people(Text(visible(line)))
 
 
 def _own_module(teacher: FlowModel | str | None) -> ModelSource | None:
@@ -182,7 +219,7 @@ def _find_models(options: Options, call: Call, teacher: ModelSource | None) -> l
     sources = []
     for name in options.model or []:
         with working_on(name, has_options=teacher is not None):
-            sources.append(call.in_memory.get(name) or _find_model(name, options.device, teacher))
+            sources.append(call.in_memory.get(name) or _find_model(name, options, teacher))
     if teacher and not any(source.module is teacher.module for source in sources):
         raise UserError(f"--teacher {teacher.name}: no model is named that is its student; name one with --model")
     for source in sources:
@@ -200,19 +237,23 @@ def _find_models(options: Options, call: Call, teacher: ModelSource | None) -> l
     return sources
 
 
-def _find_model(name: str, device: str, teacher: ModelSource | None) -> ModelSource:
+def _find_model(name: str, options: Options, teacher: ModelSource | None) -> ModelSource:
     """A model by name. Beside the students of the user's own `teacher`, there may be that teacher and any rival."""
     from pdmd.teachers.sources.names import FUNCTION_NAME
     from pdmd.train.trained import find_trained
 
+    if options.dry_run:
+        from ..dry_run.sources import find_without_weights  # loads torch
+
+        return find_without_weights(name)
     if teacher and name == teacher.name and FUNCTION_NAME.fullmatch(name):
         return teacher
     try:
-        return find_trained(name, device)
+        return find_trained(name, options.device)
     except UserError:
         if teacher is None:
             raise
-    return find_trained(name, device, module=teacher.module)  # it raises any other error again
+    return find_trained(name, options.device, module=teacher.module)  # it raises any other error again
 
 
 def _with_prompts_of(module: FlowModel, request: Request) -> Request:
@@ -268,13 +309,12 @@ def _table_name(source: ModelSource) -> str:
 
 def _plan(options: Options, sources: Sequence[ModelSource], call: Call, is_program: bool) -> list[LazyModel]:
     """The models to measure. Prints how each is sampled."""
-    from pdmd.teachers import compute_in
     from pdmd.teachers.sources.sampling import spacing_options
 
     from ..models import Overrides, Untrained, plan_models
 
     overrides = Overrides(
-        compute_in(options.device, options.dtype),
+        _compute(options),
         options.steps or (),
         options.guidance,
         options.negative_prompt,
@@ -287,6 +327,7 @@ def _plan(options: Options, sources: Sequence[ModelSource], call: Call, is_progr
         options.dtype,
         call.modules,
         is_program,
+        options.dry_run,
     )
     untrained = Untrained(options.untrained_calls or (), options.untrained_solver or ())
     models = plan_models(sources, overrides, options.with_teacher, untrained if options.wants_untrained else None)
@@ -313,9 +354,10 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
     """A benchmark run for each suite, still without models. Raises UserError for bad input."""
     from pdmd.media import CODEC, LOSSLESS
 
-    from ..media.generate import BATCH_SIZE, own_shard
+    from ..media.generate import ALONE, BATCH_SIZE, own_shard
     from ..request import Request  # slow to import, and not needed for a mixture
 
+    shard = ALONE if options.dry_run else call.request.get("shard")
     settings = {name: value for name, value in vars(options).items() if name in Request.__dataclass_fields__}
     settings |= {
         "models": (),
@@ -324,11 +366,11 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
         "name_patterns": options.names or (),
         "codec": LOSSLESS if options.lossless else CODEC,
         "weights": named_files("--weights", options.weights or []),
-        "shard": call.request.get("shard") or own_shard(bool(options.model), options.device),
+        "shard": shard or own_shard(bool(options.model), options.device),
         "command": command,
         "media_first": _names_media_first() and not (options.with_teacher or options.wants_untrained),
     }
-    settings |= call.request
+    settings |= call.request | ({"device": "cpu"} if _lacks_gpu(options) else {})
     return [Request(**settings | {"suite": suite, "out": options.folder_of(suite.name)}) for suite in suites]
 
 

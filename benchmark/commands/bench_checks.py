@@ -25,6 +25,10 @@ def checked_suites(options: Options) -> list[Suite]:
         raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out --with-teacher")
     if options.action and (options.wants_untrained or options.has_sweep):
         raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out sweeps and baselines")
+    if options.dry_run and (options.action or options.json):
+        raise UserError(
+            f"--dry-run prints the cost of a suite, and writes nothing; leave out {options.action or '--json'}"
+        )
     if options.wants_untrained and media and not models:
         raise UserError("--with-untrained samples a teacher: name a student or a teacher with --model")
     for solver in options.untrained_solver or ():

@@ -177,6 +177,9 @@ class Options:
         str | None,
         typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32, if there are prompts]"),
     ] = None
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Estimate the samples, time, cost and downloads without sampling.")
+    ] = False
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress bars or settings.")] = False
     json: Annotated[Path | None, typer.Option(help="Write the numbers as JSON to this file; - is standard output.")] = (
         None

@@ -33,6 +33,7 @@ from pdmd.memory.machine import (
     read_gpus,
     room,
     speed,
+    typical_gpu,
 )
 from pdmd.memory.passes import updates_in_words
 from pdmd.memory.sizes import Size
@@ -166,14 +167,18 @@ def free_student(config: Config) -> str | None:
     return f"{advice} (in its makers' program: {student.obstacle})" if student.obstacle else advice
 
 
+def least_download(size: Size) -> int:
+    """Bytes of a pipeline's weights if all are stored in bfloat16."""
+    return 2 * (size.parameters * (len(size.bounds) + 1) + size.encoder + size.autoencoder)
+
+
 def check_download(source: ModelSource, size: Size) -> str | None:
     """A warning if the disk of the hub's cache has too little room for a teacher that is not downloaded yet."""
     if not (source.snapshot and source.needs_download):
         return None
     cache = hub.cache_of(source.snapshot.repository)
     blobs = cache.glob("blobs/*")
-    least = 2 * (size.parameters * (len(size.bounds) + 1) + size.encoder + size.autoencoder)  # all in bfloat16
-    missing, free = least - sum(blob.stat().st_size for blob in blobs), disk_room(cache / "blobs")
+    missing, free = least_download(size) - sum(blob.stat().st_size for blob in blobs), disk_room(cache / "blobs")
     if 2 * missing <= free:
         return None
     return (
@@ -295,7 +300,7 @@ def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
     flops, peak = estimate.step_flops(size, config), estimate.peak(size, config, processes)
     by_gpu = {}
     for gpu in gpus:
-        step = flops / (getattr(gpu, config.dtype) * 1e12 * utilisation * _busy(config, processes))
+        step = flops / (gpu.speed(config.dtype, utilisation) * _busy(config, processes))
         hours = config.generator_steps * step * processes / HOUR
         dollars = None if gpu.price is None else hours * gpu.price
         by_gpu[gpu.name] = {
@@ -357,7 +362,7 @@ def dry_run(size: Size, config: Config, processes: int, resumed: bool = False) -
     lines.append(
         f"This assumes {100 * utilisation:.0f} % of each GPU's peak speed. To edit speeds and prices: {source}"
     )
-    typical = sorted(gpus, key=lambda gpu: gpu.memory)[len(gpus) // 2]
+    typical = typical_gpu(gpus)
     if peak > typical.room:
         options = _to_fit(size, config, processes, typical, resumed)
         lines += _section(f"To fit GPUs of {typical.memory:.0f} GB, add one of these lines:", options)

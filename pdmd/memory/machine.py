@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -47,6 +47,10 @@ class GPU:
         """Bytes that a run can use."""
         return self.memory * GB * (1 - MARGIN)
 
+    def speed(self, dtype: str, utilisation: float) -> float:
+        """Operations per second at this share of its peak."""
+        return float(getattr(self, dtype)) * 1e12 * utilisation
+
 
 @dataclass(frozen=True)
 class _Training:
@@ -65,6 +69,11 @@ def read_gpus() -> tuple[list[GPU], float]:
     tables = {name: content.pop(name) for name in list(content) if isinstance(content[name], dict)}
     gpus = [read(GPU, {"name": name} | values, f"{GPUS}, [{name}]") for name, values in tables.items()]
     return gpus, read(_Training, content, str(GPUS)).utilisation
+
+
+def typical_gpu(gpus: Sequence[GPU]) -> GPU:
+    """The GPU of median memory, for which the dry runs give details."""
+    return sorted(gpus, key=lambda gpu: gpu.memory)[len(gpus) // 2]
 
 
 def peak_flops(name: str, dtype: str = "bfloat16") -> float | None:

@@ -8,10 +8,23 @@ from pdmd.errors import visible, warn
 from pdmd.io.modes import ordinary_modes
 from pdmd.memory.machine import HOUR, SHORT_RUN_FLOPS, duration, speed
 from pdmd.memory.sizes import Size, read_size
+from pdmd.teachers.interface import Guidance
 from pdmd.teachers.sources.sampling_record import guides
 
 #: Frames of a clip for each frame of its latent, after the first.
 FRAMES_PER_LATENT = 4
+
+
+def network_calls(steps: int, guidance: Guidance, has_cfg: bool = True) -> int:
+    """The NFE of a sample. `has_cfg` says whether the model takes a second pass for its guidance."""
+    return steps * (2 if has_cfg and guides(guidance) else 1)
+
+
+def sample_flops(size: Size, calls: int, frames: int | None) -> float:
+    """Floating-point operations of a sample's network calls. `frames` is its length; None stands for the default."""
+    usual_latent_frames = 1 + (size.frames - 1) // FRAMES_PER_LATENT
+    latent_frames = 1 + ((frames or size.frames) - 1) // FRAMES_PER_LATENT
+    return calls * size.forward_flops(latent_frames / usual_latent_frames)
 
 
 @ordinary_modes()
@@ -21,10 +34,9 @@ def outlook(model: Any, samples: int, frames: int | None) -> str:
     size = _size_of(model)
     if size is None:
         return ""
-    identity, latent_frames = model.identity, 1 + (size.frames - 1) // FRAMES_PER_LATENT
-    length = (1 + ((frames or size.frames) - 1) // FRAMES_PER_LATENT) / latent_frames
-    passes = identity["steps"] * (2 if size.guided and guides(identity["guidance"]) else 1)
-    flops, device = samples * passes * size.forward_flops(length), identity.get("device", "cpu")
+    identity = model.identity
+    calls = network_calls(identity["steps"], identity["guidance"], size.guided)
+    flops, device = samples * sample_flops(size, calls, frames), identity.get("device", "cpu")
     if flops < SHORT_RUN_FLOPS:
         return ""
     seconds = flops / speed(device, identity.get("dtype", "float32"))

@@ -140,6 +140,10 @@ def _load_guided(source: ModelSource, record: SamplingRecord, compute: Compute) 
         teacher.resize(size)
     if record.boundaries and len(record.boundaries) == len(teacher.bounds):
         teacher.bounds = list(record.boundaries)
+    if not (record.steps or teacher.steps):
+        raise UserError(
+            f"{source.name} states 0 steps, but Euler steps need a number; remove that key, or give --steps"
+        )
     model = Guided(teacher, record.steps, compute)
     model.resolved = record
     _warn_of_differences(source, model)

@@ -16,6 +16,7 @@ from pdmd.teachers.sources.sampling import (
     SHIFT_OPTIONS,
     Layer,
     Origin,
+    local_lora_file,
     lora_file,
     merged,
     short_name,
@@ -32,8 +33,9 @@ IN_CALL = {"steps": ("num_inference_steps", *LEVELS), "guidance": ("guidance_sca
 FEW_STEPS = 8
 
 
-def resolve(source: ModelSource) -> SamplingRecord:
-    """How a model is sampled with its options. It loads no weights. Raises UserError if the settings do not fit."""
+def resolve(source: ModelSource, downloads: bool = True) -> SamplingRecord:
+    """How a model is sampled with its options. It loads no weights, but `downloads` LoRAs to read their headers. Raises
+    UserError if the settings do not fit."""
     _check_options(source)
     options, overrides = source.options, dict(source.overrides)
     if source.student and not source.teacher_of:
@@ -53,7 +55,7 @@ def resolve(source: ModelSource) -> SamplingRecord:
     own_settings = merged(layers)
 
     # A LoRA's header and a public student's name fill in what the user has not stated. Training follows neither.
-    headers = [] if source.teacher_of else list(filter(None, (read_header(lora_file(name)) for name in source.loras)))
+    headers = [] if source.teacher_of else _headers(source.loras, downloads)
     if headers:
         layers.append(_as_trained(headers[0].grid, "the LoRA's header"))
         options = _with_header(source, headers, layers[-1])
@@ -94,6 +96,17 @@ def _record(values: Values, layers: Sequence[Layer], options: Values, overrides:
     for layer in layers:
         stated += settings_in(layer)
     return SamplingRecord(**values, scheduler=scheduler, stated=stated, overrides=overrides, option_names=set(options))
+
+
+def _headers(loras: Sequence[str], downloads: bool) -> list[Header]:
+    """The headers of those LoRAs that are pdmd's students. Without `downloads`, none unless all files are here."""
+    headers = []
+    for name in loras:
+        file = lora_file(name) if downloads else local_lora_file(name)
+        if file is None:
+            return []
+        headers.append(read_header(file))
+    return list(filter(None, headers))
 
 
 def _typed_options(source: ModelSource) -> Values:

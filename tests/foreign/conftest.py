@@ -1,10 +1,13 @@
 """Fixtures and helpers for the tests of models that pdmd did not train."""
 
 import json
+import shutil
 from collections.abc import Callable
+from contextlib import chdir
 from pathlib import Path
 from typing import Any
 
+import diffusers
 import numpy as np
 import pytest
 import torch
@@ -12,8 +15,12 @@ from safetensors.torch import save_file
 from torch import nn
 
 from pdmd.media import read_video
+from tests.export.test_export import write_student
+from tests.support import stock_pipelines, tiny_pipelines
 
 PROMPTS = ["a red fox", "a blue boat at night"]
+SMALL = {"height": 32, "width": 32}
+DMD2 = "dmd2_sdxl_4step.safetensors"
 #: Makes the pixels (frames, H, W, 3) of a prompt and a seed.
 Reference = Callable[[str, int], np.ndarray]
 
@@ -72,3 +79,31 @@ def bench(cli, tmp_path) -> Callable[..., Path]:
         return tmp_path / "out"
 
     return run
+
+
+@pytest.fixture(scope="session")
+def route_models(tmp_path_factory) -> Path:
+    """A folder with a model for each route of sampling. Tests must not change it."""
+    with chdir(tmp_path_factory.mktemp("routes")):
+        tiny_pipelines.wan21(Path("wan"), domain="open", steps=3)
+        write_student(Path("wan").resolve(), 1, Path("student"))
+        write_settings(shutil.copytree("wan", Path("FastWan")), **SMALL, frames=5)
+        write_settings(Path("wan-call"), base="../wan", call={"max_sequence_length": 16})
+        write_settings(stock_pipelines.save(stock_pipelines.sd2, Path("sd")), **SMALL, steps=3, guidance=2)
+        stock_pipelines.save(stock_pipelines.ltx, Path("ltx"))
+        tiny_pipelines.qwen_image(Path("qwen"), domain="open", steps=3)
+        tiny_pipelines.unconditional(Path("ddpm"))
+        index = write_settings(tiny_pipelines.flux2_klein(Path("klein")), **SMALL) / "model_index.json"
+        index.write_text(json.dumps(json.loads(index.read_text()) | {"is_distilled": True}))
+        write_lora(Path(DMD2), diffusers.UNet2DConditionModel.from_pretrained("sd/unet"), "unet")
+        net = diffusers.WanTransformer3DModel.from_pretrained("wan/transformer")
+        for name in "Wan2.2-Lightning", "my-turbo", "style":
+            write_lora(Path(f"{name}.safetensors"), net, "transformer")
+        return Path.cwd()
+
+
+@pytest.fixture
+def in_models(route_models, tmp_path) -> None:
+    """Let the commands of a test name the models."""
+    for model in route_models.iterdir():
+        (tmp_path / model.name).symlink_to(model)

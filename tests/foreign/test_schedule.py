@@ -7,10 +7,9 @@ import json
 import re
 import shutil
 from collections.abc import Iterator
-from contextlib import chdir, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import pairwise
-from pathlib import Path
 from typing import Any
 
 import diffusers
@@ -23,15 +22,12 @@ from pdmd.benchmark.suites import MOTION, load_prompts
 from pdmd.benchmark.untrained import untrained_rows
 from pdmd.media import write_png
 from pdmd.sample import load_model
-from tests.export.test_export import write_student
-from tests.support import stock_pipelines, tiny_pipelines
+from tests.support import stock_pipelines
 
-from .conftest import result_of, write_lora, write_settings
+from .conftest import DMD2, result_of, write_settings
 
 FLOW_EULER, UNIPC = "FlowMatchEulerDiscreteScheduler", "UniPCMultistepScheduler"
 LIGHTNING = [1000, 937.5, 833.3, 625]
-SMALL = {"height": 32, "width": 32}
-DMD2 = "dmd2_sdxl_4step.safetensors"
 
 
 @dataclass
@@ -71,34 +67,6 @@ def last_sample(calls: list[Call]) -> tuple[list[float], bool]:
 def printed_schedule(text: str) -> tuple[list[float], bool]:
     ((numbers, guidance),) = re.findall(r"^sampled \S+ at timesteps? ([\d. ]+), (.*)$", text, re.MULTILINE)
     return [float(number) for number in numbers.split()], guidance == "with CFG"
-
-
-@pytest.fixture(scope="module")
-def models(tmp_path_factory) -> Path:
-    """A folder with a model for each route."""
-    with chdir(tmp_path_factory.mktemp("schedules")):
-        tiny_pipelines.wan21(Path("wan"), domain="open", steps=3)
-        write_student(Path("wan").resolve(), 1, Path("student"))
-        write_settings(shutil.copytree("wan", Path("FastWan")), **SMALL, frames=5)
-        write_settings(Path("wan-call"), base="../wan", call={"max_sequence_length": 16})
-        write_settings(stock_pipelines.save(stock_pipelines.sd2, Path("sd")), **SMALL, steps=3, guidance=2)
-        stock_pipelines.save(stock_pipelines.ltx, Path("ltx"))
-        tiny_pipelines.qwen_image(Path("qwen"), domain="open", steps=3)
-        tiny_pipelines.unconditional(Path("ddpm"))
-        index = write_settings(tiny_pipelines.flux2_klein(Path("klein")), **SMALL) / "model_index.json"
-        index.write_text(json.dumps(json.loads(index.read_text()) | {"is_distilled": True}))
-        write_lora(Path(DMD2), diffusers.UNet2DConditionModel.from_pretrained("sd/unet"), "unet")
-        net = diffusers.WanTransformer3DModel.from_pretrained("wan/transformer")
-        for name in "Wan2.2-Lightning", "my-turbo", "style":
-            write_lora(Path(f"{name}.safetensors"), net, "transformer")
-        return Path.cwd()
-
-
-@pytest.fixture
-def in_models(models, tmp_path) -> None:
-    """Let the commands of a test name the models."""
-    for model in models.iterdir():
-        (tmp_path / model.name).symlink_to(model)
 
 
 #: The words after `pdmd sample`, and what a warning must say; empty if there must be none.
@@ -148,8 +116,10 @@ def test_the_printed_schedule_is_what_a_hook_on_the_network_sees(route, in_model
 
 
 @pytest.mark.integration
-def test_untrained_rows_and_modules_know_their_schedules_too(models) -> None:
-    for row in untrained_rows(load_model(models / "wan", steps=6, scheduler="euler"), [4], ["euler", "pc", "unguided"]):
+def test_untrained_rows_and_modules_know_their_schedules_too(route_models) -> None:
+    for row in untrained_rows(
+        load_model(route_models / "wan", steps=6, scheduler="euler"), [4], ["euler", "pc", "unguided"]
+    ):
         with hooked() as calls:
             row.latents(["a red fox"], [0])
         seen, has_cfg = last_sample(calls)
@@ -166,9 +136,9 @@ def test_untrained_rows_and_modules_know_their_schedules_too(models) -> None:
 
 
 @pytest.mark.integration
-def test_timesteps_that_a_pipeline_skips_are_not_printed(models, cli, tmp_path, capfd) -> None:
+def test_timesteps_that_a_pipeline_skips_are_not_printed(route_models, cli, tmp_path, capfd) -> None:
     """An image-to-image pipeline starts in the middle of its scheduler's list."""
-    index = shutil.copytree(models / "sd", tmp_path / "img2img") / "model_index.json"
+    index = shutil.copytree(route_models / "sd", tmp_path / "img2img") / "model_index.json"
     index.write_text(index.read_text().replace("StableDiffusionPipeline", "StableDiffusionImg2ImgPipeline"))
     write_settings(index.parent, steps=4, image=True, call={"strength": 0.5})
     write_png(tmp_path / "photo.png", stock_pipelines.picture(0, 32, 32))
@@ -182,13 +152,13 @@ def test_timesteps_that_a_pipeline_skips_are_not_printed(models, cli, tmp_path, 
 @pytest.mark.integration
 @pytest.mark.parametrize("base", ["wan", "ltx", "klein"])
 @pytest.mark.parametrize("levels", [{"timesteps": LIGHTNING}, {"call": {"sigmas": [t / 1000 for t in LIGHTNING]}}])
-def test_the_latents_are_at_the_stated_levels(base, levels, models, tmp_path) -> None:
+def test_the_latents_are_at_the_stated_levels(base, levels, route_models, tmp_path) -> None:
     """Wan's scheduler has a fixed shift, and the others shift by the size. The length of an Euler step shows the level
     that it ends at."""
     keys = {"steps": 4, "guidance": 1, "scheduler": FLOW_EULER}
-    own_call = json.loads((models / base / "pdmd.json").read_text()).get("call") or {}
+    own_call = json.loads((route_models / base / "pdmd.json").read_text()).get("call") or {}
     keys |= levels | {"call": own_call | levels.get("call", {})}
-    model = load_model(write_settings(tmp_path / "fast", base=str(models / base), **keys))
+    model = load_model(write_settings(tmp_path / "fast", base=str(route_models / base), **keys))
     with hooked() as calls:
         model.latents(["a red fox"], [0])
     reached = [1000.0]
@@ -219,20 +189,22 @@ def test_a_solver_that_takes_only_sigmas_samples_at_stated_timesteps(in_models, 
         ({"timesteps": [1000], "steps": 1}, False),
     ],
 )
-def test_only_levels_that_were_shifted_have_a_new_identity(keys, is_corrected, models, tmp_path) -> None:
+def test_only_levels_that_were_shifted_have_a_new_identity(keys, is_corrected, route_models, tmp_path) -> None:
     """Samples that version 0.9.0 made rightly are reused, and no others."""
-    folder = write_settings(tmp_path / "fast", base=str(models / "wan"), scheduler=FLOW_EULER, **{"steps": 2} | keys)
+    folder = write_settings(
+        tmp_path / "fast", base=str(route_models / "wan"), scheduler=FLOW_EULER, **{"steps": 2} | keys
+    )
     assert ("levels" in load_model(folder).identity) == is_corrected
 
 
 @pytest.mark.integration
 @pytest.mark.parametrize("sweep", [(2, 4), (4, 2)])
-def test_each_row_of_a_sweep_is_the_option_alone(sweep, in_models, bench, models, capfd) -> None:
+def test_each_row_of_a_sweep_is_the_option_alone(sweep, in_models, bench, route_models, capfd) -> None:
     """DMD2's official timesteps are only for four steps."""
     out = bench("diversity", "--model=sd", f"--lora={DMD2}", "--seeds=2", *(f"--steps={steps}" for steps in sweep))
     printed = capfd.readouterr().err
     for steps in sweep:
-        alone = load_model(models / "sd", steps, lora=str(models / DMD2))
+        alone = load_model(route_models / "sd", steps, lora=str(route_models / DMD2))
         alone.latents(["a red fox"], [0])
         name = f"sd-dmd2_sdxl_4step-{steps}-steps"
         generation = result_of(out / name)["generation"]
@@ -242,9 +214,9 @@ def test_each_row_of_a_sweep_is_the_option_alone(sweep, in_models, bench, models
 
 
 @pytest.mark.integration
-def test_the_recorded_schedule_stays_while_its_samples_are_reused(models, tmp_path) -> None:
+def test_the_recorded_schedule_stays_while_its_samples_are_reused(route_models, tmp_path) -> None:
     def schedule_after(steps: int) -> Any:
-        model = load_model(models / "wan", steps)
+        model = load_model(route_models / "wan", steps)
         generate(Generation(MOTION, load_prompts(MOTION, "open", limit=1), model, 1), tmp_path)
         return json.loads((tmp_path / "generation.json").read_text())["schedule"]
 
@@ -263,15 +235,17 @@ def test_the_option_shift_is_the_key_of_a_file(scheduler, in_models, bench, tmp_
 
 
 @pytest.mark.integration
-def test_the_line_has_a_schedulers_options_and_no_shift_that_is_not_used(models, tmp_path) -> None:
+def test_the_line_has_a_schedulers_options_and_no_shift_that_is_not_used(route_models, tmp_path) -> None:
     scheduler = {"_class_name": UNIPC, "flow_shift": 7, "solver_order": 1}
-    line = load_model(write_settings(tmp_path / "a", base=str(models / "wan"), scheduler=scheduler, shift=2)).sampling
+    line = load_model(
+        write_settings(tmp_path / "a", base=str(route_models / "wan"), scheduler=scheduler, shift=2)
+    ).sampling
     assert line.startswith(f"{UNIPC}, flow_shift=7, solver_order=1 (your pdmd.json)")
     assert line.endswith("Overridden: shift 2 (your pdmd.json)")
     keys = {"scheduler": {"_class_name": FLOW_EULER, "shift": 7}, "timesteps": [900, 600, 300]}
-    line = load_model(write_settings(tmp_path / "b", base=str(models / "wan"), **keys)).sampling
+    line = load_model(write_settings(tmp_path / "b", base=str(route_models / "wan"), **keys)).sampling
     assert line.endswith("Overridden: shift=7 (your pdmd.json)")
-    assert "shift" not in load_model(models / "sd", scheduler="euler").sampling
+    assert "shift" not in load_model(route_models / "sd", scheduler="euler").sampling
 
 
 @pytest.mark.integration

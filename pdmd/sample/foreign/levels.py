@@ -96,8 +96,7 @@ def check_steps(pipeline: Any, steps: int, levels: Mapping[str, Any]) -> None:
     if "num_inference_steps" not in parameters or "sigmas" in parameters or from_call:
         return
     try:
-        with without_logged_warnings():
-            copy.deepcopy(scheduler).set_timesteps(**levels or {"num_inference_steps": steps})
+        copy.deepcopy(scheduler).set_timesteps(**levels or {"num_inference_steps": steps})
     except ValueError as error:
         raise OptionError(first_line(error)) from error
     except TypeError:  # it needs an argument that only the pipeline knows

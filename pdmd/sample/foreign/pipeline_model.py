@@ -333,7 +333,7 @@ def _set_scheduler(pipeline: Any, name: str, stated: SamplingRecord, settings: S
             chosen = pipeline.scheduler = chosen_scheduler(pipeline.scheduler, stated.scheduler, settings.shift)
             if levels:
                 pipeline.scheduler = with_levels(pipeline, levels)
-        check_steps(pipeline, settings.steps, levels)
+            check_steps(pipeline, settings.steps, levels)
     except UserError as error:
         raise type(error)(f"{name}: {error}") from error
     return UNSHIFTED if levels and moves_levels(chosen, pipeline.scheduler, levels) else {}

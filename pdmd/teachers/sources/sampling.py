@@ -142,6 +142,22 @@ def lora_file(name: str) -> Path:
     return path
 
 
+def local_lora_file(name: str) -> Path | None:
+    """The file of a LoRA, as `lora_file`; None if it would have to be downloaded."""
+    if is_on_disk(name):
+        return lora_file(name)
+    match = HUB_LORA.fullmatch(name)
+    assert match
+    repository, file = match.groups()
+    cached = hub.in_cache(repository)
+    if cached is None:
+        return None
+    loras = [path for path in cached.files if path.endswith(".safetensors")]
+    if file is None and loras:
+        file = _only_lora(name, loras)
+    return cached.folder / file if file in loras else None
+
+
 def _downloaded(name: str) -> Path:
     match = HUB_LORA.fullmatch(name)
     assert match
