@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import asdict, replace
@@ -9,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pdmd.domains import domain_of
-from pdmd.errors import OutOfMemory, UserError, during, out_of_memory, warn
+from pdmd.errors import OutOfMemory, UserError, during, out_of_memory, visible, warn
 from pdmd.io.files import lock_folder, write_text
 from pdmd.io.modes import ordinary_modes
 from pdmd.io.outputs import remove_output, write_output
@@ -138,7 +139,7 @@ def _generate_model(generation: Generation, request: Request, progress: Update, 
     generation = replace(generation, model=model, batch_size=1 if takes_no_batches(model) else generation.batch_size)
     earlier = _earlier_result(folder)
     speed = earlier.speed if earlier else None
-    note = (lambda text: None) if request.quiet else log
+    note = (lambda text: None) if request.quiet else _log_above_bars
     try:
         return generate_and_time(generation, folder, progress, request.shard, speed, note)
     except Exception as error:
@@ -146,6 +147,11 @@ def _generate_model(generation: Generation, request: Request, progress: Update, 
         if activity not in ("sampling", "decoding"):
             raise
         raise UserError(f"out of memory during: {activity}; {_less_memory(generation)}") from error
+
+
+def _log_above_bars(line: str) -> None:
+    """`log` has a console of its own, which would write into the line of a progress bar."""
+    print(visible(line), file=sys.stderr)
 
 
 def _media_of(generation: Generation, request: Request, speeds: Mapping[str, Speed | None]) -> Media:

@@ -28,6 +28,7 @@ from ..suites import (
     suites_for,
 )
 from .bench_checks import check_models_exist, checked_suites
+from .bench_dry_run import lacks_gpu, print_cost
 from .bench_options import Options
 from .bench_without_prompts import WITHOUT_PROMPTS, Measured
 
@@ -155,7 +156,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     if teacher and teacher.module and teacher.module.condition and not options.prompts:
         checked = [_with_prompts_of(teacher.module, request) for request in checked]
     if options.dry_run:
-        _print_cost(options, checked, models)
+        print_cost(options, checked, models)
         return Measured({}, [])
     if call.prompts:  # only now, so that a refused call leaves no file
         file = prompt_file(call.prompts, options.out or Path("bench", options.suite or ""))
@@ -171,31 +172,9 @@ def _compute(options: Options) -> Compute:
     machine."""
     from pdmd.teachers import compute_in
 
-    if _lacks_gpu(options):
+    if lacks_gpu(options):
         return replace(compute_in("cpu", options.dtype or "bfloat16"), device=options.device)
     return compute_in(options.device, options.dtype)
-
-
-def _lacks_gpu(options: Options) -> bool:
-    """Whether this is a dry run for a GPU, on a machine that has none."""
-    if not (options.dry_run and options.device.partition(":")[0] == "cuda"):
-        return False
-    import torch
-
-    return not torch.cuda.is_available()
-
-
-def _print_cost(options: Options, requests: Sequence[Request], models: Sequence[LazyModel]) -> None:
-    from rich.text import Text
-
-    from ..dry_run.cost import dry_run
-    from ..report.terminal import print_for_people
-
-    planned = [model.load() for model in models]
-    requests = [replace(request, models=planned) for request in requests]
-    any_batch_size = _lacks_gpu(options) and options.batch_size is None
-    for line in dry_run(requests, options.device, options.dtype or "bfloat16", any_batch_size):
-        print_for_people(Text(visible(line)))
 
 
 def _own_module(teacher: FlowModel | str | None) -> ModelSource | None:
@@ -370,7 +349,9 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
         "command": command,
         "media_first": _names_media_first() and not (options.with_teacher or options.wants_untrained),
     }
-    settings |= call.request | ({"device": "cpu"} if _lacks_gpu(options) else {})
+    settings |= call.request
+    if lacks_gpu(options):  # a request checks the device of its metrics
+        settings["device"] = "cpu"
     return [Request(**settings | {"suite": suite, "out": options.folder_of(suite.name)}) for suite in suites]
 
 

@@ -51,7 +51,9 @@ class SuiteWork:
 
 def work_of(request: Request, any_batch_size: bool) -> SuiteWork:
     """What a request's planned models have to sample. Raises UserError if their prompts cannot be read."""
-    suite, first_round, whole, count = request.suite, [], [], 0
+    suite, count = request.suite, 0
+    first_round: list[Work] = []
+    whole: list[Work] = []
     for planned in request.models:
         model = cast(PlannedModel, planned)
         prompts = load_prompts(suite, model.domain, request.prompts, request.limit)

@@ -65,7 +65,7 @@ def existing_samples(
 def _samples_in(folder: Path, generation: Generation) -> list[Sample]:
     """The samples of a generation that a folder has."""
     wanted = {generation.identity(prompt, seed) for prompt, seed in generation.samples()}
-    samples = {}
+    samples: dict[str | None, Sample] = {}
     for pattern in MANIFESTS:
         for manifest in folder.glob(pattern):
             samples |= {sample.identity: sample for sample in read_manifest(manifest, torn_tail=True)}

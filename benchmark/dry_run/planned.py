@@ -66,7 +66,8 @@ def plan_model(source: ModelSource, compute: Compute) -> PlannedModel:
         )
     record = resolve(source, downloads=False)
     is_student = source.student and not source.teacher_of
-    identity = {"kind": "student" if is_student else "teacher", "spec": source.spec, "lora": list(record.lora)}
+    identity: dict[str, Any] = {"kind": "student" if is_student else "teacher"}
+    identity |= {"spec": source.spec, "lora": list(record.lora)}  # they stand for the checksums of its weights
     identity |= {key: compute.stated.get(key) for key in ("dtype", "device")}
     model = PlannedModel(source.short_name, source, identity, record=record)
     return _of_module(model) if source.kind == MODULE else _of_pipeline(model)

@@ -23,6 +23,7 @@ from .test_routes import SHORT
 
 pytestmark = pytest.mark.integration
 
+ROOT = Path(__file__).parents[2]
 WAN = "Wan-AI/Wan2.1-T2V-1.3B-Diffusers"
 FEW = "--suite=diversity --limit=1 --seeds=2"
 #: The NFE, the samples, the existing samples, the time and the dollars of each model.
@@ -129,6 +130,19 @@ def test_wan_is_priced_by_the_trainers_estimate_without_a_gpu_or_a_download(dry_
         assert float(dollars) == pytest.approx(samples * hours * h100.price, abs=0.01)
     assert f"{WAN} (at least 14.5 GB)" in printed
     assert "low_noise_model.safetensors (size unknown)" in printed
+
+
+@pytest.mark.parametrize("suite", ["motion", "diversity --clips"])
+def test_the_manual_has_the_cost_of_readmes_commands(suite, dry_run, tmp_path) -> None:
+    """README's student takes four steps without guidance."""
+    write_settings(tmp_path / "student", base=WAN, steps=4, guidance=1)
+    with serving(tmp_path / "hub"):
+        printed = dry_run(f"--suite {suite} --model=student --with-teacher")
+    teacher, student = table_of(printed).values()
+    hours, dollars = re.findall(r"^  H100 .* (\S+) h +(\S+)$", printed, re.MULTILINE)[0]
+    row = f"| `{suite}` | {teacher[1]} | {teacher[3]} | {student[3]} | {float(dollars):.0f} |"
+    assert row in (ROOT / "docs/measure.md").read_text(encoding="utf-8")
+    assert hours in re.findall(r"The two benchmarks .*", (ROOT / "README.md").read_text(encoding="utf-8"))[0]
 
 
 def test_a_function_is_not_run_and_its_cost_is_not_known(dry_run, tmp_path) -> None:

@@ -1,0 +1,38 @@
+"""The option --dry-run of `pdmd bench`. The estimate itself is in dry_run/."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from pdmd.errors import visible
+
+from .bench_options import Options
+
+if TYPE_CHECKING:
+    from ..media.unloaded import LazyModel
+    from ..request import Request
+
+
+def lacks_gpu(options: Options) -> bool:
+    """Whether this is a dry run for a GPU, on a machine that has none."""
+    if not (options.dry_run and options.device.partition(":")[0] == "cuda"):
+        return False
+    import torch
+
+    return not torch.cuda.is_available()
+
+
+def print_cost(options: Options, requests: Sequence[Request], models: Sequence[LazyModel]) -> None:
+    """Print what the requests would cost with these planned models."""
+    from rich.text import Text
+
+    from ..dry_run.cost import dry_run
+    from ..report.terminal import print_for_people
+
+    planned = [model.load() for model in models]
+    requests = [replace(request, models=planned) for request in requests]
+    any_batch_size = lacks_gpu(options) and options.batch_size is None
+    for line in dry_run(requests, options.device, options.dtype or "bfloat16", any_batch_size):
+        print_for_people(Text(visible(line)))
