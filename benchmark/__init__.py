@@ -11,6 +11,7 @@ scores/                               applies the metrics to a folder of samples
 artefacts/                            detectors of visible artefacts, such as flicker or a clip that stands still
 results/                              result.json and the tables beside it
 pairs_or_sets.py, compare/, sets/     compares two models prompt by prompt, or as sets if their images have no pairs
+checks.py                             what the rules of all comparisons return, and the verdict that follows
 gates/                                each suite's default gates
 report/                               Markdown and HTML reports
 stats.py, paired_tests.py             confidence intervals and statistical tests

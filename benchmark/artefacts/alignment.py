@@ -16,8 +16,8 @@ CLOSE = 0.97  # frames with this similarity have not moved, which saves the flow
 TURNED = 0.75  # a frame is flipped if flipping it back gives this similarity, and halves the dissimilarity
 NEIGHBOURHOOD = 4  # cells that move together in a rigid scene
 PARALLAX = 0.15  # near things move against far things by this share of the camera's move
-MIRRORED = "mirrored"
-FLIPS = {MIRRORED: np.s_[:, ::-1], "upside down": np.s_[::-1, :], "turned upside down": np.s_[::-1, ::-1]}
+LEFT_RIGHT = "mirrored"
+FLIPS = {LEFT_RIGHT: np.s_[:, ::-1], "upside down": np.s_[::-1, :], "turned upside down": np.s_[::-1, ::-1]}
 
 
 @dataclass(frozen=True)

@@ -1,8 +1,8 @@
 """Detectors of visible artefacts, such as a clip that stands still. They work on the statistics in items.csv.
 
-To add an artefact, write a function that detects it and add a row to ARTEFACTS. Reports, comparisons and gates pick it
-up from there. If it needs a new statistic, compute that in clip_statistics.py or frame_statistics.py, raise
-STATISTICS_VERSION in scores/cache.py, and name the statistic in `needs`, since older results lack it.
+faults.py has a row for each. If a detector needs a new statistic, compute that in clip_statistics.py or
+frame_statistics.py, raise STATISTICS_VERSION in scores/cache.py, and name the statistic in `needs`, since older results
+lack it.
 
 reports/artefacts/README.md in the repository says how the thresholds were chosen.
 """
@@ -16,7 +16,6 @@ from functools import cached_property
 
 import numpy as np
 
-from ..media.black import is_black
 from ..metrics.common.similarity import by_cosines
 from ..metrics.table import DIS
 from .clip_statistics import thumbnails
@@ -30,12 +29,6 @@ VIVID = 55  # `hues` of a film with very strong colours
 STANDS_STILL, STOPS_EARLY = 0.9, 0.2  # shares of a clip after its last change
 #: An artefact that rises by more than this share of the samples needs no statistical test, from this many samples on.
 NEARLY_ALL, MIN_SAMPLES = 0.8, 4
-#: Nobody can see these artefacts in a clip that only creeps.
-MOTION_ARTEFACTS = "still", "halted", "dead", "again", "jerky"
-BRIGHT = "bright"
-MISSING = "missing"  # is counted like an artefact, in compare/judge/missing_samples.py
-#: These are counted against a reference, in compare/judge/. DRIFTING also has a detector, for gross colour casts.
-DAMAGED, WRONG_START, DRIFTING, INFLATED = "damaged", "wrong_start", "drifting", "inflated"
 THUMBNAIL = re.compile("[0-9a-f]{64}")
 NUMBER = re.compile(r"-?\d+(\.\d+)?(e[-+]\d+)?")
 
@@ -94,9 +87,8 @@ def looks(rows: Sequence[Row]) -> np.ndarray:
 
 
 @dataclass(frozen=True)
-class Artefact:
-    """A visible artefact. `says` completes the sentence "5 of 20 clips ...", and `find` returns which samples have it
-    (n,).
+class Detector:
+    """Finds a visible artefact: `find` returns which samples have it (n,).
 
     paired         it is detected relative to the partner, so two good samples may differ in this way too
     in_base        the detector for the base's samples, if that is not `find`
@@ -106,7 +98,6 @@ class Artefact:
     needs          a column that older results lack. Unless both results have it, the artefact is not counted
     """
 
-    says: str
     find: Callable[[Samples], np.ndarray]
     paired: bool = False
     in_base: Callable[[Samples], np.ndarray] | None = None
@@ -267,59 +258,6 @@ def above(statistic: str, limit: float) -> Callable[[Samples], np.ndarray]:
 
 def below(statistic: str, limit: float) -> Callable[[Samples], np.ndarray]:
     return lambda samples: samples.own(statistic) < limit
-
-
-#: The artefacts by name, the most serious first.
-ARTEFACTS = {
-    "blank": Artefact("show nothing", blank, unambiguous=True, rare=True),
-    "static": Artefact("are pure noise", static, unambiguous=True, rare=True),
-    "twin": Artefact("look like another prompt's", twins, in_twos=True),
-    "stranger": Artefact("show what the base shows for another prompt", strangers, in_twos=True, in_base=twins),
-    "repeat": Artefact("look like another seed's", repeats),
-    "still": Artefact("stand still", still, rare=True),
-    "halted": Artefact("stop before the end", halted),
-    "dead": Artefact("show a still scene: only the camera moves", dead),
-    "again": Artefact("run backward or start again", below("again", 0.25), needs="again"),
-    "jerky": Artefact("repeat frames", above("repeated", 0.3)),
-    "cut": Artefact("jump to another scene", above("cuts", 0)),
-    "flicker": Artefact("flicker", above("flicker", 0.01)),
-    "unsteady": Artefact("shake or boil", unsteady, paired=True),
-    DRIFTING: Artefact("change their colours on the way", above("drift", 0.7), needs="drift"),
-    "noisy": Artefact("are noisy", noisy, paired=True),
-    "soft": Artefact("are blurred", soft, paired=True),
-    "blocky": Artefact("show a grid of blocks", above("grid", 2), rare=True, needs="grid"),
-    "seamed": Artefact("have a straight line across the picture", seamed, paired=True, needs="line"),
-    "plastic": Artefact("look like plastic: smooth, with hard edges", plastic, paired=True, needs="sudden"),
-    "sharpened": Artefact("are sharpened too much", sharpened, paired=True, needs="sudden"),
-    "harsh": Artefact("have too much contrast: black and white areas", harsh, paired=True, needs="lost"),
-    "garish": Artefact("have burnt, garish colours", garish, paired=True, needs="hues"),
-    "hazy": Artefact("are hazy", hazy, paired=True, needs="dark"),
-    "dim": Artefact("are too dark", dim, paired=True, needs="light"),
-    BRIGHT: Artefact("are too bright", bright, paired=True, needs="light"),
-    "tinted": Artefact("have a green or purple tint", tinted, paired=True, needs="green"),
-    "pale": Artefact("have lost their colour", pale, paired=True),
-}
-
-
-def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarray]:
-    """Which samples have each artefact (n,), by its name. `student` is False for the base's samples. A sample that is
-    blank or pure noise has no other artefact, and no sample is compared with a black partner."""
-    detected = {}
-    has_black_partner = np.array(list(map(is_black, samples.partners)), bool)
-    for name, artefact in ARTEFACTS.items():
-        detected[name] = artefact.find(samples) if student else (artefact.in_base or artefact.find)(samples)
-        if artefact.paired:
-            detected[name] &= ~has_black_partner
-    if student:
-        detected["stranger"] &= ~detected["twin"]
-    both_still = detected["still"] & (samples.partner("stopped") > STANDS_STILL)
-    for name in MOTION_ARTEFACTS:
-        detected[name] &= ~samples.creeping | both_still
-    shows_nothing = detected["blank"] | detected["static"]
-    return {
-        name: detected[name] if artefact.unambiguous else detected[name] & ~shows_nothing
-        for name, artefact in ARTEFACTS.items()
-    }
 
 
 def of_nearly_all(in_base: np.ndarray, in_student: np.ndarray) -> bool:

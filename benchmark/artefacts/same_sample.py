@@ -19,18 +19,11 @@ from dataclasses import dataclass
 import numpy as np
 
 from ..media.frame_format import size_in_words
-from .alignment import Alignment
+from .alignment import LEFT_RIGHT, Alignment
 from .cells import median
 from .differences import Differences
+from .faults import BLANK, FAULTS, LENGTH, MIRRORED, NOISY, SCENE, SHIFTED, SIZE, SOFT, STATIC, Fault
 
-SIZE, LENGTH, SCENE = "size", "length", "scene"
-OTHER_SCENE, SHIFTED = "another scene", "the picture is shifted, zoomed or stretched"
-CAUSES = (
-    *(SIZE, LENGTH, SCENE, "geometry", "brightness", "contrast", "colour", "blur", "noise", "pattern", "region"),
-    *("warp", "shading", "freeze", "order", "jump", "speed"),
-)
-#: The order in which causes are named. Other damage brings about the later ones; `rank_of` puts the rest in between.
-RANKS = {SIZE: 0, LENGTH: 0, SCENE: 1, "geometry": 2} | dict.fromkeys(["order", "jump", "speed"], 5)
 CERTAIN = 100.0  # the quotient of a difference that has no degrees, such as another size
 
 # 1. The scene
@@ -41,7 +34,7 @@ SLIGHTLY_REDRAWN, MAX_REARRANGED = 0.1, 15.0
 MIN_ALIGNED = 0.85  # the similarity from which a scene has only moved; two scenes can be warped to 0.7
 MAX_SHIFT = 0.03  # of the short side; 4-bit weights reach 0.02
 MAX_BEND = 0.008  # drift reaches 0.006, and visibly melting shapes have 0.015
-BLANK, PURE_NOISE = 6, 2.5  # grey levels of range, and doublings of fine detail; they only choose the words
+BLANK_SPREAD, PURE_NOISE = 6, 2.5  # grey levels of range, and doublings of fine detail; they only name the fault
 # 2. Whole frames
 MAX_LUMA = 7.0  # grey levels; drift reaches 6, and a washed-out picture has 10
 MAX_CHROMA = 6.0  # drift reaches 5, and swapped channels have 9 in a nearly grey scene
@@ -74,7 +67,7 @@ class Damage:
     and are empty if the whole sample is meant. Frames count from 0. `place` is the middle of a
     damaged region, as shares of the width and the height."""
 
-    cause: str
+    fault: Fault
     words: str
     excess: float
     frames: Sequence[int] = ()
@@ -82,15 +75,20 @@ class Damage:
     place: tuple[float, float] | None = None
 
     @property
+    def cause(self) -> str:
+        return self.fault.cause
+
+    @property
     def fails(self) -> bool:
         return self.excess > 1
 
 
 @dataclass(frozen=True)
-class _Check:
-    """A difference over its limit, in each of these `frames`, or as one value for the whole sample."""
+class _Difference:
+    """A difference over its limit, in each of these `frames`, or as one value for the whole sample. `fault` is
+    a name in FAULTS."""
 
-    cause: str
+    fault: str
     words: str
     excess: np.ndarray | float
     frames: Sequence[int] = ()
@@ -98,19 +96,24 @@ class _Check:
 
 
 def damage_of(differences: Differences, tolerance: float = 1.0) -> list[Damage]:
-    """Every check's outcome. Those that fail come first, beginning with the most telling.
+    """The outcome of every difference. Those that fail come first, beginning with the most telling.
     `tolerance` multiplies all limits."""
     similarity = float(median([alignment.similarity for alignment in differences.alignments]))
     slack = 1 + SLACK * min(1 - similarity, MAX_REDRAWN)
-    outcomes = [_outcome(check, 1.0) for check in _format(differences)]
-    outcomes += [_outcome(check, tolerance) for check in (*_scene(differences), *_regions(differences, tolerance))]
-    for check in *_whole_frames(differences), *_in_place(differences), *_time(differences):
-        outcomes.append(_outcome(check, tolerance * slack))
+    outcomes = [_outcome(difference, 1.0) for difference in _format(differences)]
+    outcomes += [
+        _outcome(difference, tolerance) for difference in (*_scene(differences), *_regions(differences, tolerance))
+    ]
+    for difference in *_whole_frames(differences), *_in_place(differences), *_time(differences):
+        outcomes.append(_outcome(difference, tolerance * slack))
     return sorted(outcomes, key=lambda damage: (not damage.fails, rank_of(damage), -damage.excess))
 
 
 def rank_of(damage: Damage) -> int:
-    return RANKS.get(damage.cause, 3 if damage.frames else 4)
+    """A fault without a rank of its own is the more telling if it names its frames."""
+    if damage.fault.rank is not None:
+        return damage.fault.rank
+    return 3 if damage.frames else 4
 
 
 def redrawn(alignments: Sequence[Alignment]) -> float:
@@ -119,79 +122,82 @@ def redrawn(alignments: Sequence[Alignment]) -> float:
     return max(0.0, 1 - float(median(similarities)))
 
 
-def _outcome(check: _Check, tolerance: float) -> Damage:
-    excess = check.excess / tolerance
+def _outcome(difference: _Difference, tolerance: float) -> Damage:
+    excess = difference.excess / tolerance
     if not isinstance(excess, np.ndarray):
-        return Damage(check.cause, check.words, max(0.0, float(excess)), place=check.place)
+        return Damage(FAULTS[difference.fault], difference.words, max(0.0, float(excess)), place=difference.place)
     worst = int(excess.argmax())
     largest = max(0.0, float(excess[worst]))
-    failing = [check.frames[i] for i in np.flatnonzero(excess > 1).tolist()] if largest > 1 else []
-    return Damage(check.cause, check.words, largest, failing, check.frames[worst], check.place)
+    failing = [difference.frames[i] for i in np.flatnonzero(excess > 1).tolist()] if largest > 1 else []
+    return Damage(
+        FAULTS[difference.fault], difference.words, largest, failing, difference.frames[worst], difference.place
+    )
 
 
-def _format(differences: Differences) -> Iterator[_Check]:
+def _format(differences: Differences) -> Iterator[_Difference]:
     if differences.sizes and differences.sizes[0] != differences.sizes[1]:
         before, after = map(size_in_words, differences.sizes)
-        yield _Check(SIZE, f"another size, {after} instead of {before}", CERTAIN)
+        yield _Difference(SIZE, f"another size, {after} instead of {before}", CERTAIN)
     if differences.rates:
-        yield _Check(LENGTH, "another frame rate, {1:.5g} instead of {0:.5g}".format(*differences.rates), CERTAIN)
+        yield _Difference(LENGTH, "another frame rate, {1:.5g} instead of {0:.5g}".format(*differences.rates), CERTAIN)
     expected, length = map(len, differences.timelines)
     if length != expected:
-        yield _Check(LENGTH, f"another length, {length} frame{'s' * (length != 1)} instead of {expected}", CERTAIN)
+        yield _Difference(LENGTH, f"another length, {length} frame{'s' * (length != 1)} instead of {expected}", CERTAIN)
 
 
-def _scene(differences: Differences) -> Iterator[_Check]:
+def _scene(differences: Differences) -> Iterator[_Difference]:
     # As odds, so that a high tolerance still tells unrelated scenes apart.
     share = redrawn(differences.alignments)
     odds = share / max(1 - share, 1 / CERTAIN)
-    words = OTHER_SCENE
-    if differences.spread <= BLANK:
-        words = "a blank picture"
+    fault, words = SCENE, "another scene"
+    if differences.spread <= BLANK_SPREAD:
+        fault, words = BLANK, "a blank picture"
     elif median(differences.by_frame["fine_detail"]) > PURE_NOISE:
-        words = "nothing but noise"
-    yield _Check(SCENE, words, odds * (1 - MAX_REDRAWN) / MAX_REDRAWN)
+        fault, words = STATIC, "nothing but noise"
+    yield _Difference(fault, words, odds * (1 - MAX_REDRAWN) / MAX_REDRAWN)
     if not any(alignment.flip for alignment in differences.alignments):
-        yield _Check(SCENE, words, min(share / SLIGHTLY_REDRAWN, differences.rearranged / MAX_REARRANGED))
+        yield _Difference(fault, words, min(share / SLIGHTLY_REDRAWN, differences.rearranged / MAX_REARRANGED))
 
     for alignment in differences.alignments:
         if alignment.flip:
-            yield _Check("geometry", f"the picture is {alignment.flip}", CERTAIN)
+            fault = MIRRORED if alignment.flip == LEFT_RIGHT else "upside_down"
+            yield _Difference(fault, f"the picture is {alignment.flip}", CERTAIN)
     moved = [alignment for alignment in differences.alignments if alignment.aligned > MIN_ALIGNED]
     if differences.alignments[0] in moved:  # later, the camera may have drifted
-        yield _Check("geometry", SHIFTED, moved[0].shift / MAX_SHIFT)
+        yield _Difference(SHIFTED, "the picture is shifted, zoomed or stretched", moved[0].shift / MAX_SHIFT)
     if moved:
-        yield _Check("warp", "shapes are warped", max(alignment.bend for alignment in moved) / MAX_BEND)
+        yield _Difference("warp", "shapes are warped", max(alignment.bend for alignment in moved) / MAX_BEND)
 
 
-def _whole_frames(differences: Differences) -> Iterator[_Check]:
+def _whole_frames(differences: Differences) -> Iterator[_Difference]:
     values, frames = differences.by_frame, differences.frames
     worst = values["luma"].argmax()
     brightness, contrast = values["brightness"][worst], values["contrast"][worst]
     if abs(brightness) > abs(contrast):
-        cause, words = "brightness", "too bright" if brightness > 0 else "too dark"
+        fault, words = "brightness", "too bright" if brightness > 0 else "too dark"
     else:
-        cause, words = "contrast", "too much contrast" if contrast > 0 else "too little contrast"
-    yield _Check(cause, words, values["luma"] / MAX_LUMA, frames)
-    yield _Check("colour", "wrong colours", values["chroma"] / MAX_CHROMA, frames)
+        fault, words = "contrast", "too much contrast" if contrast > 0 else "too little contrast"
+    yield _Difference(fault, words, values["luma"] / MAX_LUMA, frames)
+    yield _Difference("colour", "wrong colours", values["chroma"] / MAX_CHROMA, frames)
 
-    for cause, words, sign in ("blur", "blurred", -1), ("noise", "added noise or texture", 1):
-        yield _Check(cause, words, sign * values["detail"] / MAX_DETAIL, frames)
+    for fault, words, sign in (SOFT, "blurred", -1), (NOISY, "added noise or texture", 1):
+        yield _Difference(fault, words, sign * values["detail"] / MAX_DETAIL, frames)
         fine = sign * values["fine_detail"] / MAX_FINE_DETAIL
-        yield _Check(cause, words, np.minimum(fine, median(fine)), frames)  # a codec's key frames have more of it
+        yield _Difference(fault, words, np.minimum(fine, median(fine)), frames)  # a codec's key frames have more of it
     if differences.patterns:
-        yield _Check("pattern", "a grid of blocks", differences.patterns["grid"] / MAX_GRID)
-        yield _Check("pattern", "a seam or straight lines", differences.patterns["line"] / MAX_LINE)
+        yield _Difference("blocky", "a grid of blocks", differences.patterns["grid"] / MAX_GRID)
+        yield _Difference("seamed", "a seam or straight lines", differences.patterns["line"] / MAX_LINE)
 
 
-def _in_place(differences: Differences) -> Iterator[_Check]:
+def _in_place(differences: Differences) -> Iterator[_Difference]:
     values = differences.in_place
-    yield _Check("shading", "uneven brightness, in tiles or patches", values["shading"] / MAX_SHADING)
-    yield _Check("colour", "blotches or fringes of colour", values["blotches"] / MAX_BLOTCHES)
-    yield _Check("blur", "detail is lost in places", values["lost"] / MAX_LOCAL_DETAIL)
-    yield _Check("noise", "specks or texture in places", values["added"] / MAX_LOCAL_DETAIL)
+    yield _Difference("shading", "uneven brightness, in tiles or patches", values["shading"] / MAX_SHADING)
+    yield _Difference("colour", "blotches or fringes of colour", values["blotches"] / MAX_BLOTCHES)
+    yield _Difference(SOFT, "detail is lost in places", values["lost"] / MAX_LOCAL_DETAIL)
+    yield _Difference(NOISY, "specks or texture in places", values["added"] / MAX_LOCAL_DETAIL)
 
 
-def _regions(differences: Differences, tolerance: float) -> Iterator[_Check]:
+def _regions(differences: Differences, tolerance: float) -> Iterator[_Difference]:
     values = differences.by_frame
     excess = np.maximum(values["region_tone"] / MAX_REGION_TONE, values["region_detail"] / MAX_REGION_DETAIL)
     lasting = median(excess)
@@ -199,10 +205,10 @@ def _regions(differences: Differences, tolerance: float) -> Iterator[_Check]:
         excess = np.maximum(np.minimum(excess, lasting), excess / (BRIEF_REGION + lasting))
     worst = excess.argmax()
     place = float(values["x"][worst]), float(values["y"][worst])
-    yield _Check("region", "a region differs", excess, differences.frames, place)
+    yield _Difference("region", "a region differs", excess, differences.frames, place)
 
 
-def _time(differences: Differences) -> Iterator[_Check]:
+def _time(differences: Differences) -> Iterator[_Difference]:
     length = differences.length
     if length < 2:
         return
@@ -210,15 +216,15 @@ def _time(differences: Differences) -> Iterator[_Check]:
     later_frames = range(1, length)
     pace = np.log2((new[1:, 3] + STEP_FLOOR) / (reference[1:, 3] + STEP_FLOOR))
     usual = float(median(pace))
-    yield _Check("speed", "more motion or jitter" if usual > 0 else "less motion", abs(usual) / MAX_SPEED)
-    yield _Check("freeze", "the motion freezes", -pace / MAX_SLOWING, later_frames)
-    yield _Check("jump", "a sudden jump", (pace - max(usual, 0)) / MAX_SPEEDING, later_frames)
+    yield _Difference("speed", "more motion or jitter" if usual > 0 else "less motion", abs(usual) / MAX_SPEED)
+    yield _Difference("freeze", "the motion freezes", -pace / MAX_SLOWING, later_frames)
+    yield _Difference("jump", "a sudden jump", (pace - max(usual, 0)) / MAX_SPEEDING, later_frames)
 
     flashes = abs(np.diff(new[:, :3] - reference[:, :3], axis=0)).max(axis=1)
-    yield _Check("jump", "a flash or flicker", flashes / MAX_FLASH, later_frames)
+    yield _Difference("jump", "a flash or flicker", flashes / MAX_FLASH, later_frames)
     if len(differences.frames) == length:
         growth = np.diff(np.log2(differences.by_frame["distance"] + DISTANCE_FLOOR))
-        yield _Check("jump", "a sudden jump", abs(growth) / MAX_SUDDEN, later_frames)
+        yield _Difference("jump", "a sudden jump", abs(growth) / MAX_SUDDEN, later_frames)
     if differences.misplaced:
         doublings = np.log2(np.quantile(differences.misplaced, 0.75))
-        yield _Check("order", "frames come at the wrong time", doublings / np.log2(MAX_MISPLACED))
+        yield _Difference("order", "frames come at the wrong time", doublings / np.log2(MAX_MISPLACED))

@@ -73,11 +73,12 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Mea
     steps, batch_size = options.last_steps, options.batch_size or BATCH_SIZE
     comparison = unconditional.bench(sources, encoder, compute, out, images, steps, batch_size, options.quiet)
     report.write(comparison, out)
-    report.show(comparison)
+    reporter = report.SetsReporter(comparison)
+    reporter.show()
     print(f"report: {visible(out / 'report.md')} and report.html")
     folders = [str(out / name) for name in comparison.details["results"]]
     print(f"results for pdmd compare: {visible(', '.join(folders))}")
-    return Measured(report.record(comparison), [Path(folder, "result.json") for folder in folders])
+    return Measured(reporter.record(), [Path(folder, "result.json") for folder in folders])
 
 
 @ordinary_modes()

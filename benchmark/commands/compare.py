@@ -6,14 +6,13 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from pdmd.errors import UserError, check_known, visible, warn
-from pdmd.io.files import as_json, is_device, named_files
+from pdmd.io.files import is_device, named_files
 from pdmd.io.markers import COMPARISON
 from pdmd.io.outputs import check_output, json_output, write_output
 
@@ -23,7 +22,7 @@ from .earlier_answers import SETS_PAGE, remove_answers, removing_pages_on_error,
 if TYPE_CHECKING:
     from ..compare.judge.comparison import Comparison
     from ..compare.same_seed.result import SameSeedComparison
-    from ..report.findings import Case
+    from ..report.reporter import Reporter
     from ..sets.result import SetComparison
 
 
@@ -38,18 +37,14 @@ class Outputs:
     write_json: Callable[[str], None]
     fail_if_undecided: bool
 
-    def write_for_ci(self, verdict: str, markdown: Callable[[], str], junit: Callable[[Sequence[Case]], str]) -> None:
-        """Write the comment and the JUnit XML. Both say so if an undecided verdict fails the job."""
-        from ..compare.judge.gates import UNDECIDED
-        from ..report.findings import UNDECIDED_FAILS
-
-        fails = self.fail_if_undecided and verdict == UNDECIDED
+    def write(self, reporter: Reporter[Any]) -> None:
+        """Print the answer, and write it in the formats for CI that were asked for."""
+        reporter.show()
         if self.markdown:
-            headline, _, body = markdown().partition("\n")
-            remark = f"\n**{UNDECIDED_FAILS.message}**\n" if fails else ""
-            write_output(self.markdown, f"{headline}\n{remark}{body}", COMPARISON)
+            write_output(self.markdown, reporter.markdown(), COMPARISON)
         if self.junit:
-            write_output(self.junit, junit([UNDECIDED_FAILS] if fails else []), COMPARISON)
+            write_output(self.junit, reporter.junit(), COMPARISON)
+        self.write_json(reporter.json())
 
 
 def compare(
@@ -146,7 +141,6 @@ def compare(
     """
     from ..compare.gate_files import UNNEEDED
     from ..compare.judge.comparison import Comparison
-    from ..compare.judge.gates import UNDECIDED
     from ..compare.same_seed.result import SameSeedComparison
     from ..compare.same_seed.steps import is_sample
     from ..compare.voting.votes import read_ballots
@@ -180,25 +174,14 @@ def compare(
         needs_pairs, as_sets = bool(blind) or as_ == "pairs", as_ == "sets"
         comparison = as_pairs_or_sets(*sides, gates, not other_noise, ballots, needs_pairs, as_sets, **settings)
         if isinstance(comparison, Comparison):
-            if blind:
-                _check_can_vote(comparison)
-            has_page = bool(html or _measured_now(comparison, sides))
-            _write_answer(comparison, outputs, has_page)
-            if has_page or blind:
-                _write_pages(comparison, [baseline, new], outputs, question)
-            fails = bool(comparison.failed) or (fail_if_undecided and comparison.verdict == UNDECIDED)
+            _report_prompts(comparison, outputs, sides, question)
         elif isinstance(comparison, SameSeedComparison):
             needs_page = out or same_seed or not comparison.passed
-            _write_pairs(comparison, outputs, page_of_pairs if needs_page else None)
-            fails = not comparison.passed
-            if fail_if_undecided and comparison.caveats and not fails:
-                unchecked = "; ".join(comparison.caveats)
-                warn(f"--fail-if-undecided does not apply to --same-seed, so the exit code is 0 although {unchecked}")
+            _report_same_seed(comparison, outputs, page_of_pairs if needs_page else None)
         else:
-            _write_set_comparison(comparison, outputs, out)
-            fails = fail_if_undecided or bool(comparison.failures)
-    if fails:
-        raise typer.Exit(1)
+            _report_sets(comparison, outputs, out)
+    if code := comparison.exit_code(fail_if_undecided):
+        raise typer.Exit(code)
 
 
 def _check_options(as_: str | None, names: Sequence[str] | None, accept: bool, reason: str | None) -> None:
@@ -233,19 +216,13 @@ def _warn_of_shared_files(files: dict[str, Path | None]) -> None:
             written[place] = option
 
 
-def _check_can_vote(comparison: Comparison) -> None:
-    """Raises UserError if there is nothing to vote on, so that no answer is written by a command that fails."""
-    from ..compare.voting.blind import blind_pairs
-
-    blind_pairs(comparison.results)
-
-
 def _accept(baseline: Path, new: Path, reason: str, gates: Path | None, same_noise: bool, outputs: Outputs) -> None:
     from ..compare.accept import accept
+    from ..compare.render.formats import ComparisonReporter
 
     accepted = accept(baseline, new, reason, gates, same_noise=same_noise)
     if accepted.comparison is not None:
-        _write_answer(accepted.comparison, outputs)
+        outputs.write(ComparisonReporter(accepted.comparison))
     print(visible(f"baseline: {accepted.path} ({accepted.entry['comparison']})"))
     for what, place in accepted.set_aside.items():
         print(f"{what}: {visible(place)}")
@@ -253,65 +230,64 @@ def _accept(baseline: Path, new: Path, reason: str, gates: Path | None, same_noi
         print(f"from now on, small losses add up from {accepted.anew}")
 
 
-def _write_answer(comparison: Comparison, outputs: Outputs, has_page: bool = False) -> None:
-    """Print the answer, and write it in the formats that were asked for."""
-    from ..compare.render import formats
+def _report_prompts(comparison: Comparison, outputs: Outputs, sides: Sequence[Path], question: str | None) -> None:
+    """If a side was measured just now, a page goes beside its result even if none was asked for."""
+    from ..compare.render.comparison_page import paths_in
+    from ..compare.render.formats import ComparisonReporter
+    from ..compare.voting.blind import QUESTION, blind_pairs, write_blind_page
 
-    formats.show(comparison, has_page=has_page)
-    outputs.write_for_ci(comparison.verdict, partial(formats.markdown, comparison), partial(formats.junit, comparison))
-    outputs.write_json(formats.as_json(comparison))
-
-
-def _measured_now(comparison: Comparison, sides: Sequence[Path]) -> list[Path]:
-    """The results that this command has made from folders of samples."""
-    from ..results.saved import locate
-
-    results = comparison.results.base.path, comparison.results.student.path
-    return [result for result in results if result not in map(locate, sides)]
-
-
-def _write_pages(comparison: Comparison, sides: list[Path], outputs: Outputs, question: str | None) -> None:
-    """Write the pages that were asked for. If a side was measured just now, a page goes beside its result anyway."""
-    from ..compare.render import comparison_page
-    from ..compare.voting.blind import QUESTION, write_blind_page
-
-    measured = _measured_now(comparison, sides)
+    if outputs.blind:
+        blind_pairs(comparison.results)  # if there is nothing to vote on, this raises before any answer is written
+    folder = None if outputs.html else _folder_of_new_results(comparison, sides)
+    reporter = ComparisonReporter(comparison, outputs.fail_if_undecided, bool(outputs.html or folder), folder)
+    outputs.write(reporter)
     if outputs.html:
-        write_output(outputs.html, comparison_page.page(comparison, None), COMPARISON)
-        print(f"page: {visible(outputs.html)}")
-    elif measured:
-        print(f"page: {visible(comparison_page.write(comparison, measured[0].parents[1]))}")
+        _write_page(reporter, outputs.html)
+    elif folder:
+        _write_page(reporter, *paths_in(folder, comparison))
     if outputs.blind:
         about = write_blind_page(comparison.results, outputs.blind, question or QUESTION)
         print(f"page to vote on: {visible(outputs.blind)} ({visible(about)})")
 
 
-def _write_pairs(pairs: SameSeedComparison, outputs: Outputs, default_page: Path | None) -> None:
-    """Print the check of samples from the same seed, and write its page and the formats that were asked for."""
-    from ..compare.same_seed import formats
+def _folder_of_new_results(comparison: Comparison, sides: Sequence[Path]) -> Path | None:
+    """Where this command has saved the results of folders of samples; None if it has measured nothing."""
+    from ..results.saved import locate
 
-    formats.show(pairs)
-    outputs.write_for_ci(pairs.verdict, partial(formats.markdown, pairs), partial(formats.junit, pairs))
-    outputs.write_json(as_json(formats.record(pairs)))
-    page = outputs.html or default_page
-    if page is None:
-        return
-    try:
-        write_output(page, formats.page(pairs), COMPARISON)
-        print(f"page: {visible(page)}")
-    except UserError as error:
-        if outputs.html:
-            raise
-        warn(f"there is no page: {error}")  # a read-only checkout must not change the verdict
+    for result in comparison.results.base.path, comparison.results.student.path:
+        if result not in map(locate, sides):
+            return result.parents[1]
+    return None
 
 
-def _write_set_comparison(sets: SetComparison, outputs: Outputs, out: Path | None) -> None:
-    """Print a comparison of sets, and write its page and the formats that were asked for."""
-    from ..sets import report
+def _report_same_seed(pairs: SameSeedComparison, outputs: Outputs, default_page: Path | None) -> None:
+    from ..compare.same_seed.formats import SameSeedReporter
 
-    report.show(sets)
-    html = outputs.html or (out or Path("bench/diversity")) / SETS_PAGE
-    write_output(html, report.page(sets), COMPARISON)
-    outputs.write_for_ci(sets.verdict, partial(report.markdown, sets), partial(report.junit, sets))
-    outputs.write_json(as_json(report.record(sets)))
-    print(f"page: {visible(html)}")
+    reporter = SameSeedReporter(pairs)
+    outputs.write(reporter)
+    if outputs.html:
+        _write_page(reporter, outputs.html)
+    elif default_page:
+        try:
+            _write_page(reporter, default_page)
+        except UserError as error:
+            warn(f"there is no page: {error}")  # a read-only checkout must not change the verdict
+    if outputs.fail_if_undecided and pairs.caveats and pairs.passed:
+        unchecked = "; ".join(pairs.caveats)
+        warn(f"--fail-if-undecided does not apply to --same-seed, so the exit code is 0 although {unchecked}")
+
+
+def _report_sets(sets: SetComparison, outputs: Outputs, out: Path | None) -> None:
+    from ..sets.report import SetsReporter
+
+    reporter = SetsReporter(sets, outputs.fail_if_undecided)
+    outputs.write(reporter)
+    _write_page(reporter, outputs.html or (out or Path("bench/diversity")) / SETS_PAGE)
+
+
+def _write_page(reporter: Reporter[Any], *paths: Path) -> None:
+    """Write the page to each of the paths, and name the last."""
+    page = reporter.page()
+    for path in paths:
+        write_output(path, page, COMPARISON)
+    print(f"page: {visible(paths[-1])}")

@@ -14,7 +14,7 @@ from pdmd.io.files import parse_toml
 from pdmd.io.strict import Positive, Range, read
 
 from .. import stats
-from ..artefacts.detectors import ARTEFACTS, BRIGHT, DAMAGED, INFLATED, MISSING, WRONG_START
+from ..artefacts.faults import FAULTS, MISSING, names_of_counts
 from ..metrics.quality.to_base import PAIR_METRICS
 from ..metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, UNKNOWN_METRIC, spec
 
@@ -23,8 +23,6 @@ from ..metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRIC
 COMPANION_MARGIN = 0.07
 #: Pixels on the short side. In smaller frames, a viewer sees every pixel.
 SMALL_FRAMES = 128
-#: A file of gates may be older than these counts, so they only decide if its `forbid` names them.
-OPT_IN = BRIGHT, DAMAGED, WRONG_START, INFLATED
 NOT_WORSE: Final = "not-worse"
 NON_INFERIOR: Final = "non-inferior"
 #: Ends the warning about `without_fidelity`, an option and key that version 0.1.0 required.
@@ -69,11 +67,12 @@ class Gates:
     pair_limits: Mapping[str, float] = field(default_factory=dict, hash=False)
     has_suite_gates: bool = True
 
-    def allows(self, artefact: str) -> bool:
-        """Whether an artefact may pass. A file without `allow` is older than the counts, so only missing samples fail
-        it."""
-        allowed = (*OPT_IN, *(ARTEFACTS if self.allow is None else self.allow))
-        return artefact in allowed and artefact not in self.forbid
+    def allows(self, count: str) -> bool:
+        """Whether the count of this name may pass. A file without `allow` is older than the counts, so only missing
+        samples fail it."""
+        fault = FAULTS[count]
+        is_allowed = fault.detector is not None if self.allow is None else count in self.allow
+        return (is_allowed or fault.opt_in) and count not in self.forbid
 
 
 def read_gates(path: Path) -> Gates:
@@ -137,12 +136,13 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
             raise UserError(f"gates {where}: {name} is not a mean over prompts, and a gate can only judge such means")
         if spec(name) is not UNKNOWN_METRIC or row.margin <= 0:  # else the results say how large it may be
             check_margin(where, name, row.margin, spec(name).max_margin)
+    counts = names_of_counts()
     for name in file.allow or ():
-        check_known(
-            f"gates {where}: allow names no artefact {name!r}", name, dict.fromkeys([*ARTEFACTS, *OPT_IN, MISSING])
-        )
+        check_known(f"gates {where}: allow names no artefact {name!r}", name, counts)
     for name in file.forbid:
-        check_known(f"gates {where}: forbid names no artefact {name!r}", name, dict.fromkeys([*ARTEFACTS, *OPT_IN]))
+        check_known(
+            f"gates {where}: forbid names no artefact {name!r}", name, [key for key in counts if key != MISSING]
+        )
     companions = [Gate(name, COMPANION_MARGIN, optional=name != "fidelity") for name in PROMPT_FIDELITY_METRICS]
     gates = [gate for gate in companions if gate.metric not in file.gate]
     gates += [Gate(name, **vars(row)) for name, row in file.gate.items()]

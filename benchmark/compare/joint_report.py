@@ -11,6 +11,7 @@ from typing import Any
 from pdmd.errors import UserError, suggest, warn
 from pdmd.io.outputs import write_output
 
+from ..checks import FAILED, UNDECIDED, word
 from ..metrics.table import LIKENESS, SHARPNESS, spec, title
 from ..report.markdown import is_teacher, is_untrained, joint
 from ..report.overview import ABSENT, BASE, Overview, Row
@@ -21,12 +22,11 @@ from ..speed import rounded, speedup
 from .align.values import align_saved
 from .gate_files import Gates
 from .judge.comparison import Comparison
-from .judge.gates import FAILED, UNDECIDED
 from .judge.verdict import judge
 from .render import words
 from .render.answer import beside_the_shares, gained_and_kept, shares_kept, verdict_sentence
 from .render.more_seeds import how_to_add_seeds, next_seeds, recorded_command
-from .render.next_step import BY_COUNT, next_step
+from .render.next_step import advice_on_counts, next_step
 from .render.sampling import other_sampling
 from .same_seed.check import Rule
 from .same_seed.pairs import pairs_of_results
@@ -75,11 +75,11 @@ def compare_and_report(
 def _with_pairs(row: Row, base: Row, rule: Rule) -> Row:
     """A model's row with its means to the base, and with the number of its samples that are still the base's."""
     try:
-        checked = check_all(pairs_of_results(base.saved, row.saved).pairs, rule, quiet=True)
+        checks = check_all(pairs_of_results(base.saved, row.saved).pairs, rule, quiet=True)
     except UserError as error:
         return replace(row, details=[*row.details, f"no PSNR or SSIM: {error}"])
-    pairs = SameSeedComparison(base.label, row.label, checked, rule)
-    same = f"{len(checked) - len(pairs.failed)} of {len(checked)}"
+    pairs = SameSeedComparison(base.label, row.label, rule, checks=checks)
+    same = f"{len(checks) - len(pairs.failed)} of {len(checks)}"
     return replace(row, to_base=pairs.mean_cells() | {"same sample": (same, "")})
 
 
@@ -181,15 +181,15 @@ def against_base(by_label: Mapping[str, SavedResult], command: str = "") -> Over
     answers, notes = [], []
     for row in subjects:
         in_detail = f"{row.label} against {base_label}: {gained_and_kept(comparisons[row.label])}"
-        if row.verdict == ABSENT:
+        if not row.status:
             answers.append(in_detail)
             continue
         answers.append(verdict_sentence(row.label, comparisons[row.label]))
         if len(subjects) == 1:  # scripts read this line
             notes.append(in_detail)
     if untrained:
-        notes += against_untrained([row for row in models if row.verdict != words.word(FAILED)], untrained)
-    advice = _advice({row.label: comparisons[row.label] for row in subjects or rows if row.verdict != ABSENT}, command)
+        notes += against_untrained([row for row in models if row.status != FAILED], untrained)
+    advice = _advice({row.label: comparisons[row.label] for row in subjects or rows if row.status}, command)
     return Overview([Row(base_label, base, BASE), *rows], answers, notes, advice)
 
 
@@ -199,7 +199,7 @@ def _advice(comparisons: Mapping[str, Comparison], command: str) -> list[str]:
     labels_by_advice: dict[str, list[str]] = {}
     seeds = {}
     for label, comparison in comparisons.items():
-        if comparison.verdict == FAILED or UNDECIDED in map(comparison.statuses.get, BY_COUNT):
+        if comparison.verdict == FAILED or advice_on_counts(comparison):
             labels_by_advice.setdefault(next_step(comparison), []).append(label)
         elif comparison.verdict == UNDECIDED and next_seeds(comparison):
             seeds[label] = next_seeds(comparison)
@@ -219,10 +219,10 @@ def _judged_row(label: str, base: SavedResult, entry: SavedResult) -> tuple[Row,
         comparison = judge(aligned)
     except UserError as error:
         comparison = judge(aligned, NO_GATES)
-        verdict, with_reason = ABSENT, ""
+        status, with_reason = "", ""
         details = [f"no verdict: {error}", *words.headline_artefacts(comparison)]
     else:
-        verdict, with_reason = words.word(comparison.verdict), words.verdict_words(comparison)
+        status, with_reason = comparison.verdict, words.verdict_words(comparison)
         details = []
     details += [*beside_the_shares(comparison), *aligned.noise_notes]
     if not is_untrained(entry.result):  # its name has its solver
@@ -232,14 +232,15 @@ def _judged_row(label: str, base: SavedResult, entry: SavedResult) -> tuple[Row,
     row = Row(
         label,
         entry,
-        verdict,
+        word(status) or ABSENT,
         speedup=comparison.speedup,
         kept=shares_kept(comparison),
-        explained_verdict="" if with_reason == verdict else with_reason,
+        explained_verdict="" if with_reason == word(status) else with_reason,
         details=details,
         changes=differences(comparison),
         distance=comparison.distance,
         fails_on_quality=comparison.fails_on_quality,
+        status=status,
     )
     return row, comparison
 
@@ -267,7 +268,7 @@ def against_untrained(models: Sequence[Row], untrained: Sequence[Row]) -> list[s
 def keeps_as_much(row: Row, model: Row) -> bool:
     """Whether a row has each of a model's shares, including sharpness, up to SHARE_TOLERANCE, and fails no gate.
     What a model has beyond the base's 100 % does not count."""
-    if row.verdict == words.word(FAILED):
+    if row.status == FAILED:
         return False
     for topic, kept in model.kept.items():
         if topic not in row.kept or row.kept[topic].share < min(kept.share, 1) - SHARE_TOLERANCE:

@@ -6,7 +6,8 @@ tradeoff.py           the plot of what they keep against what they cost
 time_plot.py          a plot over the time of a clip
 flow_plot.py          the plot of where the motion went, from slow clips to fast clips
 terminal.py           one result or several in the terminal
-findings.py           a comparison of pairs or of sets, for the terminal, as Markdown and as JUnit XML
+reporter.py           the five formats of any comparison
+findings.py, junit.py what they say, for the terminal and as Markdown; checks as JUnit XML
 markdown.py           report.md, of one result or of several
 pictures.py           the picture in report.md
 visible_artefacts.py  the artefacts that samples show without a base to compare with

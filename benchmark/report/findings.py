@@ -1,10 +1,9 @@
-"""The findings of a comparison, of pairs or of sets, for the terminal, as Markdown and as JUnit XML."""
+"""What people read of a comparison, for the terminal and as Markdown."""
 
 from __future__ import annotations
 
+import html
 import re
-import warnings
-import xml.etree.ElementTree as ET
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
@@ -17,41 +16,40 @@ from pdmd.errors import visible
 
 from .markdown import escape, grid
 
-COUNTS = "tests", "failures", "errors", "skipped"  # of a suite in JUnit XML
-NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")  # characters that XML 1.0 forbids
 #: A suggested command: from a colon to the end of its clause.
 COMMAND = re.compile(r": ((?:pdmd|python -m pdmd|hf) [^;]+)(?:; )?")
-UNTRAINED_ADVICE = "look at the decoder, the cache and the precision"
 
 
 @dataclass(frozen=True)
 class Findings:
-    """What every format says, in this order. `failures` are those of the `answers` that failed. The table of metrics
-    has a `head` and `rows`; a terminal puts its intervals below their values if it is `stacked`. The `lead` is one
-    sentence right below the headline. Without a `legend`, there is no table."""
+    """What every format says, in this order. The `lead` is one sentence right below the headline. The table of metrics
+    has a `head` and `rows`; without a `legend`, there is no table. Markdown ends with the `folded` sections, each a
+    heading and its Markdown.
+
+    A terminal shows the answers and rows with the indices `failed_answers` and `failed_rows` in red. It may only wrap
+    the `wrapping_columns`, unless the table is `stacked`, with each interval below its value.
+    """
 
     headline: str
     answers: Sequence[str]
-    failures: Collection[str]
     head: Sequence[str]
     rows: Sequence[Sequence[str]]
     legend: str
     notes: Sequence[str]
-    next_step: str = ""
-    stacked: bool = False
     lead: str = ""
-
-
-def always_true(verdict: str) -> bool:
-    """The truth of a comparison in Python. Programs may rely on it, so a failed comparison only warns."""
-    if verdict == "failed":
-        warnings.warn("this comparison failed, but every comparison is true; test its .passed or .failed", stacklevel=3)
-    return True
+    next_step: str = ""
+    folded: Sequence[tuple[str, str]] = ()
+    failed_answers: Collection[int] = ()
+    failed_rows: Collection[int] = ()
+    wrapping_columns: Collection[int] = (0,)
+    stacked: bool = False
 
 
 def terminal(findings: Findings) -> Group:
     """For rich: the answers in words, the table, the notes, the next step."""
-    answers = [_plain(answer, "red" if answer in findings.failures else "") for answer in findings.answers]
+    answers = []
+    for index, answer in enumerate(findings.answers):
+        answers.append(_plain(answer, "red" if index in findings.failed_answers else ""))
     lead = [_plain(findings.lead)] if findings.lead else []
     parts: list[RenderableType] = [_plain(findings.headline, "bold"), *lead]
     if answers:
@@ -67,14 +65,12 @@ def terminal(findings: Findings) -> Group:
 
 def _terminal_table(findings: Findings) -> Table:
     table = Table(box=box.SIMPLE, padding=(0, 1, 0, 0), show_edge=False, pad_edge=False)
-    for name in findings.head:
-        table.add_column(
-            name, overflow="fold", no_wrap=not findings.stacked and name not in ("metric", "change", "pair")
-        )
-    for name, *cells in findings.rows:
+    for index, name in enumerate(findings.head):
+        table.add_column(name, overflow="fold", no_wrap=not (findings.stacked or index in findings.wrapping_columns))
+    for index, (name, *cells) in enumerate(findings.rows):
         before_interval = "\n(" if findings.stacked else " ("
         texts = [Text(visible(cell).replace(" (", before_interval)) for cell in cells]
-        table.add_row(_plain(name), *texts, style="red" if "FAILED" in cells else "")
+        table.add_row(_plain(name), *texts, style="red" if index in findings.failed_rows else "")
     return table
 
 
@@ -101,13 +97,17 @@ def _bullets(lines: Sequence[RenderableType]) -> Table:
     return table
 
 
-def markdown(findings: Findings) -> str:
-    paragraphs = [f"## {escape(findings.headline)}", escape(findings.lead), markdown_list(findings.answers)]
+def markdown(findings: Findings, alert: str = "") -> str:
+    """An `alert` stands in bold below the headline."""
+    paragraphs = [f"## {escape(findings.headline)}", alert and f"**{alert}**"]
+    paragraphs += [escape(findings.lead), markdown_list(findings.answers)]
     if findings.next_step:
         paragraphs.append(f"**What to do:** {escape(findings.next_step)}")
     if findings.legend:
         paragraphs += [markdown_table(findings.head, findings.rows), escape(findings.legend)]
     paragraphs.append(markdown_list(findings.notes))
+    for heading, body in findings.folded:
+        paragraphs.append(f"<details><summary>{html.escape(visible(heading))}</summary>\n\n{body}\n\n</details>")
     return "\n\n".join(filter(None, paragraphs)) + "\n"
 
 
@@ -117,51 +117,3 @@ def markdown_list(lines: Sequence[str]) -> str:
 
 def markdown_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     return grid(head, [list(map(escape, row)) for row in rows])
-
-
-@dataclass(frozen=True)
-class Case:
-    """A test case of JUnit XML. Its `status` is "passed" or "failed", or else it counts as skipped: JUnit has no status
-    "undecided", and such a case must never look as if it had passed."""
-
-    name: str
-    status: str
-    message: str
-    details: str = ""
-
-
-#: The test case that makes JUnit XML agree with the exit code of --fail-if-undecided.
-UNDECIDED_FAILS = Case("verdict", "failed", "The verdict is undecided, which fails the job with --fail-if-undecided.")
-
-
-def junit_suite(name: str, classname: str, cases: Sequence[Case]) -> ET.Element:
-    statuses = [case.status for case in cases]
-    failed, passed = statuses.count("failed"), statuses.count("passed")
-    counts = len(cases), failed, 0, len(cases) - failed - passed
-    suite = ET.Element("testsuite", {"name": _xml(name), **dict(zip(COUNTS, map(str, counts), strict=True))})
-    for case in cases:
-        element = ET.SubElement(suite, "testcase", {"classname": _xml(classname), "name": _xml(case.name)})
-        if case.status == "passed":
-            ET.SubElement(element, "system-out").text = _xml("; ".join(filter(None, [case.message, case.details])))
-        else:
-            tag = "failure" if case.status == "failed" else "skipped"
-            ET.SubElement(element, tag, {"message": _xml(case.message)}).text = _xml(case.details)
-    return suite
-
-
-def junit_root(suites: Sequence[ET.Element]) -> ET.Element:
-    """The element around the suites, with their totals. The schema junit-10.xsd allows `skipped` only on a suite."""
-    root = ET.Element("testsuites", name=suites[0].attrib["name"])
-    for key in "tests", "failures", "errors":
-        root.set(key, str(sum(int(suite.attrib[key]) for suite in suites)))
-    root.extend(suites)
-    return root
-
-
-def junit_document(root: ET.Element) -> str:
-    ET.indent(root)
-    return ET.tostring(root, encoding="utf-8", xml_declaration=True).decode() + "\n"
-
-
-def _xml(text: str) -> str:
-    return NOT_XML.sub("\ufffd", visible(text))

@@ -72,6 +72,7 @@ class Row:
     changes: Sequence[str] = ()
     distance: Estimate | None = None
     fails_on_quality: bool = False
+    status: str = ""  # the verdict for code; empty for the base, and if the gates do not fit
     to_base: Mapping[str, tuple[str, str]] = field(default_factory=dict)
 
     @property

@@ -12,7 +12,7 @@ import numpy as np
 
 from pdmd.errors import UserError
 
-from ..artefacts.detectors import ARTEFACTS
+from ..artefacts.faults import FAULTS, detectors
 from ..media.glimpse import evenly
 from ..metrics.table import METRICS, spec, title
 from ..results.saved import SavedResult
@@ -71,7 +71,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
         by_label[label] = {name: by_metric[name].means for name in names}
         averaged[label] = {name: by_metric[name].averaged for name in names}
     texts = {key: text for entry in saved.values() for key, text in entry.first("prompt").items()}
-    artefacts: dict[str, list[str]] = {artefact.says: [] for artefact in ARTEFACTS.values()}
+    artefacts: dict[str, list[str]] = {FAULTS[name].says: [] for name in detectors()}
     for entry in saved.values():
         for artefact, rows in rows_with_artefacts(entry).items():
             artefacts[artefact] += [row["id"] for row in rows]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from itertools import compress
 
-from ..artefacts.detectors import ARTEFACTS, Row, Samples, find_artefacts
+from ..artefacts.detectors import Row, Samples
+from ..artefacts.faults import FAULTS, detectors, find_artefacts
 from ..media.matching.file_names import listed
 from ..results.saved import SavedResult
 
@@ -16,8 +17,9 @@ def rows_with_artefacts(saved: SavedResult) -> dict[str, list[Row]]:
         return {}
     by_artefact = {}
     for name, has_artefact in find_artefacts(Samples(rows, rows), student=False).items():
-        if has_artefact.any() and not (ARTEFACTS[name].paired or ARTEFACTS[name].in_base):
-            by_artefact[ARTEFACTS[name].says] = list(compress(rows, has_artefact))
+        detector = detectors()[name]
+        if has_artefact.any() and not (detector.paired or detector.in_base):
+            by_artefact[FAULTS[name].says] = list(compress(rows, has_artefact))
     return by_artefact
 
 

@@ -8,7 +8,9 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 
 from ..artefacts.clip_statistics import image_statistics
-from ..artefacts.detectors import ARTEFACTS, Row, Samples, find_artefacts, of_nearly_all
+from ..artefacts.detectors import Row, Samples, of_nearly_all
+from ..artefacts.faults import FAULTS, find_artefacts
+from ..checks import FAILED, Check
 
 
 def _statistics(image: np.ndarray, number: int) -> Row:
@@ -16,8 +18,8 @@ def _statistics(image: np.ndarray, number: int) -> Row:
     return {"id": str(number)} | {name: str(value) for name, value in image_statistics(image).values().items()}
 
 
-def artefacts_of_nearly_all(base: Sequence[np.ndarray], student: Sequence[np.ndarray]) -> list[str]:
-    """A line for each artefact that nearly all of the student's images have, and that the base's images lack."""
+def artefacts_of_nearly_all(base: Sequence[np.ndarray], student: Sequence[np.ndarray]) -> list[Check]:
+    """A failed check for each artefact that nearly all of the student's images have, and that the base's lack."""
     base_rows = [_statistics(image, number) for number, image in enumerate(base)]
     student_rows = [_statistics(image, number) for number, image in enumerate(student)]
     typical = {"id": ""}
@@ -25,12 +27,13 @@ def artefacts_of_nearly_all(base: Sequence[np.ndarray], student: Sequence[np.nda
         typical[name] = str(round(statistics.median(float(row[name]) for row in base_rows if name in row), 4))
     in_base = find_artefacts(Samples(base_rows, [typical] * len(base_rows)), student=False)
     in_student = find_artefacts(Samples(student_rows, [typical] * len(student_rows)))
-    lines = []
+    checks = []
     for name in _widespread(in_base, in_student):
-        says = "look like another image of their set" if name == "twin" else ARTEFACTS[name].says
+        says = "look like another image of their set" if name == "twin" else FAULTS[name].says
         counted = f"{in_student[name].sum()} of {len(student)} checked images"
-        lines.append(f"{name}: {counted} {says} (base: {in_base[name].sum()} of {len(base)}): FAILED")
-    return lines
+        text = f"{counted} {says} (base: {in_base[name].sum()} of {len(base)})"
+        checks.append(Check(name, FAILED, text, fault=FAULTS[name]))
+    return checks
 
 
 def _widespread(in_base: Mapping[str, np.ndarray], in_student: Mapping[str, np.ndarray]) -> list[str]:

@@ -12,6 +12,8 @@ from pdmd.errors import UserError
 from pdmd.io.progress import add_bar, progress_bars
 from pdmd.media import path_inside, read_video
 
+from ..artefacts.faults import FAULTS, MISSING
+from ..checks import FAILED, Check
 from ..features.dino import Dinov2
 from ..media.folder_files import has_videos
 from ..media.manifest import MAX_DAMAGED_SHARE
@@ -56,7 +58,7 @@ def compare_folders(
                 notes.append(f"Left out of {name}: {listed(left_out, '; ')}")
             if len(read.unread) > MAX_DAMAGED_SHARE * len(shuffled):
                 counted = f"{len(read.unread)} of {len(shuffled)} images of {name}"
-                failures.append(f"missing: {counted} cannot be read: FAILED")
+                failures.append(Check(MISSING, FAILED, f"{counted} cannot be read", fault=FAULTS[MISSING]))
             distinct = len(set(read.checksums))
             if distinct < MIN_DISTINCT * count:
                 repeats.append(
@@ -72,12 +74,12 @@ def compare_folders(
     return SetComparison(
         title=f"{student.name} against {base.name}, as sets of {len(student.embeddings)} and {len(base.embeddings)} "
         f"images that are not paired{': FAILED' if failures else ''}",
-        summary=failures + shared + repeats + in_words(row, floor),
+        summary=[check.under(check.name) for check in failures] + shared + repeats + in_words(row, floor),
         reference=base,
         rows=[row, floor],
         notes=notes,
         details={"encoder": encoder.provenance()},
-        failures=failures,
+        checks=failures,
     )
 
 

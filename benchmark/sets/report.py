@@ -1,4 +1,4 @@
-"""The table, the JSON and the sheets of a comparison of sets. report/findings.py renders the rest."""
+"""What the five formats (report/reporter.py) say of a comparison of sets, and its sheets of samples."""
 
 from __future__ import annotations
 
@@ -11,14 +11,15 @@ from typing import Any
 import cv2
 import numpy as np
 
-from pdmd.io.files import as_json
 from pdmd.io.markers import owned
 from pdmd.io.outputs import keeping_earlier, write_output
 from pdmd.media import image_grid, write_png
 
-from ..report import findings, markup
+from ..checks import Check
+from ..report import markup
+from ..report.findings import Findings
 from ..report.markdown import escape
-from ..report.terminal import print_for_people
+from ..report.reporter import Medium, Reporter
 from ..results import provenance
 from ..results.saved import SETS_FILE
 from .result import LEGEND, SCHEMA_VERSION, SET_METRICS, SetComparison, SetScores
@@ -36,49 +37,60 @@ def cells(row: SetScores) -> list[tuple[str, str]]:
     return texts
 
 
-def findings_of(comparison: SetComparison) -> findings.Findings:
-    """What every format says. The table has a row for each set, and a column for each metric."""
-    head = ["", *(SET_METRICS[name].title for name in comparison.rows[0].shown)]
-    rows = []
-    for row in comparison.rows:
-        rows.append([row.images.name, *(f"{value} ({interval})" for value, interval in cells(row))])
-    answers, failures = comparison.summary, comparison.failures
-    return findings.Findings(comparison.title, answers, failures, head, rows, LEGEND, comparison.notes, stacked=True)
+class SetsReporter(Reporter[SetComparison]):
+    template = "sets/page.html.j2"
+    has_junit_root = False
 
+    @property
+    def suite(self) -> str:
+        return "sets"
 
-def show(comparison: SetComparison) -> None:
-    print_for_people(findings.terminal(findings_of(comparison)))
+    def findings(self, medium: Medium) -> Findings:
+        """The table has a row for each set, and a column for each metric. The summary begins with the failures."""
+        comparison, rows = self.comparison, []
+        for row in comparison.rows:
+            rows.append([row.images.name, *(f"{value} ({interval})" for value, interval in cells(row))])
+        return Findings(
+            headline=comparison.title,
+            answers=comparison.summary,
+            failed_answers=range(len(comparison.failed_checks)),
+            head=["", *(SET_METRICS[name].title for name in comparison.rows[0].shown)],
+            rows=rows,
+            legend=LEGEND,
+            notes=comparison.notes,
+            stacked=True,
+        )
 
+    def cases(self) -> Sequence[Check]:
+        """One test. Unless it failed, it counts as skipped, because no gate has judged the sets."""
+        comparison = self.comparison
+        return [Check("sets", comparison.verdict, "; ".join([comparison.title, *comparison.summary]))]
 
-def markdown(comparison: SetComparison) -> str:
-    return findings.markdown(findings_of(comparison))
+    def record(self) -> dict[str, Any]:
+        comparison, sets = self.comparison, {}
+        for row in comparison.rows:
+            metrics = {name: asdict(estimate) for name, estimate in row.metrics.items()}
+            sets[row.images.name] = {"n": len(row.images.embeddings), **metrics}
+        return {
+            "schema_version": SCHEMA_VERSION,
+            "paired": False,
+            "verdict": comparison.verdict,
+            "passed": comparison.passed,
+            "failures": comparison.failures,
+            "summary": [comparison.title, *comparison.summary],
+            "notes": list(comparison.notes),
+            "reference": {"name": comparison.reference.name, "n": len(comparison.reference.embeddings)},
+            "sets": sets,
+            **provenance.without_folders(comparison.details),
+            "provenance": provenance.record(),
+        }
 
-
-def record(comparison: SetComparison) -> dict[str, Any]:
-    """Everything as JSON can hold it, with its provenance."""
-    sets = {}
-    for row in comparison.rows:
-        metrics = {name: asdict(estimate) for name, estimate in row.metrics.items()}
-        sets[row.images.name] = {"n": len(row.images.embeddings), **metrics}
-    return {
-        "schema_version": SCHEMA_VERSION,
-        "paired": False,
-        "verdict": comparison.verdict,
-        "passed": comparison.passed,
-        "failures": list(comparison.failures),
-        "summary": [comparison.title, *comparison.summary],
-        "notes": list(comparison.notes),
-        "reference": {"name": comparison.reference.name, "n": len(comparison.reference.embeddings)},
-        "sets": sets,
-        **provenance.without_folders(comparison.details),
-        "provenance": provenance.record(),
-    }
-
-
-def junit(comparison: SetComparison, more_cases: Sequence[findings.Case] = ()) -> str:
-    """One test. Unless it failed, it counts as skipped, because no gate has judged the sets."""
-    case = findings.Case("sets", comparison.verdict, "; ".join([comparison.title, *comparison.summary]))
-    return findings.junit_document(findings.junit_suite("pdmd compare sets", "pdmd.sets", [case, *more_cases]))
+    def exhibits(self) -> dict[str, Any]:
+        sheets = []
+        for images in *(row.images for row in self.comparison.rows if row.images.shown), self.comparison.reference:
+            _, png = cv2.imencode(".png", cv2.cvtColor(sheet(images.shown, 8), cv2.COLOR_RGB2BGR))
+            sheets.append((images, markup.data_uri(png.tobytes(), "image/png")))
+        return {"sheets": sheets}
 
 
 def sheet(images: Sequence[np.ndarray], columns: int) -> np.ndarray:
@@ -90,22 +102,13 @@ def sheet(images: Sequence[np.ndarray], columns: int) -> np.ndarray:
     return image_grid(tiles, columns)
 
 
-def page(comparison: SetComparison) -> str:
-    """The HTML page, with its pictures inside."""
-    sheets = []
-    for images in *(row.images for row in comparison.rows if row.images.shown), comparison.reference:
-        _, png = cv2.imencode(".png", cv2.cvtColor(sheet(images.shown, 8), cv2.COLOR_RGB2BGR))
-        sheets.append((images, markup.data_uri(png.tobytes(), "image/png")))
-    return markup.render("sets/page.html.j2", title=comparison.title, findings=findings_of(comparison), sheets=sheets)
-
-
 def write(comparison: SetComparison, out: Path) -> None:
     """Write sets.json, report.md with samples.png, and report.html into a folder."""
-    rows = [row.images for row in comparison.rows]
+    reporter, rows = SetsReporter(comparison), [row.images for row in comparison.rows]
     picture = out / "samples.png"  # beside an earlier sets.json, it is pdmd's own
     with nullcontext(picture) if owned(out / SETS_FILE).kind else keeping_earlier(picture) as file:
         write_png(file, sheet([image for images in rows for image in images.shown[:16]], 16))
     caption = f"The same noise in each column. From the top: {escape('; '.join(images.name for images in rows))}."
-    write_output(out / "report.md", f"{markdown(comparison)}\n![samples](samples.png)\n\n{caption}\n")
-    write_output(out / "report.html", page(comparison))
-    write_output(out / SETS_FILE, as_json(record(comparison)), kind="")
+    write_output(out / "report.md", f"{reporter.markdown()}\n![samples](samples.png)\n\n{caption}\n")
+    write_output(out / "report.html", reporter.page())
+    write_output(out / SETS_FILE, reporter.json(), kind="")

@@ -9,12 +9,12 @@ from typing import Any
 
 import numpy as np
 
+from ..checks import CheckedResult
 from ..metrics.sets.coverage import coverage, coverage_replicates
 from ..metrics.sets.frechet_distance import frechet_distance
 from ..metrics.sets.jackknife import COUNTING, SMOOTH, Estimate, Jackknife, Replicates, SetMetric
 from ..metrics.sets.kernel_distance import kernel_distance, kernel_distance_replicates, paired_kernel_distance
 from ..metrics.sets.precision import precision, precision_replicates
-from ..report.findings import always_true
 from .images import ImageSet
 
 SCHEMA_VERSION = 1
@@ -105,32 +105,21 @@ def measure(reference: np.ndarray, images: ImageSet, twins: np.ndarray | None = 
 
 
 @dataclass(frozen=True, repr=False)
-class SetComparison:
+class SetComparison(CheckedResult):
     """Sets against a reference. `summary` has the answer in words, `details` what else belongs into the JSON.
 
-    No gate judges sets, so the verdict is "undecided", unless there are `failures`: damaged files, or artefacts of
+    No gate judges sets, so the verdict is "undecided", unless a check fails for damaged files, or for an artefact of
     nearly all images."""
 
     title: str
     summary: Sequence[str]
     reference: ImageSet
     rows: Sequence[SetScores]
-    notes: Sequence[str]
     details: dict[str, Any]
-    failures: Sequence[str] = ()
-    passed: bool = False
 
     @property
-    def verdict(self) -> str:
-        return "failed" if self.failures else "undecided"
-
-    @property
-    def failed(self) -> list[str]:
-        """The names of the failures, as a comparison of pairs has them."""
-        return list(dict.fromkeys(failure.partition(":")[0] for failure in self.failures))
-
-    def __bool__(self) -> bool:
-        return always_true(self.verdict)
+    def failures(self) -> list[str]:
+        return [check.under(check.name) for check in self.failed_checks]
 
     def __str__(self) -> str:
         return "\n".join([self.title, *self.summary])

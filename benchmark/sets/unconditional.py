@@ -156,7 +156,7 @@ def bench(
         "shipped": sets.shipped,
     }
     title = f"{images} images of each model against {teacher.name}"
-    return SetComparison(title, summary, sets.reference, [*rows, *teacher_rows.values()], notes, details)
+    return SetComparison(title, summary, sets.reference, [*rows, *teacher_rows.values()], details, notes=notes)
 
 
 def _sample_sets(

@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark import paired_tests
+from pdmd.benchmark.checks import UNDECIDED
 from pdmd.benchmark.compare.judge.changes import BETTER, SAME, WORSE, direction_of
-from pdmd.benchmark.compare.judge.gates import UNDECIDED
 from pdmd.benchmark.compare.judge.sensitivity import Sensitivity
 from pdmd.benchmark.paired_tests import FLOW_FLOOR, Difference, MeanShare, PairedValues, Ratio, Share
 from pdmd.benchmark.stats import Interval

@@ -16,9 +16,10 @@ import cv2
 import numpy as np
 from scipy.stats import spearmanr
 
+from pdmd.benchmark.checks import FAILED, PASSED
 from pdmd.benchmark.compare.align.values import align
 from pdmd.benchmark.compare.gate_files import default_gates
-from pdmd.benchmark.compare.judge.gates import FAILED, PASSED, decide
+from pdmd.benchmark.compare.judge.gates import decide
 from pdmd.benchmark.paired_tests import PairedValues
 from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.suites import MOTION

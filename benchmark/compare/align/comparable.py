@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
-from typing import Any
+from typing import Any, Literal, NamedTuple
 
 from pdmd.errors import UserError
 from pdmd.io.files import relative_path
@@ -17,7 +17,7 @@ from ...features.dis import VERSIONS
 from ...media.frame_format import FrameFormat, format_of, how_to_match, nearly, same_formats
 from ...media.matching.file_names import compact, words
 from ...media.matching.pairing import joint_table, paired_before
-from ...metrics.table import SHARPNESS
+from ...metrics.table import DIS, FLOW, SHARPNESS
 from ...results.judging import is_custom
 from ...results.result import Metric, Result, media_folder
 from ...results.saved import SavedResult, check_has_samples
@@ -43,8 +43,16 @@ SETTINGS = {
 INCIDENTAL = ("device", "weights", "trunk_weights")
 
 
-#: Properties that have to agree: the name of each, its value in the base, and its value in the student.
-Agreements = Iterator[tuple[str, Any, Any]]
+class Agreement(NamedTuple):
+    """A property that has to agree, with its two values. Its `topic` chooses the advice if they differ."""
+
+    what: str
+    in_base: Any
+    in_student: Any
+    topic: Literal["", "format", "seeds", "flow"] = ""
+
+
+Agreements = Iterator[Agreement]
 
 
 def with_same_ids(base: SavedResult, student: SavedResult) -> AlignedResults:
@@ -73,9 +81,9 @@ def check_comparable(
     base, student = results.base, results.student
 
     def check(*agreements: Agreements) -> None:
-        for what, in_base, in_student in chain(*agreements):
-            if in_base != in_student:
-                raise UserError(_difference(what, base, in_base, student, in_student))
+        for agreement in chain(*agreements):
+            if agreement.in_base != agreement.in_student:
+                raise UserError(_difference(agreement, base, student))
 
     check(_settings(base, student, same_noise), _prompt_texts(base, student), _sample_formats(base, student, by_prompt))
     check_pairs(results.pairs, (base.path, student.path), formats, same_noise)
@@ -91,16 +99,17 @@ def _without_namesake(saved: SavedResult, other: SavedResult) -> SavedResult:
     return replace(saved, result=replace(saved.result, metrics=metrics))
 
 
-def _difference(what: str, base: SavedResult, in_base: Any, student: SavedResult, in_student: Any) -> str:
+def _difference(agreement: Agreement, base: SavedResult, student: SavedResult) -> str:
     def text(value: Any) -> str:
         return value if isinstance(value, str) else json.dumps(value, default=str)
 
+    what, in_base, in_student, topic = agreement
     message = f"not comparable: {what} differs, {text(in_base)} in {base.path}, {text(in_student)} in {student.path}"
-    if what == "the samples' size or frame rate":
+    if topic == "format":
         message += f"; {how_to_match(*(min(_averaged_formats(side), key=str) for side in (base, student)))}"
-    if what == "seeds":
+    if topic == "seeds":
         message += "; benchmark both models with the same --seeds"
-    if "flow" in what:
+    if topic == "flow":
         flow = base.result.provenance.get("flow", {}).get("name")
         if flow in VERSIONS:
             message += f"; {_measure_again(student, flow)}"
@@ -125,7 +134,7 @@ def _measure_again(saved: SavedResult, flow: str) -> str:
 def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agreements:
     """The settings with which the samples were generated. The seeds are left out without `same_noise`, and the
     frame rate for images."""
-    yield "suite", base.result.suite, student.result.suite
+    yield Agreement("suite", base.result.suite, student.result.suite)
     has_images = _has_only_images(base) or _has_only_images(student)
     for what, (part, key) in SETTINGS.items():
         before = base.result.generation.get(part, {}).get(key)
@@ -136,7 +145,7 @@ def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agre
             continue
         if key == "fps" and (has_images or nearly(before, after)):  # tools that convert clips round it
             continue
-        yield what, before, after
+        yield Agreement(what, before, after, "seeds" if key == "seeds" else "")
 
 
 def _has_only_images(saved: SavedResult) -> bool:
@@ -150,10 +159,11 @@ def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
         other = student.result.metric(metric.name)
         if other is None:
             continue
-        yield f"unit of {metric.name}", metric.unit, other.unit
-        yield f"direction of {metric.name}", metric.direction, other.direction
+        yield Agreement(f"unit of {metric.name}", metric.unit, other.unit)
+        yield Agreement(f"direction of {metric.name}", metric.direction, other.direction)
+        is_flow = metric.name.removesuffix(DIS) == FLOW
         estimators = _without_versions(metric, base.result), _without_versions(other, student.result)
-        yield f"estimator of {metric.name}", *estimators
+        yield Agreement(f"estimator of {metric.name}", *estimators, "flow" if is_flow else "")
 
 
 def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
@@ -162,7 +172,9 @@ def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
         other = student.result.provenance.get(name)
         if isinstance(record, Mapping) and isinstance(other, Mapping) and "name" in record:
             for key in sorted((record.keys() | other.keys()) - {*INCIDENTAL, *VERSION_KEYS}):
-                yield f"{key} of the {name} estimator", record.get(key), other.get(key)
+                yield Agreement(
+                    f"{key} of the {name} estimator", record.get(key), other.get(key), "flow" if name == "flow" else ""
+                )
 
 
 def _prompt_texts(base: SavedResult, student: SavedResult) -> Agreements:
@@ -171,7 +183,7 @@ def _prompt_texts(base: SavedResult, student: SavedResult) -> Agreements:
     for key in sorted(base_texts.keys() & student_texts.keys()):
         before, after = compact(words(base_texts[key])), compact(words(student_texts[key]))
         if before and after and before != after:
-            yield f"the text of prompt {key}", base_texts[key], student_texts[key]
+            yield Agreement(f"the text of prompt {key}", base_texts[key], student_texts[key])
 
 
 def _sample_formats(base: SavedResult, student: SavedResult, by_prompt: bool) -> Agreements:
@@ -182,7 +194,7 @@ def _sample_formats(base: SavedResult, student: SavedResult, by_prompt: bool) ->
         return
     before, after = _averaged_formats(base), _averaged_formats(student)
     if before and after and not same_formats(before, after):
-        yield "the samples' size or frame rate", _in_words(before), _in_words(after)
+        yield Agreement("the samples' size or frame rate", _in_words(before), _in_words(after), "format")
 
 
 def _in_words(formats: set[FrameFormat]) -> str:

@@ -1,6 +1,6 @@
 """Counts of visible artefacts. "5 of 20 clips stand still" is a finding, however wide the interval of a mean is.
 
-artefacts/detectors.py defines the artefacts, and gates.py decides which counts fail.
+artefacts/faults.py lists the artefacts, and gates.py decides which counts fail.
 """
 
 from __future__ import annotations
@@ -10,13 +10,15 @@ from operator import attrgetter
 
 import numpy as np
 
-from ...artefacts.detectors import ARTEFACTS, BRIGHT, DRIFTING, Samples, find_artefacts
+from ...artefacts.detectors import Samples
+from ...artefacts.faults import BRIGHT, DRIFTING, FAULTS, detectors, find_artefacts
+from ...checks import PASSED, Check
 from ...media.matching.file_names import listed
 from ...paired_tests import PairedCounts
 from ...stats import ROUNDING, sign_test
 from ..align.aligned_results import AlignedResults
 from ..gate_files import Gates
-from .gates import ALLOWED_RISE, PASSED, decide_artefacts
+from .gates import ALLOWED_RISE, decide_artefacts
 
 #: Sound pairs differ in a paired artefact by chance. It is listed if the sign test's p is at most the first value (four
 #: prompts against none), or at most the second (three against none) if it rose by LISTED_RISE.
@@ -53,10 +55,10 @@ class ArtefactCount:
         """The count for a headline, with the base's count if the base has such samples too."""
         return f"{self} (base: {self.base})" if self.base else str(self)
 
-    @property
-    def text(self) -> str:
-        """The count with the base's count and the first prompts."""
-        return f"{self} (base: {self.base}): {listed(self.prompts)}"
+    def as_check(self) -> Check:
+        """The count's check, before the gates' `allow` applies. Its text has the base's count and the first prompts."""
+        text = f"{self} (base: {self.base}): {listed(self.prompts)}"
+        return Check(self.name, self.status, text, fault=FAULTS[self.name], evidence=self)
 
 
 def count_artefacts(
@@ -68,30 +70,30 @@ def count_artefacts(
     detected = _detect(base, student, decays)
     counts = []
     for name, status in decide_artefacts(gates, detected).items():
-        paired, artefact = detected[name], ARTEFACTS[name]
-        is_ruin = artefact.unambiguous and paired.rise > 0
-        notable = status != PASSED or is_ruin or _is_frequent_and_new(paired, artefact.rare)
+        paired, detector = detected[name], detectors()[name]
+        is_ruin = detector.unambiguous and paired.rise > 0
+        notable = status != PASSED or is_ruin or _is_frequent_and_new(paired, detector.rare)
         listed_p = LISTED_P_IF_FREQUENT if paired.rise > LISTED_RISE - ROUNDING else LISTED_P
-        if artefact.paired and paired.p > listed_p and not notable:
+        if detector.paired and paired.p > listed_p and not notable:
             continue
         count = ArtefactCount(
             name=name,
             what=results.what,
-            says=artefact.says,
+            says=FAULTS[name].says,
             of=len(student.rows),
             base=int(paired.base.sum()),
             student=int(paired.student.sum()),
             prompts=tuple(dict.fromkeys(student.prompts[paired.student].tolist())),
             p=paired.p,
             notable=notable,
-            status=PASSED if gates.allows(name) else status,
+            status=status,
         )
         counts.append(count)
     return tuple(counts)
 
 
 def count_of(
-    name: str, says: str, excess: np.ndarray, results: AlignedResults, gates: Gates, status: str, notable: bool
+    name: str, says: str, excess: np.ndarray, results: AlignedResults, status: str, notable: bool
 ) -> ArtefactCount:
     """The count of the student's samples whose damage against a reference has an `excess` (n,) above 0. Its prompts
     begin with the worst."""
@@ -107,7 +109,7 @@ def count_of(
         prompts=tuple(dict.fromkeys(results.samples[1].prompts[worst_first].tolist())),
         p=sign_test(damaged, len(excess) - damaged),
         notable=bool(notable),
-        status=PASSED if gates.allows(name) else status,
+        status=status,
     )
 
 
@@ -117,13 +119,13 @@ def _detect(base: Samples, student: Samples, decays: np.ndarray | None) -> dict[
         return {}
     in_base, in_student = find_artefacts(base, student=False), find_artefacts(student)
     if decays is not None:
-        in_student[DRIFTING] &= decays | ARTEFACTS[DRIFTING].find(Samples(student.partners, student.rows))
+        in_student[DRIFTING] &= decays | detectors()[DRIFTING].find(Samples(student.partners, student.rows))
     detected = {}
-    for name, artefact in ARTEFACTS.items():
-        is_measured = not artefact.needs or (base.has(artefact.needs) and student.has(artefact.needs))
+    for name, detector in detectors().items():
+        is_measured = not detector.needs or (base.has(detector.needs) and student.has(detector.needs))
         if is_measured and (in_base[name].any() or in_student[name].any()):
             prompts = base.prompt_numbers, student.prompt_numbers
-            paired = PairedCounts(in_base[name], in_student[name], *prompts, artefact.in_twos)
+            paired = PairedCounts(in_base[name], in_student[name], *prompts, detector.in_twos)
             if name != BRIGHT or paired.worse > paired.better:  # else these pairs are counted as `dim`
                 detected[name] = paired
     return detected

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from ...artefacts.decay import COLOUR
+from ...checks import NOT_MEASURED
 from ...media.matching.file_names import listed
 from ...metrics.table import (
     CONTENT,
@@ -29,7 +30,7 @@ from ..align.aligned_results import AlignedResults
 from ..align.paired_values import CONTRAST, can_compare, lost_embeddings
 from ..align.values import Aligned
 from ..gate_files import Gate, Gates
-from .gates import NOT_MEASURED, Outcome
+from .gates import Outcome
 
 WITHOUT_FIRST_BASELINE = "the losses since the first baseline were not judged (it cannot be compared)"
 

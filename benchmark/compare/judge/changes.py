@@ -7,13 +7,14 @@ from dataclasses import replace
 
 import numpy as np
 
+from ...checks import UNDECIDED
 from ...paired_tests import FLOW_FLOOR, PairedValues, Ratio, RatioOfMeans, Share
 from ...report.overview import Kept
 from ...stats import Interval, t_interval
 from ..align.aligned_results import AlignedResults
 from ..align.paired_values import CONTRAST, statistic_by_prompt
 from .comparison import Change, Judged, PromptChange, as_change
-from .gates import MEAN, TYPICAL, UNDECIDED, Outcome, Row, rows_of
+from .gates import MEAN, TYPICAL, Outcome, Row, rows_of
 
 BETTER, SAME, WORSE = "better", "same within margin", "worse"
 #: The column of items.csv behind each aspect of tone. All are in grey levels.

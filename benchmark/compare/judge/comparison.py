@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import cached_property
 from operator import attrgetter
 
-from ...artefacts.detectors import MISSING
+from ...artefacts.faults import MISSING
+from ...checks import FAILED, UNDECIDED, CheckedResult
 from ...metrics.sets.jackknife import Estimate
 from ...paired_tests import MAX_GAIN, Ratio
-from ...report.findings import always_true
 from ...report.overview import Kept
 from ...speed import Speedup
 from ...stats import Interval, PValue
@@ -16,13 +18,10 @@ from ..align.aligned_results import AlignedResults
 from ..voting.votes import Preference
 from .artefact_counts import ArtefactCount
 from .coverage import Coverage
-from .gates import FAILED, MEAN, PASSED, UNDECIDED, Outcome, failed_guards, worst
+from .gates import MEAN, Outcome, failed_guards
 
 SCHEMA_VERSION = 1
 DECIMALS = 6  # of a change; later digits are rounding errors
-#: What the JSON of a comparison calls these fields. Up to version 0.2.0 they had these names in Python too, and still
-#: answer to them.
-JSON_KEYS = {"base": "old", "student": "new", "base_file": "old_file", "student_file": "new_file", "faults": "odd"}
 
 
 def as_change(loss: float, direction: str, scale: str) -> float:
@@ -123,11 +122,11 @@ class ResultOrigin:
 
 
 @dataclass(frozen=True, repr=False)
-class Comparison:
-    """Everything that a report of a comparison needs. `level` is the confidence of all gates
-    together. `first` compares the student with the first accepted baseline, if that is not the base. `same_files` is
-    true if both results were measured on the same files. `faults` has the counts of visible artefacts and of missing
-    samples. `results` are the two results that were compared."""
+class Comparison(CheckedResult):
+    """Everything that a report of a comparison needs. `level` is the confidence of all gates together. `first` compares
+    the student with the first accepted baseline, if that is not the base; its checks are among these `checks` too.
+    `same_files` is true if both results were measured on the same files. `results` are the two results that were
+    compared."""
 
     schema_version: int
     suite: str
@@ -136,22 +135,19 @@ class Comparison:
     gates: str
     level: float
     changes: tuple[Change, ...]
-    outcomes: tuple[Outcome, ...]
-    notes: tuple[str, ...]
-    results: AlignedResults  # the only field that is not written to a file
+    results: AlignedResults
     summary: tuple[str, ...] = ()  # the outcome in words, then each metric's
     first: Comparison | None = None
     same_files: bool = False
-    faults: tuple[ArtefactCount, ...] = ()
     people: tuple[Preference, ...] = ()  # human preference, by question
     coverage: Coverage | None = None  # has no gate
     speedup: Speedup | None = None  # if both models were timed
     distance: Estimate | None = None  # to the base, by DINOv2; has no gate
-    caveats: tuple[str, ...] = ()  # what the verdict does not cover, each with its cause
     background: tuple[str, ...] = ()  # those `notes` that do not change the answer
     tone: tuple[Judged, ...] = ()  # contrast, colour and brightness; they have no gate
     follows_its_base: bool = False  # it draws nearly the same frames, as a cache does
     shares_first_frames: bool = False  # only the clips' beginnings agree, as in image-to-video
+    to_html: Callable[[Comparison], str] | None = None  # how it shows itself at the end of a notebook's cell
 
     old, new = property(attrgetter("base")), property(attrgetter("student"))
     odd = property(attrgetter("faults"))
@@ -161,8 +157,18 @@ class Comparison:
 
     __repr__ = __str__
 
-    def __bool__(self) -> bool:
-        return always_true(self.verdict)
+    def _repr_html_(self) -> str | None:
+        return self.to_html(self) if self.to_html else None
+
+    @cached_property
+    def outcomes(self) -> tuple[Outcome, ...]:
+        """What each gate decided against the base."""
+        return tuple(outcome for _, outcome in self.with_evidence(Outcome))
+
+    @cached_property
+    def faults(self) -> tuple[ArtefactCount, ...]:
+        """The counts of artefacts and of other faults against the base. A count that the gates allow has passed."""
+        return tuple(replace(count, status=check.status) for check, count in self.with_evidence(ArtefactCount))
 
     @property
     def has_prompts(self) -> bool:
@@ -172,14 +178,6 @@ class Comparison:
     def units(self) -> str:
         """The word for what the two results are paired by."""
         return self.results.base.result.units
-
-    @property
-    def failed(self) -> list[str]:
-        """The metrics whose gates failed, and the names of the failed counts, against the current or the first
-        baseline."""
-        failed = [outcome.metric for outcome in self.outcomes if outcome.status == FAILED]
-        failed += [count.name for count in self.faults if count.status == FAILED]
-        return list(dict.fromkeys([*failed, *(self.first.failed if self.first is not None else [])]))
 
     @property
     def fails_on_quality(self) -> bool:
@@ -195,7 +193,7 @@ class Comparison:
     @property
     def statuses(self) -> dict[str, str]:
         """The status of each gate and each count, by its name."""
-        return {o.metric: o.status for o in self.outcomes} | {count.name: count.status for count in self.faults}
+        return {check.name: check.status for check in self.checks if not check.since_first}
 
     @property
     def lost(self) -> set[str]:
@@ -205,11 +203,8 @@ class Comparison:
     @property
     def undecided(self) -> list[Outcome]:
         """The undecided gates that hold up the verdict. Against the first baseline, only significant losses do."""
-        outcomes = [outcome for outcome in self.outcomes if outcome.status == UNDECIDED and outcome.counts]
-        first = self.first
-        if first is not None:
-            outcomes += [outcome for outcome in first.undecided if outcome.metric in first.lost]
-        return outcomes
+        checks = [check for check in self.checks if check.decides and check.status == UNDECIDED]
+        return [check.evidence for check in checks if isinstance(check.evidence, Outcome)]
 
     @property
     def prompts_needed(self) -> int:
@@ -221,18 +216,3 @@ class Comparison:
                 to_fail.append(outcome.needed)
             to_pass.append(outcome.needed or 0)
         return min(to_fail) if to_fail else max(to_pass, default=0)
-
-    @property
-    def verdict(self) -> str:
-        """One of "passed", "undecided" and "failed". Against the first baseline, only significant losses count."""
-        statuses = [outcome.status for outcome in self.outcomes if outcome.counts]
-        statuses += [count.status for count in self.faults]
-        first = self.first
-        if first is not None:
-            statuses += [outcome.status for outcome in self.undecided]
-            statuses += [FAILED] if first.failed else []
-        return worst(statuses)
-
-    @property
-    def passed(self) -> bool:
-        return self.verdict == PASSED

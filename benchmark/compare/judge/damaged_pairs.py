@@ -12,12 +12,14 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from ...artefacts.alignment import MIRRORED, align, similarity
+from ...artefacts.alignment import align, similarity
 from ...artefacts.cells import LUMA
-from ...artefacts.detectors import DAMAGED, WRONG_START, Row
+from ...artefacts.detectors import Row
 from ...artefacts.differences import differences_of_signatures
-from ...artefacts.same_sample import MAX_REDRAWN, OTHER_SCENE, SHIFTED, Damage, damage_of, redrawn
+from ...artefacts.faults import DAMAGED, FAULTS, MIRRORED, SCENE, SHIFTED, WRONG_START
+from ...artefacts.same_sample import MAX_REDRAWN, Damage, damage_of, redrawn
 from ...artefacts.signature import Signature
+from ...checks import FAILED, PASSED, UNDECIDED, Check
 from ...media.black import is_black
 from ...media.glimpse import evenly
 from ...media.matching.file_names import listed
@@ -25,8 +27,8 @@ from ...results import signatures
 from ...suites import FIRST_FRAMES
 from ..align.aligned_results import AlignedResults
 from ..gate_files import Gates
-from .artefact_counts import ArtefactCount, count_of
-from .gates import FAILED, PASSED, UNDECIDED, decide_majority
+from .artefact_counts import count_of
+from .gates import decide_majority
 
 #: Sound caches change more than a kernel does: their median pair reaches 1.2 times the limits. A pair is damaged from
 #: the first multiple on, which holds up "passed". A model fails from the second on; swapped colours or a flash reach 4.
@@ -45,10 +47,10 @@ Read = Callable[[str], Signature | None]
 
 @dataclass(frozen=True)
 class PairEvidence:
-    """The `counts` of damaged pairs and of wrong first frames. The student `follows_its_base` if it draws nearly the
+    """The `checks` of damaged pairs and of wrong first frames. The student `follows_its_base` if it draws nearly the
     same frames, and `shares_first_frames` if only its clips' beginnings are the base's."""
 
-    counts: tuple[ArtefactCount, ...] = ()
+    checks: tuple[Check, ...] = ()
     caveats: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     follows_its_base: bool = False
@@ -70,7 +72,7 @@ def judge_pairs(results: AlignedResults, gates: Gates) -> PairEvidence:
         if results.base.result.suite != FIRST_FRAMES:
             return evidence
         starts = pairs.against_inputs()
-    return replace(evidence, counts=starts.counts + evidence.counts, caveats=starts.caveats or evidence.caveats)
+    return replace(evidence, checks=starts.checks + evidence.checks, caveats=starts.caveats or evidence.caveats)
 
 
 @dataclass(frozen=True)
@@ -113,7 +115,7 @@ class _Pairs:
         for rows in self.rows:
             pair = self._signatures(rows)
             failed = _mild_if_mirrored(_failed(*pair, JUDGED_ELSEWHERE)) if pair else []
-            is_other_scene = bool(failed) and failed[0].words == OTHER_SCENE
+            is_other_scene = bool(failed) and failed[0].fault.name == SCENE
             damage.append(failed)
             in_same_scene.append([] if is_other_scene else failed)
             other_scenes += [rows[1]["file"]] if is_other_scene else []
@@ -121,9 +123,9 @@ class _Pairs:
         if same_scenes < len(other_scenes):
             return PairEvidence()
         is_mostly_damaged = 2 * sum(map(bool, in_same_scene)) > same_scenes
-        counts = self._count(DAMAGED, "are damaged", damage if is_mostly_damaged else in_same_scene)
+        checks = self._count(DAMAGED, damage if is_mostly_damaged else in_same_scene)
         note = f"unlike the other {self.results.what}, these do not show the base's scene: {listed(other_scenes)}"
-        return PairEvidence(counts, notes=(note,) if other_scenes else ())
+        return PairEvidence(checks, notes=(note,) if other_scenes else ())
 
     def against_inputs(self) -> PairEvidence:
         """A clip does not count if the base's clip leaves the input image too."""
@@ -137,14 +139,14 @@ class _Pairs:
             damage.append([] if is_excused else _wrong_start(image or base, student, is_input=bool(image)))
         if not has_reference:
             return self._lacking(WRONG_START, "the first frames were not checked")
-        return PairEvidence(self._count(WRONG_START, "do not start from their input image", damage))
+        return PairEvidence(self._count(WRONG_START, damage))
 
     def _signatures(self, rows: tuple[Row, Row]) -> tuple[Signature, Signature] | None:
         """Both signatures of a pair. None if either is missing, or if the base's sample is black."""
         base, student = self.read_base(rows[0].get("sha256", "")), self.read_student(rows[1].get("sha256", ""))
         return (base, student) if base and student and _fit(base, student) and not is_black(rows[0]) else None
 
-    def _count(self, name: str, says: str, damage: Sequence[Sequence[Damage]]) -> tuple[ArtefactCount, ...]:
+    def _count(self, name: str, damage: Sequence[Sequence[Damage]]) -> tuple[Check, ...]:
         """The count of the samples with any damage, which names the most frequent cause."""
         if not any(damage):
             return ()
@@ -156,7 +158,8 @@ class _Pairs:
         if status != FAILED and decide_majority(excess > 0) != PASSED:
             status = UNDECIDED
         notable = status != PASSED or is_gross.mean() >= 1 / 4
-        return (count_of(name, f"{says} ({cause})", excess, self.results, self.gates, status, notable),)
+        count = count_of(name, f"{FAULTS[name].says} ({cause})", excess, self.results, status, notable)
+        return (count.as_check(),)
 
     def _lacking(self, name: str, consequence: str) -> PairEvidence:
         for side, read, row in zip(("base", "student"), (self.read_base, self.read_student), self.rows[0], strict=True):
@@ -181,7 +184,7 @@ def _failed(reference: Signature, new: Signature, allow: Collection[str]) -> lis
 
 def _mild_if_mirrored(failed: list[Damage]) -> list[Damage]:
     """A mirrored sample is still a sound picture, so it holds up "passed", but only wrong colours can fail it."""
-    if not (failed and failed[0].words.endswith(MIRRORED)):
+    if not (failed and failed[0].fault.name == MIRRORED):
         return failed
     return [replace(failed[0], excess=1.0), *(damage for damage in failed if damage.cause == "colour")]
 
@@ -192,7 +195,7 @@ def _wrong_start(reference: Signature | None, clip: Signature | None, is_input: 
     if not (reference and clip and _fit(reference, clip)):
         return []
     failed = _failed(reference.first_frame, clip.first_frame, HARMLESS_AT_THE_START)
-    is_resized = not is_input and any(damage.words == SHIFTED for damage in failed)
+    is_resized = not is_input and any(damage.fault.name == SHIFTED for damage in failed)
     return [damage for damage in failed if not is_resized or damage.cause == "colour"]
 
 

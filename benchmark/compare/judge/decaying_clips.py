@@ -7,13 +7,15 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from ...artefacts.decay import COLOUR, DECAYS, FADING, TIMES, Decay
-from ...artefacts.detectors import DRIFTING, Row, Samples, blank, static, still
+from ...artefacts.detectors import Row, Samples, blank, static, still
+from ...artefacts.faults import DRIFTING, SOFT
+from ...checks import FAILED, PASSED, Check
 from ...media.frame_format import format_of
 from ...metrics.table import FLOW
 from ..align.aligned_results import AlignedResults
 from ..gate_files import Gates
-from .artefact_counts import HEADLINE_PROMPTS, HEADLINE_RISE, ArtefactCount, count_artefacts, count_of
-from .gates import FAILED, PASSED, decide_majority
+from .artefact_counts import HEADLINE_PROMPTS, HEADLINE_RISE, count_artefacts, count_of
+from .gates import decide_majority
 
 #: A clip that moves more shows more new things. So its limits grow with this power of the ratio of the two flows, up to
 #: a factor of MAX_ALLOWANCE, since decay has optical flow too. SLOW, a share of the short side, is added to both flows.
@@ -54,21 +56,24 @@ def decaying(student: Samples) -> Decaying | None:
     return Decaying(kind, loses, np.where(excess > 1, excess, 0), float(onset))
 
 
-def count_with_decay(results: AlignedResults, gates: Gates) -> tuple[ArtefactCount, ...]:
+def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
     """The counts of all artefacts. Decay takes the place of the detector of colour casts, unless only that fails: it
     sees little, but that little is so rare in sound clips that a minority can prove it."""
     if not has_decay_curves(results):
-        return count_artefacts(results, gates)
+        return tuple(count.as_check() for count in count_artefacts(results, gates))
     decay = decaying(results.samples[1])
     counts = count_artefacts(results, gates, decay.excess > 0 if decay else np.zeros(1, bool))
-    of_decay = _count(decay, results, gates) if decay else None
-    cast_fails = any(count.name == DRIFTING and count.status == FAILED for count in counts)
+    checks = tuple(count.as_check() for count in counts)
+    of_decay = _check_decay(decay, results, gates) if decay else None
+    cast_fails = any(check.name == DRIFTING and check.status == FAILED for check in checks) and not gates.allows(
+        DRIFTING
+    )
     if of_decay is None or (cast_fails and of_decay.status != FAILED):
-        return counts
-    return of_decay, *(count for count in counts if count.name != DRIFTING)
+        return checks
+    return of_decay, *(check for check in checks if check.name != DRIFTING)
 
 
-def _count(decay: Decaying, results: AlignedResults, gates: Gates) -> ArtefactCount | None:
+def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Check | None:
     """None unless most clips decay, or many decay grossly. Sound models have a few decaying clips too."""
     student = results.samples[1]
     base = Samples(student.partners, student.rows)
@@ -83,12 +88,12 @@ def _count(decay: Decaying, results: AlignedResults, gates: Gates) -> ArtefactCo
     is_frequent = is_gross.sum() >= HEADLINE_PROMPTS and is_gross.mean() >= HEADLINE_RISE
     if status == PASSED and (not is_frequent or (base_excess > GROSS).any()):
         return None
-    if decay.kind == FADING and gates.allows("soft"):
-        status = PASSED
     length, unit = duration_of(student.rows[int(decay.excess.argmax())])
     time = round(decay.onset * length) or round(decay.onset * length, 1) or 0.1
     says = f"lose their {decay.loses} after about {time} {unit}{'s' * (time != 1)}"
-    return replace(count_of(DRIFTING, says, decay.excess, results, gates, status, notable=True), base=base_count)
+    count = replace(count_of(DRIFTING, says, decay.excess, results, status, notable=True), base=base_count)
+    is_allowed_blur = decay.kind == FADING and gates.allows(SOFT)
+    return count.as_check().allowed() if is_allowed_blur else count.as_check()
 
 
 def duration_of(row: Row) -> tuple[float, str]:

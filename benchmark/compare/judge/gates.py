@@ -1,10 +1,10 @@
-"""The rule that gives the verdict. Text, pages and files only report it.
+"""The rules that give each gate and each count its status. Text, pages and files only report it.
 
 1. A gate has a margin and one row, or two for flow and sharpness. A row has one loss and one interval.
 2. A row fails if its interval lies wholly beyond the margin, passes if it lies wholly within, and is otherwise
    undecided. A gate has the status of its worst row. A non-inferior gate fails unless it passes.
-3. The verdict is the worst status of all gates and counts of artefacts. An undecided secondary gate that shows no loss
-   does not count.
+3. The verdict (checks.py) is the worst status of all gates and counts of artefacts. An undecided secondary gate that
+   shows no loss does not count.
 4. A count of an artefact fails if it is proven to have risen, and by more than is allowed. An unproven rise by more
    than half of the samples is undecided, or fails if no sound sample looks like that. Several artefacts are also
    counted together, so that damage of several kinds counts no less than damage of one kind.
@@ -18,12 +18,14 @@ prompt gets worse (stats.subset_interval), so more damage never improves a verdi
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
 
-from ...artefacts.detectors import ARTEFACTS, BRIGHT, MIN_SAMPLES, of_nearly_all
+from ...artefacts.detectors import MIN_SAMPLES, of_nearly_all
+from ...artefacts.faults import BRIGHT, detectors
+from ...checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, WORST_FIRST, Check, worst
 from ...metrics.table import SHARPNESS, gate_spec, spec
 from ...paired_tests import MIN_PROMPTS, Difference, PairedCounts, PairedValues, RatioOfMeans
 from ...speed import SPEED, STALLED, Speedup
@@ -31,8 +33,6 @@ from ...stats import ROUNDING, Interval
 from ..gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
 from .sensitivity import POWER, Sensitivity
 
-FAILED, UNDECIDED, PASSED, NOT_MEASURED = "failed", "undecided", "passed", "not measured"
-WORST_FIRST = FAILED, UNDECIDED, PASSED
 REASONS = {FAILED: "the loss is shown to exceed the margin", UNDECIDED: "the loss may exceed the margin", PASSED: ""}
 #: The names of the rows of a gate that has two.
 MEAN, TYPICAL, AT_EQUAL_CONTRAST = "mean", "typical prompt", "at equal contrast"
@@ -93,6 +93,9 @@ class Outcome:
         """Whether there are too few prompts for a non-inferior gate to pass an unchanged model."""
         return self.unchanged is not None and self.unchanged < POWER
 
+    def as_check(self) -> Check:
+        return Check(self.metric, self.status, self.reason, decides=self.counts, evidence=self)
+
 
 def losses_of(paired: PairedValues) -> dict[str, Difference]:
     """A metric's losses, by the names of their rows.
@@ -129,12 +132,6 @@ def status_of(interval: Interval | None, margin: float) -> str:
     if interval.low > margin + ROUNDING:
         return FAILED
     return PASSED if interval.high <= margin + ROUNDING else UNDECIDED
-
-
-def worst(statuses: Iterable[str]) -> str:
-    """The verdict of these statuses. If nothing was measured, it is undecided."""
-    present = set(statuses)
-    return next((status for status in WORST_FIRST if status in present), UNDECIDED)
 
 
 def decide(gates: Gates, paired: Mapping[str, PairedValues], absent: Mapping[str, str]) -> tuple[Outcome, ...]:
@@ -215,9 +212,10 @@ def _groups(names: Sequence[str]) -> list[list[str]]:
     that need less also form groups of their own."""
     if BRIGHT in names:  # the partner of a bright sample is dim, which would cancel it
         names = [name for name in names if name != "dim"]
-    single = [name for name in names if not ARTEFACTS[name].in_twos]
-    absolute = [name for name in single if not ARTEFACTS[name].paired]
-    unambiguous = [name for name in absolute if ARTEFACTS[name].unambiguous]
+    detector_of = detectors()
+    single = [name for name in names if not detector_of[name].in_twos]
+    absolute = [name for name in single if not detector_of[name].paired]
+    unambiguous = [name for name in absolute if detector_of[name].unambiguous]
     return [group for group in (unambiguous, absolute, single, list(names)) if len(group) > 1]
 
 
@@ -230,13 +228,14 @@ def _status_of_count(
     `alpha` (Bonferroni), but only with the artefacts of their kind that come and go by chance. So a further artefact of
     the student never makes another test stricter.
     """
-    is_obvious, is_paired = paired.rise > OBVIOUS_RISE, any(ARTEFACTS[name].paired for name in names)
+    detector_of = detectors()
+    is_obvious, is_paired = paired.rise > OBVIOUS_RISE, any(detector_of[name].paired for name in names)
     if not is_obvious:
-        of_its_kind = [other for other in counts if other not in names and ARTEFACTS[other].paired == is_paired]
+        of_its_kind = [other for other in counts if other not in names and detector_of[other].paired == is_paired]
         by_chance = sum(counts[other].better >= CHANCE_PROMPTS for other in of_its_kind)
         alpha *= (PAIRED_ALPHA_SHARE if is_paired else 1 - PAIRED_ALPHA_SHARE) / (1 + by_chance)
     is_proven = paired.p <= alpha or of_nearly_all(paired.base, paired.student)
-    is_unambiguous = is_obvious and all(ARTEFACTS[name].unambiguous for name in names)
+    is_unambiguous = is_obvious and all(detector_of[name].unambiguous for name in names)
     exceeds_allowance = paired.rise > max(ALLOWED_RISE, ALLOWED_GROWTH * paired.base.mean()) - ROUNDING
     if exceeds_allowance and (is_proven or is_unambiguous):
         return FAILED

@@ -5,20 +5,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from ...artefacts.detectors import INFLATED
+from ...artefacts.faults import FAULTS, INFLATED
+from ...checks import UNDECIDED, Check
 from ...metrics.table import BUILT_IN, DIS, title
 from ...results.judging import is_custom
 from ...stats import sign_test
 from ..align.aligned_results import AlignedResults
-from ..gate_files import Gates
 from .artefact_counts import ArtefactCount
 from .comparison import Change
-from .gates import MEAN, PASSED, UNDECIDED, is_inflated
+from .gates import MEAN, is_inflated
 
 
-def without_merit(
-    changes: Sequence[Change], results: AlignedResults, gates: Gates
-) -> tuple[tuple[Change, ...], tuple[ArtefactCount, ...]]:
+def without_merit(changes: Sequence[Change], results: AlignedResults) -> tuple[tuple[Change, ...], tuple[Check, ...]]:
     """Mark inflated changes as undecided. Returns all changes, and a count that names the inflated metrics."""
     judged, factors, prompts = [], [], list[str]()
     for change in changes:
@@ -36,13 +34,13 @@ def without_merit(
     count = ArtefactCount(
         name=INFLATED,
         what=results.base.result.units,
-        says=f"have suspiciously high values ({' and '.join(factors)})",
+        says=f"{FAULTS[INFLATED].says} ({' and '.join(factors)})",
         of=total,
         base=0,
         student=len(risen),
         prompts=risen,
         p=sign_test(len(risen), total - len(risen)),
         notable=True,
-        status=PASSED if gates.allows(INFLATED) else UNDECIDED,
+        status=UNDECIDED,
     )
-    return tuple(judged), (count,)
+    return tuple(judged), (count.as_check(),)

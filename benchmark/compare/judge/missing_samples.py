@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from ...artefacts.detectors import MISSING
+from ...artefacts.faults import FAULTS, MISSING
+from ...checks import FAILED, Check
 from ...media.manifest import MAX_DAMAGED_SHARE
 from ...stats import sign_test
 from ..align.aligned_results import AlignedResults
-from ..gate_files import Gates
 from .artefact_counts import ArtefactCount
-from .gates import FAILED, PASSED
 
 
-def count_missing(results: AlignedResults, gates: Gates) -> tuple[ArtefactCount, ...]:
+def check_missing(results: AlignedResults) -> tuple[Check, ...]:
     """One count of the prompts without a sample and of the unreadable samples. Empty if no prompt is missing and at
     most MAX_DAMAGED_SHARE of another tool's samples are unreadable. A prompt may have fewer seeds than in the base."""
     base, student = results.base.by_prompt, results.student.by_prompt
@@ -29,13 +28,13 @@ def count_missing(results: AlignedResults, gates: Gates) -> tuple[ArtefactCount,
     count = ArtefactCount(
         name=MISSING,
         what=results.what,
-        says=" or ".join(["are missing"] * bool(absent) + ["cannot be read"] * bool(damaged)),
+        says=" or ".join([FAULTS[MISSING].says] * bool(absent) + ["cannot be read"] * bool(damaged)),
         of=total,
         base=0,
         student=missing,
         prompts=tuple(dict.fromkeys([*absent, *damaged])),
         p=sign_test(missing, 0),
         notable=True,
-        status=PASSED if gates.allows(MISSING) else FAILED,
+        status=FAILED,
     )
-    return (count,)
+    return (count.as_check(),)

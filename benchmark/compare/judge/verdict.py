@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from pdmd.errors import UserError, suggest
 
+from ...checks import FAILED, UNDECIDED, Check
 from ...metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, spec
 from ...results.judging import is_custom, judging_of
 from ...results.result import MEND_NETWORK
@@ -22,11 +23,11 @@ from .changes import by_loss, change_of, tone_of
 from .comparison import SCHEMA_VERSION, Change, Comparison, ResultOrigin
 from .coverage import coverage_of
 from .damaged_pairs import judge_pairs
-from .decaying_clips import count_with_decay
+from .decaying_clips import check_artefacts
 from .distance import distance_to_base
 from .gates import Outcome, decide, decide_speed
 from .inflated_values import without_merit
-from .missing_samples import count_missing
+from .missing_samples import check_missing
 
 
 def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None = None) -> Comparison:
@@ -59,13 +60,15 @@ def _judged(aligned: Aligned, gates: Gates) -> Comparison:
     results = aligned.results
     _check_gates(gates, results)
     pairs = judge_pairs(results, gates)
-    artefacts = *count_missing(results, gates), *count_with_decay(results, gates)
     by_metric = {values.metric: values for values in aligned.values}
     outcomes = decide(
         for_small_frames(gates) if results.has_small_frames else gates, by_metric, _absent(gates, results)
     )
-    changes, inflated = without_merit(_changes(aligned, outcomes, gates.level), results, gates)
+    changes, inflated = without_merit(_changes(aligned, outcomes, gates.level), results)
     timing = speedup(results.base.result.speed, results.student.result.speed)
+    checks = [outcome.as_check() for outcome in (*outcomes, *decide_speed(gates, timing))]
+    for check in *check_missing(results), *check_artefacts(results, gates), *pairs.checks, *inflated:
+        checks.append(check.allowed() if gates.allows(check.name) else check)
     return Comparison(
         schema_version=SCHEMA_VERSION,
         suite=results.base.result.suite,
@@ -74,11 +77,10 @@ def _judged(aligned: Aligned, gates: Gates) -> Comparison:
         gates=gates.source,
         level=gates.level,
         changes=changes,
-        outcomes=(*outcomes, *decide_speed(gates, timing)),
+        checks=tuple(checks),
         notes=(*aligned.notes, *pairs.notes, *aligned.background),
         background=tuple(aligned.background),
         same_files=results.same_files,
-        faults=(*artefacts, *pairs.counts, *inflated),
         results=results,
         coverage=coverage_of(results),
         speedup=timing,
@@ -111,9 +113,20 @@ def _with_first(comparison: Comparison, first: Aligned | str, gates: Gates) -> C
             first = str(error)
         else:
             without_prompts = tuple(replace(change, prompts=()) for change in since_first.changes)
-            return replace(comparison, first=replace(since_first, changes=without_prompts))
+            checks = *comparison.checks, *_checks_since_first(since_first)
+            return replace(comparison, checks=checks, first=replace(since_first, changes=without_prompts))
     notes = *comparison.notes, f"the first baseline is left out: {first}"
     return replace(comparison, notes=notes, caveats=(*comparison.caveats, WITHOUT_FIRST_BASELINE))
+
+
+def _checks_since_first(first: Comparison) -> list[Check]:
+    """Against the first baseline, only failures count, and undecided gates whose loss is significant."""
+    checks = []
+    for check in first.checks:
+        is_undecided_loss = check.status == UNDECIDED and check.fault is None and check.name in first.lost
+        decides = check.decides and (check.status == FAILED or is_undecided_loss)
+        checks.append(replace(check, decides=decides, since_first=True))
+    return checks
 
 
 def _check_gates(gates: Gates, results: AlignedResults) -> None:

@@ -7,7 +7,7 @@ sampling.py         whether the two results differ in their sampler or their noi
 next_step.py        what to do about a failed or undecided comparison
 more_seeds.py       the command that decides an undecided comparison
 remedies.py         what to change in training or sampling if a gate fails
-formats.py          the terminal, Markdown, JUnit XML and JSON
+formats.py          what each of the five formats says; report/reporter.py writes them
 decay_plot.py       the page's plot of clips that decay
-comparison_page.py  a page for a browser (comparison.html.j2), and a cell of a notebook
+comparison_page.py  what only a page shows (comparison.html.j2), and a cell of a notebook
 """

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from ...checks import FAILED, PASSED, UNDECIDED
 from ...metrics.table import DIS, SHARPNESS, title
 from ...paired_tests import Ratio
 from ...report.answer import TOPICS
 from ...report.overview import RAISED_BY_ARTEFACTS, Kept
 from ...speed import rounded
 from ..judge.comparison import Change, Comparison
-from ..judge.gates import FAILED, MEAN, PASSED, UNDECIDED, exceeds_sound_rises
+from ..judge.gates import MEAN, exceeds_sound_rises
 from . import words
 from .words import ARTEFACT_CAVEAT, with_and
 

@@ -8,23 +8,22 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from markupsafe import Markup
 
 from pdmd.errors import visible
-from pdmd.io.markers import COMPARISON
-from pdmd.io.outputs import write_output
 
+from ...checks import word
 from ...metrics.table import gate_spec, spec, title
-from ...report import markup
 from ...report.exhibits import PageMedia
 from ...report.flow_plot import flow_plot
 from ...report.results_page import PromptGroup, each_once, first_samples, gallery
 from ..judge.comparison import Change, Comparison
 from . import tables, words
 from .decay_plot import decay_plot
-from .formats import findings_of
 
 PICTURE = Markup(
     '<figure style="margin:.3em 0"><figcaption>{}</figcaption>'
@@ -35,36 +34,30 @@ MAX_NAME_BYTES = 100  # of a model's name in a page's file name; file systems al
 SHOWN_PROMPTS = 3  # with the greatest losses of a metric, and as many with the greatest gains
 
 
-def page(comparison: Comparison, folder: Path | None) -> str:
-    """The HTML page, to be saved in `folder`. Without a folder, the page links to no clip and can be sent to others."""
+def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
+    """What comparison.html.j2 needs, for a page that is saved in `folder`. Without a folder, it links to no clip."""
     base, student = f"base: {comparison.base.model}", f"student: {comparison.student.model}"
     means: dict[str, dict[str, dict[str, float]]] = {base: {}, student: {}}
     for change in comparison.changes if comparison.has_prompts else ():
         means[base][change.metric] = {prompt.id: prompt.base for prompt in change.prompts}
         means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
     sides = {base: comparison.results.base, student: comparison.results.student}
-    return markup.render(
-        "compare/render/comparison.html.j2",
-        title=words.headline(comparison),
-        comparison=comparison,
-        words=words,
-        findings=findings_of(comparison),
-        tables=tables,
-        forest=forest,
-        decay=decay_plot(comparison),
-        flows=flow_plot(sides),
+    return {
+        "word": word,
+        "words": words,
+        "tables": tables,
+        "forest": forest,
+        "decay": decay_plot(comparison),
+        "flows": flow_plot(sides),
         **gallery(sides, means, folder, prompts_to_show(comparison)),
-    )
+    }
 
 
-def write(comparison: Comparison, folder: Path) -> Path:
-    """Write the page into the folder of the results, where it may link to large clips, and return its path. The file is
-    named after both results, so each comparison keeps its page. compare.html is a copy of the latest page."""
+def paths_in(folder: Path, comparison: Comparison) -> tuple[Path, Path]:
+    """Where the page goes in the folder of the results: the latest page, and a file that is named after both results,
+    so that each comparison keeps its page."""
     names = [side.path.resolve().parent.name for side in (comparison.results.base, comparison.results.student)]
-    named_page, html = folder / file_name(names), page(comparison, folder)
-    for path in (folder / LATEST_PAGE, named_page):
-        write_output(path, html, COMPARISON)
-    return named_page
+    return folder / LATEST_PAGE, folder / file_name(names)
 
 
 def file_name(names: Sequence[str]) -> str:
@@ -120,18 +113,15 @@ def forest(row: tables.TableRow) -> dict[str, float] | None:
     return places
 
 
-class ShownComparison(Comparison):
-    """A comparison that shows itself at the end of a notebook's cell."""
-
-    def _repr_html_(self) -> str:
-        headline, *answers = map(visible, self.summary)
-        listed = Markup("").join(Markup("<li>{}</li>").format(answer) for answer in answers)
-        return str(Markup("<p><b>{}</b></p><ul>{}</ul>{}").format(headline, listed, worst_pair(self)))
-
-
-def shown(comparison: Comparison) -> ShownComparison:
+def shown(comparison: Comparison) -> Comparison:
     """The same comparison, able to display itself in a notebook."""
-    return ShownComparison(**vars(comparison))
+    return replace(comparison, to_html=notebook_cell)
+
+
+def notebook_cell(comparison: Comparison) -> str:
+    headline, *answers = map(visible, comparison.summary)
+    listed = Markup("").join(Markup("<li>{}</li>").format(answer) for answer in answers)
+    return str(Markup("<p><b>{}</b></p><ul>{}</ul>{}").format(headline, listed, worst_pair(comparison)))
 
 
 def worst_pair(comparison: Comparison) -> Markup:

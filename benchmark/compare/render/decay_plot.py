@@ -10,7 +10,7 @@ import numpy as np
 from pdmd.errors import UserError
 
 from ...artefacts.decay import TIMES
-from ...artefacts.detectors import DRIFTING
+from ...artefacts.faults import DRIFTING
 from ...media.glimpse import glimpse
 from ...report.exhibits import picture_uri, side_by_side
 from ...report.time_plot import TimePlot, time_plot

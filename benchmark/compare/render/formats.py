@@ -1,81 +1,131 @@
-"""A comparison for the terminal, as Markdown for a pull request, and as JUnit XML and JSON for CI."""
+"""What the five formats (report/reporter.py) say of a comparison of prompts."""
 
 from __future__ import annotations
 
-import html
-import json
-from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import fields, is_dataclass, replace
+from pathlib import Path
+from typing import Any, ClassVar
 
-from rich.console import Console
-
-from pdmd.errors import visible
-
-from ...artefacts.detectors import ARTEFACTS, INFLATED
+from ...checks import FAILED, NOT_MEASURED, Check
 from ...metrics.table import title
-from ...report import findings
-from ...report.findings import Case, Findings, markdown_list, markdown_table
+from ...report.findings import Findings, markdown_list, markdown_table
 from ...report.markdown import escape
-from ...report.terminal import print_for_people
-from ..align.aligned_results import AlignedResults
-from ..judge.comparison import JSON_KEYS, Change, Comparison, PromptChange
-from ..judge.gates import FAILED, NOT_MEASURED
-from . import tables, words
+from ...report.reporter import Medium, Reporter
+from ..judge.comparison import Change, Comparison, PromptChange
+from ..judge.gates import Outcome
+from . import comparison_page, tables, words
 from .answer import gained_and_kept, lead
 from .next_step import next_step
 
 SHOWN_PROMPTS = 5  # with the greatest losses, and as many with the greatest gains, for each metric in Markdown
 PROMPT_LENGTH = 120  # characters of a prompt in Markdown
-FULL_WIDTH = 96  # characters of a terminal that has room for all columns
+#: The attributes of a comparison that its JSON has, in this order.
+RECORDED = (
+    *("verdict", "passed", "schema_version", "suite", "base", "student", "gates", "level", "changes", "outcomes"),
+    *("notes", "summary", "first", "same_files", "faults", "people", "coverage", "speedup", "distance", "caveats"),
+    *("background", "tone", "follows_its_base", "shares_first_frames"),
+)
+#: What the JSON calls these attributes. Up to version 0.2.0 they had these names in Python too, and still answer to
+#: them.
+JSON_KEYS = {"base": "old", "student": "new", "base_file": "old_file", "student_file": "new_file", "faults": "odd"}
 
 
-def findings_of(comparison: Comparison, brief: bool = False, narrow: bool = False) -> Findings:
-    """What every format says of a comparison. Each fact stands once, so the metrics of the table get no
-    sentence. If `brief`, what does not change the answer is left out. A `narrow` table lacks the two means."""
-    shown_elsewhere = {change.metric for change in comparison.changes if tables.has_row(change)}
-    if brief:  # the headline has the artefacts that matter, and ruined samples are always named
-        shown_elsewhere.update(name for name, artefact in ARTEFACTS.items() if not artefact.unambiguous)
-        shown_elsewhere.add(INFLATED)
-    answers = [answer for answer in words.current_answers(comparison) if answer.metric not in shown_elsewhere]
-    answers += words.answers_since_first(comparison)
-    rows = [tables.HEAD, *(row.cells for row in tables.table_rows(comparison))]
-    head, *rows = [(row[0], *row[3:]) if narrow else row for row in rows]
-    return Findings(
-        headline=words.headline(comparison),
-        answers=[str(answer) for answer in answers],
-        failures=[str(answer) for answer in answers if answer.status == FAILED],
-        head=head,
-        rows=rows,
-        legend=tables.legend(comparison),
-        notes=[*words.notes(comparison), *([] if brief else words.background(comparison))],
-        next_step=next_step(comparison),
-        lead=lead(comparison),
-    )
+class ComparisonReporter(Reporter[Comparison]):
+    """If the comparison `has_page`, the terminal leaves to it what does not change the answer. A page that is saved in
+    the `folder` of the results may link to large clips; without a folder, it can be sent to others."""
+
+    template = "compare/render/comparison.html.j2"
+    json_layout: ClassVar = {"indent": 2}
+
+    def __init__(
+        self,
+        comparison: Comparison,
+        fail_if_undecided: bool = False,
+        has_page: bool = False,
+        folder: Path | None = None,
+    ) -> None:
+        super().__init__(comparison, fail_if_undecided)
+        self.has_page, self.folder = has_page, folder
+
+    @property
+    def suite(self) -> str:
+        return self.comparison.suite
+
+    def findings(self, medium: Medium) -> Findings:
+        """A narrow terminal's table lacks the two means."""
+        comparison = self.comparison
+        is_brief = self.has_page and medium in (Medium.TERMINAL, Medium.NARROW_TERMINAL)
+        answers = _answers_beside_the_table(comparison, is_brief)
+        table_rows = tables.table_rows(comparison)
+        cells = [tables.HEAD, *(row.cells for row in table_rows)]
+        head, *rows = [(row[0], *row[3:]) if medium == Medium.NARROW_TERMINAL else row for row in cells]
+        background = [] if is_brief or medium == Medium.MARKDOWN else words.background(comparison)
+        return Findings(
+            headline=words.headline(comparison),
+            lead=lead(comparison),
+            answers=[str(answer) for answer in answers],
+            failed_answers=[index for index, answer in enumerate(answers) if answer.status == FAILED],
+            head=head,
+            rows=rows,
+            failed_rows=[index for index, row in enumerate(table_rows) if row.status == FAILED],
+            wrapping_columns=[0, len(head) - 3],  # the metric and its change
+            legend=tables.legend(comparison),
+            notes=[*words.notes(comparison), *background],
+            next_step=next_step(comparison),
+            folded=_folded(comparison) if medium == Medium.MARKDOWN else (),
+        )
+
+    def cases(self) -> list[Check]:
+        cases, first = _cases(self.comparison), self.comparison.first
+        if first is not None:
+            cases += [replace(case, since_first=True) for case in _cases(first)]
+        return cases
+
+    def record(self) -> dict[str, Any]:
+        """Programs split `failures` at the first colon, so each starts with its gate's name."""
+        comparison = self.comparison
+        return {
+            "failures": [answer.under(answer.name) for answer in words.answers(comparison) if answer.status == FAILED],
+            "next_step": next_step(comparison),
+            "titles": {name: title(name) for name in (*comparison.scales, *comparison.statuses)},
+            "answer": gained_and_kept(comparison),
+            **_plain(comparison),
+        }
+
+    def exhibits(self) -> dict[str, Any]:
+        return comparison_page.exhibits(self.comparison, self.folder)
 
 
-def show(comparison: Comparison, console: Console | None = None, has_page: bool = False) -> None:
-    """Print the answer. If the comparison `has_page`, the notes that do not change the answer are only there."""
-    console = console or Console()
-    narrow = console.is_terminal and console.width < FULL_WIDTH
-    print_for_people(findings.terminal(findings_of(comparison, has_page, narrow)), console)
+def _answers_beside_the_table(comparison: Comparison, is_brief: bool) -> list[Check]:
+    """Each fact stands once, so the metrics of the table get no sentence."""
+    in_table = {change.metric for change in comparison.changes if tables.has_row(change)}
+    answers = []
+    for answer in words.current_answers(comparison):
+        if answer.name not in in_table and not (is_brief and _is_left_to_the_headline(answer)):
+            answers.append(answer)
+    return answers + words.answers_since_first(comparison)
 
 
-def markdown(comparison: Comparison) -> str:
-    """A pull-request comment or a job summary."""
-    text = findings.markdown(replace(findings_of(comparison), notes=words.notes(comparison)))
+def _is_left_to_the_headline(answer: Check) -> bool:
+    """The headline has the artefacts that matter. Ruined samples are always named."""
+    fault = answer.fault
+    if fault is None:
+        return False
+    return not fault.detector.unambiguous if fault.detector else fault.is_suspicion
+
+
+def _folded(comparison: Comparison) -> list[tuple[str, str]]:
+    """The sections at the end of the Markdown: each heading, and the Markdown below it."""
     gates = markdown_table(tables.GATE_HEAD, tables.gate_rows(comparison))
-    text += _folded("Gates in numbers", f"{gates}\n\n{escape(tables.gate_legend(comparison))}")
+    sections = [("Gates in numbers", f"{gates}\n\n{escape(tables.gate_legend(comparison))}")]
     for change in comparison.changes:
         rows = _changed_most(change)
         if rows and comparison.has_prompts:
-            heading = f"Prompts that changed most: {html.escape(visible(words.with_gate(change.metric)))}"
-            text += _folded(heading, markdown_table(["id", "prompt", "base", "student"], rows))
+            heading = f"Prompts that changed most: {words.with_gate(change.metric)}"
+            sections.append((heading, markdown_table(["id", "prompt", "base", "student"], rows)))
     origins = [f"{what}: {origin}" for what, origin in tables.origins(comparison)]
-    return text + _folded("What was compared, and how", markdown_list([*words.background(comparison), *origins]))
-
-
-def _folded(heading: str, body: str) -> str:
-    return f"\n<details><summary>{heading}</summary>\n\n{body}\n\n</details>\n"
+    sections.append(("What was compared, and how", markdown_list([*words.background(comparison), *origins])))
+    return sections
 
 
 def _changed_most(change: Change) -> list[list[str]]:
@@ -89,49 +139,25 @@ def _changed_most(change: Change) -> list[list[str]]:
     return [row(prompt) for prompt in (*lost, *gained)]
 
 
-def junit(comparison: Comparison, more_cases: Sequence[Case] = ()) -> str:
-    """JUnit XML with one test case for each gate and each artefact count. The gates against the first accepted
-    baseline get their own suite and class, because GitLab and Jenkins show only one of two tests with the same class
-    and name."""
-    name, classname = f"pdmd compare {comparison.suite}", f"pdmd.{comparison.suite}"
-    cases = [*_cases(comparison), *more_cases]
-    if comparison.caveats:
-        cases.append(Case("caveats", NOT_MEASURED, "; ".join(comparison.caveats)))
-    suites = [findings.junit_suite(name, classname, cases)]
-    first = comparison.first
-    if first is not None:
-        suites.append(findings.junit_suite(f"{name}, since the first baseline", f"{classname}.first", _cases(first)))
-    return findings.junit_document(findings.junit_root(suites))
-
-
-def _cases(comparison: Comparison) -> list[Case]:
-    def case(name: str, status: str, text: str, details: str = "") -> Case:
-        return Case(name, status, text if status == FAILED else f"{text}: {status}", details)
-
-    answers = {answer.metric: answer for answer in words.current_answers(comparison)}
+def _cases(comparison: Comparison) -> list[Check]:
+    """A test case for each gate and each count against the base."""
+    texts = {answer.name: answer.text for answer in words.current_answers(comparison) if answer.fault is None}
     cases = []
-    for outcome in comparison.outcomes:
-        if outcome.status == NOT_MEASURED:
-            cases.append(case(outcome.metric, outcome.status, outcome.reason))
-            continue
-        scale = comparison.scales.get(outcome.metric, "")
-        details = f"loss {tables.loss_text(outcome, scale)}, gate catches {tables.sensitivity(outcome, scale)}"
-        cases.append(case(outcome.metric, outcome.status, answers[outcome.metric].text, details))
-    return cases + [case(count.name, count.status, count.text) for count in comparison.faults]
+    for check, evidence in comparison.with_evidence(object):
+        text, details = check.text, ""
+        if isinstance(evidence, Outcome) and check.status != NOT_MEASURED:
+            text, scale = texts[check.name], comparison.scales.get(check.name, "")
+            details = f"loss {tables.loss_text(evidence, scale)}, gate catches {tables.sensitivity(evidence, scale)}"
+        text = text if check.status == FAILED else f"{text}: {check.status}"
+        cases.append(replace(check, text=text, details=details))
+    return cases
 
 
-def as_json(comparison: Comparison) -> str:
-    """The whole comparison as JSON. It starts with the failures, the next step, and the titles of the metrics. Programs
-    split `failures` at the first colon, so each starts with its gate's name."""
-    failures = [answer.under(answer.metric) for answer in words.answers(comparison) if answer.status == FAILED]
-    titles = {name: title(name) for name in (*comparison.scales, *comparison.statuses)}
-    content: dict[str, object] = {"failures": failures, "next_step": next_step(comparison), "titles": titles}
-    content |= {"answer": gained_and_kept(comparison), **_fields(comparison)}
-    return json.dumps(content, indent=2, allow_nan=False, default=_fields) + "\n"
-
-
-def _fields(part: object) -> dict[str, object]:
-    """A part of a comparison for JSON, without all rows of both results."""
-    decided = {"verdict": part.verdict, "passed": part.passed} if isinstance(part, Comparison) else {}
-    fields = {JSON_KEYS.get(name, name): value for name, value in vars(part).items()}
-    return decided | {name: value for name, value in fields.items() if not isinstance(value, AlignedResults)}
+def _plain(part: Any) -> Any:
+    """A comparison or a part of it, in the types and with the keys of JSON."""
+    if isinstance(part, tuple | list):
+        return [_plain(item) for item in part]
+    if not is_dataclass(part):
+        return part
+    names = RECORDED if isinstance(part, Comparison) else [field.name for field in fields(part)]
+    return {JSON_KEYS.get(name, name): _plain(getattr(part, name)) for name in names}

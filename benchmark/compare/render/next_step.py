@@ -6,15 +6,15 @@ import math
 import shlex
 from collections.abc import Iterator, Sequence
 
-from ...artefacts.detectors import DAMAGED, DRIFTING, INFLATED, WRONG_START
+from ...artefacts.faults import SAME_SCENES_ADVICE
+from ...checks import FAILED, UNDECIDED
 from ...media.frame_format import format_of, how_to_match
 from ...metrics.sets.pairs import MAX_IMAGES
-from ...report.findings import UNTRAINED_ADVICE
 from ...report.markdown import is_untrained
 from ...speed import SPEED
 from ...suites import FIRST_FRAMES, SUITES, UNCONDITIONAL, load_prompts
 from ..judge.comparison import Comparison
-from ..judge.gates import FAILED, UNDECIDED, Outcome
+from ..judge.gates import Outcome
 from .more_seeds import MAX_ADVISED_SEEDS, how_to_add_seeds, next_seeds, recorded_command, seeds_needed
 from .remedies import remedy
 from .sampling import has_other_noise
@@ -22,41 +22,41 @@ from .words import more_prompts, needed
 
 #: The advice never asks for a wider margin than this.
 MAX_MARGIN = 0.5
-MISSING = 'make the missing samples, or accept them with allow = ["missing"] above the gates in --gates FILE'
-#: What to do about the counts that more prompts would not decide.
-BY_COUNT = {
-    WRONG_START: "check how the input image reaches the model: its resizing, its encoding and its mask",
-    DAMAGED: f"it draws its base's scenes, so {UNTRAINED_ADVICE}; --same-seed shows each pair",
-    INFLATED: "look at the page, since blotches multiply the sharpness and boiling multiplies the flow; if the samples "
-    f'are sound, take "{INFLATED}" out of `forbid` in a copy of the gates (docs/compare.md)',
-}
 
 
 def next_step(comparison: Comparison) -> str:
     """One line that says what to do about the first failure, or about an undecided verdict. Empty if it passed."""
     if comparison.verdict == UNDECIDED:
-        for name, advice in BY_COUNT.items():
-            if comparison.statuses.get(name) == UNDECIDED:
-                return advice
-        return _how_to_convert(comparison) or "; or ".join(_ways_to_decide(comparison))
+        return advice_on_counts(comparison) or _how_to_convert(comparison) or "; or ".join(_ways_to_decide(comparison))
     if comparison.verdict != FAILED:
         return ""
-    artefacts = [count.name for count in comparison.faults if count.status == FAILED]
+    faults = [check.fault for check in comparison.failed_checks if check.fault and not check.since_first]
     unjudged = {outcome.metric for outcome in comparison.outcomes if outcome.bound is None}
     if comparison.failed == [SPEED]:
         return "time both in one benchmark on an idle device (--with-teacher); or lower min_speedup"
     if {"content", "stranger"} & set(comparison.failed) and comparison.results.pairing_advice:
         return comparison.results.pairing_advice
-    for name in *artefacts, *(metric for metric in comparison.failed if metric not in unjudged):
-        if name == "missing":
-            return MISSING
-        if name in BY_COUNT or WRONG_START in artefacts:
-            return BY_COUNT[WRONG_START if WRONG_START in artefacts else name]
-        if name != DRIFTING and _is_accelerated_base(comparison):
-            return BY_COUNT[DAMAGED]
+    for fault in faults:
+        if fault.is_root_cause:
+            return fault.advice
+    fault_of = {check.name: check.fault for check in comparison.failed_checks}
+    for name in *(fault.name for fault in faults), *(name for name in comparison.failed if name not in unjudged):
+        counted = fault_of[name]
+        if counted and counted.advice:
+            return counted.advice
+        if _is_accelerated_base(comparison) and not (counted and counted.is_from_training):
+            return SAME_SCENES_ADVICE
         if what_to_try := remedy(name, comparison.results.student.result):
             return what_to_try
     return "see the line that says FAILED; docs/compare.md explains each gate"
+
+
+def advice_on_counts(comparison: Comparison) -> str:
+    """The advice for the first undecided count that more prompts would not decide; empty if there is none."""
+    for check in comparison.checks:
+        if check.decides and check.status == UNDECIDED and check.fault and check.fault.advice:
+            return check.fault.advice
+    return ""
 
 
 def _is_accelerated_base(comparison: Comparison) -> bool:

@@ -9,22 +9,12 @@ from typing import get_args
 from pdmd.errors import UserError
 from pdmd.plan import Regression
 
+from ...artefacts.faults import FAULTS
 from ...metrics.common.diagnoses import ALIKE, BURNT, DECAYS, FAR, OFF_PROMPT, STILL, UNFINISHED, UNSTABLE
-from ...metrics.table import DIS, gate_spec
+from ...metrics.table import gate_spec
 from ...report.markdown import is_untrained
 from ...results.result import Result
 from ...suites import MIXTURE, UNCONDITIONAL
-
-#: The artefacts that lead to each diagnosis. A metric has its diagnosis in its row.
-ARTEFACTS_BY_DIAGNOSIS = {
-    STILL: "still halted dead",
-    ALIKE: "twin repeat",
-    OFF_PROMPT: "stranger",
-    UNFINISHED: "soft hazy pale dim noisy static",
-    BURNT: "bright garish harsh plastic sharpened tinted",
-    DECAYS: "drifting",
-    UNSTABLE: "blank blocky seamed flicker unsteady jerky again cut",
-}
 
 
 @dataclass(frozen=True)
@@ -56,10 +46,7 @@ def diagnosis_of(name: str) -> str:
     """The diagnosis for a failed metric or artefact; empty if the name has none."""
     if diagnosis := gate_spec(name).diagnosis:
         return diagnosis
-    for diagnosis, artefacts in ARTEFACTS_BY_DIAGNOSIS.items():
-        if name.removesuffix(DIS) in artefacts.split():
-            return diagnosis
-    return ""
+    return FAULTS[name].diagnosis if name in FAULTS else ""
 
 
 def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from ...checks import NOT_MEASURED, UNDECIDED, word
 from ...metrics.table import title
 from ...paired_tests import MIN_PROMPTS, Ratio
 from ...speed import SPEED
 from ...stats import Interval
 from ..gate_files import NON_INFERIOR
 from ..judge.comparison import Change, Comparison, Judged, as_change
-from ..judge.gates import NOT_MEASURED, TYPICAL, UNDECIDED, Outcome
-from .words import DIGITS, amount, digits_beside, leading, number, unchanged_words, with_gate, word
+from ..judge.gates import TYPICAL, Outcome
+from .words import DIGITS, amount, digits_beside, leading, number, unchanged_words, with_gate
 
 HEAD = "metric", "base", "student", "change", "allowed", "verdict"
 GATE_HEAD = "gate", "allowed loss", "loss", "catches"

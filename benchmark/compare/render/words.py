@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Sequence, Set
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
-from ...artefacts.detectors import DAMAGED, INFLATED
+from ...artefacts.faults import FAULTS
+from ...checks import FAILED, NOT_MEASURED, PASSED, Check
 from ...features.weights import SOURCES, can_run, fetch_command
 from ...metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, compares_seeds, spec, title
 from ...paired_tests import Ratio, Share
 from ...report.overview import DISTANCE, DISTANCE_LEGEND, distance_text
 from ...speed import SPEED
+from ..judge.artefact_counts import ArtefactCount
 from ..judge.caveats import why_one_sided
 from ..judge.comparison import DECIMALS, Change, Comparison, as_change
-from ..judge.gates import AT_EQUAL_CONTRAST, FAILED, NOT_MEASURED, PASSED, TYPICAL, Outcome
+from ..judge.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
 from .sampling import SAMPLING, other_sampling
 
 UNGUARDED = "nothing here checks that the samples show their prompts: look at them before you trust a gain"
@@ -29,31 +31,10 @@ MAX_KNOWN_FACTOR = 10  # a change is "unknown" if its interval includes both 0 a
 ROW_WORDS = {TYPICAL: "in the typical prompt ", AT_EQUAL_CONTRAST: "at equal contrast "}
 
 
-@dataclass(frozen=True)
-class MetricAnswer:
-    """What happened to a metric, in words, and the status of its gate ("" without a gate)."""
-
-    metric: str
-    text: str
-    status: str
-
-    def __str__(self) -> str:
-        return self.under(title(self.metric))
-
-    def under(self, name: str) -> str:
-        """The answer as one line that starts with this name of its metric."""
-        return f"{name}: {self.text}" + (f": {word(self.status)}" if self.status else "")
-
-
 def with_summary(comparison: Comparison) -> Comparison:
     """The comparison with its `summary`: the headline, then one answer for each metric. formats.py prints it."""
     first = None if comparison.first is None else with_summary(comparison.first)
     return replace(comparison, first=first, summary=(headline(comparison), *map(str, answers(comparison))))
-
-
-def word(status: str) -> str:
-    """A status as people read it."""
-    return "FAILED" if status == FAILED else status
 
 
 def headline(comparison: Comparison) -> str:
@@ -120,7 +101,7 @@ def headline_artefacts(comparison: Comparison) -> list[str]:
     """The artefact counts for a headline: the failed counts, or the notable counts if nothing failed. Inflated values
     are always named, and damaged pairs unless a detector has a better name for them."""
     notable = [count for count in comparison.faults if count.notable]
-    counts = [count for count in notable if count.name not in (DAMAGED, INFLATED)]
+    counts = [count for count in notable if not (FAULTS[count.name].is_catch_all or FAULTS[count.name].is_suspicion)]
     if comparison.failed:
         counts = [count for count in counts if count.status == FAILED]
     most_frequent = sorted(counts, key=lambda count: -count.student)[:HEADLINE_COUNTS]
@@ -129,50 +110,50 @@ def headline_artefacts(comparison: Comparison) -> list[str]:
         texts.append(f"others ({', '.join(count.name for count in counts if count not in most_frequent)})")
     explained = most_frequent[0].student if counts else 0
     for count in notable:
-        if count.name == INFLATED or (count.name == DAMAGED and 2 * explained <= count.student):
+        fault = FAULTS[count.name]
+        if fault.is_suspicion or (fault.is_catch_all and 2 * explained <= count.student):
             texts.append(count.brief)
     return texts
 
 
-def answers(comparison: Comparison) -> list[MetricAnswer]:
+def answers(comparison: Comparison) -> list[Check]:
     """One sentence for every metric that either result has, with failures first. They are followed by one sentence for
     every significant loss or failure since the first accepted baseline."""
     return current_answers(comparison) + answers_since_first(comparison)
 
 
-def answers_since_first(comparison: Comparison) -> list[MetricAnswer]:
+def answers_since_first(comparison: Comparison) -> list[Check]:
     first = comparison.first
     if first is None:
         return []
     since = f"since the first baseline ({first.base.created[:10]}): "
-    return [replace(a, text=since + a.text) for a in current_answers(first) if a.metric in first.lost]
+    return [replace(a, text=since + a.text) for a in current_answers(first) if a.name in first.lost]
 
 
-def current_answers(comparison: Comparison) -> list[MetricAnswer]:
+def current_answers(comparison: Comparison) -> list[Check]:
     """The answers about the current baseline only."""
     outcomes = {o.metric: o for o in comparison.outcomes if o.status != NOT_MEASURED}
     changes = {c.metric: c for c in comparison.changes}
     speed_gate = outcomes.pop(SPEED, None)
     sentences = [answer(changes.get(metric), outcome) for metric, outcome in outcomes.items()]
     sentences += [answer(change, None) for metric, change in changes.items() if metric not in outcomes]
-    for count in comparison.faults:
+    for check, count in comparison.with_evidence(ArtefactCount):
         if count.student > count.base:
-            sentences.append(MetricAnswer(count.name, count.text, count.status if count.status != PASSED else ""))
-    sentences += [MetricAnswer(preference.name, str(preference), "") for preference in comparison.people]
+            sentences.append(replace(check, status="") if check.status == PASSED else check)
+    sentences += [Check(preference.name, "", str(preference)) for preference in comparison.people]
     if speed_gate:
-        sentences.append(MetricAnswer(SPEED, speed_gate.reason, speed_gate.status))
+        sentences.append(speed_gate.as_check())
     elif comparison.speedup:
-        sentences.append(MetricAnswer(SPEED, str(comparison.speedup), ""))
+        sentences.append(Check(SPEED, "", str(comparison.speedup)))
     if remarks := other_sampling(comparison.results.base.result, comparison.results.student.result):
-        sentences.append(MetricAnswer(SAMPLING, "; ".join(remarks), ""))
+        sentences.append(Check(SAMPLING, "", "; ".join(remarks)))
     return sorted(sentences, key=lambda a: a.status != FAILED)
 
 
-def answer(change: Change | None, outcome: Outcome | None) -> MetricAnswer:
+def answer(change: Change | None, outcome: Outcome | None) -> Check:
     """A sentence such as "36 % less motion (34 to 38), more than the 20 % allowed", with the gate's status."""
-    status = outcome.status if outcome else ""
-    if outcome and (change is None or (outcome.bound is None and status == FAILED)):
-        return MetricAnswer(outcome.metric, f"cannot be judged: {outcome.reason}", status)
+    if outcome and (change is None or (outcome.bound is None and outcome.status == FAILED)):
+        return replace(outcome.as_check(), text=f"cannot be judged: {outcome.reason}")
     assert change is not None
     change = leading(change)
     if change.problem:
@@ -186,7 +167,7 @@ def answer(change: Change | None, outcome: Outcome | None) -> MetricAnswer:
     else:
         margin = abs(as_change(outcome.margin, change.direction, change.scale))
         text = change_words(change, margin) + limit(change, margin)
-    return MetricAnswer(change.metric, text, status)
+    return replace(outcome.as_check(), text=text) if outcome else Check(change.metric, "", text)
 
 
 def limit(change: Change, margin: float) -> str:

@@ -6,7 +6,7 @@ pairs.py      which files belong together
 check.py      one pair: its verdict, and its PSNR, SSIM and LPIPS
 lossy.py      a second look at a pair whose reference is a lossy file
 result.py     all pairs, and their answer in words
-formats.py    the terminal, Markdown, JUnit XML, JSON and the page (page.html.j2)
+formats.py    what each of the five formats says, with the page's template in page.html.j2
 pictures.py   a pair beside its difference
 
 The same check inside a test:

@@ -11,7 +11,7 @@ from typing import Any
 from pdmd.errors import UserError
 from pdmd.io.arguments import as_path
 
-from ...artefacts.detectors import MISSING
+from ...artefacts.faults import FAULTS, MISSING
 from ...artefacts.same_sample import CERTAIN, Damage
 from ...metrics.quality.to_base import MAX_PSNR, PSNR, SSIM
 from .batches import Golden, goldens_of, is_folder, is_missing
@@ -82,7 +82,7 @@ def _failed_pairs(golden: Golden, rule: Rule) -> list[CheckedPair]:
 
 def _checked(pair: Pair, rule: Rule) -> CheckedPair:
     if pair.reference is None:
-        return CheckedPair(pair, [Damage(MISSING, "the batch has more samples than references", CERTAIN)])
+        return CheckedPair(pair, [Damage(FAULTS[MISSING], "the batch has more samples than references", CERTAIN)])
     return check_pair(pair, rule)
 
 

@@ -15,9 +15,10 @@ from pdmd.errors import UserError, check_known
 from pdmd.media import Clip, Frames
 from pdmd.media.picture import check_picture
 
-from ...artefacts.detectors import MISSING
 from ...artefacts.differences import Differences, at_size_of, differences_of
-from ...artefacts.same_sample import CAUSES, CERTAIN, LENGTH, OTHER_SCENE, SCENE, SIZE, Damage, rank_of
+from ...artefacts.faults import FAULTS, MISSING, SCENE, SOFT, UNREADABLE, names_of_causes
+from ...artefacts.same_sample import CERTAIN, Damage, rank_of
+from ...checks import FAILED, PASSED, Check
 from ...media.frame_format import FrameFormat, frame_format
 from ...media.matching.file_names import listed
 from ...metrics.quality.to_base import LPIPS_TO_BASE, PAIR_METRICS, PSNR, SSIM, psnr, ssim
@@ -29,7 +30,6 @@ if TYPE_CHECKING:
     from ...features.lpips import Lpips
 
 T = TypeVar("T")
-UNREADABLE = "unreadable"  # a cause that cannot be allowed
 NAMED_CAUSES = 2  # in a pair's line; a longer list would hide the cause
 
 
@@ -48,7 +48,7 @@ class Rule:
         if not (math.isfinite(self.tolerance) and self.tolerance >= 1 / CERTAIN):
             raise UserError(f"the tolerance {self.tolerance:g} is out of range; give {1 / CERTAIN} or more, such as 2")
         for cause in self.allow:
-            check_known(f"there is no cause {cause!r} to allow", cause, [*CAUSES, MISSING])
+            check_known(f"there is no cause {cause!r} to allow", cause, names_of_causes())
 
 
 @dataclass(frozen=True)
@@ -82,9 +82,11 @@ class CheckedPair:
     distances: Sequence[float] = ()
     metrics: Mapping[str, float] = field(default_factory=dict)
 
-    @property
-    def verdict(self) -> str:
-        return "failed" if self.damage else "passed"
+    def as_check(self) -> Check:
+        values = [f"{name} {PAIR_METRICS[name].text(value)}" for name, value in self.metrics.items()]
+        details = "; ".join([*map(self.describe, self.damage), *values])
+        status, fault = (FAILED, self.damage[0].fault) if self.damage else (PASSED, None)
+        return Check(self.pair.name, status, self.line, details, fault=fault, evidence=self)
 
     @property
     def worst_frame(self) -> int:
@@ -101,13 +103,13 @@ class CheckedPair:
             apart_from = ", ".join(damage.cause for damage in self.allowed)
             return f"the same sample, apart from what is allowed ({apart_from})" if apart_from else "the same sample"
         first = self.damage[0]
-        if first.words == OTHER_SCENE:  # heavy blur hides a scene
-            return OTHER_SCENE + ", with less detail" * any(damage.cause == "blur" for damage in self.damage)
+        if first.fault.name == SCENE:  # heavy blur hides a scene
+            return first.words + ", with less detail" * any(damage.fault.name == SOFT for damage in self.damage)
         telling = [
             damage for damage in self.damage if rank_of(damage) == rank_of(first) or damage.cause in PAIR_METRICS
         ]
         findings = "; ".join(map(self.describe, telling[:NAMED_CAUSES]))
-        return f"damaged: {findings}" if first.cause in set(CAUSES) - {SIZE, LENGTH} else findings
+        return f"damaged: {findings}" if first.fault.is_damage else findings
 
     def describe(self, damage: Damage) -> str:
         """What is wrong, where, and in which frames."""
@@ -120,9 +122,9 @@ class CheckedPair:
 def check_pair(pair: Pair, rule: Rule, task: TaskProgress | None = None) -> CheckedPair:
     """Raises UserError if a file cannot be read, and ValueError if LPIPS fails."""
     if pair.problem:
-        return CheckedPair(pair, [Damage(UNREADABLE, pair.problem, CERTAIN)])
+        return CheckedPair(pair, [Damage(FAULTS[UNREADABLE], pair.problem, CERTAIN)])
     if pair.new is None:
-        missing = [Damage(MISSING, "the new sample is missing", CERTAIN)]
+        missing = [Damage(FAULTS[MISSING], "the new sample is missing", CERTAIN)]
         return CheckedPair(pair, [], missing, 0.0) if MISSING in rule.allow else CheckedPair(pair, missing)
 
     def measure(reference: Frames, new: Frames) -> tuple[Differences, list[Damage], dict[str, float]]:
@@ -183,10 +185,10 @@ def _failed_gates(metrics: Mapping[str, float], limits: Mapping[str, float]) -> 
     for name, limit in limits.items():
         metric = PAIR_METRICS[name]
         if name not in metrics:
-            failed.append(Damage(name, f"the frames are too small for {metric.title}", CERTAIN))
+            failed.append(Damage(FAULTS[name], f"the frames are too small for {metric.title}", CERTAIN))
         elif metric.fails(metrics[name], limit):
             failed.append(
-                Damage(name, f"{metric.title} is {metrics[name]:.4g}, but {metric.gate} is {limit:g}", CERTAIN)
+                Damage(FAULTS[name], f"{metric.title} is {metrics[name]:.4g}, but {metric.gate} is {limit:g}", CERTAIN)
             )
     return failed
 

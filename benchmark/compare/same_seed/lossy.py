@@ -16,7 +16,8 @@ from pdmd.media import Clip, Frames
 from pdmd.media.compression import compression_of
 
 from ...artefacts.differences import Differences, differences_of
-from ...artefacts.same_sample import LENGTH, SCENE, SIZE, Damage, damage_of
+from ...artefacts.faults import LENGTH, SCENE, SIZE
+from ...artefacts.same_sample import Damage, damage_of
 
 #: Saving removes real grain too, so it only excuses a pair up to this multiple of the limits. Photographs reach 1.9
 #: against their own MP4 at CRF 30.

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from ...artefacts.detectors import MISSING
-from ...artefacts.same_sample import LENGTH, OTHER_SCENE, SIZE
+from ...checks import CheckedResult, word
 from ...media.manifest import grouped
 from ...metrics.common.arithmetic import mean
 from ...metrics.quality.to_base import PAIR_METRICS
-from ...report.findings import UNTRAINED_ADVICE
 from ...stats import Interval
-from .check import UNREADABLE, CheckedPair, Rule
+from .check import CheckedPair, Rule
 
 
 @dataclass(frozen=True)
@@ -27,16 +24,13 @@ class Mean:
 
 
 @dataclass(frozen=True, repr=False)
-class SameSeedComparison:
-    """The checked `pairs` of two sides, the worst first. It is true if it has passed."""
+class SameSeedComparison(CheckedResult):
+    """A check for each pair of two sides, the worst first. It is true if it has passed."""
 
     base: str
     student: str
-    pairs: Sequence[CheckedPair]
     rule: Rule
     of_files: bool = False
-    caveats: Sequence[str] = ()
-    notes: Sequence[str] = ()
 
     def __str__(self) -> str:
         return "\n".join(self.summary)
@@ -46,22 +40,13 @@ class SameSeedComparison:
     def __bool__(self) -> bool:
         return self.passed
 
-    @property
-    def failed(self) -> list[str]:
-        """The names of the pairs that failed."""
-        return [checked.pair.name for checked in self.pairs if checked.damage]
-
-    @property
-    def passed(self) -> bool:
-        return not self.failed
-
-    @property
-    def verdict(self) -> str:
-        return "passed" if self.passed else "failed"
+    @cached_property
+    def pairs(self) -> list[CheckedPair]:
+        return [checked for _, checked in self.with_evidence(CheckedPair)]
 
     @property
     def failures(self) -> list[str]:
-        return [f"{checked.pair.name}: {checked.line}" for checked in self.pairs if checked.damage]
+        return [f"{check.name}: {check.text}" for check in self.failed_checks]
 
     @property
     def summary(self) -> list[str]:
@@ -70,7 +55,7 @@ class SameSeedComparison:
     @property
     def headline(self) -> str:
         sides = f"{'' if self.of_files else 'same seed: '}{self.student} against {self.base}"
-        return f"{sides}: {'passed' if self.passed else 'FAILED'}: {self.answer}"
+        return f"{sides}: {word(self.verdict)}: {self.answer}"
 
     @property
     def answer(self) -> str:
@@ -92,19 +77,10 @@ class SameSeedComparison:
         if self.passed:
             return ""
         damage = self.pairs[0].damage
-        if damage[0].cause == UNREADABLE:
-            return "make the sample again"
-        if damage[0].cause == MISSING:
-            return "make the sample again, or add --allow missing"
-        if damage[0].cause in (SIZE, LENGTH):
-            advice = "check the size, the number of frames and the frame rate"
-        elif damage[0].words == OTHER_SCENE:
-            return "check the seed, the prompt, the sampler, and the device that draws the noise"
-        else:
-            advice = UNTRAINED_ADVICE
-        if damage[0].cause in PAIR_METRICS:
-            return f"{advice}; or change the limit in --gates"
-        options = " ".join(f"--allow {d.cause}" for d in damage if d.cause not in PAIR_METRICS)
+        advice = damage[0].fault.pair_advice
+        if not damage[0].fault.may_be_intended:
+            return advice
+        options = " ".join(f"--allow {d.cause}" for d in damage if d.fault.can_be_allowed)
         return f"{advice}; if the change is intended, replace the reference, or add {options}"
 
     @cached_property

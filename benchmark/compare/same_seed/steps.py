@@ -15,6 +15,7 @@ from pdmd.media import frame_files, read_through
 from pdmd.media.kinds import IMAGES, VIDEOS
 
 from ... import features
+from ...checks import Check
 from ...metrics.quality.to_base import LPIPS_TO_BASE
 from ...scores.workers import TaskProgress, in_parallel
 from ..gate_files import Gates
@@ -58,12 +59,13 @@ def compare_samples(
     if any(map(is_sample, sides)):
         _check_two_samples(sides, settings)
         checked = check_pair(Pair(names[1], sides[0], sides[1]), rule)
-        return SameSeedComparison(*names, [checked], rule, of_files=True)
+        return SameSeedComparison(*names, rule, of_files=True, checks=[checked.as_check()])
 
     from .pairs import pairs_in  # slow to import, and two files do not need it
 
     paired = pairs_in(sides, out or FOLDER, **settings)
-    return SameSeedComparison(*names, check_all(paired.pairs, rule, quiet), rule, False, paired.caveats, paired.notes)
+    checks = check_all(paired.pairs, rule, quiet)
+    return SameSeedComparison(*names, rule, checks=checks, caveats=paired.caveats, notes=paired.notes)
 
 
 def with_metrics(rule: Rule, weights: Mapping[str, Path], device: str, fetch: bool) -> Rule:
@@ -79,7 +81,7 @@ def with_metrics(rule: Rule, weights: Mapping[str, Path], device: str, fetch: bo
     return replace(rule, has_metrics=True, lpips=lpips)
 
 
-def check_all(pairs: Sequence[Pair], rule: Rule, quiet: bool = False) -> list[CheckedPair]:
+def check_all(pairs: Sequence[Pair], rule: Rule, quiet: bool = False) -> list[Check]:
     """Check pairs of files in parallel, and return the worst first. A new sample that cannot be read fails its pair.
     Raises UserError if a reference cannot be read."""
 
@@ -92,7 +94,8 @@ def check_all(pairs: Sequence[Pair], rule: Rule, quiet: bool = False) -> list[Ch
 
     with progress_bars(quiet) as bars, ordinary_modes():
         checked = in_parallel(pairs, check, add_bar(bars, "checking pairs"))
-    return sorted(checked, key=lambda pair: (not pair.damage, -pair.excess))
+    checked.sort(key=lambda pair: (not pair.damage, -pair.excess))
+    return [pair.as_check() for pair in checked]
 
 
 def names_of(sides: Sequence[Path]) -> tuple[str, str]:

@@ -21,7 +21,7 @@ from safetensors.torch import save_file
 from pdmd.cli import app
 from pdmd.teachers.sources.names import SHIPPED
 
-from ...compare.judge.gates import PASSED
+from ...checks import PASSED
 from ...speed import SPEED
 from .parts import Row, attempt, timed
 

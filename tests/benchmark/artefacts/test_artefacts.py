@@ -14,11 +14,14 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.artefacts.clip_statistics import ClipStatistics
-from pdmd.benchmark.artefacts.detectors import ARTEFACTS, Samples, find_artefacts
+from pdmd.benchmark.artefacts.detectors import Samples
+from pdmd.benchmark.artefacts.faults import detectors, find_artefacts
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.compare.align.comparable import with_same_ids
+from pdmd.benchmark.compare.align.values import align
 from pdmd.benchmark.compare.gate_files import default_gates
 from pdmd.benchmark.compare.judge.artefact_counts import count_artefacts
+from pdmd.benchmark.compare.judge.verdict import judge
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_video
@@ -124,7 +127,7 @@ def test_twins_and_strangers_are_found_by_their_thumbnails() -> None:
         [{"id": key, "look": looks[i]} for key, i in zip("abcd", order, strict=True)]
         for order in ([0, 1, 2, 3], [0, 0, 2, 3], [0, 2, 1, 3])
     )
-    twin, repeat, stranger = (ARTEFACTS[name].find for name in ("twin", "repeat", "stranger"))
+    twin, repeat, stranger = (detectors()[name].find for name in ("twin", "repeat", "stranger"))
     seeds = [{**sample, "id": "a"} for sample in collapsed]
     assert repeat(Samples(seeds, base)).tolist() == [True, True, False, False]
     assert twin(Samples(collapsed, base)).tolist() == [True, True, False, False]
@@ -142,8 +145,8 @@ def test_portraits_that_look_alike_are_no_strangers() -> None:
         return "".join(f"{level:x}" for level in levels.round().astype(int))
 
     base, student = ([{"id": str(i), "look": portrait()} for i in range(40)] for _ in "ab")
-    assert ARTEFACTS["twin"].find(Samples(base, base)).any()
-    assert not ARTEFACTS["stranger"].find(Samples(student, base)).any()
+    assert detectors()["twin"].find(Samples(base, base)).any()
+    assert not detectors()["stranger"].find(Samples(student, base)).any()
 
 
 @pytest.mark.integration
@@ -169,8 +172,7 @@ def test_clips_that_stand_still_are_counted_and_named(tmp_path) -> None:
     assert (count.student, count.notable, count.status) == (1, True, "undecided")
     twice = replace(old, items=[{**row, "seed": seed} for row in old.items for seed in "01"])
     assert count_artefacts(with_same_ids(old, twice), gates) == count_artefacts(with_same_ids(old, old), gates)
-    both = with_same_ids(old, new)
-    allowed = count_artefacts(both, replace(gates, allow=("still",)))
+    allowed = judge(align(*files), replace(gates, allow=("still",))).faults
     assert [count.status for count in allowed if count.name == "still"] == ["passed"]
     lenient = tmp_path / "lenient.toml"  # as users wrote them before there were counts
     lenient.write_text("[gate.optical_flow_dis]\nmargin = 0.95\n")

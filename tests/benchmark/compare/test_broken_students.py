@@ -11,9 +11,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from pdmd.benchmark.artefacts.detectors import ARTEFACTS
+from pdmd.benchmark.artefacts.faults import detectors
+from pdmd.benchmark.checks import FAILED, PASSED
 from pdmd.benchmark.compare.gate_files import default_gates, read_gates
-from pdmd.benchmark.compare.judge.gates import FAILED, PASSED, Outcome, decide
+from pdmd.benchmark.compare.judge.gates import Outcome, decide
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.paired_tests import PairedValues
 from pdmd.benchmark.results.saved import read_saved
@@ -63,7 +64,7 @@ def test_every_baseline_judges_prompt_accuracy_blur_and_artefacts(name: str) -> 
     assert gates.suite == baseline.result.suite
     measured = {metric.name for metric in baseline.result.metrics}
     assert {"fidelity", "sharpness"} <= measured & {gate.metric for gate in gates.gates}
-    assert [artefact for artefact in ARTEFACTS if gates.allows(artefact)] == []
+    assert [artefact for artefact in detectors() if gates.allows(artefact)] == []
     assert "look" in baseline.items[0]  # without it, no artefact is counted
 
 

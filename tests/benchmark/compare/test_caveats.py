@@ -15,8 +15,9 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.compare.judge.comparison import Comparison
-from pdmd.benchmark.compare.render import formats, words
+from pdmd.benchmark.compare.render import words
 from pdmd.benchmark.compare.render.answer import lead, verdict_sentence
+from pdmd.benchmark.compare.render.formats import ComparisonReporter
 from pdmd.benchmark.media.not_samples import sample_files
 from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
 from pdmd.benchmark.metrics.table import METRICS
@@ -57,7 +58,7 @@ def only_caveat(comparison: Comparison) -> str:
     """The caveat of a comparison that passed. Every format has to show it."""
     assert comparison.passed
     (caveat,) = set(comparison.caveats) - {THUMBNAILS}
-    for text in comparison.summary[0], verdict_sentence("student", comparison), formats.junit(comparison):
+    for text in comparison.summary[0], verdict_sentence("student", comparison), ComparisonReporter(comparison).junit():
         assert caveat in text
     return caveat
 

@@ -18,13 +18,13 @@ from typer.testing import CliRunner
 
 import pdmd
 from pdmd import cli
+from pdmd.benchmark.checks import FAILED, NOT_MEASURED
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.compare.joint_report import compare_and_report
 from pdmd.benchmark.compare.judge.comparison import Comparison
-from pdmd.benchmark.compare.judge.gates import FAILED, NOT_MEASURED
-from pdmd.benchmark.compare.render import comparison_page as page
-from pdmd.benchmark.compare.render import formats, words
+from pdmd.benchmark.compare.render import words
+from pdmd.benchmark.compare.render.formats import ComparisonReporter
 from pdmd.benchmark.paired_tests import FLOW_FLOOR
 from pdmd.benchmark.results import result
 from pdmd.benchmark.scores.items import PromptScore, outcome
@@ -153,7 +153,7 @@ def test_motion_gained_by_breaking_up_is_no_gain(old, tmp_path) -> None:
     gates.write_text("[gate.optical_flow_dis]\nmargin = 0.2\n")  # fidelity comes along
     comparison = compare(old, write(tmp_path / "new", values), gates)
     assert status(comparison) == {"fidelity": FAILED, "prompt_match": NOT_MEASURED, "optical_flow_dis": "passed"}
-    assert json.loads(formats.as_json(comparison))["answer"].endswith(f"but {words.ARTEFACT_CAVEAT}")
+    assert json.loads(ComparisonReporter(comparison).json())["answer"].endswith(f"but {words.ARTEFACT_CAVEAT}")
 
 
 def test_fidelity_is_gated_unless_neither_result_has_it(tmp_path) -> None:
@@ -363,7 +363,7 @@ def test_markdown_is_inert_and_holds_the_numbers(old, tmp_path) -> None:
     values = flow(2)
     values["optical_flow_dis"] = 0.5 * values["optical_flow_dis"]
     comparison = compare(old, write(tmp_path / "new*_|", values))
-    text = formats.markdown(comparison)
+    text = ComparisonReporter(comparison).markdown()
     assert "FAILED: optical" in text.splitlines()[0]
     assert "<circle>" not in text
     assert "*moving*" not in text.replace("\\*", "")
@@ -376,7 +376,12 @@ def test_markdown_is_inert_and_holds_the_numbers(old, tmp_path) -> None:
 
 
 def test_every_column_of_the_page_has_its_heading(old) -> None:
-    table = page.page(compare(old, old), None).partition("<h2>Metrics</h2>")[2].partition("</table>")[0]
+    table = (
+        ComparisonReporter(compare(old, old), folder=None)
+        .page()
+        .partition("<h2>Metrics</h2>")[2]
+        .partition("</table>")[0]
+    )
     head, body = table.split("</thead>")
     assert head.count("<th") - 1 == body.partition("</tr>")[0].count("<td") + 1  # <thead>, and the row's own heading
 
@@ -385,13 +390,13 @@ def test_control_characters_in_names_do_not_reach_the_terminal(old, tmp_path, ca
     def rename(content: dict[str, Any]) -> None:
         content["model"] = "new \x1b[31m\x9b"
 
-    formats.show(compare(old, write(tmp_path / "new", flow(1), change=rename)))
+    ComparisonReporter(compare(old, write(tmp_path / "new", flow(1), change=rename))).show()
     assert "new ⟨U+001B⟩[31m⟨U+009B⟩ against" in " ".join(capsys.readouterr().out.split())
 
 
 def test_a_small_terminal_has_room_for_the_change(old, tmp_path) -> None:
     console = Console(width=60, file=StringIO(), force_terminal=True, color_system=None)
-    formats.show(compare(old, write(tmp_path / "new", flow(2))), console)
+    ComparisonReporter(compare(old, write(tmp_path / "new", flow(2)))).show(console)
     lines = console.file.getvalue().splitlines()
     assert max(map(len, lines)) <= 60
     assert next(line for line in lines if line.startswith("metric")).split() == [
@@ -408,7 +413,7 @@ def test_junit_is_well_formed_whatever_the_names_hold(old, tmp_path) -> None:
         content["problems"] = {"m003-3": {"optical_flow_dis": 'torn at <0> & "1"\x0b\x00'}}
 
     new = write(tmp_path / "new", flow(1), change=why, rows=lambda rows: rows[3].__setitem__(9, ""))
-    root = ET.fromstring(formats.junit(compare(old, new)).encode())
+    root = ET.fromstring(ComparisonReporter(compare(old, new)).junit().encode())
     suite = root.find("testsuite")
     assert suite is not None
     cases = {case.get("name"): case for case in suite.iter("testcase")}
@@ -560,13 +565,15 @@ def test_a_slow_slide_is_judged_against_the_first_baseline(old, tmp_path) -> Non
     assert (comparison.passed, comparison.failed) == (False, ["optical_flow_dis"])
     lost = "since the first baseline (2026-11-21): 27 % less motion (all prompts alike), more than the 20 % allowed"
     assert f"optical flow (DIS): {lost}: FAILED" in comparison.summary
-    assert json.loads(formats.as_json(comparison))["failures"] == [f"optical_flow_dis: {lost}: FAILED"]  # as in 0.3.0
-    suites = ET.fromstring(formats.junit(comparison))
+    assert json.loads(ComparisonReporter(comparison).json())["failures"] == [
+        f"optical_flow_dis: {lost}: FAILED"
+    ]  # as in 0.3.0
+    suites = ET.fromstring(ComparisonReporter(comparison).junit())
     assert [suite.get("failures") for suite in (suites, *suites)] == ["1", "0", "1"]
     assert suites[1].find(".//failure").get("message") == lost.partition(": ")[2]
     names = [(case.get("classname"), case.get("name")) for case in suites.iter("testcase")]
     assert len({*names}) == len(names)  # GitLab shows only one of two equal names
-    assert json.loads(formats.as_json(comparison))["first"]["old"]["model"] == "old"
+    assert json.loads(ComparisonReporter(comparison).json())["first"]["old"]["model"] == "old"
     assert accept(base, third, "slower scenes are wanted").anew == "this one, since a gate failed"
     assert compare(base, third).first is None
     assert compare(base, slower(4)).passed
@@ -583,7 +590,7 @@ def test_a_loss_since_the_first_baseline_can_be_undecided(old, tmp_path) -> None
     comparison = compare(tmp_path / "base", write(tmp_path / "v2", moved(0.7)))
     assert comparison.summary[0].endswith("undecided on optical flow")
     assert comparison.first.summary[0] == comparison.summary[0].replace("v1", "old")
-    cases = ET.fromstring(formats.junit(comparison)).iter("testcase")
+    cases = ET.fromstring(ComparisonReporter(comparison).junit()).iter("testcase")
     own, first = (case for case in cases if case.get("name") == "optical_flow_dis")
     assert "allowed: passed; loss" in own.findtext("system-out", "")
     skipped = first.find("skipped")
@@ -613,6 +620,6 @@ def test_gates_that_do_not_fit_are_named_and_the_first_baseline_stays(old, tmp_p
 
 def test_notes_that_end_with_a_pasted_comment_outlive_a_refused_comparison(old, tmp_path) -> None:
     notes = tmp_path / "notes.md"
-    notes.write_text(f"## My notes\n\n{formats.markdown(compare(old, old))}", encoding="utf-8")
+    notes.write_text(f"## My notes\n\n{ComparisonReporter(compare(old, old)).markdown()}", encoding="utf-8")
     assert run("compare", old, tmp_path / "nowhere", "--markdown", notes)[0] == 2
     assert (tmp_path / "notes.md.earlier").read_text("utf-8").startswith("## My notes")

@@ -14,7 +14,7 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark.artefacts.detectors import ARTEFACTS
+from pdmd.benchmark.artefacts.faults import detectors
 from pdmd.benchmark.compare.gate_files import default_gates
 from pdmd.benchmark.compare.judge.comparison import Comparison
 from pdmd.benchmark.compare.pair.sides import suite_of
@@ -326,7 +326,7 @@ def test_every_answer_says_what_to_do_after_a_failure(cli, tmp_path, capfd) -> N
 
 def test_every_artefact_and_default_gate_has_a_remedy() -> None:
     gated = {gate.metric.removesuffix("_dis") for suite in SUITES for gate in default_gates(suite).gates}
-    assert [name for name in {*ARTEFACTS, *without_added(gated)} - {"missing"} if not diagnosis_of(name)] == []
+    assert [name for name in {*detectors(), *without_added(gated)} - {"missing"} if not diagnosis_of(name)] == []
 
 
 def test_a_first_look_may_lack_clips_and_copies_of_the_base_are_named(tmp_path) -> None:

@@ -7,10 +7,11 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from pdmd.benchmark.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED
 from pdmd.benchmark.compare import gate_files
 from pdmd.benchmark.compare.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates, default_gates
 from pdmd.benchmark.compare.judge import gates as g
-from pdmd.benchmark.compare.judge.gates import FAILED, NOT_MEASURED, PASSED, UNDECIDED, decide
+from pdmd.benchmark.compare.judge.gates import decide
 from pdmd.benchmark.paired_tests import PairedValues
 from pdmd.errors import UserError
 

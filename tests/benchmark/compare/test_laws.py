@@ -16,11 +16,13 @@ import pytest
 from rich.console import Console
 
 import pdmd
-from pdmd.benchmark.artefacts.detectors import ARTEFACTS
+from pdmd.benchmark.artefacts.faults import detectors
+from pdmd.benchmark.checks import FAILED, PASSED, UNDECIDED, WORST_FIRST, worst
 from pdmd.benchmark.compare.gate_files import NON_INFERIOR, default_gates
 from pdmd.benchmark.compare.judge.distance import distance_over_prompts
-from pdmd.benchmark.compare.judge.gates import FAILED, PASSED, UNDECIDED, WORST_FIRST, decide, decide_artefacts, worst
-from pdmd.benchmark.compare.render import comparison_page, formats, tables
+from pdmd.benchmark.compare.judge.gates import decide, decide_artefacts
+from pdmd.benchmark.compare.render import comparison_page, tables
+from pdmd.benchmark.compare.render.formats import ComparisonReporter
 from pdmd.benchmark.metrics.table import title
 from pdmd.benchmark.paired_tests import PairedCounts, PairedValues
 from pdmd.media import write_png
@@ -77,8 +79,8 @@ def test_what_is_printed_decides(seed: int, tmp_path) -> None:
     rows = tables.table_rows(comparison)
 
     screen = io.StringIO()
-    formats.show(comparison, Console(file=screen, width=120))
-    for text in screen.getvalue(), formats.markdown(comparison).replace("\\", ""):
+    ComparisonReporter(comparison).show(Console(file=screen, width=120))
+    for text in screen.getvalue(), ComparisonReporter(comparison).markdown().replace("\\", ""):
         printed = PRINTED_ROW.findall(text)
         assert len(printed) == len(rows)
         for *numbers, status in printed:
@@ -88,7 +90,7 @@ def test_what_is_printed_decides(seed: int, tmp_path) -> None:
         plot = comparison_page.forest(row)
         assert row.status == status_by_eye(plot["low"], plot["high"], plot["start"])
 
-    written = json.loads(formats.as_json(comparison))
+    written = json.loads(ComparisonReporter(comparison).json())
     gates = {outcome["metric"]: outcome for outcome in written["outcomes"]}
     for change in written["changes"]:
         interval, gate = change["judged"]["interval"], gates[change["metric"]]
@@ -163,7 +165,7 @@ def verdict_of_counts(kinds: np.ndarray, in_base: np.ndarray, in_student: np.nda
 def test_damage_of_several_kinds_counts_no_less_than_damage_of_one_kind(names: str) -> None:
     """The first of the names needs the most evidence."""
     rng, kinds, seen = np.random.default_rng(0), names.split(), set()
-    assert set(kinds) <= ARTEFACTS.keys()
+    assert set(kinds) <= detectors().keys()
     for _ in range(200):
         n = rng.choice([4, 5, 6, 8, 12, 20, 40])
         samples = rng.random(n) < rng.choice([0, 0.1, 0.3]), rng.random(n) < rng.uniform(0, 1.2)
@@ -185,7 +187,11 @@ def test_a_rise_that_no_sound_student_shows_is_no_merit(seed: int, tmp_path) -> 
     comparison = pdmd.compare(baseline, inflated)
     assert comparison.verdict == UNDECIDED
     assert "times the base's" in comparison.summary[0]
-    for text in formats.markdown(comparison), formats.as_json(comparison), comparison_page.page(comparison, None):
+    for text in (
+        ComparisonReporter(comparison).markdown(),
+        ComparisonReporter(comparison).json(),
+        ComparisonReporter(comparison).page(),
+    ):
         assert f"% of the {noun} " not in text
         assert f"gains: {title(metric)}" not in text
 

@@ -13,7 +13,7 @@ import pdmd
 from pdmd.benchmark.artefacts.creep import moves_visibly, only_creep
 from pdmd.benchmark.compare.gate_files import NON_INFERIOR, Gate, Gates
 from pdmd.benchmark.compare.judge.gates import decide
-from pdmd.benchmark.compare.render import comparison_page, formats
+from pdmd.benchmark.compare.render.formats import ComparisonReporter
 from pdmd.benchmark.metrics.quality.sharpness import frame_sharpness
 from pdmd.benchmark.paired_tests import PairedValues
 from pdmd.benchmark.report.flow_plot import flow_plot
@@ -78,7 +78,12 @@ def test_every_format_has_the_ratio_of_the_mean_flows(tmp_path) -> None:
     assert comparison.failed == [FLOW]
     assert "38 % less motion" in str(comparison)  # 340 of 550 are left
     page = (tmp_path / "report" / "report.html").read_text()
-    for text in overview.answers[0], page, formats.markdown(comparison), formats.as_json(comparison):
+    for text in (
+        overview.answers[0],
+        page,
+        ComparisonReporter(comparison).markdown(),
+        ComparisonReporter(comparison).json(),
+    ):
         assert "62 % of the motion" in text
 
     (curve,) = flow_plot({"base": read_saved(base), "student": read_saved(student)}).curves
@@ -167,8 +172,8 @@ def test_a_baseline_without_sharpness_still_compares_and_names_it(tmp_path) -> N
     student = write(tmp_path / "student", {FLOW: 0.99 * MOSTLY_SLOW, "sharpness": 100 * MOSTLY_SLOW})
     comparison = pdmd.compare(write(tmp_path / "base", {FLOW: MOSTLY_SLOW}), student)
     assert comparison.passed
-    assert "sharpness" in formats.markdown(comparison)
-    assert comparison.caveats[0] in comparison_page.page(comparison, None).partition("<h1>")[2]
+    assert "sharpness" in ComparisonReporter(comparison).markdown()
+    assert comparison.caveats[0] in ComparisonReporter(comparison).page().partition("<h1>")[2]
 
 
 def test_the_distance_to_the_base_tells_another_style_from_another_draw(tmp_path) -> None:

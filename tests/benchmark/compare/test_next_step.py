@@ -8,7 +8,8 @@ import pytest
 from rich.console import Console
 
 import pdmd
-from pdmd.benchmark.compare.render import formats, next_step
+from pdmd.benchmark.compare.render import next_step
+from pdmd.benchmark.compare.render.formats import ComparisonReporter
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import MOTION, load_prompts
 
@@ -35,7 +36,7 @@ def test_suggested_commands_run_as_they_are_shown(make_renderer, tmp_path, cli, 
     (tmp_path / "own.txt").write_text("a red circle\na blue square\n")
     comparison = compared(make_renderer, tmp_path, prompts=tmp_path / "own.txt")
     screen = io.StringIO()
-    formats.show(comparison, Console(file=screen, width=80, force_terminal=True, color_system=None))
+    ComparisonReporter(comparison).show(Console(file=screen, width=80, force_terminal=True, color_system=None))
     (line,) = (line for line in screen.getvalue().splitlines() if "pdmd prompts" in line)
     capsys.readouterr()
     assert cli(*shlex.split(line)[1:]) == 0

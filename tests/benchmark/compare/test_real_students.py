@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from pdmd.benchmark.checks import FAILED, PASSED, worst
 from pdmd.benchmark.compare.align.values import align
 from pdmd.benchmark.compare.gate_files import default_gates
-from pdmd.benchmark.compare.judge.gates import FAILED, PASSED, Outcome, decide, worst
+from pdmd.benchmark.compare.judge.gates import Outcome, decide
 from pdmd.benchmark.compare.judge.verdict import judge
 from tests.scripts.real_results import ARCHIVE
 from tests.scripts.real_students import REPORT, paired_values

@@ -13,7 +13,7 @@ import pytest
 from PIL import Image, ImageOps
 
 import pdmd
-from pdmd.benchmark.compare.render import comparison_page, formats
+from pdmd.benchmark.compare.render.formats import ComparisonReporter
 from pdmd.benchmark.compare.render.next_step import next_step
 from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
@@ -79,7 +79,7 @@ def test_one_ruined_image_of_six_is_named_on_the_screen(cli, capsys) -> None:
 
 def test_missing_frames_reach_the_headline_and_junit() -> None:
     comparison = compared(folder("base"), folder("student", lambda x: x[:-4]))
-    for text in comparison.summary[0], formats.junit(comparison):
+    for text in comparison.summary[0], ComparisonReporter(comparison).junit():
         assert "4 of 4 clips lack frames (13 instead of 17)" in text
 
 
@@ -138,7 +138,7 @@ def test_a_model_of_other_scenes_fails_if_its_clips_decay(change, words: str) ->
     assert "drifting" in comparison.failed
     assert re.search(f"FAILED: . of 4 clips lose their {words}", comparison.summary[0])
     assert "rollouts" in next_step(comparison)
-    assert comparison_page.page(comparison, None).count('class="below-plot"') == 2
+    assert ComparisonReporter(comparison).page().count('class="below-plot"') == 2
     Path("gates.toml").write_text('allow = ["drifting"]\n[gate.sharpness]\nmargin = 0.99')
     assert "drifting" not in compared("results/base", "results/student", gates="gates.toml").failed
 

@@ -13,11 +13,11 @@ from PIL import Image
 
 import pdmd
 from pdmd.benchmark import scorers
+from pdmd.benchmark.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.compare.joint_report import differences
 from pdmd.benchmark.compare.judge.comparison import Comparison
-from pdmd.benchmark.compare.judge.gates import FAILED, NOT_MEASURED, PASSED, UNDECIDED
 from pdmd.benchmark.features.sprites import SpritesEncoder
 from pdmd.benchmark.measuring import measure
 from pdmd.benchmark.media.generate import Generation, generate

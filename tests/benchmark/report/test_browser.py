@@ -14,7 +14,7 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.compare import compare
-from pdmd.benchmark.compare.render import comparison_page
+from pdmd.benchmark.compare.render.formats import ComparisonReporter
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.measuring import measure
 from pdmd.benchmark.media.sample_folder import read_media
@@ -120,7 +120,7 @@ def test_a_page_shows_them_as_text(results, tmp_path, server, kind: str) -> None
     else:
         gates = tmp_path / "gates.toml"
         gates.write_text("[gate.optical_flow_dis]\nmargin = 0.1\n")
-        page.write_text(comparison_page.page(compare(*results, gates), tmp_path), encoding="utf-8")
+        page.write_text(ComparisonReporter(compare(*results, gates), folder=tmp_path).page(), encoding="utf-8")
     document = opened(page, server[0], tmp_path)
     assert not ran(document)
     assert "<script" not in document

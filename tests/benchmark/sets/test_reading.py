@@ -166,8 +166,8 @@ def test_a_set_fails_for_an_artefact_only_if_the_base_lacks_it():
     rng = np.random.default_rng(0)
     clean = list(images(0, 20))
     noisy = list((images(1, 20) + rng.normal(0, 8, (20, 32, 40, 3))).clip(0, 255).astype(np.uint8))
-    (line,) = artefacts_of_nearly_all(clean, noisy)
-    assert line.startswith("noisy: 20 of 20")
+    (check,) = artefacts_of_nearly_all(clean, noisy)
+    assert str(check).startswith("noisy: 20 of 20")
     assert not artefacts_of_nearly_all(clean[:16] + noisy[:4], noisy)
 
 

@@ -1,0 +1,243 @@
+"""The table of faults: all that pdmd can find wrong with a sample, by counting it in a model or by checking one pair.
+
+To add a count, write its detector in detectors.py and add a row to FAULTS. Gates files, the verdict and every format
+take it from there. Code tells faults apart by their rows, and never by their words.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import numpy as np
+
+from ..media.black import is_black
+from ..metrics.common.diagnoses import ALIKE, BURNT, DECAYS, OFF_PROMPT, STILL, UNFINISHED, UNSTABLE
+from ..metrics.quality.to_base import PAIR_METRICS
+from . import detectors as find
+from .detectors import Detector, Samples, above, below
+
+#: The names that rules refer to. compare/judge/ counts these against a reference.
+MISSING, DAMAGED, WRONG_START, DRIFTING, INFLATED = "missing", "damaged", "wrong_start", "drifting", "inflated"
+#: Artefacts that rules refer to.
+BLANK, STATIC, SOFT, NOISY, BRIGHT = "blank", "static", "soft", "noisy", "bright"
+#: Faults of one pair that rules refer to.
+SIZE, LENGTH, SCENE, MIRRORED, SHIFTED, UNREADABLE = "size", "length", "scene", "mirrored", "shifted", "unreadable"
+#: Nobody can see these artefacts in a clip that only creeps.
+MOTION_ARTEFACTS = "still", "halted", "dead", "again", "jerky"
+
+ENGINE_ADVICE = "look at the decoder, the cache and the precision"
+SAME_SCENES_ADVICE = f"it draws its base's scenes, so {ENGINE_ADVICE}; --same-seed shows each pair"
+FORMAT_ADVICE = "check the size, the number of frames and the frame rate"
+
+
+@dataclass(frozen=True)
+class Fault:
+    """Something that can be wrong with a sample. A fault that is counted in a model has these fields:
+
+    says             completes "5 of 20 clips ..."
+    diagnosis        what it says about a student (metrics/common/diagnoses.py), from which the advice follows
+    detector         finds it in items.csv; a fault without one is counted by a rule in compare/judge/
+    advice           what to do, in place of a diagnosis; more prompts would not decide such a count
+    opt_in           a gates file may be older than this count, so it only decides if the file's `forbid` names it
+    is_root_cause    it brings about other failures, so its advice comes first
+    is_catch_all     it is only named if no detector has a better name for the same samples
+    is_suspicion     it cannot fail, but the headline always names it
+    is_from_training no cache or kernel causes it
+
+    A fault that same_sample.py or compare/same_seed/ finds in one pair has these:
+
+    cause            its name in the JSON and for --allow, which several faults may share
+    rank             the order in which a pair's faults are named, since earlier ones bring about later ones
+    pair_advice      what to do
+    is_damage        a pair's line calls it "damaged"
+    may_be_intended  the advice also says how to accept it
+    can_be_allowed   --allow takes its cause
+    """
+
+    name: str
+    says: str = ""
+    diagnosis: str = ""
+    detector: Detector | None = None
+    advice: str = ""
+    opt_in: bool = False
+    is_root_cause: bool = False
+    is_catch_all: bool = False
+    is_suspicion: bool = False
+    is_from_training: bool = False
+    cause: str = ""
+    rank: int | None = None
+    pair_advice: str = ENGINE_ADVICE
+    is_damage: bool = True
+    may_be_intended: bool = True
+    can_be_allowed: bool = True
+
+
+_ROWS = (
+    # Artefacts, the most serious first
+    Fault(BLANK, "show nothing", UNSTABLE, Detector(find.blank, unambiguous=True, rare=True), cause=SCENE, rank=1),
+    Fault(
+        STATIC, "are pure noise", UNFINISHED, Detector(find.static, unambiguous=True, rare=True), cause=SCENE, rank=1
+    ),
+    Fault("twin", "look like another prompt's", ALIKE, Detector(find.twins, in_twos=True)),
+    Fault(
+        "stranger",
+        "show what the base shows for another prompt",
+        OFF_PROMPT,
+        Detector(find.strangers, in_twos=True, in_base=find.twins),
+    ),
+    Fault("repeat", "look like another seed's", ALIKE, Detector(find.repeats)),
+    Fault("still", "stand still", STILL, Detector(find.still, rare=True)),
+    Fault("halted", "stop before the end", STILL, Detector(find.halted)),
+    Fault("dead", "show a still scene: only the camera moves", STILL, Detector(find.dead)),
+    Fault("again", "run backward or start again", UNSTABLE, Detector(below("again", 0.25), needs="again")),
+    Fault("jerky", "repeat frames", UNSTABLE, Detector(above("repeated", 0.3))),
+    Fault("cut", "jump to another scene", UNSTABLE, Detector(above("cuts", 0))),
+    Fault("flicker", "flicker", UNSTABLE, Detector(above("flicker", 0.01))),
+    Fault("unsteady", "shake or boil", UNSTABLE, Detector(find.unsteady, paired=True)),
+    Fault(
+        DRIFTING,
+        "change their colours on the way",
+        DECAYS,
+        Detector(above("drift", 0.7), needs="drift"),
+        is_from_training=True,
+    ),
+    Fault(NOISY, "are noisy", UNFINISHED, Detector(find.noisy, paired=True), cause="noise"),
+    Fault(SOFT, "are blurred", UNFINISHED, Detector(find.soft, paired=True), cause="blur"),
+    Fault(
+        "blocky",
+        "show a grid of blocks",
+        UNSTABLE,
+        Detector(above("grid", 2), rare=True, needs="grid"),
+        cause="pattern",
+    ),
+    Fault(
+        "seamed",
+        "have a straight line across the picture",
+        UNSTABLE,
+        Detector(find.seamed, paired=True, needs="line"),
+        cause="pattern",
+    ),
+    Fault(
+        "plastic",
+        "look like plastic: smooth, with hard edges",
+        BURNT,
+        Detector(find.plastic, paired=True, needs="sudden"),
+    ),
+    Fault("sharpened", "are sharpened too much", BURNT, Detector(find.sharpened, paired=True, needs="sudden")),
+    Fault(
+        "harsh", "have too much contrast: black and white areas", BURNT, Detector(find.harsh, paired=True, needs="lost")
+    ),
+    Fault("garish", "have burnt, garish colours", BURNT, Detector(find.garish, paired=True, needs="hues")),
+    Fault("hazy", "are hazy", UNFINISHED, Detector(find.hazy, paired=True, needs="dark")),
+    Fault("dim", "are too dark", UNFINISHED, Detector(find.dim, paired=True, needs="light")),
+    Fault(BRIGHT, "are too bright", BURNT, Detector(find.bright, paired=True, needs="light"), opt_in=True),
+    Fault("tinted", "have a green or purple tint", BURNT, Detector(find.tinted, paired=True, needs="green")),
+    Fault("pale", "have lost their colour", UNFINISHED, Detector(find.pale, paired=True)),
+    # Counts against a reference
+    Fault(
+        WRONG_START,
+        "do not start from their input image",
+        advice="check how the input image reaches the model: its resizing, its encoding and its mask",
+        opt_in=True,
+        is_root_cause=True,
+    ),
+    Fault(DAMAGED, "are damaged", advice=SAME_SCENES_ADVICE, opt_in=True, is_catch_all=True),
+    Fault(
+        INFLATED,
+        "have suspiciously high values",
+        advice="look at the page, since blotches multiply the sharpness and boiling multiplies the flow; if the "
+        f'samples are sound, take "{INFLATED}" out of `forbid` in a copy of the gates (docs/compare.md)',
+        opt_in=True,
+        is_suspicion=True,
+    ),
+    Fault(
+        MISSING,
+        "are missing",
+        advice='make the missing samples, or accept them with allow = ["missing"] above the gates in --gates FILE',
+        is_root_cause=True,
+        cause=MISSING,
+        pair_advice="make the sample again, or add --allow missing",
+        is_damage=False,
+        may_be_intended=False,
+    ),
+    # Faults of one pair only
+    Fault(SIZE, cause=SIZE, rank=0, pair_advice=FORMAT_ADVICE, is_damage=False),
+    Fault(LENGTH, cause=LENGTH, rank=0, pair_advice=FORMAT_ADVICE, is_damage=False),
+    Fault(
+        SCENE,
+        cause=SCENE,
+        rank=1,
+        pair_advice="check the seed, the prompt, the sampler, and the device that draws the noise",
+        is_damage=False,
+        may_be_intended=False,
+    ),
+    Fault(MIRRORED, cause="geometry", rank=2),
+    Fault("upside_down", cause="geometry", rank=2),
+    Fault(SHIFTED, cause="geometry", rank=2),
+    Fault("brightness", cause="brightness"),
+    Fault("contrast", cause="contrast"),
+    Fault("colour", cause="colour"),
+    Fault("region", cause="region"),
+    Fault("warp", cause="warp"),
+    Fault("shading", cause="shading"),
+    Fault("freeze", cause="freeze"),
+    Fault("order", cause="order", rank=5),
+    Fault("jump", cause="jump", rank=5),
+    Fault("speed", cause="speed", rank=5),
+    Fault(
+        UNREADABLE,
+        cause=UNREADABLE,
+        pair_advice="make the sample again",
+        is_damage=False,
+        may_be_intended=False,
+        can_be_allowed=False,
+    ),
+    *(
+        Fault(
+            metric,
+            cause=metric,
+            pair_advice=f"{ENGINE_ADVICE}; or change the limit in --gates",
+            is_damage=False,
+            may_be_intended=False,
+            can_be_allowed=False,
+        )
+        for metric in PAIR_METRICS
+    ),
+)
+FAULTS = {fault.name: fault for fault in _ROWS}
+
+
+def detectors() -> dict[str, Detector]:
+    """The detector of each artefact, by the artefact's name."""
+    return {name: fault.detector for name, fault in FAULTS.items() if fault.detector}
+
+
+def names_of_counts() -> dict[str, str]:
+    """The name of each count, by every name that a gates file may use for it."""
+    return {name: name for name, fault in FAULTS.items() if fault.says}
+
+
+def names_of_causes() -> dict[str, str]:
+    """Each cause that can be allowed in a pair, by every name that --allow takes for it."""
+    return {fault.cause: fault.cause for fault in FAULTS.values() if fault.cause and fault.can_be_allowed}
+
+
+def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarray]:
+    """Which samples have each artefact (n,), by its name. `student` is False for the base's samples. A sample that is
+    blank or pure noise has no other artefact, and no sample is compared with a black partner."""
+    detected = {}
+    has_black_partner = np.array(list(map(is_black, samples.partners)), bool)
+    for name, detector in detectors().items():
+        detected[name] = detector.find(samples) if student else (detector.in_base or detector.find)(samples)
+        if detector.paired:
+            detected[name] &= ~has_black_partner
+    if student:
+        detected["stranger"] &= ~detected["twin"]
+    both_still = detected["still"] & (samples.partner("stopped") > find.STANDS_STILL)
+    for name in MOTION_ARTEFACTS:
+        detected[name] &= ~samples.creeping | both_still
+    shows_nothing = detected[BLANK] | detected[STATIC]
+    return {
+        name: detected[name] if detector.unambiguous else detected[name] & ~shows_nothing
+        for name, detector in detectors().items()
+    }
