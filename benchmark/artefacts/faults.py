@@ -47,6 +47,7 @@ class Fault:
     A fault that same_sample.py or compare/same_seed/ finds in one pair has these:
 
     cause            its name in the JSON and for --allow, which several faults may share
+    has_synonym      its name and its cause mean the same, so either works in a gates file and in --allow
     rank             the order in which a pair's faults are named, since earlier ones bring about later ones
     pair_advice      what to do
     is_damage        a pair's line calls it "damaged"
@@ -65,6 +66,7 @@ class Fault:
     is_suspicion: bool = False
     is_from_training: bool = False
     cause: str = ""
+    has_synonym: bool = False
     rank: int | None = None
     pair_advice: str = ENGINE_ADVICE
     is_damage: bool = True
@@ -101,8 +103,8 @@ _ROWS = (
         Detector(above("drift", 0.7), needs="drift"),
         is_from_training=True,
     ),
-    Fault(NOISY, "are noisy", UNFINISHED, Detector(find.noisy, paired=True), cause="noise"),
-    Fault(SOFT, "are blurred", UNFINISHED, Detector(find.soft, paired=True), cause="blur"),
+    Fault(NOISY, "are noisy", UNFINISHED, Detector(find.noisy, paired=True), cause="noise", has_synonym=True),
+    Fault(SOFT, "are blurred", UNFINISHED, Detector(find.soft, paired=True), cause="blur", has_synonym=True),
     Fault(
         "blocky",
         "show a grid of blocks",
@@ -214,12 +216,14 @@ def detectors() -> dict[str, Detector]:
 
 def names_of_counts() -> dict[str, str]:
     """The name of each count, by every name that a gates file may use for it."""
-    return {name: name for name, fault in FAULTS.items() if fault.says}
+    names = {name: name for name, fault in FAULTS.items() if fault.says}
+    return names | {fault.cause: fault.name for fault in FAULTS.values() if fault.has_synonym}
 
 
 def names_of_causes() -> dict[str, str]:
     """Each cause that can be allowed in a pair, by every name that --allow takes for it."""
-    return {fault.cause: fault.cause for fault in FAULTS.values() if fault.cause and fault.can_be_allowed}
+    names = {fault.cause: fault.cause for fault in FAULTS.values() if fault.cause and fault.can_be_allowed}
+    return names | {fault.name: fault.cause for fault in FAULTS.values() if fault.has_synonym}
 
 
 def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarray]:

@@ -74,6 +74,11 @@ class Gates:
         is_allowed = fault.detector is not None if self.allow is None else count in self.allow
         return (is_allowed or fault.opt_in) and count not in self.forbid
 
+    @property
+    def allowed_causes(self) -> list[str]:
+        """The causes of damage that `allow` names, by either of their names."""
+        return [FAULTS[name].cause for name in self.allow or () if FAULTS[name].has_synonym and self.allows(name)]
+
 
 def read_gates(path: Path) -> Gates:
     """Raises UserError if a gates file cannot be read or is not valid."""
@@ -151,9 +156,9 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
         tuple(gates),
         file.level,
         file.suite,
-        allow=file.allow,
+        allow=None if file.allow is None else tuple(counts[name] for name in file.allow),
         min_speedup=file.min_speedup,
-        forbid=file.forbid,
+        forbid=tuple(counts[name] for name in file.forbid),
         pair_limits=pair_limits,
         has_suite_gates=bool(file.gate or file.min_speedup or file.allow or file.forbid),
     )

@@ -112,9 +112,10 @@ class _Pairs:
         """Empty if most pairs show other scenes. A sound cache draws another scene now and then, so such pairs are
         only named. But they count if most of the rest is damaged, which they must not excuse."""
         damage, in_same_scene, other_scenes = [], [], []
+        allow = *JUDGED_ELSEWHERE, *self.gates.allowed_causes
         for rows in self.rows:
             pair = self._signatures(rows)
-            failed = _mild_if_mirrored(_failed(*pair, JUDGED_ELSEWHERE)) if pair else []
+            failed = _mild_if_mirrored(_failed(*pair, allow)) if pair else []
             is_other_scene = bool(failed) and failed[0].fault.name == SCENE
             damage.append(failed)
             in_same_scene.append([] if is_other_scene else failed)

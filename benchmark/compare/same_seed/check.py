@@ -47,8 +47,10 @@ class Rule:
     def __post_init__(self) -> None:
         if not (math.isfinite(self.tolerance) and self.tolerance >= 1 / CERTAIN):
             raise UserError(f"the tolerance {self.tolerance:g} is out of range; give {1 / CERTAIN} or more, such as 2")
-        for cause in self.allow:
-            check_known(f"there is no cause {cause!r} to allow", cause, names_of_causes())
+        causes = names_of_causes()
+        for name in self.allow:
+            check_known(f"there is no cause {name!r} to allow", name, causes)
+        object.__setattr__(self, "allow", tuple(causes[name] for name in self.allow))  # without synonyms
 
 
 @dataclass(frozen=True)
