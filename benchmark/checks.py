@@ -39,6 +39,7 @@ class Check:
     fault        what was counted, or what is wrong with a pair
     evidence     the rule's numbers: an Outcome, an ArtefactCount or a CheckedPair
     would_fail   it passes only because the user's gates allow its fault
+    is_repeat    another check has a better name for the same fault, so people only read that one
     since_first  it compares the student with the first baseline
     """
 
@@ -50,6 +51,7 @@ class Check:
     fault: Fault | None = None
     evidence: object = None
     would_fail: bool = False
+    is_repeat: bool = False
     since_first: bool = False
 
     def __str__(self) -> str:

@@ -46,7 +46,8 @@ class Fault:
 
     A fault that same_sample.py or compare/same_seed/ finds in one pair has these:
 
-    cause            its name in the JSON and for --allow, which several faults may share
+    cause            its name in the JSON and for --allow, which several faults may share. An artefact has the cause
+                     under which a pair would show it
     has_synonym      its name and its cause mean the same, so either works in a gates file and in --allow
     rank             the order in which a pair's faults are named, since earlier ones bring about later ones
     pair_advice      what to do
@@ -88,13 +89,15 @@ _ROWS = (
         Detector(find.strangers, in_twos=True, in_base=find.twins),
     ),
     Fault("repeat", "look like another seed's", ALIKE, Detector(find.repeats)),
-    Fault("still", "stand still", STILL, Detector(find.still, rare=True)),
-    Fault("halted", "stop before the end", STILL, Detector(find.halted)),
+    Fault("still", "stand still", STILL, Detector(find.still, rare=True), cause="freeze"),
+    Fault("halted", "stop before the end", STILL, Detector(find.halted), cause="freeze"),
     Fault("dead", "show a still scene: only the camera moves", STILL, Detector(find.dead)),
-    Fault("again", "run backward or start again", UNSTABLE, Detector(below("again", 0.25), needs="again")),
-    Fault("jerky", "repeat frames", UNSTABLE, Detector(above("repeated", 0.3))),
-    Fault("cut", "jump to another scene", UNSTABLE, Detector(above("cuts", 0))),
-    Fault("flicker", "flicker", UNSTABLE, Detector(above("flicker", 0.01))),
+    Fault(
+        "again", "run backward or start again", UNSTABLE, Detector(below("again", 0.25), needs="again"), cause="order"
+    ),
+    Fault("jerky", "repeat frames", UNSTABLE, Detector(above("repeated", 0.3)), cause="freeze"),
+    Fault("cut", "jump to another scene", UNSTABLE, Detector(above("cuts", 0)), cause="jump"),
+    Fault("flicker", "flicker", UNSTABLE, Detector(above("flicker", 0.01)), cause="jump"),
     Fault("unsteady", "shake or boil", UNSTABLE, Detector(find.unsteady, paired=True)),
     Fault(
         DRIFTING,
@@ -127,14 +130,33 @@ _ROWS = (
     ),
     Fault("sharpened", "are sharpened too much", BURNT, Detector(find.sharpened, paired=True, needs="sudden")),
     Fault(
-        "harsh", "have too much contrast: black and white areas", BURNT, Detector(find.harsh, paired=True, needs="lost")
+        "harsh",
+        "have too much contrast: black and white areas",
+        BURNT,
+        Detector(find.harsh, paired=True, needs="lost"),
+        cause="contrast",
     ),
-    Fault("garish", "have burnt, garish colours", BURNT, Detector(find.garish, paired=True, needs="hues")),
-    Fault("hazy", "are hazy", UNFINISHED, Detector(find.hazy, paired=True, needs="dark")),
-    Fault("dim", "are too dark", UNFINISHED, Detector(find.dim, paired=True, needs="light")),
-    Fault(BRIGHT, "are too bright", BURNT, Detector(find.bright, paired=True, needs="light"), opt_in=True),
-    Fault("tinted", "have a green or purple tint", BURNT, Detector(find.tinted, paired=True, needs="green")),
-    Fault("pale", "have lost their colour", UNFINISHED, Detector(find.pale, paired=True)),
+    Fault(
+        "garish", "have burnt, garish colours", BURNT, Detector(find.garish, paired=True, needs="hues"), cause="colour"
+    ),
+    Fault("hazy", "are hazy", UNFINISHED, Detector(find.hazy, paired=True, needs="dark"), cause="contrast"),
+    Fault("dim", "are too dark", UNFINISHED, Detector(find.dim, paired=True, needs="light"), cause="brightness"),
+    Fault(
+        BRIGHT,
+        "are too bright",
+        BURNT,
+        Detector(find.bright, paired=True, needs="light"),
+        opt_in=True,
+        cause="brightness",
+    ),
+    Fault(
+        "tinted",
+        "have a green or purple tint",
+        BURNT,
+        Detector(find.tinted, paired=True, needs="green"),
+        cause="colour",
+    ),
+    Fault("pale", "have lost their colour", UNFINISHED, Detector(find.pale, paired=True), cause="colour"),
     # Counts against a reference
     Fault(
         WRONG_START,

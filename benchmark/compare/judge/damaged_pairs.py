@@ -19,7 +19,7 @@ from ...artefacts.differences import differences_of_signatures
 from ...artefacts.faults import DAMAGED, FAULTS, MIRRORED, SCENE, SHIFTED, WRONG_START
 from ...artefacts.same_sample import MAX_REDRAWN, Damage, damage_of, redrawn
 from ...artefacts.signature import Signature
-from ...checks import FAILED, PASSED, UNDECIDED, Check
+from ...checks import FAILED, PASSED, UNDECIDED, Check, worst
 from ...media.black import is_black
 from ...media.glimpse import evenly
 from ...media.matching.file_names import listed
@@ -27,7 +27,7 @@ from ...results import signatures
 from ...suites import FIRST_FRAMES
 from ..align.aligned_results import AlignedResults
 from ..gate_files import Gates
-from .artefact_counts import count_of
+from .artefact_counts import ArtefactCount, count_of
 from .gates import decide_majority
 
 #: Sound caches change more than a kernel does: their median pair reaches 1.2 times the limits. A pair is damaged from
@@ -48,9 +48,11 @@ Read = Callable[[str], Signature | None]
 @dataclass(frozen=True)
 class PairEvidence:
     """The `checks` of damaged pairs and of wrong first frames. The student `follows_its_base` if it draws nearly the
-    same frames, and `shares_first_frames` if only its clips' beginnings are the base's."""
+    same frames, and `shares_first_frames` if only its clips' beginnings are the base's. Most damaged pairs have the
+    `main_cause`."""
 
     checks: tuple[Check, ...] = ()
+    main_cause: str = ""
     caveats: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     follows_its_base: bool = False
@@ -124,9 +126,9 @@ class _Pairs:
         if same_scenes < len(other_scenes):
             return PairEvidence()
         is_mostly_damaged = 2 * sum(map(bool, in_same_scene)) > same_scenes
-        checks = self._count(DAMAGED, damage if is_mostly_damaged else in_same_scene)
+        counted = damage if is_mostly_damaged else in_same_scene
         note = f"unlike the other {self.results.what}, these do not show the base's scene: {listed(other_scenes)}"
-        return PairEvidence(checks, notes=(note,) if other_scenes else ())
+        return PairEvidence(self._count(DAMAGED, counted), _main_cause(counted), notes=(note,) if other_scenes else ())
 
     def against_inputs(self) -> PairEvidence:
         """A clip does not count if the base's clip leaves the input image too."""
@@ -167,6 +169,29 @@ class _Pairs:
             if not self.gates.allows(name) and read(row.get("sha256", "")) is None:
                 return PairEvidence(caveats=(f"{consequence} (the {side} lacks {signatures.FILE}; measure it again)",))
         return PairEvidence()
+
+
+def _main_cause(damage: Sequence[Sequence[Damage]]) -> str:
+    """The most telling cause of more than half of the damaged samples; empty if they share none."""
+    causes = Counter(failed[0].cause for failed in damage if failed)
+    return next((cause for cause, times in causes.items() if 2 * times > causes.total()), "")
+
+
+def with_repeats_marked(checks: Sequence[Check], main_cause: str) -> list[Check]:
+    """Mark the count of damaged pairs if an artefact says the same: it has their `main_cause`, most of their prompts,
+    and no better status."""
+    counts = [(check, check.evidence) for check in checks if isinstance(check.evidence, ArtefactCount)]
+    artefacts = [(check, count) for check, count in counts if main_cause and FAULTS[count.name].cause == main_cause]
+
+    def is_repeat(damaged: Check) -> bool:
+        prompts = set(damaged.evidence.prompts) if isinstance(damaged.evidence, ArtefactCount) else set()
+        for check, count in artefacts:
+            has_most_prompts = 2 * len(prompts.intersection(count.prompts)) > len(prompts)
+            if count.notable and has_most_prompts and worst([check.status, damaged.status]) == check.status:
+                return True
+        return False
+
+    return [replace(check, is_repeat=is_repeat(check)) if check.name == DAMAGED else check for check in checks]
 
 
 def _fit(reference: Signature, new: Signature) -> bool:

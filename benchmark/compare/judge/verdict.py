@@ -22,7 +22,7 @@ from .caveats import WITHOUT_FIRST_BASELINE, caveats_of, why_one_sided
 from .changes import by_loss, change_of, tone_of
 from .comparison import SCHEMA_VERSION, Change, Comparison, ResultOrigin
 from .coverage import coverage_of
-from .damaged_pairs import judge_pairs
+from .damaged_pairs import judge_pairs, with_repeats_marked
 from .decaying_clips import check_artefacts
 from .distance import distance_to_base
 from .gates import Outcome, decide, decide_speed
@@ -77,7 +77,7 @@ def _judged(aligned: Aligned, gates: Gates) -> Comparison:
         gates=gates.source,
         level=gates.level,
         changes=changes,
-        checks=tuple(checks),
+        checks=tuple(with_repeats_marked(checks, pairs.main_cause)),
         notes=(*aligned.notes, *pairs.notes, *aligned.background),
         background=tuple(aligned.background),
         same_files=results.same_files,

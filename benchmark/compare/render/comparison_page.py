@@ -21,6 +21,7 @@ from ...metrics.table import gate_spec, spec, title
 from ...report.exhibits import PageMedia
 from ...report.flow_plot import flow_plot
 from ...report.results_page import PromptGroup, each_once, first_samples, gallery
+from ..judge.artefact_counts import ArtefactCount
 from ..judge.comparison import Change, Comparison
 from . import tables, words
 from .decay_plot import decay_plot
@@ -75,7 +76,8 @@ def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
     greatest gains. What failed comes first, and each prompt comes once. Samples without prompts are shown in order."""
     if not comparison.has_prompts:
         return first_samples(comparison.results.student)
-    candidates = [(count.name, str(count), count.prompts) for count in comparison.faults if count.student > count.base]
+    counts = [count for check, count in comparison.with_evidence(ArtefactCount) if not check.is_repeat]
+    candidates = [(count.name, str(count), count.prompts) for count in counts if count.student > count.base]
     for change in comparison.changes:
         name, reason = title(change.metric), spec(change.metric).when_low
         lost = f"Greatest losses: {name}" + (f" ({reason})" if reason else "")

@@ -97,13 +97,14 @@ class ComparisonReporter(Reporter[Comparison]):
 
 
 def _answers_beside_the_table(comparison: Comparison, is_brief: bool) -> list[Check]:
-    """Each fact stands once, so the metrics of the table get no sentence."""
+    """Each fact stands once, so the metrics of the table get no sentence, and neither does a repeated fault."""
     in_table = {change.metric for change in comparison.changes if tables.has_row(change)}
     answers = []
     for answer in words.current_answers(comparison):
         if answer.name not in in_table and not (is_brief and _is_left_to_the_headline(answer)):
             answers.append(answer)
-    return answers + words.answers_since_first(comparison)
+    answers += words.answers_since_first(comparison)
+    return [answer for answer in answers if not answer.is_repeat]
 
 
 def _is_left_to_the_headline(answer: Check) -> bool:

@@ -34,7 +34,8 @@ ROW_WORDS = {TYPICAL: "in the typical prompt ", AT_EQUAL_CONTRAST: "at equal con
 def with_summary(comparison: Comparison) -> Comparison:
     """The comparison with its `summary`: the headline, then one answer for each metric. formats.py prints it."""
     first = None if comparison.first is None else with_summary(comparison.first)
-    return replace(comparison, first=first, summary=(headline(comparison), *map(str, answers(comparison))))
+    lines = [str(answer) for answer in answers(comparison) if not answer.is_repeat]
+    return replace(comparison, first=first, summary=(headline(comparison), *lines))
 
 
 def headline(comparison: Comparison) -> str:
