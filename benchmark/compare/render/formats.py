@@ -56,7 +56,10 @@ class ComparisonReporter(Reporter[Comparison]):
         comparison = self.comparison
         is_brief = self.has_page and medium in (Medium.TERMINAL, Medium.NARROW_TERMINAL)
         answers = _answers_beside_the_table(comparison, is_brief)
-        table_rows = tables.table_rows(comparison)
+        table_rows: list[tables.CheckRow | tables.TableRow] = [
+            *tables.check_rows(comparison),
+            *tables.table_rows(comparison),
+        ]
         cells = [tables.HEAD, *(row.cells for row in table_rows)]
         head, *rows = [(row[0], *row[3:]) if medium == Medium.NARROW_TERMINAL else row for row in cells]
         background = [] if is_brief or medium == Medium.MARKDOWN else words.background(comparison)

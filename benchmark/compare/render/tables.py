@@ -10,6 +10,7 @@ from ...paired_tests import MIN_PROMPTS, Ratio
 from ...speed import SPEED
 from ...stats import Interval
 from ..gate_files import NON_INFERIOR
+from ..judge.artefact_counts import ArtefactCount
 from ..judge.comparison import Change, Comparison, Judged, as_change
 from ..judge.gates import TYPICAL, Outcome
 from .words import DIGITS, amount, digits_beside, leading, number, unchanged_words, with_gate
@@ -58,6 +59,33 @@ def table_rows(comparison: Comparison) -> list[TableRow]:
         rows += [_table_row(change, row, outcomes.get(change.metric)) for row in shown]
     for tone in comparison.tone:
         rows.append(TableRow(tone.name, (tone.base, tone.student), Ratio.name, tone.change, tone.interval))
+    return rows
+
+
+@dataclass(frozen=True)
+class CheckRow:
+    """A row without an interval, for a check that holds up the verdict. `cells` are the text under HEAD."""
+
+    cells: list[str]
+    status: str
+
+
+def check_rows(comparison: Comparison) -> list[CheckRow]:
+    """A row for each check that holds up the verdict and has none among the `table_rows`: a count, the gate on speed, a
+    gate that cannot be judged, or a loss since the first baseline. The last three have a sentence above the table."""
+    in_table = {change.metric for change in comparison.changes if has_row(change)}
+    rows = []
+    for check in comparison.checks:
+        count = check.evidence if isinstance(check.evidence, ArtefactCount) else None
+        has_table_row = check.name in in_table and not (count or check.since_first)
+        if not check.holds_up or check.is_repeat or has_table_row:
+            continue
+        name = title(check.name) + ", since the first baseline" * check.since_first
+        if count:
+            values = [str(count.base), str(count.student), f"{count.student - count.base:+} of {count.of} {count.what}"]
+        else:
+            values = ["", "", "see above"]
+        rows.append(CheckRow([name, *values, "", word(check.status)], check.status))
     return rows
 
 
