@@ -5,7 +5,7 @@ artefacts/faults.py lists the artefacts, and gates.py decides which counts fail.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from operator import attrgetter
 
 import numpy as np
@@ -69,7 +69,7 @@ def count_artefacts(
     base, student = results.samples
     detected = _detect(base, student, decays)
     counts = []
-    for name, status in decide_artefacts(gates, detected).items():
+    for name, status in _statuses(gates, detected).items():
         paired, detector = detected[name], detectors()[name]
         is_ruin = detector.unambiguous and paired.rise > 0
         notable = status != PASSED or is_ruin or _is_frequent_and_new(paired, detector.rare)
@@ -111,6 +111,16 @@ def count_of(
         notable=bool(notable),
         status=status,
     )
+
+
+def _statuses(gates: Gates, detected: dict[str, PairedCounts]) -> dict[str, str]:
+    """The status of each artefact. One that the gates allow gets the status that it would have if they allowed none."""
+    statuses = decide_artefacts(gates, detected)
+    allowed = [name for name in detected if gates.allows(name)]
+    if allowed:
+        strict = decide_artefacts(replace(gates, forbid=tuple(detected)), detected)
+        statuses |= {name: strict[name] for name in allowed}
+    return statuses
 
 
 def _detect(base: Samples, student: Samples, decays: np.ndarray | None) -> dict[str, PairedCounts]:

@@ -65,9 +65,7 @@ def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
     counts = count_artefacts(results, gates, decay.excess > 0 if decay else np.zeros(1, bool))
     checks = tuple(count.as_check() for count in counts)
     of_decay = _check_decay(decay, results, gates) if decay else None
-    cast_fails = any(check.name == DRIFTING and check.status == FAILED for check in checks) and not gates.allows(
-        DRIFTING
-    )
+    cast_fails = any(check.name == DRIFTING and check.status == FAILED for check in checks)
     if of_decay is None or (cast_fails and of_decay.status != FAILED):
         return checks
     return of_decay, *(check for check in checks if check.name != DRIFTING)

@@ -152,6 +152,8 @@ def _cases(comparison: Comparison) -> list[Check]:
         if isinstance(evidence, Outcome) and check.status != NOT_MEASURED:
             text, scale = texts[check.name], comparison.scales.get(check.name, "")
             details = f"loss {tables.loss_text(evidence, scale)}, gate catches {tables.sensitivity(evidence, scale)}"
+        if check.would_fail:
+            details = "it would fail, but the gates switch it off"
         text = text if check.status == FAILED else f"{text}: {check.status}"
         cases.append(replace(check, text=text, details=details))
     return cases

@@ -54,12 +54,22 @@ def verdict_words(comparison: Comparison) -> str:
     elif comparison.undecided:
         names = dict.fromkeys(title(gate.metric.removesuffix(DIS)) for gate in comparison.undecided)
         outcome = f"undecided on {with_and(list(names))}"
-    remarks = "; ".join(filter(None, [artefacts, tone_words(comparison), *comparison.caveats]))
+    remarks = "; ".join(
+        filter(None, [artefacts, switched_off(comparison), tone_words(comparison), *comparison.caveats])
+    )
     if comparison.results.is_unchanged:
         return "; ".join(filter(None, [outcome, UNCHANGED, remarks]))
     if remarks:
         outcome += f", but {remarks}" if outcome == PASSED else f"; {remarks}"
     return f"{outcome}; {SAME_FILES}" if comparison.same_files else outcome
+
+
+def switched_off(comparison: Comparison) -> str:
+    """A clause that names the counts that only pass because the gates allow them; empty if there is none."""
+    names = [f'"{name}"' for name in dict.fromkeys(check.name for check in comparison.checks if check.would_fail)]
+    if not names:
+        return ""
+    return f"the gates switch off the count{'s' * (len(names) > 1)} {with_and(names)}, which would fail"
 
 
 def tone_words(comparison: Comparison) -> str:
