@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 import numpy as np
@@ -255,6 +255,12 @@ class PairedCounts:
         base = np.any([paired.base & (paired._rises != 0)[base_prompts] for paired in counts], axis=0)
         student = np.any([paired.student & (paired._rises != 0)[student_prompts] for paired in counts], axis=0)
         return PairedCounts(base, student, base_prompts, student_prompts, any(paired.in_twos for paired in counts))
+
+    def without_falls_in(self, ruined: PairedCounts) -> PairedCounts:
+        """The counts without the prompts in which the artefact has fallen while `ruined` has risen."""
+        is_hidden = (self._rises < 0) & (ruined._rises > 0)
+        base, student = self.base & ~is_hidden[self.base_prompts], self.student & ~is_hidden[self.student_prompts]
+        return replace(self, base=base, student=student)
 
     @property
     def rise(self) -> float:

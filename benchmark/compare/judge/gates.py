@@ -7,7 +7,8 @@
    shows no loss does not count.
 4. A count of an artefact fails if it is proven to have risen, and by more than is allowed. An unproven rise by more
    than half of the samples is undecided, or fails if no sound sample looks like that. Several artefacts are also
-   counted together, so that damage of several kinds counts no less than damage of one kind.
+   counted together, so that damage of several kinds counts no less than damage of one kind. A ruined sample hides its
+   other artefacts, so it is also counted together with each of them.
 5. Damage against a reference, such as a clip's own beginning, fails if most of four or more samples have it.
 6. A clear rise beyond those of all sound models is undecided, since artefacts raise sharpness and flow too.
 
@@ -24,7 +25,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from ...artefacts.detectors import MIN_SAMPLES, of_nearly_all
-from ...artefacts.faults import BRIGHT, detectors
+from ...artefacts.faults import BLANK, BRIGHT, STATIC, detectors
 from ...checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, WORST_FIRST, Check, worst
 from ...metrics.table import SHARPNESS, gate_spec, spec
 from ...paired_tests import MIN_PROMPTS, Difference, PairedCounts, PairedValues, RatioOfMeans
@@ -45,6 +46,8 @@ OBVIOUS_RISE = 0.5
 PAIRED_ALPHA_SHARE = 0.2
 #: An artefact comes and goes by chance if the base alone has it in this many prompts.
 CHANCE_PROMPTS = 3
+#: A sample with one of these artefacts is ruined: it no longer shows the others, or those of motion.
+RUINS = BLANK, STATIC, "still"
 
 
 @dataclass(frozen=True)
@@ -197,9 +200,13 @@ def _is_secondary_without_loss(outcome: Outcome, paired: PairedValues) -> bool:
 def decide_artefacts(gates: Gates, counts: Mapping[str, PairedCounts]) -> dict[str, str]:
     """The status of each artefact's count, before the gates' `allow` applies."""
     alpha = gates.share * (1 - gates.level)
-    statuses = {name: _status_of_count([name], paired, counts, alpha) for name, paired in counts.items()}
     judged = [name for name in counts if not gates.allows(name)]
-    for names in _groups(judged):
+    ruins = [name for name in judged if name in RUINS and not counts[name].better]  # else they come and go by chance
+    if ruins:
+        ruined = PairedCounts.together([counts[name] for name in ruins])
+        counts = {name: paired.without_falls_in(ruined) for name, paired in counts.items()}
+    statuses = {name: _status_of_count([name], paired, counts, alpha) for name, paired in counts.items()}
+    for names in *_groups(judged), *_groups_with_ruins(judged, ruins, counts):
         together = PairedCounts.together([counts[name] for name in names])
         status = _status_of_count(names, together, counts, alpha)
         if WORST_FIRST.index(status) < WORST_FIRST.index(worst(statuses[name] for name in judged)):
@@ -217,6 +224,13 @@ def _groups(names: Sequence[str]) -> list[list[str]]:
     absolute = [name for name in single if not detector_of[name].paired]
     unambiguous = [name for name in absolute if detector_of[name].unambiguous]
     return [group for group in (unambiguous, absolute, single, list(names)) if len(group) > 1]
+
+
+def _groups_with_ruins(names: Sequence[str], ruins: list[str], counts: Mapping[str, PairedCounts]) -> list[list[str]]:
+    """The `ruins`, alone and with each other artefact that has risen. In a larger group, an unrelated artefact of the
+    base could cancel them."""
+    risen = [name for name in names if name not in ruins and counts[name].rise > 0]
+    return [ruins, *([name, *ruins] for name in risen)] if ruins else []
 
 
 def _status_of_count(
