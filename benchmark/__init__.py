@@ -4,6 +4,7 @@ commands/                             the commands
 api.py, in_memory.py, settings.py     the Python functions, and the types of their settings
 request.py, run.py, measuring.py      one run: generate, score, write; scorers.py loads the metrics' networks
 models.py, untrained.py, speed.py     a student with its teacher; the teacher with fewer steps; the time of a sample
+until_decided.py, rounds.py           a run in rounds, which stops when the verdict is clear
 dry_run/                              what a run would cost
 suites.py, media/                     prompts and seeds; which file belongs to which prompt
 features/                             the networks and the estimators of optical flow

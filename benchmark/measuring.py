@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -23,8 +23,8 @@ from .media.earlier import RESULT_FILES, set_aside
 from .media.first_frames import unused_sources, with_first_frames
 from .media.generate import Generation
 from .media.sample_folder import Media, read_media
-from .media.timed import generate_and_time
-from .media.unloaded import can_unload, give_back_memory, loaded, takes_no_batches, unload
+from .media.timed import EarlierRounds, generate_and_time
+from .media.unloaded import can_unload, give_back_memory, is_in_memory, loaded, takes_no_batches, unload
 from .metrics.table import PICTURES_ALIKE, spec
 from .report.markdown import markdown
 from .report.pictures import write_picture
@@ -36,7 +36,8 @@ from .results.judging import judging_record
 from .results.result import MEND_NETWORK, Missing, Result
 from .results.saved import has_own_items, with_rows
 from .results.stale import working_on
-from .scorers import announce, check_sizes, load_networks, make_scorer, try_networks, warn_of_failure
+from .rounds import Round, ids_in
+from .scorers import announce, check_sizes, has_free_room, load_networks, make_scorer, try_networks, warn_of_failure
 from .scores import world
 from .scores.content import embed_middles
 from .scores.images import Images
@@ -57,31 +58,91 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
     Returns the path of each result.json. In a distributed run all ranks share the work, but only rank 0 writes the
     results; the others return [].
     """
-    out, shard = request.out, request.shard
+    with started(request, matched) as run, run.progress_bars() as bars:
+        models = dict.fromkeys(model.name for model in request.models)
+        run.sample(models, bars)
+        if request.shard.rank < request.shard.count:  # else it was started with the others, but is not connected
+            run.measure(models, run.folders, bars)
+    return run.results
+
+
+@contextmanager
+def started(request: Request, matched: Sequence[Media]) -> Iterator[Run]:
+    """Check a request, and lock the folders of its results inside this block. Raises UserError for bad input."""
     folders = [media.named(name) for media, name in zip(matched, request.media_names, strict=True)]
     if request.first_frames and request.suite.frames != 1:
         folders = [with_inputs(media, request.first_frames) for media in folders]
     generations, networks = _prepare(request, folders)
     # Several comparisons may need the same base at once, so they lock its folder only while they measure it.
-    shared_folders = [] if request.reports else folders
-    own_names = request.names[: len(request.names) - len(shared_folders)]
+    own_names = request.names if request.reports else [model.name for model in request.models]
+    with _claimed(request, own_names):
+        for name in request.names if request.shard.rank == 0 else ():
+            make_room_for_result(request.out / name)
+        yield Run(request, folders, {generation.model.name: generation for generation in generations}, networks)
 
-    with _claimed(request, own_names), progress_bars(request.quiet or shard.rank > 0) as bars:
-        for name in request.names if shard.rank == 0 else ():
-            make_room_for_result(out / name)
 
-        # 1. Generate.
-        speeds = generate(request, generations, bars)
-        if shard.rank >= shard.count:  # it was started with the others, but is not connected to them
-            return []
-        networks = _networks_after_generating(request, folders, networks)
-        generated = [_media_of(generation, request, speeds) for generation in generations]
+@dataclass
+class Run:
+    """A benchmark that has started. It samples and measures once, or once in each round; all ranks take each step.
 
-        # 2. Score and 3. write each folder. The base comes first, because other results refer to it.
+    Both steps take the models that are `due` by name, each with its round, or with None in a run without rounds.
+    """
+
+    request: Request
+    folders: Sequence[Media]
+    generations: Mapping[str, Generation]
+    networks: dict[str, Any]  # only their failures, while they are not loaded
+    has_networks: bool = False  # whether all ranks have loaded them
+    speeds: dict[str, Speed | None] = field(default_factory=dict)
+    sampled: dict[str, Round | None] = field(default_factory=dict)
+    earlier_rounds: dict[str, EarlierRounds] = field(default_factory=dict)
+    warned: set[str] = field(default_factory=set)
+
+    @property
+    def prompt_count(self) -> int:
+        return max(len(generation.prompts.prompts) for generation in self.generations.values())
+
+    @property
+    def results(self) -> list[Path]:
+        """The path of each result.json on rank 0, which writes them, and [] on the other ranks."""
+        request = self.request
+        return [request.out / name / "result.json" for name in request.names] if request.shard.rank == 0 else []
+
+    def progress_bars(self) -> Progress:
+        return progress_bars(self.request.quiet or self.request.shard.rank > 0)
+
+    def sample(self, due: Mapping[str, Round | None], bars: Progress) -> None:
+        """Generate the samples that are missing, one model after the other."""
+        request = self.request
+        if self.has_networks and _shares_gpu(request):
+            self.networks, self.has_networks = _lasting_failures(self.networks), False
+            give_back_memory()
+        names = [name for name in due if name not in self.sampled or self.sampled[name] != due[name]]
+        if self.sampled:  # loading may take minutes, so the model that is in memory continues
+            in_memory = request.shard.gather([name for name in names if is_in_memory(self.generations[name].model)])[0]
+            names.sort(key=lambda name: name not in in_memory)
+        for name in names:
+            generation, round = self.generations[name], due[name]
+            if round:
+                ids = ids_in(round, generation.prompts, request.suite, request.batch_size)
+                generation = replace(generation, round_ids=ids)
+            rounds = self.earlier_rounds.setdefault(name, EarlierRounds())
+            rounds.is_warm &= is_in_memory(generation.model)
+            bar = add_bar(bars, f"{name}: samples{_rank_note(request)}")
+            with working_on(name, has_options=True):  # only a sample shows whether a model can follow some of them
+                self.speeds[name] = _generate_model(generation, request, bar, self.warned, rounds)
+            self.sampled[name] = round
+
+    def measure(self, due: Mapping[str, Round | None], folders: Sequence[Media], bars: Progress) -> None:
+        """Score the models' samples and the `folders`, and write their results. The base comes first, because other
+        results refer to it. A round writes no reports for its models, since another round may follow."""
+        request, out, shard = self.request, self.request.out, self.request.shard
+        self._load_networks(may_continue=any(round and round.is_early for round in due.values()))
+        generated = [_media_of(self.generations[name], request, self.speeds) for name in due]
         base = request.base or _teacher_of_a_world(request)
         all_media = sorted([*generated, *folders], key=lambda media: media.name != base)
         for media, bar in zip(all_media, _scoring_bar(request, all_media, bars), strict=True):
-            is_shared = shard.rank == 0 and media in shared_folders
+            is_shared = shard.rank == 0 and media in folders and not request.reports
             lock = lock_folder(out / media.name, log) if is_shared else nullcontext()
             with (
                 lock,
@@ -89,12 +150,30 @@ def run_matched(request: Request, matched: Sequence[Media]) -> list[Path]:
                 during("measuring"),
                 ordinary_modes(),
             ):
-                scorer = make_scorer(request, networks, media.domain)
+                scorer = make_scorer(request, self.networks, media.domain)
                 if shard.count > 1:
                     scorer, bar = score_on_all_ranks(media, scorer, shard, bar), no_progress
                 if shard.rank == 0:
-                    measure(media, scorer, out / media.name, out / base if base else None, bar, request.reports)
-    return [out / name / "result.json" for name in request.names] if shard.rank == 0 else []
+                    reports = request.reports and due.get(media.name) is None
+                    measure(media, scorer, out / media.name, out / base if base else None, bar, reports)
+
+    def _load_networks(self, may_continue: bool) -> None:
+        """Wait for all ranks, and load the metrics' networks on this rank's device. The models leave a GPU first. If
+        sampling `may_continue`, they stay where there is room, or where loading would run a user's code again."""
+        request, shard = self.request, self.request.shard
+        if _shares_gpu(request):
+            stays = may_continue and (has_free_room(request.device) or not all(map(can_unload, request.models)))
+            if not stays:
+                unload(request.models)
+        shard.wait()  # rank 0 has written the manifests
+        if self.has_networks:
+            return
+        failures = shard.gather(failures_in(self.networks))[0]
+        if _shares_gpu(request) or shard.rank > 0:
+            self.networks = load_networks(request, self.folders, earlier=failures)
+        of_first_rank = shard.gather(list(self.networks))[0]  # a larger GPU may have room for more
+        self.networks = {name: network for name, network in self.networks.items() if name in of_first_rank}
+        self.has_networks = True
 
 
 def measure(
@@ -114,18 +193,9 @@ def measure(
 # 1. Generate
 
 
-def generate(request: Request, generations: Sequence[Generation], bars: Progress) -> dict[str, Speed | None]:
-    """Generate the samples that are missing, one model after the other. Returns each model's speed, by its name."""
-    speeds, warned = {}, set[str]()
-    for generation in generations:
-        name = generation.model.name
-        bar = add_bar(bars, f"{name}: samples{_rank_note(request)}")
-        with working_on(name, has_options=True):  # only a sample shows whether a model can follow some of them
-            speeds[name] = _generate_model(generation, request, bar, warned)
-    return speeds
-
-
-def _generate_model(generation: Generation, request: Request, progress: Update, warned: set[str]) -> Speed | None:
+def _generate_model(
+    generation: Generation, request: Request, progress: Update, warned: set[str], rounds: EarlierRounds
+) -> Speed | None:
     """Load a model, generate its missing samples, and return its speed. Warnings about the prompts are added to
     `warned`, and printed only once."""
     from pdmd.sample import unread_text  # imports torch
@@ -141,7 +211,7 @@ def _generate_model(generation: Generation, request: Request, progress: Update, 
     speed = earlier.speed if earlier else None
     note = (lambda text: None) if request.quiet else _log_above_bars
     try:
-        return generate_and_time(generation, folder, progress, request.shard, speed, note)
+        return generate_and_time(generation, folder, progress, request.shard, speed, note, rounds)
     except Exception as error:
         activity = error.activity if isinstance(error, OutOfMemory) else "sampling" if out_of_memory(error) else None
         if activity not in ("sampling", "decoding"):
@@ -317,7 +387,7 @@ def _prepare(request: Request, folders: Sequence[Media]) -> tuple[list[Generatio
         networks |= try_networks(request, networks) if request.models else {}
         announce(request, networks, folders)
     if _shares_gpu(request):
-        networks = {name: error for name, error in failures_in(networks).items() if LACK_OF_MEMORY not in str(error)}
+        networks = _lasting_failures(networks)
         give_back_memory()
     if suite.first_frames:
         edits = any(model.frames == 1 for model in request.models)
@@ -348,17 +418,9 @@ def _networks_for_trial(request: Request, folders: Sequence[Media]) -> dict[str,
     return load_networks(request, folders, "cpu")
 
 
-def _networks_after_generating(request: Request, folders: Sequence[Media], networks: dict[str, Any]) -> dict[str, Any]:
-    """Wait for all ranks, and return the metrics' networks on this rank's device."""
-    shard = request.shard
-    if _shares_gpu(request):
-        unload(request.models)
-    shard.wait()  # rank 0 has written the manifests
-    failures = shard.gather(failures_in(networks))[0]
-    if _shares_gpu(request) or shard.rank > 0:
-        networks = load_networks(request, folders, earlier=failures)
-    of_first_rank = shard.gather(list(networks))[0]  # a larger GPU may have room for more
-    return {name: network for name, network in networks.items() if name in of_first_rank}
+def _lasting_failures(networks: Mapping[str, Any]) -> dict[str, Any]:
+    """The failures of the networks, except those that more free memory may cure."""
+    return {name: error for name, error in failures_in(networks).items() if LACK_OF_MEMORY not in str(error)}
 
 
 def _teacher_of_a_world(request: Request) -> str | None:

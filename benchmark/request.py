@@ -30,8 +30,6 @@ if TYPE_CHECKING:
     from pdmd.sample import Model
 
 
-#: The number of prompts in the first round of a benchmark that is judged in rounds.
-FIRST_ROUND = 16
 DYNAMIC_DEGREE = "pdmd", "vbench"  # its implementations
 SAFE_FOLDER_NAME = str.maketrans("\\:", "--")  # replaces characters that Windows refuses
 
@@ -65,6 +63,9 @@ class Request:
     shard: Shard = ALONE  # the samples that this rank generates
     command: str = field(default_factory=provenance.command)  # the command that repeats the run, for reports
     same_seed: bool = False  # whether the table of all results gets PSNR, SSIM and LPIPS to the base
+    stored_base: Path | None = None  # in place of `base`: the result.json of a base outside `out`, such as a baseline
+    gates: Path | None = None  # a file of gates for the verdicts; None: the suite's default gates
+    until_decided: bool = False  # whether each model stops once it has passed or failed against the base
 
     def __post_init__(self) -> None:
         for name, value in converted(vars(self)).items():
@@ -112,6 +113,11 @@ class Request:
     def names(self) -> list[str]:
         """The subfolders of `out`: the models', then those of the media."""
         return [model.name for model in self.models] + self.media_names
+
+    @property
+    def base_file(self) -> Path | None:
+        """The base's result.json, if a base is named."""
+        return self.stored_base or (self.out / self.base / "result.json" if self.base else None)
 
     def match_media(self, alone: bool = True) -> list[Media]:
         """The folders of `media`, matched to prompts. Raises UserError if a folder's files cannot be matched."""

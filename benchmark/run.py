@@ -8,6 +8,7 @@ from pdmd._compat.earlier_names import also_accepts
 from pdmd.errors import UserError, warn
 from pdmd.io.modes import ordinary_modes, restoring_bars
 
+from .compare.gate_files import read_gates
 from .compare.joint_report import compare_and_report
 from .compare.same_seed.check import Rule
 from .compare.same_seed.steps import with_metrics
@@ -15,6 +16,7 @@ from .measuring import delete_reports, run_matched
 from .report.overview import Overview
 from .report.terminal import log
 from .request import Request
+from .until_decided import run_until_decided
 
 
 @also_accepts("pdmd.benchmark.compat:run_suite")
@@ -36,15 +38,16 @@ def run_suite(request: Request) -> list[Path]:
 def run_and_compare(request: Request) -> tuple[list[Path], Overview | None]:
     """Generate, measure and report. Returns the path of each result.json, and the table of all results if there are
     several that can be compared."""
-    if request.same_seed and len({*request.names, *filter(None, [request.base])}) < 2:
+    if request.same_seed and len({*request.names, *filter(None, [request.base, request.stored_base])}) < 2:
         warn("--same-seed has no effect without a base; name a second --model or --media")
     rule = with_metrics(Rule(), request.weights, request.device, request.fetch) if request.same_seed else None
-    paths = run_matched(request, request.match_media())
+    gates, matched = read_gates(request.gates) if request.gates else None, request.match_media()
+    paths = run_until_decided(request, matched, gates) if request.until_decided else run_matched(request, matched)
     if not paths or not request.reports:
         return paths, None
     of_models, of_media = paths[: len(request.models)], paths[len(request.models) :]
     rows = of_media + of_models if request.media_first else [*paths]
-    base = request.out / request.base / "result.json" if request.base else None
+    base = request.base_file
     if base and base not in rows:  # it was measured before
         rows.append(base)
     if len(rows) < 2:
@@ -52,7 +55,8 @@ def run_and_compare(request: Request) -> tuple[list[Path], Overview | None]:
     delete_reports(request.out)  # they may describe other results
     try:
         with ordinary_modes():
-            _, overview = compare_and_report(rows, request.out, str(base) if base else None, request.command, rule)
+            base_name = str(base) if base else None
+            _, overview = compare_and_report(rows, request.out, base_name, request.command, rule, gates)
     except UserError as error:
         log(f"no joint report: {error}")
         return paths, None

@@ -20,6 +20,7 @@ from .features.optional import NetworkError, failure_of, failures_in, guarded, i
 from .features.weights import SOURCES, absence, fetch_command, fetch_missing, metrics_of
 from .media.matching.prompts import how_matched
 from .media.sample_folder import Media
+from .media.unloaded import give_back_memory
 from .metrics.table import METRICS, compares_seeds, spec
 from .report.terminal import log
 from .request import Request
@@ -143,6 +144,16 @@ def has_room(device: str) -> bool:
     return torch.cuda.is_available() and torch.cuda.get_device_properties(device).total_memory >= GPU_BYTES
 
 
+def has_free_room(device: str) -> bool:
+    """Whether a device is a GPU on which GPU_BYTES are free, so that the networks fit beside what it holds."""
+    if not has_room(device):
+        return False
+    import torch
+
+    give_back_memory()
+    return torch.cuda.mem_get_info(device)[0] >= GPU_BYTES
+
+
 def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> Motion | Images:
     """The scorer for a domain's samples. Raises UserError if the suite mixes metrics that need different scorers."""
     failures = failures_in(networks)
@@ -172,7 +183,12 @@ def check_sizes(request: Request, networks: Mapping[str, Any]) -> None:
 
 def announce(request: Request, networks: Mapping[str, Any], folders: Sequence[Media]) -> None:
     """Log how each folder's files were matched. Raises UserError if a gate's metric cannot be measured."""
-    for media in folders:
+    to_check = list(folders)
+    for model in request.models if request.gates else ():
+        suite, folder = request.suite, request.out / model.name
+        seeds, clips = len(suite.seeds), suite.frames is None
+        to_check.append(Media(folder, suite.name, model.name, model.domain, (), seeds=seeds, clips=clips))
+    for media in to_check:
         names = make_scorer(request, networks, media.domain).names(media)
         lacking = [name for name in request.needed if name not in names]
         if set(request.gated).isdisjoint(names):

@@ -178,6 +178,11 @@ def sign_test(worse: int, better: int) -> float:
     return float(special.bdtr(better, worse + better, 0.5))
 
 
+def at_most(count: int, n: int, chance: float) -> float:
+    """The probability that at most `count` of n independent samples have what each has with this `chance`."""
+    return float(special.bdtr(count, n, min(max(chance, 0.0), 1.0)))
+
+
 def mcnemar(cells: Cells) -> PValue:
     """McNemar's exact test that both shares are equal."""
     more, fewer = max(cells.first, cells.second), min(cells.first, cells.second)

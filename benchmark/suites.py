@@ -55,6 +55,11 @@ class PromptSet:
     sha256: str
     prompts: tuple[Prompt, ...]
 
+    @property
+    def is_shipped(self) -> bool:
+        """Whether these are a suite's own prompts. A user's file has no version."""
+        return self.version > 0
+
 
 @dataclass(frozen=True)
 class Suite:

@@ -11,7 +11,7 @@ from itertools import cycle, islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError, suggest, visible
+from pdmd.errors import UserError, visible
 from pdmd.io.files import as_json, named_files, parse_json, write_text
 from pdmd.io.outputs import json_output
 
@@ -152,9 +152,9 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     if any(model.first_frames and model.frames == 1 for model in models):
         requests = [replace(request, suite=for_editing(request.suite)) for request in requests]
     checked = [replace(request, models=models) for request in requests]  # validates all before the first runs
-    checked = [replace(request, base=_base_of(request, sources)) for request in checked]
     if teacher and teacher.module and teacher.module.condition and not options.prompts:
         checked = [_with_prompts_of(teacher.module, request) for request in checked]
+    checked = [_with_base(request, sources) for request in checked]
     if options.dry_run:
         print_cost(options, checked, models)
         return Measured({}, [])
@@ -259,22 +259,10 @@ def _with_default_batch_size(request: Request, models: Sequence[LazyModel]) -> R
     return replace(request, batch_size=min(sizes))  # it is part of a sample's identity, and cards may differ
 
 
-def _base_of(request: Request, sources: Sequence[ModelSource]) -> str | None:
-    """The folder in `out` that --base names: by its own name, or as --model or --media names it. Raises UserError if it
-    is neither measured now nor a result from before."""
-    from ..request import suite_in
+def _with_base(request: Request, sources: Sequence[ModelSource]) -> Request:
+    from .bench_base import with_base  # slow to import
 
-    if request.base is None or request.base in request.names:
-        return request.base
-    names = {Path(source.name): _table_name(source) for source in sources}
-    names |= zip(request.media, request.media_names, strict=True)
-    if (name := names.get(Path(request.base))) in request.names:
-        return name
-    if suite_in(request.out / request.base) == request.suite.name:
-        return request.base
-    raise UserError(
-        f"--base {request.base}: name a model or a folder of this run; {suggest(request.base, request.names)}"
-    )
+    return with_base(request, {Path(source.name): _table_name(source) for source in sources})
 
 
 def _table_name(source: ModelSource) -> str:

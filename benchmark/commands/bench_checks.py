@@ -29,6 +29,10 @@ def checked_suites(options: Options) -> list[Suite]:
         raise UserError(
             f"--dry-run prints the cost of a suite, and writes nothing; leave out {options.action or '--json'}"
         )
+    if options.action and (options.until_decided or options.gates):
+        raise UserError("pdmd bench prepare-i2v judges nothing: leave out --until-decided and --gates")
+    if options.until_decided and media and not models:
+        raise UserError("--until-decided saves sampling, but --media is already there; use pdmd compare")
     if options.wants_untrained and media and not models:
         raise UserError("--with-untrained samples a teacher: name a student or a teacher with --model")
     for solver in options.untrained_solver or ():
@@ -67,6 +71,10 @@ def checked_suites(options: Options) -> list[Suite]:
         load_prompts(suites[0], options.domain or "open", prompts)
     if prompts:
         read_rows(prompts, warn)
+    if options.gates:
+        from ..compare.gate_files import read_gates  # slow to import
+
+        read_gates(options.gates)
     for name in options.lora or ():
         check_lora(name)
     return suites

@@ -61,8 +61,19 @@ class Options:
         str | None,
         typer.Option(
             metavar="NAME",
-            help="The model or folder that the others are judged against.  [the first, or a student's teacher]",
+            help="The model, folder, stored result or baseline that the others are judged against.  "
+            "[the first, or a student's teacher]",
         ),
+    ] = None
+    until_decided: Annotated[
+        bool,
+        typer.Option(
+            "--until-decided",
+            help="Sample in rounds, and stop a model once it has passed or failed against the base.",
+        ),
+    ] = False
+    gates: Annotated[
+        Path | None, typer.Option(help="A TOML file of gates, which replace the default gates (docs/compare.md).")
     ] = None
     with_teacher: Annotated[
         bool,

@@ -73,6 +73,8 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
     _check_not_samples(new)
     target, saved = locate(baseline), read_saved(new)
     check_has_samples(saved)
+    if saved.result.stopped_early:
+        raise UserError(f"{new} stopped after {saved.result.round}, but a baseline needs all; {result.HOW_TO_COMPLETE}")
     _check_first_folder(baseline, saved)
     if (target.parent / SETS_FILE).exists() or (baseline / SETS_FILE).exists():
         raise UserError(f"{baseline} is a benchmark's own folder; give the baseline a new folder")

@@ -53,6 +53,7 @@ class Gates:
     `share` of the false-alarm rate. The artefact counts get the same rate again. The student has to denoise
     `min_speedup` times as fast as the base, if that is given. `is_default` marks the package's own gates.
     `pair_limits` apply to each pair of --same-seed, by metric; a file with nothing else has no `has_suite_gates`.
+    `is_early` marks the gates of a round that more prompts can follow.
     """
 
     source: str
@@ -66,6 +67,7 @@ class Gates:
     forbid: tuple[str, ...] = ()
     pair_limits: Mapping[str, float] = field(default_factory=dict, hash=False)
     has_suite_gates: bool = True
+    is_early: bool = False
 
     def allows(self, count: str) -> bool:
         """Whether the count of this name may pass. A file without `allow` is older than the counts, so only missing

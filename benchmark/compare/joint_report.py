@@ -13,13 +13,14 @@ from pdmd.io.outputs import write_output
 
 from ..checks import FAILED, UNDECIDED, word
 from ..metrics.table import LIKENESS, SHARPNESS, spec, title
+from ..report.answer import EARLY_STOP
 from ..report.markdown import is_teacher, is_untrained, joint
 from ..report.overview import ABSENT, BASE, Overview, Row
 from ..report.results_page import labelled, results_page
 from ..results.result import Result
 from ..results.saved import SavedResult, read_all_saved
 from ..speed import rounded, speedup
-from .align.values import align_saved
+from .align.values import align_saved, with_first_baseline
 from .gate_files import Gates
 from .judge.comparison import Comparison
 from .judge.verdict import judge
@@ -42,13 +43,18 @@ CLEARLY_SLOWER = 1.5
 
 
 def compare_and_report(
-    paths: Sequence[Path], out: Path, base: str | None = None, command: str = "", same_seed: Rule | None = None
+    paths: Sequence[Path],
+    out: Path,
+    base: str | None = None,
+    command: str = "",
+    same_seed: Rule | None = None,
+    gates: Gates | None = None,
 ) -> tuple[list[Path], Overview | None]:
     """Write one report.md and report.html of several results on the same prompts into `out`.
 
     `base` is the name or the path of the result that the others are judged against; by default `base_first` chooses.
     `command` is the benchmark that has just made the results. With the rule `same_seed`, the table also compares each
-    sample with the base's.
+    sample with the base's. `gates` replace the default gates.
 
     Returns the paths of both, and the table that they open with; a single file has no table. Raises UserError if `out`
     is a file, if a result is named twice, if `base` is none of them, or if the results cannot be compared.
@@ -57,7 +63,7 @@ def compare_and_report(
         raise UserError(f"--out {out} is a file; reports need a folder")
     by_label = labelled(base_first(paths, base))
     one_file = len(paths) == 1  # if it has several results, it is an earlier sets.json, which has no samples to pair
-    overview = None if one_file else against_base(by_label, command)
+    overview = None if one_file else against_base(by_label, command, gates)
     if overview and same_seed:
         rows = [_with_pairs(row, overview.base, same_seed) for row in overview.rows[1:]]
         overview = replace(overview, rows=[overview.base, *rows])
@@ -74,8 +80,9 @@ def compare_and_report(
 
 def _with_pairs(row: Row, base: Row, rule: Rule) -> Row:
     """A model's row with its means to the base, and with the number of its samples that are still the base's."""
+    of_base = base.saved.with_prompts(row.saved.by_prompt) if row.saved.result.stopped_early else base.saved
     try:
-        checks = check_all(pairs_of_results(base.saved, row.saved).pairs, rule, quiet=True)
+        checks = check_all(pairs_of_results(of_base, row.saved).pairs, rule, quiet=True)
     except UserError as error:
         return replace(row, details=[*row.details, f"no PSNR or SSIM: {error}"])
     pairs = SameSeedComparison(base.label, row.label, rule, checks=checks)
@@ -168,12 +175,12 @@ def _calls_of(result: Result) -> int:
     return (result.speed and result.speed.network_calls) or 0
 
 
-def against_base(by_label: Mapping[str, SavedResult], command: str = "") -> Overview:
+def against_base(by_label: Mapping[str, SavedResult], command: str = "", gates: Gates | None = None) -> Overview:
     """How each further result differs from the first one. Raises UserError if the results cannot be compared."""
     (base_label, base), *others = by_label.items()
     rows, comparisons = [], {}
     for label, entry in others:
-        row, comparisons[label] = _judged_row(label, base, entry)
+        row, comparisons[label] = _judged_row(label, base, entry, gates)
         rows.append(row)
     untrained = [row for row in rows if is_untrained(row.saved.result)]
     models = [row for row in rows if not is_untrained(row.saved.result)]
@@ -190,7 +197,9 @@ def against_base(by_label: Mapping[str, SavedResult], command: str = "") -> Over
     if untrained:
         notes += against_untrained([row for row in models if row.status != FAILED], untrained)
     advice = _advice({row.label: comparisons[row.label] for row in subjects or rows if row.status}, command)
-    return Overview([Row(base_label, base, BASE), *rows], answers, notes, advice)
+    if any(entry.result.stopped_early for entry in by_label.values()):
+        notes.append(f"{EARLY_STOP[0].upper()}{EARLY_STOP[1:]}.")
+    return Overview([Row(base_label, base, BASE), *rows], answers, notes, advice, gates.source if gates else "")
 
 
 def _advice(comparisons: Mapping[str, Comparison], command: str) -> list[str]:
@@ -199,7 +208,7 @@ def _advice(comparisons: Mapping[str, Comparison], command: str) -> list[str]:
     labels_by_advice: dict[str, list[str]] = {}
     seeds = {}
     for label, comparison in comparisons.items():
-        if comparison.verdict == FAILED or advice_on_counts(comparison):
+        if comparison.verdict == FAILED or comparison.is_unfinished or advice_on_counts(comparison):
             labels_by_advice.setdefault(next_step(comparison), []).append(label)
         elif comparison.verdict == UNDECIDED and next_seeds(comparison):
             seeds[label] = next_seeds(comparison)
@@ -212,11 +221,13 @@ def _advice(comparisons: Mapping[str, Comparison], command: str) -> list[str]:
     return lines
 
 
-def _judged_row(label: str, base: SavedResult, entry: SavedResult) -> tuple[Row, Comparison]:
-    """A model's row, with the verdict of the default gates. If they do not fit the results, a remark says why."""
+def _judged_row(label: str, base: SavedResult, entry: SavedResult, gates: Gates | None) -> tuple[Row, Comparison]:
+    """A model's row, with the verdict of the `gates` or the default gates. If they do not fit, a remark says why."""
     aligned = align_saved(base, entry, same_noise=False, by_prompt=False)  # their means share one table
+    if entry.result.round:  # it may have stopped for the losses since the first baseline
+        aligned = with_first_baseline(aligned, entry, same_noise=False)
     try:
-        comparison = judge(aligned)
+        comparison = judge(aligned, gates)
     except UserError as error:
         comparison = judge(aligned, NO_GATES)
         status, with_reason = "", ""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from pdmd.errors import UserError
+
 from .align.values import align
 from .gate_files import Gates
 from .judge.comparison import Comparison
@@ -32,4 +34,9 @@ def compare_sides(
     base_result, student_result = measure(sides)
     aligned = align(base_result, student_result, same_noise)
     comparison = judge(aligned, gates, ballots)
+    if comparison.is_unfinished:  # exit code 0 would let a student through that the other prompts may fail
+        raise UserError(
+            f"{student} stopped after {comparison.round}, which do not decide this comparison; continue it with "
+            "pdmd bench --until-decided, and give both commands the same base and --gates"
+        )
     return with_summary(comparison)

@@ -11,7 +11,8 @@ from pdmd.memory.machine import GPU, GPUS, HOUR, duration, read_gpus, typical_gp
 from pdmd.memory.sampling import sample_flops
 
 from ..media.generate import Generation
-from ..request import FIRST_ROUND, Request
+from ..request import Request
+from ..rounds import EARLY_ROUNDS, ids_in, rounds_of
 from ..suites import load_prompts
 from .downloads import downloads
 from .existing import existing_samples
@@ -22,6 +23,7 @@ UNKNOWN = "?"
 #: The widths of the columns after the name, and the width of the name, which make 80 characters together.
 MODEL_COLUMNS = {"NFE": 5, "samples": 9, "exist": 7, "time": 10, "dollars": 9}
 NAME_WIDTH = 40
+FIRST_ROUND = EARLY_ROUNDS[0]
 
 
 @dataclass(frozen=True)
@@ -64,9 +66,11 @@ def work_of(request: Request, any_batch_size: bool) -> SuiteWork:
         flops = None
         if model.architecture and model.network_calls:
             flops = sample_flops(model.architecture, model.network_calls, suite.frames)
-        for works, chosen in (first_round, prompts.prompts[:FIRST_ROUND]), (whole, prompts.prompts):
-            reused = None if existing is None else sum(existing[prompt.id] for prompt in chosen)
-            works.append(Work(model, len(chosen) * len(suite.seeds), reused, flops))
+        rounds = rounds_of(len(prompts.prompts))
+        for works, round in (first_round, rounds[0]), (whole, rounds[-1]):
+            ids = ids_in(round, prompts, suite, request.batch_size)
+            reused = None if existing is None else sum(existing[key] for key in ids)
+            works.append(Work(model, len(ids) * len(suite.seeds), reused, flops))
         count = max(count, len(prompts.prompts))
     return SuiteWork(suite.name, count, first_round, whole)
 

@@ -11,7 +11,7 @@ The folder of one model and suite:
 
 Scoring reads these files and nothing else. Generation is deterministic to the last bit. The other samples in a batch
 can change a sample's last digits, so each batch is a fixed slice of the suite's samples, and the last batch is padded.
-Another batch size gives other samples.
+Another batch size gives other samples. A round of a benchmark makes those batches that hold one of its samples.
 
 Under torchrun, each rank generates a share of the batches, and rank 0 writes the manifest of all.
 """
@@ -43,6 +43,7 @@ from pdmd.teachers.interface import CONFIGURATION, only_image
 from pdmd.teachers.sources.model_files import pin_record
 from pdmd.teachers.sources.names import FUNCTION
 
+from ..rounds import PLANNED
 from ..suites import SEED_BLOCK, FirstFrame, Prompt, PromptSet, Suite, first_frames_record, prompts_record
 from .earlier import FILES, RECORD, SCHEDULE, make_room, recorded_schedule, set_aside
 from .manifest import Sample, is_file, line, read_manifest
@@ -130,6 +131,7 @@ class Generation:
     model: Model
     batch_size: int = BATCH_SIZE
     codec: Codec = CODEC
+    round_ids: frozenset[str] | None = None  # in a benchmark of several rounds: the prompts that are due so far
 
     def samples(self) -> list[tuple[Prompt, int]]:
         """The prompt and the seed of each sample, in order. Further seeds come last, so earlier batches stay whole."""
@@ -137,6 +139,9 @@ class Generation:
         for prompt in self.prompts.prompts:
             samples += [(prompt, seed) for seed in self.suite.seeds_of(prompt)]
         return sorted(samples, key=lambda sample: sample[1] // SEED_BLOCK) if self.suite.seed_stride else samples
+
+    def is_due(self, prompt: Prompt) -> bool:
+        return self.round_ids is None or prompt.id in self.round_ids
 
     def identity(self, prompt: Prompt, seed: int, earlier: Mapping[str, Any] | None = None) -> str:
         """The hash of everything that determines a sample. `earlier` is the model's identity in an earlier version."""
@@ -155,7 +160,7 @@ class Generation:
         computed = {key: model.identity.get(key, default) for key, default in DEFAULT_COMPUTE.items()}
         if autocast := autocast_dtypes():
             computed["autocast"] = autocast
-        record = {
+        record: dict[str, Any] = {
             "suite": {
                 "name": suite.name,
                 "version": suite.version,
@@ -174,6 +179,8 @@ class Generation:
                 "batch_size": self.batch_size,
             },
         }
+        if self.round_ids is not None:
+            record["prompts"] |= {"n": len(self.round_ids), PLANNED: len(self.prompts.prompts)}
         return record | first_frames_record(self.prompts) | _origins(model)
 
 
@@ -191,11 +198,16 @@ def generate(
     progress: Update = no_progress,
     shard: Shard = ALONE,
     log: Callable[[str], object] = lambda text: None,
+    continues: bool = False,
+    is_warm: bool = False,
 ) -> list[Sample]:
     """Generate the samples that `out` does not hold yet. Returns the manifest, in the order of the prompts.
 
     Each rank generates every `shard.count`-th batch, and only rank 0 returns all samples. `progress` is called with the
-    number of finished samples and the total that this rank expects. Raises UserError if a file cannot be written.
+    number of finished samples and the total that this rank expects. A call that `continues` an earlier round of this
+    process trusts a function's old samples, and a model that `is_warm` needs no warm-up before it is timed.
+
+    Raises UserError if a file cannot be written.
     """
     model, size = generation.model, generation.batch_size
     is_function = model.identity.get("kind") == FUNCTION
@@ -203,6 +215,7 @@ def generate(
         _call(model.warm_up, generation, generation.samples()[:1])  # type: ignore[attr-defined]
         _check_length(generation, getattr(model, "first_length", 0))
     wanted = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
+    due = {key: sample for key, sample in wanted.items() if generation.is_due(sample[0])}
     if shard.rank == 0:
         _adopt_earlier_samples(generation, out, wanted)
         record = generation.record()
@@ -212,17 +225,17 @@ def generate(
         for half_written in (out / "media").glob(PART):
             half_written.unlink()
         old = _gather(out, wanted, lambda row: is_file(out, row.file) and digest(out / row.file) == row.sha256)
-        if old and is_function:
+        if old and is_function and not continues:
             _check_old_samples(generation, out, old, wanted, log)
     shard.wait()
     if shard.rank > 0:
         _check_same_model(generation, out, shard.rank)
     samples = {str(sample.identity): sample for sample in read_manifest(out / "manifest.jsonl")}
-    keys = [*wanted]
+    keys, missing = [*wanted], due.keys() - samples.keys()
     batches = [keys[start : start + size] for start in range(0, len(keys), size)]
-    rank_batches = [batch for batch in batches if {*batch} - samples.keys()][shard.rank :: shard.count]
-    total = len({*samples}.union(*rank_batches))
-    progress(len(samples), total)
+    rank_batches = [batch for batch in batches if missing.intersection(batch)][shard.rank :: shard.count]
+    total = len(due.keys() & {*samples}.union(*rank_batches))
+    progress(len(due.keys() & samples.keys()), total)
     if shard.rank == 0 and rank_batches:
         from pdmd.memory.sampling import outlook  # imports torch
 
@@ -231,19 +244,19 @@ def generate(
     to_generate = []
     for batch in rank_batches:
         to_generate.append([wanted[key] for key in batch])
-    for batch, videos in zip(rank_batches, generate_batches(generation, to_generate), strict=True):
+    for batch, videos in zip(rank_batches, generate_batches(generation, to_generate, is_warm), strict=True):
         if shard.rank == 0 and batch is rank_batches[0]:
             record_schedule(generation, out, log)
         for key, video in zip(batch, videos, strict=True):
             if key not in samples:
                 samples[key] = _save(generation, out, *wanted[key], video, shard.rank)
-        progress(len(samples), total)
+        progress(len(due.keys() & samples.keys()), total)
     shard.wait()
     if shard.rank == 0:
-        samples = _gather(out, wanted)
-        if lost := [f"{prompt.id}-{seed}" for key, (prompt, seed) in wanted.items() if key not in samples]:
+        samples = _gather(out, due)
+        if lost := [f"{prompt.id}-{seed}" for key, (prompt, seed) in due.items() if key not in samples]:
             raise UserError(f"{out} lacks sample {lost[0]}: the processes do not share one folder")
-    return [samples[key] for key in wanted if key in samples]
+    return [samples[key] for key in due if key in samples]
 
 
 def record_schedule(generation: Generation, out: Path, log: Callable[[str], object]) -> None:
@@ -319,12 +332,14 @@ def _check_same_model(generation: Generation, out: Path, rank: int) -> None:
             )
 
 
-def generate_batches(generation: Generation, batches: Sequence[Sequence[tuple[Prompt, int]]]) -> Iterator[np.ndarray]:
+def generate_batches(
+    generation: Generation, batches: Sequence[Sequence[tuple[Prompt, int]]], is_warm: bool = False
+) -> Iterator[np.ndarray]:
     """The pixels of each batch of prompts and seeds, uint8 (n, frames, H, W, 3). A short batch is padded for the model.
-    A model that is being timed warms up first."""
+    A model that is being timed warms up first, unless it `is_warm`."""
     model: Any = generation.model
     padded = [[*batch, *[batch[-1]] * (generation.batch_size - len(batch))] for batch in batches]
-    if padded and getattr(model, "stopwatch", None):
+    if padded and not is_warm and getattr(model, "stopwatch", None):
         _call(model.warm_up, generation, padded[0])
     for number, (batch, rows) in enumerate(zip(batches, padded, strict=True)):
         if number % BATCHES_ENCODED_AHEAD == 0 and hasattr(model, "encode_ahead"):  # pdmd's own models have it

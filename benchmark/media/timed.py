@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Any, Protocol, cast, runtime_checkable
 
 from pdmd.io.progress import Update
 
@@ -40,6 +40,16 @@ class Timed(Protocol):
         """Those of one sample; None if they are not known."""
 
 
+@dataclass
+class EarlierRounds:
+    """What a model's earlier rounds in this process have left: the `stopwatch` with their batches, and the `speed` so
+    far. `is_warm` says that the model has not been loaded again since it last made a batch."""
+
+    stopwatch: Stopwatch | None = None
+    speed: Speed | None = None
+    is_warm: bool = False
+
+
 def generate_and_time(
     generation: Generation,
     out: Path,
@@ -47,19 +57,50 @@ def generate_and_time(
     shard: Shard,
     earlier: Speed | None = None,
     log: Callable[[str], object] = lambda text: None,
+    rounds: EarlierRounds | None = None,
 ) -> Speed | None:
     """Generate the missing samples and return the model's speed. `earlier` is the speed in the folder's last result.
+    A benchmark of several rounds passes the same `rounds` each time, and gets the speed over all of them.
 
     Returns None on all ranks but the first, and for a model of a class that pdmd does not know.
     """
-    from pdmd.sample.stopwatch import hardware  # imports torch
-
     model = generation.model
     if not isinstance(model, Timed) or shard.rank > 0:
         generate(generation, out, progress, shard, log)
         return None
+    rounds = rounds or EarlierRounds()
+    if rounds.speed is None:
+        rounds.speed = _time_first_round(generation, out, progress, shard, earlier, log, rounds)
+        return rounds.speed
+    with timing(model, rounds.stopwatch) as stopwatch:
+        batches = len(stopwatch.batches)
+        generate(generation, out, progress, shard, continues=True, is_warm=rounds.is_warm)
+    if len(stopwatch.batches) > batches:
+        rounds.speed = replace(
+            speed_of(model, stopwatch, generation.batch_size, rounds.speed.first_sample),
+            unbatched_denoising_seconds=rounds.speed.unbatched_denoising_seconds,
+            unbatched_decoder_seconds=rounds.speed.unbatched_decoder_seconds,
+        )
+        rounds.is_warm = True
+    return rounds.speed
+
+
+def _time_first_round(
+    generation: Generation,
+    out: Path,
+    progress: Update,
+    shard: Shard,
+    earlier: Speed | None,
+    log: Callable[[str], object],
+    rounds: EarlierRounds,
+) -> Speed:
+    """Generate the missing samples of a whole run or of its first round. If none is missing, a batch is timed again."""
+    from pdmd.sample.stopwatch import hardware  # imports torch
+
+    model = cast(Timed, generation.model)
     first_batch = generation.samples()[: generation.batch_size]
     with timing(model) as stopwatch:
+        rounds.stopwatch = stopwatch
         generate(generation, out, progress, shard, log)
         first_sample, device = generation.identity(*first_batch[0]), hardware(model.device)
         if not stopwatch.samples:
@@ -68,6 +109,7 @@ def generate_and_time(
                 return earlier
             next(generate_batches(generation, [first_batch]))
             record_schedule(generation, out, log)
+    rounds.is_warm = True
     speed = speed_of(model, stopwatch, generation.batch_size, first_sample)
     return speed if generation.batch_size == 1 else _with_unbatched(speed, generation, model)
 
@@ -88,11 +130,11 @@ def _with_unbatched(speed: Speed, generation: Generation, model: Timed) -> Speed
 
 
 @contextmanager
-def timing(model: Timed) -> Iterator[Stopwatch]:
-    """In this context, the stopwatch times everything that the model generates."""
+def timing(model: Timed, stopwatch: Stopwatch | None = None) -> Iterator[Stopwatch]:
+    """In this context, the stopwatch times everything that the model generates. By default it is a new one."""
     from pdmd.sample.stopwatch import Stopwatch
 
-    model.stopwatch = Stopwatch(model.device)
+    model.stopwatch = stopwatch or Stopwatch(model.device)
     try:
         yield model.stopwatch
     finally:

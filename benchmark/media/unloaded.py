@@ -92,6 +92,10 @@ def takes_no_batches(model: Model) -> bool:
     return getattr(model, "one_at_a_time", False)
 
 
+def is_in_memory(model: Model) -> bool:
+    return not isinstance(model, LazyModel) or model.memory.group is model.group
+
+
 def can_unload(model: Model) -> bool:
     """Whether a model can be loaded again without running a user's code, which may not expect a second run."""
     return isinstance(model, LazyModel) and not model.group.runs_user_code

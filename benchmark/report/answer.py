@@ -16,6 +16,8 @@ TOPICS = {
     "prompt accuracy": ("fidelity", "prompt_match"),
     "sharpness": (SHARPNESS,),
 }
+#: What a reader has to know about the figures of a result that --until-decided has stopped.
+EARLY_STOP = "an early stop biases the figures; for a table or a baseline, repeat the benchmark without --until-decided"
 
 
 def summary(result: Result) -> str:
@@ -26,7 +28,8 @@ def summary(result: Result) -> str:
         if metric and metric.name != SHARPNESS:  # it means nothing without a base
             values.append(_in_words(metric))
     values = values or [_in_words(metric) for metric in result.metrics[:1]]
-    return "; ".join(filter(None, [str(result.speed or ""), ", ".join(values)]))
+    stopped = f"stopped after {result.round}" if result.stopped_early else ""
+    return "; ".join(filter(None, [stopped, str(result.speed or ""), ", ".join(values)]))
 
 
 def blank_note(metric: Metric) -> str:

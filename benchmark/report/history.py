@@ -13,7 +13,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import UserError, suggest, visible
+from pdmd.errors import UserError, suggest, visible, warn
 from pdmd.io.outputs import write_output, write_plot
 from pdmd.io.strict import read
 
@@ -97,10 +97,15 @@ def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
         for file in files:
             results += [(file, loaded) for loaded in result.load_all(file)]
         for file, loaded in results:
+            if loaded.stopped_early:
+                warn(f"{file} is left out, since it stopped after {loaded.round}; {result.HOW_TO_COMPLETE}")
+                continue
             for point in _points(loaded, file):
                 known = by_suite.setdefault(loaded.suite, {})
                 key = point.model, point.created
                 known[key] = _merged(known[key], point) if key in known else point
+    if not by_suite:
+        raise UserError("every result stopped early, so there is nothing to plot; name a baseline or a whole result")
     return {suite: in_order([*points.values()]) for suite, points in by_suite.items()}
 
 

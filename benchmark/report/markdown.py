@@ -66,7 +66,8 @@ def table(results: Sequence[Result], labels: Sequence[str] = ()) -> str:
     for label, result in zip(labels or [result.model for result in results], results, strict=True):
         measured = min((metric.n for metric in result.metrics), default=0)
         cells = [number(result.metric(name)) for name in names]
-        rows.append([escape(label), f"{measured} of {result.expected}", *cells])
+        count = f"{measured} of {result.planned}" + " (stopped early)" * result.stopped_early
+        rows.append([escape(label), count, *cells])
     return grid(head, rows)
 
 

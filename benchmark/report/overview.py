@@ -120,6 +120,7 @@ class Overview:
     answers: Sequence[str]
     notes: Sequence[str] = ()
     advice: Sequence[str] = ()
+    gates: str = ""  # the file of the user's gates, if they gave the verdicts
 
     @property
     def base(self) -> Row:
@@ -166,9 +167,14 @@ class Overview:
         return list(dict.fromkeys(head for row in self.rows for head in row.to_base))
 
     @property
+    def prompts_head(self) -> list[str]:
+        """The means are over different prompts if a model has stopped early."""
+        return ["prompts"] if any(row.saved.result.stopped_early for row in self.rows) else []
+
+    @property
     def head(self) -> list[str]:
         against_base = *self.shares_head, *self.distance_head, *self.to_base_head
-        return ["model", *self.cost_head, *self.metrics.values(), *against_base, "verdict"]
+        return ["model", *self.prompts_head, *self.cost_head, *self.metrics.values(), *against_base, "verdict"]
 
     def cells(self, row: Row, interval: str = " ({})") -> list[str]:
         """A row's text under `head`. `interval` is the format of an interval after its share."""
@@ -186,7 +192,8 @@ class Overview:
         for head in self.to_base_head:
             value, ends = row.to_base.get(head, (ABSENT, ""))
             shares.append(value + (ends and interval.format(ends)))
-        return [row.label, *(row.cost_cells() if self.cost_head else []), *values, *shares, row.verdict]
+        prompts = [str(row.saved.result.expected)] if self.prompts_head else []
+        return [row.label, *prompts, *(row.cost_cells() if self.cost_head else []), *values, *shares, row.verdict]
 
     @property
     def remarks(self) -> list[str]:
@@ -219,7 +226,8 @@ class Overview:
             sentences.append(f"In the {DISTANCE}, {DISTANCE_LEGEND}.")
         if self.to_base_head:
             sentences.append(f"{', '.join(self.to_base_head)}: each sample against the base's from the same seed.")
-        sentences.append("Verdicts are those of the default gates.")
+        gates = f"the gates {self.gates}" if self.gates else "the default gates"
+        sentences.append(f"Verdicts are those of {gates}.")
         conditions = dict.fromkeys(row.speed.conditions for row in self.rows if row.speed)
         if len(conditions) == 1:
             sentences.append(f"Seconds are for one sample, from prompt to pixels, on {next(iter(conditions))}.")

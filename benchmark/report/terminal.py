@@ -64,7 +64,7 @@ def show_note(note: str) -> None:
 def show(result: Result, path: Path) -> None:
     """Print a result; `path` is its result.json."""
     table = Table(box=box.SIMPLE, padding=(0, 1, 0, 0), title_justify="left")
-    for name in ("metric", "mean", "95 % interval", f"n of {result.expected}"):
+    for name in ("metric", "mean", "95 % interval", f"n of {result.planned}"):
         table.add_column(name, overflow="fold", justify="left" if name == "metric" else "right")
     for metric in result.metrics:
         interval = "–"
@@ -109,7 +109,7 @@ def show_overview(overview: Overview, console: Console | None = None) -> None:
     parts: list[RenderableType] = [Text(visible(answer), "bold") for answer in overview.answers]
     parts += [Text()] * bool(parts)
     base = overview.base.saved.result
-    caption = f"{base.suite}: {base.expected} {base.units}"
+    caption = f"{base.suite}: {base.planned} {base.units}"
     parts.append(Text.assemble((visible(caption), "bold"), " (? marks an unreliable time)" if overview.doubts else ""))
     columns = _columns_for(console, overview)
     has_asterisk = any("%*" in cell for cell in chain.from_iterable(columns.values()))

@@ -16,6 +16,7 @@ from pdmd.teachers.sources.sampling_record import SamplingRecord
 
 from .. import stats
 from ..metrics.common.spec import Direction
+from ..rounds import PLANNED, Round
 from ..speed import SPEED, Speed, read_speed
 from ..suites import MIXTURE, UNCONDITIONAL
 from .compat import counted_in_prompts, from_sets_file
@@ -25,6 +26,8 @@ SCHEMA_VERSION = 1
 #: Instead of a metric among a sample's problems: why its values, which items.csv has, are not part of any mean.
 NOT_AVERAGED = "not averaged"
 STALE = "stale.txt"  # beside a result that a later benchmark failed to replace (stale.py)
+STOPPED = "stopped"  # in the provenance: why --until-decided has stopped the model
+HOW_TO_COMPLETE = "repeat its benchmark without --until-decided, which reuses the samples"
 CORRECT_FILES = "none: correct the files that Problems lists"  # instead of a command that measures a metric
 MEND_NETWORK = "none: remove that cause, and repeat the command"  # likewise, if an optional network has failed
 
@@ -85,6 +88,23 @@ class Result:
     @property
     def is_baseline(self) -> bool:
         return "accepted" in self.provenance
+
+    @property
+    def round(self) -> Round | None:
+        """The last round that the result has, if it was sampled with --until-decided."""
+        prompts = self.generation.get("prompts")
+        planned = prompts.get(PLANNED) if isinstance(prompts, Mapping) else None
+        return Round(self.expected, planned) if isinstance(planned, int) else None
+
+    @property
+    def stopped_early(self) -> bool:
+        """Whether --until-decided has left out prompts. The stop depends on the values, so it biases their means."""
+        return self.round is not None and self.round.is_early
+
+    @property
+    def planned(self) -> int:
+        """The number of prompts, including those that an early stop has left out."""
+        return self.round.planned if self.round else self.expected
 
     @property
     def units(self) -> str:

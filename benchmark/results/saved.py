@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import compress
@@ -42,6 +42,7 @@ class SavedResult:
     items: Sequence[Mapping[str, str]]
     prompts: Sequence[Mapping[str, str]]
     renamed: Mapping[Key, Key] = field(default_factory=dict)  # keys on disk -> keys here; empty if equal
+    whole: SavedResult | None = None  # the result with all its prompts, if this has only some
 
     @property
     def name(self) -> str:
@@ -90,6 +91,13 @@ class SavedResult:
             result=replace(self.result, problems={known.get(k, k): v for k, v in self.result.problems.items()}),
             renamed={key: keys[now] for key, now in self.renamed.items()} or keys,
         )
+
+    def with_prompts(self, ids: Collection[str]) -> SavedResult:
+        """The rows of some prompts. The means in `result` stay those of the whole."""
+        items = [row for row in self.items if row["id"] in ids]
+        prompts = [row for row in self.prompts if row["id"] in ids]
+        expected = replace(self.result, expected=len(ids))
+        return replace(self, result=expected, items=items, prompts=prompts, whole=self.whole or self)
 
     def rows(self, metric: str) -> Sequence[Mapping[str, str]]:
         """The rows that have a metric: one per prompt if prompts.csv has it, else one per sample."""

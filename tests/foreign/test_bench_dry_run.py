@@ -12,7 +12,7 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.media.generate import Generation, generate
-from pdmd.benchmark.request import FIRST_ROUND, Request
+from pdmd.benchmark.request import Request
 from pdmd.benchmark.suites import load_prompts
 from pdmd.memory.machine import read_gpus
 from pdmd.memory.sizes import find_size
@@ -124,7 +124,7 @@ def test_wan_is_priced_by_the_trainers_estimate_without_a_gpu_or_a_download(dry_
     gpus, utilisation = read_gpus()
     (h100,) = [gpu for gpu in gpus if gpu.name == "H100"]
     hours = 100 * find_size(WAN).forward_flops() / (h100.bfloat16 * 1e12 * utilisation) / 3600
-    for section, samples in ("first round", FIRST_ROUND), ("all", 220):
+    for section, samples in ("first round", 16), ("all", 220):
         nfe, count, _, _, dollars = table_of(printed, section)[Path(WAN).name]
         assert (nfe, int(count)) == ("100", samples)
         assert float(dollars) == pytest.approx(samples * hours * h100.price, abs=0.01)

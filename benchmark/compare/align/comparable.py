@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
+from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 from pdmd.errors import UserError
@@ -19,8 +20,9 @@ from ...media.matching.file_names import compact, words
 from ...media.matching.pairing import joint_table, paired_before
 from ...metrics.table import DIS, FLOW, SHARPNESS
 from ...results.judging import is_custom
-from ...results.result import Metric, Result, media_folder
+from ...results.result import HOW_TO_COMPLETE, SCHEMA_VERSION, Metric, Result, media_folder
 from ...results.saved import SavedResult, check_has_samples
+from ...rounds import PLANNED
 from ..pair.checks import check_pairs, formats_of
 from .aligned_results import AlignedResults
 from .libraries import VERSION_KEYS, of_estimators
@@ -49,7 +51,7 @@ class Agreement(NamedTuple):
     what: str
     in_base: Any
     in_student: Any
-    topic: Literal["", "format", "seeds", "flow"] = ""
+    topic: Literal["", "format", "seeds", "prompts", "flow"] = ""
 
 
 Agreements = Iterator[Agreement]
@@ -85,10 +87,41 @@ def check_comparable(
             if agreement.in_base != agreement.in_student:
                 raise UserError(_difference(agreement, base, student))
 
-    check(_settings(base, student, same_noise), _prompt_texts(base, student), _sample_formats(base, student, by_prompt))
+    check(_settings(base, student, same_noise))
+    results = _in_round_of_student(results)
+    base = results.base
+    check(_prompt_texts(base, student), _sample_formats(base, student, by_prompt))
     check_pairs(results.pairs, (base.path, student.path), formats, same_noise)
     check(_metrics(base, student), _estimators(base, student))  # last, since another size gives another estimator too
     return results
+
+
+def check_planned(base: SavedResult, generation: Mapping[str, Any], folder: Path) -> None:
+    """Raises UserError if the samples that this content of generation.json describes could not be compared with a
+    stored base. Their result would go into `folder`."""
+    check_has_samples(base)
+    if base.result.stopped_early:
+        raise UserError(_lacks_prompts(base))
+    suite, name, prompts = generation["suite"]["name"], generation["model"]["name"], generation["prompts"]["n"]
+    planned = SavedResult(folder, Result(SCHEMA_VERSION, suite, name, generation, {}, prompts, (), (), {}), (), ())
+    for agreement in _settings(base, planned, same_noise=True):
+        if agreement.in_base != agreement.in_student:
+            raise UserError(_difference(agreement, base, planned))
+
+
+def _in_round_of_student(results: AlignedResults) -> AlignedResults:
+    """If the student has stopped early, the base keeps only the student's prompts. Raises UserError if the base has
+    stopped before the student."""
+    base, student = results.base, results.student
+    if base.result.stopped_early and not student.by_prompt.keys() <= base.by_prompt.keys():
+        raise UserError(_lacks_prompts(base))
+    if not student.result.stopped_early:
+        return results
+    return replace(results, base=base.with_prompts(student.by_prompt.keys()))
+
+
+def _lacks_prompts(base: SavedResult) -> str:
+    return f"not comparable: the base {base.path} stopped after {base.result.round}; {HOW_TO_COMPLETE}"
 
 
 def _without_namesake(saved: SavedResult, other: SavedResult) -> SavedResult:
@@ -109,6 +142,8 @@ def _difference(agreement: Agreement, base: SavedResult, student: SavedResult) -
         message += f"; {how_to_match(*(min(_averaged_formats(side), key=str) for side in (base, student)))}"
     if topic == "seeds":
         message += "; benchmark both models with the same --seeds"
+    if topic == "prompts":
+        message += "; use the same --limit for both, or let pdmd bench --until-decided save samples instead"
     if topic == "flow":
         flow = base.result.provenance.get("flow", {}).get("name")
         if flow in VERSIONS:
@@ -145,7 +180,12 @@ def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agre
             continue
         if key == "fps" and (has_images or nearly(before, after)):  # tools that convert clips round it
             continue
-        yield Agreement(what, before, after, "seeds" if key == "seeds" else "")
+        if key == "n":
+            before = base.result.generation[part].get(PLANNED, before)
+            after = student.result.generation[part].get(PLANNED, after)
+            yield Agreement(what, before, after, "prompts")
+        else:
+            yield Agreement(what, before, after, "seeds" if key == "seeds" else "")
 
 
 def _has_only_images(saved: SavedResult) -> bool:

@@ -47,8 +47,12 @@ def align(baseline: Path, new: Path, same_noise: bool = True) -> Aligned:
     Raises UserError if a result is incomplete, or if the two cannot be compared.
     """
     base, student = read_saved(baseline), read_saved(new)
-    aligned = align_saved(base, student, same_noise)
-    first = first_of(baseline)
+    return with_first_baseline(align_saved(base, student, same_noise), student, same_noise)
+
+
+def with_first_baseline(aligned: Aligned, student: SavedResult, same_noise: bool) -> Aligned:
+    """Also line up the student with the first baseline, if the base keeps one."""
+    first = first_of(aligned.results.base.path)
     if first is None:
         return aligned
     try:
@@ -129,6 +133,8 @@ def _pairing(results: AlignedResults) -> Iterator[str]:
     """Notes on the samples that have no proper partner, one line each."""
     base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
     suite = results.base.result.generation.get("prompts", {}).get("n") or 0
+    if results.student.result.stopped_early:
+        suite = results.student.result.expected
     both = len(base & student)
     if not _has_no_prompts(results) and both < max(len(base), len(student), suite):
         yield f"prompts on both sides: {both} (base: {len(base)}, student: {len(student)}, suite: {suite or 'unknown'})"

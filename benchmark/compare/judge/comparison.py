@@ -12,6 +12,7 @@ from ...checks import FAILED, UNDECIDED, CheckedResult
 from ...metrics.sets.jackknife import Estimate
 from ...paired_tests import MAX_GAIN, Ratio
 from ...report.overview import Kept
+from ...rounds import Round
 from ...speed import Speedup
 from ...stats import Interval, PValue
 from ..align.aligned_results import AlignedResults
@@ -169,6 +170,16 @@ class Comparison(CheckedResult):
     def faults(self) -> tuple[ArtefactCount, ...]:
         """The counts of artefacts and of other faults against the base. A count that the gates allow has passed."""
         return tuple(replace(count, status=check.status) for check, count in self.with_evidence(ArtefactCount))
+
+    @property
+    def round(self) -> Round | None:
+        """The round after which the student is judged, if it was sampled with --until-decided."""
+        return self.results.student.result.round
+
+    @property
+    def is_unfinished(self) -> bool:
+        """Whether the student needs another round."""
+        return self.verdict == UNDECIDED and self.results.student.result.stopped_early
 
     @property
     def has_prompts(self) -> bool:

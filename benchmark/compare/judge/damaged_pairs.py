@@ -157,8 +157,8 @@ class _Pairs:
         ((cause, times),) = Counter(failed[0].words for failed in damage if failed).most_common(1)
         cause = cause if 2 * times > np.count_nonzero(excess) else f"{cause}, among other faults"
         is_gross = excess > GROSS_TOLERANCE
-        status = decide_majority(is_gross)
-        if status != FAILED and decide_majority(excess > 0) != PASSED:
+        status = decide_majority(is_gross, self.gates)
+        if status != FAILED and decide_majority(excess > 0, self.gates) != PASSED:
             status = UNDECIDED
         notable = status != PASSED or is_gross.mean() >= 1 / 4
         count = count_of(name, f"{FAULTS[name].says} ({cause})", excess, self.results, status, notable)

@@ -81,7 +81,7 @@ def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Chec
     if np.count_nonzero(decay.excess) < max(2, MIN_LEAD * base_count):
         return None
     cannot_decay = _is_ruined(student) & ~_is_ruined(base)  # such clips must not excuse the others
-    status = decide_majority((decay.excess > 0) | cannot_decay)
+    status = decide_majority((decay.excess > 0) | cannot_decay, gates)
     is_gross = decay.excess > GROSS
     is_frequent = is_gross.sum() >= HEADLINE_PROMPTS and is_gross.mean() >= HEADLINE_RISE
     if status == PASSED and (not is_frequent or (base_excess > GROSS).any()):

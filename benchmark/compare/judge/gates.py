@@ -15,6 +15,15 @@
 One row is enough to fail, so the rows share the rate of false alarms, 1 - level, in the lower ends of their intervals
 (Bonferroni). All rows have to pass, so each upper end has the full rate (intersection-union). Neither end falls if a
 prompt gets worse (stats.subset_interval), so more damage never improves a verdict.
+
+In a benchmark of several rounds, each round gets a share of both error rates (rounds.py). An early round's verdict ends
+the run, so there a rule that has no error rate either gets one or stays undecided:
+
+7. A non-inferior gate fails only if the loss is shown, and the gate on speed does not fail.
+8. An undecided secondary gate counts if its loss seems to be over half of its margin.
+9. A count fails only if it is proven to exceed what is allowed. A count that has risen passes only if it is proven to
+   stay below twice that, and never if the student has a ruined sample that the base lacks.
+10. Whether most samples have damage against a reference must be proven either way.
 """
 
 from __future__ import annotations
@@ -30,7 +39,7 @@ from ...checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, WORST_FIRST, Chec
 from ...metrics.table import SHARPNESS, gate_spec, spec
 from ...paired_tests import MIN_PROMPTS, Difference, PairedCounts, PairedValues, RatioOfMeans
 from ...speed import SPEED, STALLED, Speedup
-from ...stats import ROUNDING, Interval
+from ...stats import ROUNDING, Interval, at_most, sign_test
 from ..gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
 from .sensitivity import POWER, Sensitivity
 
@@ -157,19 +166,20 @@ def decide(gates: Gates, paired: Mapping[str, PairedValues], absent: Mapping[str
         elif gate.metric not in paired:
             outcome = Outcome(gate.metric, gate.margin, gate.require, NOT_MEASURED, "not both results have it")
         else:
-            outcome = _judge_gate(gate, paired[gate.metric], tails)
-            if has_primary and _is_secondary_without_loss(outcome, paired[gate.metric]):
+            outcome = _judge_gate(gate, paired[gate.metric], tails, gates.is_early)
+            may_be_skipped = has_primary and not (gates.is_early and may_fail_later(outcome))
+            if may_be_skipped and _is_secondary_without_loss(outcome, paired[gate.metric]):
                 outcome = replace(outcome, counts=False, needed=None)
         outcomes.append(outcome)
     return tuple(outcomes)
 
 
-def _judge_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float]) -> Outcome:
+def _judge_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float], is_early: bool) -> Outcome:
     rows = [replace(row, status=status_of(row.interval, gate.margin)) for row in rows_of(paired, tails)]
     rows.sort(key=lambda row: (WORST_FIRST.index(row.status), -row.loss))
     row = rows[0]
     status, reason = row.status, REASONS[row.status] if row.interval else f"fewer than {MIN_PROMPTS} prompts"
-    if gate.require == NON_INFERIOR and status == UNDECIDED:
+    if gate.require == NON_INFERIOR and status == UNDECIDED and not is_early:
         status, reason = FAILED, "the loss is not shown to be below the margin" if row.interval else reason
     outcome = Outcome(gate.metric, gate.margin, gate.require, status, reason, rows=tuple(rows))
     if row.interval is None:
@@ -189,6 +199,11 @@ def _judge_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float]) ->
     )
 
 
+def may_fail_later(outcome: Outcome) -> bool:
+    """Whether a gate that an early round leaves undecided has a real chance to fail with more prompts."""
+    return outcome.require == NON_INFERIOR or any(row.loss > outcome.margin / 2 for row in outcome.rows)
+
+
 def _is_secondary_without_loss(outcome: Outcome, paired: PairedValues) -> bool:
     """Whether an undecided gate is secondary, and its interval does not even show a loss. A base that was compared with
     itself is perfect, so a loss against it shows nothing either."""
@@ -199,16 +214,15 @@ def _is_secondary_without_loss(outcome: Outcome, paired: PairedValues) -> bool:
 
 def decide_artefacts(gates: Gates, counts: Mapping[str, PairedCounts]) -> dict[str, str]:
     """The status of each artefact's count, before the gates' `allow` applies."""
-    alpha = gates.share * (1 - gates.level)
     judged = [name for name in counts if not gates.allows(name)]
     ruins = [name for name in judged if name in RUINS and not counts[name].better]  # else they come and go by chance
     if ruins:
         ruined = PairedCounts.together([counts[name] for name in ruins])
         counts = {name: paired.without_falls_in(ruined) for name, paired in counts.items()}
-    statuses = {name: _status_of_count([name], paired, counts, alpha) for name, paired in counts.items()}
+    statuses = {name: _status_of_count([name], paired, counts, gates) for name, paired in counts.items()}
     for names in *_groups(judged), *_groups_with_ruins(judged, ruins, counts):
         together = PairedCounts.together([counts[name] for name in names])
-        status = _status_of_count(names, together, counts, alpha)
+        status = _status_of_count(names, together, counts, gates)
         if WORST_FIRST.index(status) < WORST_FIRST.index(worst(statuses[name] for name in judged)):
             statuses |= dict.fromkeys(_main_artefacts(names, together, counts), status)
     return statuses
@@ -234,15 +248,15 @@ def _groups_with_ruins(names: Sequence[str], ruins: list[str], counts: Mapping[s
 
 
 def _status_of_count(
-    names: Sequence[str], paired: PairedCounts, counts: Mapping[str, PairedCounts], alpha: float
+    names: Sequence[str], paired: PairedCounts, counts: Mapping[str, PairedCounts], gates: Gates
 ) -> str:
     """The status of the count of one artefact, or of several together.
 
     It is proven if nearly all samples have it, or if a sign test over prompts shows that it has risen. The tests share
-    `alpha` (Bonferroni), but only with the artefacts of their kind that come and go by chance. So a further artefact of
-    the student never makes another test stricter.
+    the false-alarm rate (Bonferroni), but only with the artefacts of their kind that come and go by chance. So a
+    further artefact of the student never makes another test stricter.
     """
-    detector_of = detectors()
+    detector_of, alpha = detectors(), gates.share * (1 - gates.level)
     is_obvious, is_paired = paired.rise > OBVIOUS_RISE, any(detector_of[name].paired for name in names)
     if not is_obvious:
         of_its_kind = [other for other in counts if other not in names and detector_of[other].paired == is_paired]
@@ -250,10 +264,25 @@ def _status_of_count(
         alpha *= (PAIRED_ALPHA_SHARE if is_paired else 1 - PAIRED_ALPHA_SHARE) / (1 + by_chance)
     is_proven = paired.p <= alpha or of_nearly_all(paired.base, paired.student)
     is_unambiguous = is_obvious and all(detector_of[name].unambiguous for name in names)
-    exceeds_allowance = paired.rise > max(ALLOWED_RISE, ALLOWED_GROWTH * paired.base.mean()) - ROUNDING
-    if exceeds_allowance and (is_proven or is_unambiguous):
-        return FAILED
-    return UNDECIDED if is_obvious else PASSED
+    allowance = max(ALLOWED_RISE, ALLOWED_GROWTH * paired.base.mean())
+    if paired.rise > allowance - ROUNDING and (is_proven or is_unambiguous):
+        status = FAILED
+    else:
+        status = UNDECIDED if is_obvious else PASSED
+    if gates.is_early and not _is_final(status, names, paired, allowance, gates):
+        return UNDECIDED
+    return status
+
+
+def _is_final(status: str, names: Sequence[str], paired: PairedCounts, allowance: float, gates: Gates) -> bool:
+    """Whether an early round is sure enough of a count's status, by binomial tests of the student's share."""
+    count, n, in_base = int(paired.student.sum()), len(paired.student), float(paired.base.mean())
+    alpha = 1 - gates.level
+    if status == FAILED:
+        return at_most(n - count, n, 1 - (in_base + allowance)) <= gates.share * alpha
+    if paired.worse and set(names) <= set(RUINS):
+        return False
+    return paired.rise <= 0 or at_most(count, n, in_base + 2 * allowance) <= alpha
 
 
 def _main_artefacts(names: Sequence[str], together: PairedCounts, counts: Mapping[str, PairedCounts]) -> list[str]:
@@ -266,8 +295,11 @@ def _main_artefacts(names: Sequence[str], together: PairedCounts, counts: Mappin
     return main
 
 
-def decide_majority(is_damaged: np.ndarray) -> str:
+def decide_majority(is_damaged: np.ndarray, gates: Gates) -> str:
     """The status of damage against a reference, from which of the student's samples have it, bool (n,)."""
+    damaged, sound = int(is_damaged.sum()), int((~is_damaged).sum())
+    if gates.is_early and sign_test(max(damaged, sound), min(damaged, sound)) > gates.share * (1 - gates.level):
+        return UNDECIDED
     if is_damaged.mean() <= 0.5:
         return PASSED
     return FAILED if len(is_damaged) >= MIN_SAMPLES else UNDECIDED
@@ -298,7 +330,7 @@ def decide_speed(gates: Gates, speedup: Speedup | None) -> tuple[Outcome, ...]:
     elif speedup.denoising is None:
         status, reason = FAILED, f"cannot be judged: {speedup.problem}"
     else:
-        if_slower = UNDECIDED if speedup.doubt == STALLED else FAILED
+        if_slower = UNDECIDED if speedup.doubt == STALLED or gates.is_early else FAILED
         status = PASSED if speedup.denoising >= gates.min_speedup else if_slower
         reason = f"{speedup}, where {gates.min_speedup:g} times as fast is required"
     return (Outcome(SPEED, gates.min_speedup, "min_speedup", status, reason),)

@@ -12,6 +12,7 @@ from ...metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRI
 from ...results.judging import is_custom, judging_of
 from ...results.result import MEND_NETWORK
 from ...results.saved import SavedResult
+from ...rounds import MIN_PROMPTS_TO_PASS, Round
 from ...speed import speedup
 from ..align.aligned_results import AlignedResults
 from ..align.paired_values import can_compare
@@ -25,27 +26,43 @@ from .coverage import coverage_of
 from .damaged_pairs import judge_pairs, with_repeats_marked
 from .decaying_clips import check_artefacts
 from .distance import distance_to_base
-from .gates import Outcome, decide, decide_speed
+from .gates import Outcome, decide, decide_speed, may_fail_later
 from .inflated_values import without_merit
 from .missing_samples import check_missing
+
+TOO_EARLY = Check("prompts", UNDECIDED, f"no model passes before {MIN_PROMPTS_TO_PASS} prompts")
 
 
 def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None = None) -> Comparison:
     """Judge the student by the `gates`, or by the suite's default gates, and count the `ballots` of human voters.
 
     If a first baseline is kept, the student is judged against it too, and each of the two comparisons gets half of the
-    false-alarm rate. Raises UserError if the gates do not fit the results, or if no vote is about their clips.
+    false-alarm rate. A student that was sampled in rounds is judged by the rule of its last round.
+
+    Raises UserError if the gates do not fit the results, or if no vote is about their clips.
     """
     gates = gates or _default_gates(aligned.results)
+    level, round = gates.level, aligned.results.student.result.round
+    if round:
+        gates = for_round(gates, round)
     if aligned.first is None:
         comparison = _judged(aligned, gates)
     else:
         halved = replace(gates, share=0.5)
         comparison = _with_first(_judged(aligned, halved), aligned.first, halved)
+    if round:
+        comparison = replace(comparison, level=level)  # that of all rounds together
+    if round and comparison.passed and not round.may_pass:
+        comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
     if ballots:
         people, left_out = count_votes(ballots, aligned.results)
         comparison = replace(comparison, people=people, notes=(*comparison.notes, *left_out))
     return comparison
+
+
+def for_round(gates: Gates, round: Round) -> Gates:
+    """The gates with a round's share of the error rates."""
+    return replace(gates, level=1 - round.error_share * (1 - gates.level), is_early=round.is_early)
 
 
 def _default_gates(results: AlignedResults) -> Gates:
@@ -113,18 +130,22 @@ def _with_first(comparison: Comparison, first: Aligned | str, gates: Gates) -> C
             first = str(error)
         else:
             without_prompts = tuple(replace(change, prompts=()) for change in since_first.changes)
-            checks = *comparison.checks, *_checks_since_first(since_first)
+            is_unchanged = comparison.same_files  # the baseline has stood against the first one with all prompts
+            checks = *comparison.checks, *_checks_since_first(since_first, gates.is_early and not is_unchanged)
             return replace(comparison, checks=checks, first=replace(since_first, changes=without_prompts))
     notes = *comparison.notes, f"the first baseline is left out: {first}"
     return replace(comparison, notes=notes, caveats=(*comparison.caveats, WITHOUT_FIRST_BASELINE))
 
 
-def _checks_since_first(first: Comparison) -> list[Check]:
-    """Against the first baseline, only failures count, and undecided gates whose loss is significant."""
+def _checks_since_first(first: Comparison, is_early: bool) -> list[Check]:
+    """Against the first baseline, only failures count, and undecided gates whose loss is significant. In an early
+    round, so does whatever may still fail."""
     checks = []
     for check in first.checks:
         is_undecided_loss = check.status == UNDECIDED and check.fault is None and check.name in first.lost
-        decides = check.decides and (check.status == FAILED or is_undecided_loss)
+        may_fail = not isinstance(check.evidence, Outcome) or may_fail_later(check.evidence)
+        is_open = is_early and check.status == UNDECIDED and may_fail
+        decides = check.decides and (check.status == FAILED or is_undecided_loss or is_open)
         checks.append(replace(check, decides=decides, since_first=True))
     return checks
 

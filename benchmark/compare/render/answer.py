@@ -29,7 +29,7 @@ VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
 
 def verdict_sentence(label: str, comparison: Comparison) -> str:
     """Such as "student FAILED: it keeps only 48 % of the motion (39 to 58); it is 19 times as fast."."""
-    verdict = f"{label} {VERDICT_VERBS[comparison.verdict]}"
+    verdict = f"{label} {VERDICT_VERBS[comparison.verdict]}{words.after_round(comparison)}"
     if comparison.caveats:
         verdict += f", {'but' if comparison.passed else 'and'} {with_and(comparison.caveats)}"
     keeps, other_gates = _losses(comparison)

@@ -93,6 +93,7 @@ class ComparisonReporter(Reporter[Comparison]):
             "titles": {name: title(name) for name in (*comparison.scales, *comparison.statuses)},
             "answer": gained_and_kept(comparison),
             **_plain(comparison),
+            **({"round": _plain(comparison.round)} if comparison.round else {}),
         }
 
     def exhibits(self) -> dict[str, Any]:
@@ -155,6 +156,8 @@ def _cases(comparison: Comparison) -> list[Check]:
         if check.would_fail:
             details = "it would fail, but the gates switch it off"
         text = text if check.status == FAILED else f"{text}: {check.status}"
+        if comparison.round:
+            text += f" (after {comparison.round})"
         cases.append(replace(check, text=text, details=details))
     return cases
 

@@ -26,6 +26,8 @@ MAX_MARGIN = 0.5
 
 def next_step(comparison: Comparison) -> str:
     """One line that says what to do about the first failure, or about an undecided verdict. Empty if it passed."""
+    if comparison.is_unfinished:
+        return "continue its benchmark with --until-decided, against this base and with these gates"
     if comparison.verdict == UNDECIDED:
         return advice_on_counts(comparison) or _how_to_convert(comparison) or "; or ".join(_ways_to_decide(comparison))
     if comparison.verdict != FAILED:

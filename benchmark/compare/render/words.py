@@ -11,6 +11,7 @@ from ...checks import FAILED, NOT_MEASURED, PASSED, Check
 from ...features.weights import SOURCES, can_run, fetch_command
 from ...metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, compares_seeds, spec, title
 from ...paired_tests import Ratio, Share
+from ...report.answer import EARLY_STOP
 from ...report.overview import DISTANCE, DISTANCE_LEGEND, distance_text
 from ...speed import SPEED
 from ..judge.artefact_counts import ArtefactCount
@@ -46,22 +47,28 @@ def headline(comparison: Comparison) -> str:
 def verdict_words(comparison: Comparison) -> str:
     """The verdict with its reason, such as "FAILED: 5 of 10 clips stand still"."""
     verdict, artefacts = comparison.verdict, " and ".join(headline_artefacts(comparison))
-    outcome = verdict
+    after = after_round(comparison)
+    outcome = verdict + after
     if verdict == FAILED:
         counts = {count.name for count in comparison.faults}
         metrics = [with_gate(name) for name in comparison.failed if name not in counts]
-        outcome, artefacts = f"FAILED: {', '.join(filter(None, [artefacts, *metrics]))}", ""
+        outcome, artefacts = f"FAILED{after}: {', '.join(filter(None, [artefacts, *metrics]))}", ""
     elif comparison.undecided:
         names = dict.fromkeys(title(gate.metric.removesuffix(DIS)) for gate in comparison.undecided)
-        outcome = f"undecided on {with_and(list(names))}"
+        outcome = f"undecided{after} on {with_and(list(names))}"
     remarks = "; ".join(
         filter(None, [artefacts, switched_off(comparison), tone_words(comparison), *comparison.caveats])
     )
     if comparison.results.is_unchanged:
         return "; ".join(filter(None, [outcome, UNCHANGED, remarks]))
     if remarks:
-        outcome += f", but {remarks}" if outcome == PASSED else f"; {remarks}"
+        outcome += f", but {remarks}" if verdict == PASSED else f"; {remarks}"
     return f"{outcome}; {SAME_FILES}" if comparison.same_files else outcome
+
+
+def after_round(comparison: Comparison) -> str:
+    """Words such as " after 32 of 220 prompts" to follow a verdict; empty unless the student was sampled in rounds."""
+    return f" after {comparison.round}" if comparison.round else ""
 
 
 def switched_off(comparison: Comparison) -> str:
@@ -267,7 +274,8 @@ def notes(comparison: Comparison) -> list[str]:
     blind = [f"{title(o.metric)} {unchanged_words(o)}" for o in comparison.outcomes if o.blind]
     what = "prompts" if comparison.has_prompts else "samples"
     too_few_prompts = [f"too few {what}: {', '.join(blind)}"] if blind else []
-    return [*too_few_prompts, *(note for note in comparison.notes if note not in comparison.background)]
+    stopped = [EARLY_STOP] if comparison.round and comparison.round.is_early else []
+    return [*too_few_prompts, *stopped, *(note for note in comparison.notes if note not in comparison.background)]
 
 
 def unchanged_words(outcome: Outcome) -> str:

@@ -1,0 +1,101 @@
+"""The options --base, --gates and --until-decided of `pdmd bench`: what the models are judged against, and whether
+that can work. All of it is checked before the first sample."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+
+from pdmd.errors import UserError, suggest
+
+from ..compare.align.comparable import check_planned
+from ..compare.gate_files import check_suite, default_gates, needed, read_gates
+from ..compare.pair.sides import flow_of
+from ..media.generate import Generation
+from ..request import Request, suite_in
+from ..results.saved import SavedResult, is_result, locate, read_saved
+from ..suites import load_prompts
+
+
+def with_base(request: Request, model_names: Mapping[Path, str]) -> Request:
+    """The request with its base resolved. `model_names` has each model's name in the table, by what --model calls it.
+
+    Raises UserError if there is no such base, or if the base or the gates do not fit the run.
+    """
+    if request.base is not None:
+        request = _with_named_base(request, request.base, model_names)
+    elif request.until_decided:
+        request = replace(request, base=_default_base(request))
+    if request.until_decided:
+        _check_has_students(request)
+    if request.base_file and request.base not in request.names and (request.stored_base or request.until_decided):
+        request = _fitted_to(read_saved(request.base_file), request)
+    if request.gates:
+        request = _with_gated_metrics(request, request.gates)
+    elif request.until_decided:
+        default_gates(request.suite.name)  # refuses a suite without any
+    return request
+
+
+def _with_named_base(request: Request, base: str, model_names: Mapping[Path, str]) -> Request:
+    """--base is a folder in `out`, a model or a folder as --model or --media names it, or a result anywhere else."""
+    if base in request.names:
+        return request
+    names = {**model_names, **dict(zip(request.media, request.media_names, strict=True))}
+    if (name := names.get(Path(base))) in request.names:
+        return replace(request, base=name)
+    if suite_in(request.out / base) == request.suite.name:
+        return request
+    if not is_result(Path(base)):
+        raise UserError(
+            f"--base {base}: name a model or a folder of this run, or a stored result; {suggest(base, request.names)}"
+        )
+    file = locate(Path(base))
+    for name in request.names:
+        if (request.out / name).resolve() == file.parent.resolve():
+            return replace(request, base=name)
+    return replace(request, base=None, stored_base=file)
+
+
+def _default_base(request: Request) -> str:
+    """The first row of the table, unless that is a student and a teacher follows it."""
+    if (request.media_first and request.media) or not request.models:
+        return request.media_names[0]
+    first = request.models[0]
+    if first.identity.get("kind") == "student":
+        for model in request.models:
+            if model.identity.get("kind") == "teacher" and not model.identity.get("untrained"):
+                return model.name
+    return first.name
+
+
+def _check_has_students(request: Request) -> None:
+    if all(model.name == request.base for model in request.models):
+        raise UserError(
+            f"--until-decided needs a model to judge against the base {request.base}; add --base BASELINE, "
+            "--with-teacher or a second --model"
+        )
+    if len({model.domain for model in request.models}) > 1 and not request.prompts:
+        raise UserError("--until-decided needs the same prompts for all models, but theirs differ; add --prompts FILE")
+
+
+def _fitted_to(stored: SavedResult, request: Request) -> Request:
+    """The request with the stored base's estimator of flow. Raises UserError if a model's result could not be compared
+    with that base."""
+    for model in request.models:
+        prompts = load_prompts(request.suite, model.domain, request.prompts, request.limit)
+        record = Generation(request.suite, prompts, model, request.batch_size, request.codec).record()
+        check_planned(stored, record, request.out / model.name)
+    if request.flow or request.dynamic_degree == "vbench":
+        return request
+    return replace(request, flow=flow_of(stored))
+
+
+def _with_gated_metrics(request: Request, file: Path) -> Request:
+    """The request with the metrics that the user's gates need, so that a run without one of them does not start."""
+    if len(request.names) < 2 and request.base_file is None:
+        raise UserError(f"--gates {file} needs a base; add --base BASELINE, --with-teacher or a second --model")
+    gates = read_gates(file)
+    check_suite(gates, request.suite.name)
+    return replace(request, needed=[*request.needed, *needed(gates)])
