@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import math
+import random
+from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import chain, zip_longest
 
 from .suites import PromptSet, Suite
 
@@ -15,7 +18,6 @@ EARLY_SHARE = 0.1
 MIN_PROMPTS_TO_PASS = 32
 #: In the record of a result's prompts: how many prompts its rounds lead up to. Other results lack this key.
 PLANNED = "planned"
-GOLDEN_RATIO = (1 + math.sqrt(5)) / 2
 
 
 @dataclass(frozen=True)
@@ -57,6 +59,20 @@ def ids_in(round: Round, prompts: PromptSet, suite: Suite, batch_size: int) -> f
     ordered = list(prompts.prompts)
     if not prompts.is_shipped:
         slice_size = batch_size // math.gcd(batch_size, suite.seed_stride or len(suite.seeds))
-        # Multiples of the golden ratio spread evenly, and do not fall into step with topics that alternate.
-        ordered.sort(key=lambda prompt: (prompt.number // slice_size * GOLDEN_RATIO) % 1)
+        starts = _spread(range(0, len(ordered), slice_size), random.Random(0))
+        ordered = []
+        for start in starts:
+            ordered += prompts.prompts[start : start + slice_size]
     return frozenset(prompt.id for prompt in ordered[: round.prompts])
+
+
+def _spread(places: Sequence[int], rng: random.Random) -> list[int]:
+    """An order whose first two places come from both halves, whose first four come from all quarters, and so on. Which
+    half leads is random, so that the order cannot fall into step with topics that alternate."""
+    if len(places) < 2:
+        return list(places)
+    middle = len(places) // 2
+    halves = [_spread(places[:middle], rng), _spread(places[middle:], rng)]
+    if rng.random() < 0.5:
+        halves.reverse()
+    return [place for place in chain(*zip_longest(*halves)) if place is not None]

@@ -91,7 +91,7 @@ def toy_rows(results: Path) -> Iterator[list[object]]:
             sides = read_saved(results / world), read_saved(results / row["model"])
             by_truth[row["truth"]].append(verdicts(partial(toy_verdict, *sides)))
     for truth, runs in by_truth.items():
-        yield [truth, len(runs), *cells(runs, lambda count: str(count))]
+        yield [truth, len(runs), *cells(runs, str)]
 
 
 def artefacts_of(base: Path, student: Path) -> Artefacts:
@@ -152,11 +152,13 @@ def cases(gates: Gates, by_chance: Artefacts, runs: int) -> list[Case]:
     student, cache, few = spreads["mogan-wan/mogan"], spreads["easycache/easycache"], max(1, runs // 4)
     return [
         Case("student: no loss", student, by_chance, few),
-        Case("student: every loss at its margin", student, by_chance, runs, margins, {"flicker": ALLOWED_RISE}),
+        Case("student: every loss at its margin", student, by_chance, runs, margins),
         Case("student: 69 % less flow", student, by_chance, few, {FLOW: 0.69}),
         Case("cache: no loss", cache, {}, few),
         Case("cache: flow at its margin", cache, {}, runs, {FLOW: margins[FLOW]}),
         Case("cache: one clip in nine is blank", cache, {}, few, added={BLANK: 1 / 9}),
+        Case("cache: one clip in nine flickers", cache, {}, few, added={"flicker": 1 / 9}),
+        Case("cache: as many flicker as are allowed", cache, {}, few, added={"flicker": ALLOWED_RISE}),
     ]
 
 

@@ -266,23 +266,26 @@ def _status_of_count(
     is_unambiguous = is_obvious and all(detector_of[name].unambiguous for name in names)
     allowance = max(ALLOWED_RISE, ALLOWED_GROWTH * paired.base.mean())
     if paired.rise > allowance - ROUNDING and (is_proven or is_unambiguous):
-        status = FAILED
-    else:
-        status = UNDECIDED if is_obvious else PASSED
-    if gates.is_early and not _is_final(status, names, paired, allowance, gates):
+        return UNDECIDED if gates.is_early and _p_of_allowed_rise(paired) > alpha else FAILED
+    if is_obvious or (gates.is_early and _may_rise_too_far(names, paired, allowance, 1 - gates.level)):
         return UNDECIDED
-    return status
+    return PASSED
 
 
-def _is_final(status: str, names: Sequence[str], paired: PairedCounts, allowance: float, gates: Gates) -> bool:
-    """Whether an early round is sure enough of a count's status, by binomial tests of the student's share."""
-    count, n, in_base = int(paired.student.sum()), len(paired.student), float(paired.base.mean())
-    alpha = 1 - gates.level
-    if status == FAILED:
-        return at_most(n - count, n, 1 - (in_base + allowance)) <= gates.share * alpha
+def _p_of_allowed_rise(paired: PairedCounts) -> float:
+    """The p-value of "the count has risen by no more than is allowed". Binomial tests must reject both allowances."""
+    base, student, n = int(paired.base.sum()), int(paired.student.sum()), len(paired.student)
+    of_rise = at_most(n - student, n, 1 - paired.base.mean() - ALLOWED_RISE)
+    of_growth = at_most(base, base + student, len(paired.base) / (len(paired.base) + (1 + ALLOWED_GROWTH) * n))
+    return max(of_rise, of_growth)
+
+
+def _may_rise_too_far(names: Sequence[str], paired: PairedCounts, allowance: float, alpha: float) -> bool:
+    """Whether a count that passes an early round has a real chance to fail with more prompts."""
     if paired.worse and set(names) <= set(RUINS):
-        return False
-    return paired.rise <= 0 or at_most(count, n, in_base + 2 * allowance) <= alpha
+        return True
+    too_frequent = paired.base.mean() + 2 * allowance
+    return paired.rise > 0 and at_most(int(paired.student.sum()), len(paired.student), too_frequent) > alpha
 
 
 def _main_artefacts(names: Sequence[str], together: PairedCounts, counts: Mapping[str, PairedCounts]) -> list[str]:
