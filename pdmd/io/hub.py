@@ -20,7 +20,7 @@ from typing import Any
 from pdmd.errors import UserError, causes, first_line
 from pdmd.io.checksums import SUMS, listed_in
 from pdmd.io.files import parse_json, write_text
-from pdmd.libraries.differences import has_answer, reason_phrase
+from pdmd.libraries.differences import has_answer, server_message
 
 WORD = r"[A-Za-z0-9][\w.-]*"
 #: owner/name, or owner/name@revision with a branch, a tag or a commit.
@@ -247,7 +247,7 @@ def _reason(repository: str, error: Exception) -> tuple[str, int | None]:
     if isinstance(answer, errors.RevisionNotFoundError):
         return "the hub has no such branch, tag or commit", NOT_FOUND
     if answer is not None:
-        status, said = answer.response.status_code, answer.server_message or reason_phrase(answer.response)
+        status, said = answer.response.status_code, server_message(answer)
         advice = "; try again later" if status in (408, 429) or status >= 500 else ""
         return f"the hub answered {status} ({said[:200]}){advice}", status
     if isinstance(error, errors.HFValidationError):

@@ -11,9 +11,11 @@ from typing import TYPE_CHECKING, Any
 from pdmd.libraries.installed import is_before
 
 if TYPE_CHECKING:
+    import torch
     from av.container import InputContainer, OutputContainer
     from av.video.frame import VideoFrame
     from av.video.stream import VideoStream
+    from torch import nn
 
 # diffusers and transformers
 
@@ -61,6 +63,17 @@ def todays_tokenizer_name() -> Iterator[None]:
         del transformers.TokenizersBackend
 
 
+def widen_float8(encoder: nn.Module, dtype: torch.dtype) -> None:
+    """Convert the weights that are stored in eight bits, unless a quantiser uses them, as transformers 5 does."""
+    import torch
+
+    if getattr(encoder.config, "quantization_config", None):
+        return
+    for p in encoder.parameters():
+        if p.dtype == torch.float8_e4m3fn:
+            p.data = p.data.to(dtype)
+
+
 @contextmanager
 def autocast_without_weights() -> Iterator[None]:
     """In this block, an encoder of transformers 4 can run on the meta device. Its rotary embedding turns autocast off
@@ -84,15 +97,14 @@ def autocast_without_weights() -> Iterator[None]:
 
 
 def has_answer(error: BaseException) -> bool:
-    """Whether an error has the hub's answer. Before version 1, a file that is not in the cache is an HTTP error too."""
-    from huggingface_hub.errors import HfHubHTTPError
-
-    return isinstance(error, HfHubHTTPError) and error.response is not None
+    """Whether an error has the hub's answer. Its class does not say so before version 1."""
+    return getattr(error, "response", None) is not None
 
 
-def reason_phrase(response: Any) -> str:
-    """Such as "Not Found". Before version 1, the response is one of requests, and not of httpx."""
-    return str(response.reason if is_before("huggingface-hub", "1") else response.reason_phrase)
+def server_message(error: Any) -> str:
+    """What the hub said, or else a phrase such as "Not Found". Before version 1, requests asks, and not httpx."""
+    phrase = error.response.reason if is_before("huggingface-hub", "1") else error.response.reason_phrase
+    return str(getattr(error, "server_message", None) or phrase)
 
 
 # torch

@@ -71,7 +71,7 @@ FEATURES = {
         (*TORCH, "diffusers", "transformers", "peft", "accelerate", "huggingface-hub", "ftfy", "sentencepiece"),
         gaps={"transformers": ("5.0", "5.3")},
     ),
-    "QwenImagePipeline": Feature("Qwen-Image", newer={"transformers": "4.57"}),
+    "QwenImagePipeline": Feature("Qwen-Image", newer={"diffusers": "0.37", "transformers": "4.57"}),
     "ZImagePipeline": Feature("Z-Image", newer={"diffusers": "0.37", "transformers": "4.57"}),
     "Flux2KleinPipeline": Feature("FLUX.2-klein", newer={"diffusers": "0.37", "transformers": "4.57"}),
     "context": Feature("context parallelism", newer={"diffusers": "0.37"}),

@@ -5,6 +5,7 @@ import sys
 import tomllib
 from collections.abc import Callable, Iterator
 from importlib import metadata
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -34,7 +35,7 @@ def pretend(monkeypatch) -> Iterator[Callable[..., None]]:
         installed.version_of.cache_clear()
 
     monkeypatch.setattr(installed, "_stated_version", versions.get)
-    monkeypatch.setattr(installed, "find_spec", lambda module: (module == "cv2" and __import__("cv2").__spec__) or None)
+    monkeypatch.setattr(installed, "find_spec", lambda module: find_spec(module) if module == "cv2" else None)
     warn_once.cache_clear()
     change()
     yield change
@@ -148,7 +149,8 @@ def test_fetch_downloads_nothing_that_cannot_run(pretend, monkeypatch) -> None:
     assert isinstance(weights.fetch_missing(["qwen_vl"], {})["qwen_vl"], LibraryError)  # it is optional
 
 
-def test_the_doctor_reads_the_same_table(pretend, cli, capsys) -> None:
+def test_the_doctor_reads_the_same_table(pretend, cli, capsys, monkeypatch) -> None:
+    monkeypatch.setattr("pdmd.commands.doctor._video", str)  # it needs the true version of PyAV
     pretend(timm="1.0.12", peft=None)
     assert cli("doctor") == 0
     said = capsys.readouterr().out
@@ -176,6 +178,7 @@ def test_a_comparison_names_the_libraries_that_differ(tmp_path, cli, capsys) -> 
 OWN_CODE = """
 import sys, warnings
 from importlib import metadata
+from importlib.util import find_spec
 hidden = "diffusers transformers peft accelerate huggingface_hub torchvision timm lpips matplotlib pandas tensorboard"
 sys.modules |= dict.fromkeys(hidden.split())
 stated = metadata.version

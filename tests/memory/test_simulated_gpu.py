@@ -157,7 +157,7 @@ def test_a_condition_can_come_from_the_cpu(tiny, family):
 def test_a_tensor_on_the_wrong_device_raises(tiny, monkeypatch):
     velocity = Wan.velocity
     monkeypatch.setattr(Wan, "velocity", lambda self, net, x, t, cond: velocity(self, net, x, t, cond).cpu())
-    with pytest.raises(RuntimeError, match="on the same device, but found at least two devices, cuda:0 and cpu"):
+    with pytest.raises(RuntimeError, match=r"two (different )?devices,? cuda:0(,| and) cpu"):
         one_block(tiny("wan2.1"))
 
 

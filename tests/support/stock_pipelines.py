@@ -338,6 +338,7 @@ def sana_sprint() -> Built:
 
 
 def auraflow() -> Built:
+    skip_before("transformers", "5")  # whose plain tokenizer gives no token types, like the real one
     net = diffusers.AuraFlowTransformer2DModel(
         **TWO_HEADS, num_mmdit_layers=1, num_single_dit_layers=1, sample_size=8, joint_attention_dim=WIDTH,
         caption_projection_dim=32, pos_embed_max_size=16,

@@ -26,6 +26,7 @@ from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.names import find_model
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.hub import CUT, GATE, Hub, serving
+from tests.support.versions import needs
 
 MODEL = "maker/model"
 SETTINGS = "generator_steps=1", "batch=1", "accumulate=1", "steps=1", "probe_every=0", "prompt_count=1", "ema=0"
@@ -229,6 +230,7 @@ def test_a_stock_pipeline_on_the_hub_takes_settings_from_a_folder(hub, tmp_path)
     assert (teacher.guidance, teacher.spec, find_size(str(tmp_path)).pixels) == (2.0, MODEL, 2048)
 
 
+@needs("qwen_vl")
 def test_half_of_a_metrics_network_does_not_count_as_fetched(hub, tmp_path) -> None:
     (tmp_path / "judge").mkdir()
     for file in "config.json", "model.safetensors", "tokenizer.json":

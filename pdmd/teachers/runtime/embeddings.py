@@ -25,7 +25,7 @@ from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import write_bytes
 from pdmd.io.hub import INDEX
 from pdmd.io.progress import Update
-from pdmd.libraries.differences import dtype_option
+from pdmd.libraries.differences import dtype_option, widen_float8
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, variant_of
 
 #: Part of every cache key. Increase it when the same prompt and encoder give a different embedding.
@@ -229,6 +229,7 @@ def load_encoder(files: PipelineFolder, part: str, dtype: torch.dtype) -> nn.Mod
     with explained(f"cannot load {folder}"):
         options = dtype_option("transformers", dtype) | {"variant": next(map(variant_of, files.weights_of(part)), None)}
         encoder, loading_info = model_type.from_pretrained(folder, **options, output_loading_info=True)
+        widen_float8(encoder, dtype)
         complete_encoder(encoder, [files.path / file for file in files.weights_of(part)], loading_info)
     if lacks_text_model(encoder):
         vars(encoder)["text_model"] = encoder  # as a plain attribute, so that it is no module of itself

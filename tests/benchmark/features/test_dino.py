@@ -14,6 +14,7 @@ from transformers import AutoImageProcessor, AutoModel
 from pdmd.benchmark.features import dino, weights
 from pdmd.benchmark.features.dino import POSITIONS, SIDE3, Dinov2, Dinov3, preprocess, to_timm
 from pdmd.errors import UserError
+from pdmd.libraries.installed import is_before
 from tests.acceptance import stand_ins
 from tests.support.simulation.card import card
 
@@ -155,5 +156,6 @@ def test_published_dinov2_sees_what_transformers_own_model_sees(parity) -> None:
     with torch.no_grad():
         tokens = AutoModel.from_pretrained(folder)(**process([*images], return_tensors="pt")).last_hidden_state[:, 0]
     expected, seen = torch.nn.functional.normalize(tokens, dim=-1).numpy(), encoder.embed(images)
-    parity("DINOv2 embeddings, of length 1: pdmd, transformers", seen, expected, 1e-4)
+    tolerance = 1e-3 if is_before("transformers", "5") else 1e-4  # that one resizes with Pillow
+    parity("DINOv2 embeddings, of length 1: pdmd, transformers", seen, expected, tolerance)
     np.testing.assert_allclose((seen @ seen.T)[np.triu_indices(3, 1)], [0.917, 0.038, -0.011], atol=2e-3)

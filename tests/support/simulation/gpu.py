@@ -19,6 +19,7 @@ import numpy as np
 import torch
 import torch.nn.functional as F
 from torch import Tensor, nn
+from torch._subclasses import fake_tensor
 from torch._subclasses.fake_tensor import FakeTensor, FakeTensorMode
 from torch.autograd.graph import get_gradient_edge
 from torch.distributed.tensor import DTensor
@@ -135,6 +136,8 @@ class _Operations(TorchDispatchMode):
             args, kwargs = tree_map_only(Tensor, blank, (args, kwargs))
         if packet is aten._local_scalar_dense:
             return VALUES[args[0].dtype.is_floating_point]
+        if packet is aten.equal:  # so torch 2.10 checks the arguments of `quantile`
+            return True
         if packet is aten.nonzero:  # which rows one of two experts gets: all, and the other one none
             self.chosen = not self.chosen
             return torch.empty(self.chosen * len(args[0]), 1, dtype=torch.long, device=args[0].device)
@@ -257,6 +260,7 @@ def fake_gpu(meter: Meter) -> Iterator[None]:
         stack.enter_context(warnings.catch_warnings(action="ignore"))  # about values, which are made up here
         with patch(torch.cuda, "is_available", return_value=False):  # a GPU that is there stays unused
             stack.enter_context(FakeTensorMode())
+        stack.enter_context(patch(fake_tensor, "init_gpu_context"))  # torch 2.10 would look for the real GPU
         stack.enter_context(described_by_torch(meter))
         stack.enter_context(patch(torch.utils, "swap_tensors", replace_data))
         stack.enter_context(patch(torch.UntypedStorage, "resize_", resized))

@@ -10,6 +10,7 @@ import torch
 import torch.distributed as dist
 
 from pdmd.distributed import sharding
+from tests.support.versions import skip_before
 
 
 @contextmanager
@@ -19,6 +20,7 @@ def fake_processes(count: int) -> Iterator[None]:
     if count == 1:
         yield
         return
+    skip_before("torch", "2.13")  # the fake tensors of torch 2.10 cannot be gathered
     from torch.testing._internal.distributed.fake_pg import FakeStore  # it makes the backend "fake" known
 
     with ExitStack() as stack:
