@@ -74,7 +74,7 @@ FEATURES = {
     "QwenImagePipeline": Feature("Qwen-Image", newer={"diffusers": "0.37", "transformers": "4.57"}),
     "ZImagePipeline": Feature("Z-Image", newer={"diffusers": "0.37", "transformers": "4.57"}),
     "Flux2KleinPipeline": Feature("FLUX.2-klein", newer={"diffusers": "0.37", "transformers": "4.57"}),
-    "context": Feature("context parallelism", newer={"diffusers": "0.37"}),
+    "context": Feature("context parallelism", newer={"diffusers": "0.42"}),
     "attention": Feature("an attention backend", newer={"diffusers": "0.42"}),
     "encoder_lora": Feature("a LoRA for a text encoder", gaps={"transformers": ("5.0", "5.13")}),
     "raft": Feature("RAFT", (*TORCH, "torchvision")),

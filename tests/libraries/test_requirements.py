@@ -90,10 +90,10 @@ def test_a_folder_is_refused_by_its_pipeline(pretend, refused, tmp_path) -> None
     assert "mine needs diffusers 0.37 or newer, but this is 0.36.0" in refused("sample", "mine", "--prompt", "a fox")
 
 
-@pytest.mark.parametrize(("setting", "first"), [("context=2", "0.37"), ("attention=cudnn", "0.42")])
-def test_a_setting_is_refused_before_the_run_begins(pretend, refused, setting, first) -> None:
+@pytest.mark.parametrize("setting", ["context=2", "attention=cudnn"])
+def test_a_setting_is_refused_before_the_run_begins(pretend, refused, setting) -> None:
     pretend(diffusers="0.36.0")
-    assert f"needs diffusers {first} or newer" in refused("train", "--set", setting)
+    assert "needs diffusers 0.42 or newer" in refused("train", "--set", setting)
 
 
 def test_an_unsafe_torch_reads_no_weights_and_is_not_replaced(pretend, refused, tmp_path) -> None:
