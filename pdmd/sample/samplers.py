@@ -206,9 +206,17 @@ class Sampler(ABC):
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, 0):  # `generate` counts the samples
             self.teacher.encode_ahead([self._with_suffix(batch) for batch in batches])
 
+    @property
+    def prompt_suffix(self) -> str:
+        """The text that is added to each prompt."""
+        return self.resolved.prompt_suffix or ""
+
+    @prompt_suffix.setter
+    def prompt_suffix(self, suffix: str) -> None:
+        self.resolved = replace(self.resolved, prompt_suffix=suffix)
+
     def _with_suffix(self, prompts: Sequence[str]) -> Sequence[str]:
-        suffix = self.resolved.prompt_suffix
-        return [prompt + suffix for prompt in prompts] if suffix else prompts
+        return [prompt + self.prompt_suffix for prompt in prompts] if self.prompt_suffix else prompts
 
     @sampling_modes()
     @torch.no_grad()

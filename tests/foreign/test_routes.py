@@ -292,3 +292,13 @@ def test_a_size_that_cannot_be_made_is_refused(run, refused, tmp_path) -> None:
     assert "multiple" in refused("sample", run, "--prompt", PROMPT, "--height=17")
     assert "one size" in refused("sample", "mixture", "--height=16")
     assert "--media" in refused("bench", "--media", tmp_path, "--height=16")
+
+
+@pytest.mark.parametrize("scheduler", [None, "euler"])
+def test_a_loaded_model_takes_a_prompt_suffix(wan_folder, scheduler):
+    """Programs for version 0.8.0 set it so."""
+    model = load_model(str(wan_folder), steps=2, scheduler=scheduler)
+    expected = model.latents(["a red circle"], [0])
+    model.prompt_suffix = " red circle"
+    assert torch.equal(model.latents(["a"], [0]), expected)
+    assert model.identity["prompt_suffix"] == " red circle"

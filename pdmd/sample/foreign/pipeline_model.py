@@ -102,6 +102,19 @@ class PipelineModel:
                 raise OptionError(f"{problem}; remove either")
 
     @property
+    def negative_prompt(self) -> str:
+        return self.settings.negative_prompt
+
+    @property
+    def prompt_suffix(self) -> str:
+        """The text that is added to each prompt."""
+        return self.record.prompt_suffix or ""
+
+    @prompt_suffix.setter
+    def prompt_suffix(self, suffix: str) -> None:
+        self.record = replace(self.record, prompt_suffix=suffix)
+
+    @property
     def identity(self) -> dict[str, Any]:
         sampler = self.record.values("sampler", "steps", "guidance")
         stated = self.record.values("shift", "negative_prompt", "prompt_suffix", *LEVELS)
@@ -203,7 +216,7 @@ class PipelineModel:
             self.progress(0, self.settings.steps)
             optional["callback_on_step_end"] = self._report_step
         call = {name: value for name, value in optional.items() if name in parameters}
-        call |= self._arguments(frames) | {"prompt": prompt + (self.record.prompt_suffix or "")}
+        call |= self._arguments(frames) | {"prompt": prompt + self.prompt_suffix}
         if self.levels and not passes_levels(self.pipeline, self.levels):  # its scheduler has them
             call = {name: value for name, value in call.items() if name not in LEVELS}
         if images is not None:
