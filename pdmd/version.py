@@ -2,7 +2,7 @@
 
 import re
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
 
 
 def is_newer(version: str) -> bool:
