@@ -16,7 +16,6 @@ from pdmd.io.modes import ordinary_modes
 from pdmd.io.outputs import remove_output, write_output
 from pdmd.io.progress import Update, add_bar, add_joint_bar, no_progress, progress_bars
 
-from .features.estimators import HAS_FAILED, LACK_OF_MEMORY
 from .features.optional import NetworkError, failures_in
 from .features.weights import can_run
 from .media.earlier import RESULT_FILES, set_aside
@@ -32,8 +31,9 @@ from .report.results_page import results_page
 from .report.terminal import log
 from .request import Request
 from .results import embeddings, provenance, result, signatures
+from .results.causes import causes_record
 from .results.judging import judging_record
-from .results.result import MEND_NETWORK, Missing, Result
+from .results.result import MEND_NETWORK, FailedNetwork, Result
 from .results.saved import has_own_items, with_rows
 from .results.stale import working_on
 from .scorers import announce, check_sizes, load_networks, make_scorer, try_networks, warn_of_failure
@@ -41,7 +41,7 @@ from .scores import world
 from .scores.content import embed_middles
 from .scores.images import Images
 from .scores.input_images import input_signatures, with_inputs
-from .scores.items import Scored, embeddings_of, items_csv, prompts_csv
+from .scores.items import NetworkProblem, Scored, embeddings_of, items_csv, prompts_csv
 from .scores.motion import Motion
 from .scores.ranks import score_on_all_ranks
 from .speed import SPEED, Speed
@@ -211,7 +211,7 @@ def score(
             estimators["content"] = dinov2.provenance()
         except NetworkError as error:
             warn_of_failure("dinov2", str(error))
-            content = Missing("content", provenance.without_folders(str(error)), MEND_NETWORK)
+            content = FailedNetwork("content", provenance.without_folders(str(error)), MEND_NETWORK)
             scored = replace(scored, outcomes=[*scored.outcomes, content])
     encoder = scorer.world_encoder(media)
     if encoder and out != base:
@@ -220,12 +220,13 @@ def score(
     left_out = {**media.left_out, **({"prompts": media.lacking} if media.lacking else {})}
     speed = {SPEED: asdict(media.speed)} if media.speed else {}
     judging = judging_record(scored.metrics)
+    causes = causes_record(scored.missing, left_out, scorer.chose_flow)
     measured = Result(
         schema_version=result.SCHEMA_VERSION,
         suite=media.suite,
         model=media.name,
         generation=media.record,
-        provenance=provenance.record() | {"command": scorer.command} | speed | estimators | judging,
+        provenance=provenance.record() | {"command": scorer.command} | speed | estimators | judging | causes,
         expected=media.prompts,
         metrics=scored.metrics,
         missing=scored.missing,
@@ -239,7 +240,7 @@ def _warn_of_failures(media: Media, scored: Scored) -> None:
     reasons: dict[str, list[str]] = {}
     for item in scored.items:
         for metric, reason in item.problems.items():
-            if HAS_FAILED in reason:
+            if isinstance(reason, NetworkProblem):
                 reasons.setdefault(metric, []).append(reason)
     for metric, failed in reasons.items():
         warn(f"{failed[0]}; {media.name} lacks {metric} in {len(failed)} of {len(scored.items)} samples")
@@ -317,7 +318,7 @@ def _prepare(request: Request, folders: Sequence[Media]) -> tuple[list[Generatio
         networks |= try_networks(request, networks) if request.models else {}
         announce(request, networks, folders)
     if _shares_gpu(request):
-        networks = {name: error for name, error in failures_in(networks).items() if LACK_OF_MEMORY not in str(error)}
+        networks = {name: error for name, error in failures_in(networks).items() if not error.lacks_memory}
         give_back_memory()
     if suite.first_frames:
         edits = any(model.frames == 1 for model in request.models)

@@ -10,13 +10,12 @@ from typing import Any
 import numpy as np
 
 from pdmd.domains import domain_of
-from pdmd.errors import UserError, first_line, out_of_memory, suggest, warn, without_logged_warnings
+from pdmd.errors import UserError, first_line, suggest, warn, without_logged_warnings
 from pdmd.io.modes import ordinary_modes
 
 from .features import load, load_shipped
 from .features.dis import dis_version
-from .features.estimators import LACK_OF_MEMORY
-from .features.optional import NetworkError, failure_of, failures_in, guarded, is_optional
+from .features.optional import NetworkError, failure_of, failures_in, guarded, is_optional, lacks_memory
 from .features.weights import SOURCES, absence, fetch_command, fetch_missing, metrics_of
 from .media.matching.prompts import how_matched
 from .media.sample_folder import Media
@@ -95,7 +94,7 @@ def _loaded(name: str, paths: Mapping[str, Path], download: Path | UserError | N
                 network.load()
     except NetworkError as error:
         warn_of_failure(name, str(error))
-        return NetworkError(str(error))  # without its traceback, which holds tensors
+        return NetworkError(str(error), error.lacks_memory)  # without its traceback, which holds tensors
     return network
 
 
@@ -114,7 +113,7 @@ def try_networks(request: Request, networks: Mapping[str, Any]) -> dict[str, Net
                 network.try_on(frames)
         except Exception as error:
             title = SOURCES[name].name if name in SOURCES else name
-            if out_of_memory(error) or LACK_OF_MEMORY in str(error):
+            if lacks_memory(error):
                 warn(f"there is too little memory for {title} now; it is tried again when the samples are made")
             elif is_optional(name):
                 failures[name] = failure_of(name, error)
@@ -152,7 +151,9 @@ def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> M
     if request.suite.compares_seeds:
         raise UserError(f"suite {request.suite.name} has metrics of optical flow and of seeds; make two suites of it")
     dis = dis_version(request.flow or domain_of(domain).flow)
-    return Motion(request.suite, {"dis": dis, **networks}, request.command, failures=failures)
+    return Motion(
+        request.suite, {"dis": dis, **networks}, request.command, failures=failures, chose_flow=bool(request.flow)
+    )
 
 
 def check_sizes(request: Request, networks: Mapping[str, Any]) -> None:

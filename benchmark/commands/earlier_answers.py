@@ -3,7 +3,6 @@ only files that a refused `pdmd compare` deletes."""
 
 from __future__ import annotations
 
-import html
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -67,6 +66,8 @@ def _pages_of(sides: Sequence[Path], folder: Path) -> list[Path]:
     """The pages in a folder of results that show this pair."""
     from ..compare.render.comparison_page import LATEST_PAGE, file_name
     from ..request import distinct_names
+    from ..results.compat import is_page_of_sets
+    from ..sets.report import sides_id
 
     unmeasured = [side for side in sides if not _is_saved(side)]
     name_of = dict(zip(unmeasured, distinct_names(unmeasured, folder), strict=True))
@@ -76,7 +77,8 @@ def _pages_of(sides: Sequence[Path], folder: Path) -> list[Path]:
     if pages and _text(latest_page) == _text(named_page):
         pages.append(latest_page)
     base, student = distinct_names(sides)
-    if f"<title>{student} against {base}, as sets" in html.unescape(_text(sets_page)):
+    text = _text(sets_page)
+    if sides_id(base, student) in text or is_page_of_sets(text, base, student):
         pages.append(sets_page)
     return pages
 

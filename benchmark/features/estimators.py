@@ -16,10 +16,13 @@ from ..metrics.common.inputs import PairFlow
 
 #: A network holds this lock while it runs, since it uses all cores or the GPU. Other threads decode clips meanwhile.
 NETWORK_LOCK = Lock()
-#: Words in the reason why a sample has no value. Such a score is not cached, because the next run may get a value.
-LACK_OF_MEMORY, HAS_FAILED = "has too little memory", "has failed"
+LACK_OF_MEMORY = "has too little memory"
 #: Pixels. RAFT's correlation pyramid degenerates if a side is shorter.
 MIN_SIDE = 128
+
+
+class DeviceMemoryError(ValueError):
+    """A network does not fit into its device's memory, which may change later."""
 
 
 class Estimator(Protocol):

@@ -7,12 +7,20 @@ from contextlib import contextmanager
 
 from pdmd.errors import UserError, causes, first_line, out_of_memory
 
-from .estimators import HAS_FAILED, LACK_OF_MEMORY
+from .estimators import LACK_OF_MEMORY, DeviceMemoryError
 from .weights import SOURCES
 
 
 class NetworkError(ValueError):
     """An optional network has failed. As a ValueError, it becomes the reason why a sample has no value."""
+
+    def __init__(self, message: str, lacks_memory: bool = False) -> None:
+        super().__init__(message)
+        self.lacks_memory = lacks_memory
+
+
+def lacks_memory(error: BaseException) -> bool:
+    return any(out_of_memory(cause) or isinstance(cause, DeviceMemoryError) for cause in causes(error))
 
 
 def is_optional(name: str | None) -> bool:
@@ -26,7 +34,7 @@ def failure_of(name: str, error: BaseException) -> NetworkError:
         cause = f"the device {LACK_OF_MEMORY}"
     elif not isinstance(error, UserError | ValueError):
         cause = f"{type(error).__name__}: {cause}"
-    return NetworkError(f"{SOURCES[name].name} {HAS_FAILED} ({cause})")
+    return NetworkError(f"{SOURCES[name].name} has failed ({cause})", lacks_memory(error))
 
 
 def failures_in(networks: Mapping[str, object]) -> dict[str, NetworkError]:

@@ -27,7 +27,7 @@ from pdmd.io.files import parse_json
 from pdmd.libraries.differences import dtype_option
 from pdmd.media import Frames
 
-from .estimators import LACK_OF_MEMORY, NETWORK_LOCK, Network
+from .estimators import LACK_OF_MEMORY, NETWORK_LOCK, DeviceMemoryError, Network
 from .weights import weights_errors
 
 QUESTION = 'Does this figure show "{}"? Please answer Yes or No.'
@@ -116,13 +116,17 @@ class QwenVL(Network):
         with NETWORK_LOCK:
             net = self.net
         if net is None:
-            raise ValueError(self.problem or f"{self.device} {LACK_OF_MEMORY} for {self.name}")
+            raise (
+                ValueError(self.problem)
+                if self.problem
+                else DeviceMemoryError(f"{self.device} {LACK_OF_MEMORY} for {self.name}")
+            )
         inputs = self.inputs(text, frames, fps).to(self.device)
         try:
             with NETWORK_LOCK:
                 logits = net(**inputs, logits_to_keep=1, use_cache=False).logits[0, -1].float()
         except torch.OutOfMemoryError:
-            raise ValueError(f"{self.device} {LACK_OF_MEMORY} for {self.name} to see this sample") from None
+            raise DeviceMemoryError(f"{self.device} {LACK_OF_MEMORY} for {self.name} to see this sample") from None
         probability = float(logits.softmax(-1)[self.yes])
         if not math.isfinite(probability):
             raise ValueError(f"the answer of {self.name} is {probability}")

@@ -24,9 +24,13 @@ MANIFEST, NAME = "manifest", "file name"  # why a sample belongs to its prompt; 
 PATTERN = "pattern"  # of --names
 PAIRED = "file name, paired with another folder's"  # its id is then the same in both
 NO_SEED = ", without a seed"  # ends the reason if nothing states the seed
-NOT_A_SAMPLE = "is not a sample"  # begins the reason why a grid or a copy is left out
+
 MAX_DAMAGED_SHARE = 0.05  # of another tool's samples; if more are damaged, a comparison fails
 ROWS_TRIED = 20  # to find the folder that a manifest's paths are relative to
+
+
+class NotASample(str):
+    """The reason why a grid or a copy is left out."""
 
 
 @dataclass(frozen=True)

@@ -23,7 +23,7 @@ from pdmd.media import Size, path_inside, read_video
 from pdmd.media.image_file import image_size
 
 from .folder_files import FolderFiles, media_files
-from .manifest import NOT_A_SAMPLE
+from .manifest import NotASample
 
 GRID_WORD = re.compile(r"(?<![a-z])((xyz?_)?grids?|montage|collage|mosaic|contact.?sheet)(?![a-z])", re.IGNORECASE)
 GRID_FOLDER = re.compile(r"(\w+[-_])?grids", re.IGNORECASE)
@@ -63,7 +63,7 @@ def sample_files(folder: Path, images: bool, others: Collection[Path] = ()) -> F
     pictures = _Pictures(folder, sizes)
     extras = _named_copies(pictures)
     extras |= _of_unusual_size(pictures, [file for file in sizes if file not in extras])
-    reasons = {str(file): f"{NOT_A_SAMPLE} but {what}" for file, what in extras.items()}
+    reasons: dict[str, str] = {str(file): NotASample(f"is not a sample but {what}") for file, what in extras.items()}
     return FolderFiles([file for file in listing.files if file not in extras], listing.left_out | reasons)
 
 

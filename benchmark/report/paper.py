@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from ..features.weights import absence, can_run, with_size
+from ..features.weights import can_run, with_size
 from ..metrics.table import DIS, spec, title
+from ..results.causes import causes_of
 from ..results.result import Result
 
 CITATION = "Phased DMD, arXiv 2510.27684"
@@ -99,8 +100,7 @@ def how_to_run(result: Result) -> str:
     networks = _networks(_lacking(result))
     if not networks:
         return ""
-    chose_dis = " --flow" in str(result.provenance.get("command"))  # a result records this option nowhere else
-    if "raft" in networks and chose_dis:
+    if "raft" in networks and causes_of(result).chose_flow:
         return "Leave out --flow, and add --fetch."
     add = "Add" if can_run() else "Install torch, and add"
     return f"{add} --fetch to download {' and '.join(map(with_size, networks))}."
@@ -108,12 +108,8 @@ def how_to_run(result: Result) -> str:
 
 def _lacking(result: Result) -> list[str]:
     """The paper's metrics that did not run for lack of weights."""
-    reasons = {missing.metric: missing.reason for missing in result.missing}
-    lacking = []
-    for name in STAND_INS:
-        if result.metric(name + DIS) or reasons.get(name) == absence(str(spec(name).network)):
-            lacking.append(name)
-    return lacking
+    no_weights = causes_of(result).no_weights
+    return [name for name in STAND_INS if result.metric(name + DIS) or name in no_weights]
 
 
 def _networks(metrics: Sequence[str]) -> list[str]:

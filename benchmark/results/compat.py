@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import html
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -13,6 +15,29 @@ from ..metrics.sets.jackknife import GROUPS
 from ..metrics.table import spec
 from ..stats import LEVEL
 from ..suites import NO_PROMPTS, UNCONDITIONAL
+
+#: The sentences by which versions up to 0.9.0 knew a cause. They never change, whatever today's sentences say.
+NO_WEIGHTS = re.compile("no .* weights in the caches")
+FAILED_NETWORK = "none: remove that cause, and repeat the command"
+UNUSABLE_FILES = "none: correct the files that Problems lists"
+NOT_A_SAMPLE = "is not a sample"
+
+
+def causes_from_sentences(result: Any) -> dict[str, Any]:
+    """The record of causes.py for a `Result` that has none."""
+    left_out = {file: problems.get("left out", "") for file, problems in result.problems.items()}
+    return {
+        "no_weights": [entry.metric for entry in result.missing if NO_WEIGHTS.fullmatch(entry.reason)],
+        "failed_network": [entry.metric for entry in result.missing if entry.command == FAILED_NETWORK],
+        "unusable_files": [entry.metric for entry in result.missing if entry.command == UNUSABLE_FILES],
+        "not_samples": [file for file, reason in left_out.items() if reason.startswith(NOT_A_SAMPLE)],
+        "chose_flow": " --flow" in str(result.provenance.get("command")),
+    }
+
+
+def is_page_of_sets(page: str, base: str, student: str) -> bool:
+    """Whether a page of version 0.9.0 or before, which names its sides only in its title, compares these two sets."""
+    return f"<title>{student} against {base}, as sets" in html.unescape(page)
 
 
 def counted_in_prompts(result: Any) -> Any:

@@ -52,11 +52,24 @@ class Metric:
 
 @dataclass(frozen=True)
 class Missing:
-    """A metric of the suite that this result lacks: why, and the command that measures it."""
+    """A metric of the suite that this result lacks: why, and the command that measures it. Its subclasses are the
+    causes that code tells apart; a saved result has them in its provenance (causes.py)."""
 
     metric: str
     reason: str
     command: str
+
+
+class NoWeights(Missing):
+    """The weights of the metric's network have not been downloaded."""
+
+
+class FailedNetwork(Missing):
+    """The metric's optional network has failed."""
+
+
+class UnusableFiles(Missing):
+    """No sample could be scored."""
 
 
 @dataclass(frozen=True)

@@ -18,9 +18,10 @@ from pdmd.io.outputs import is_set_aside
 from pdmd.media import path_inside
 
 from ..media.black import skipped_as_black
-from ..media.manifest import MANIFEST, NOT_A_SAMPLE, Sample, grouped
+from ..media.manifest import MANIFEST, NotASample, Sample, grouped
 from ..media.matching.pairing import own_table
 from . import compat, embeddings, result, signatures
+from .causes import causes_of
 from .result import NOT_AVERAGED, Result
 
 #: The files that belong to a result.json. Not every result has the last four.
@@ -108,8 +109,10 @@ class SavedResult:
     @cached_property
     def not_samples(self) -> Mapping[str, str]:
         """The grids and copies that were left out, by file name, with the reason."""
-        reasons = {file: problems.get("left out", "") for file, problems in self.result.problems.items()}
-        return {file: reason for file, reason in reasons.items() if reason.startswith(NOT_A_SAMPLE)}
+        reasons = {
+            file: self.result.problems.get(file, {}).get("left out", "") for file in causes_of(self.result).not_samples
+        }
+        return {file: NotASample(reason) for file, reason in reasons.items()}
 
     @cached_property
     def black_images(self) -> Sequence[Mapping[str, str]]:

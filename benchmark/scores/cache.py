@@ -23,12 +23,11 @@ from pdmd.io.files import cache_folder, parse_json, read_cached, write_cached
 from pdmd.io.progress import Update
 from pdmd.libraries.installed import OPENCV
 
-from ..features.estimators import HAS_FAILED, LACK_OF_MEMORY
 from ..media.manifest import Sample
 from ..media.sample_folder import Media
 from ..metrics.table import spec
 from ..results import provenance
-from .items import Item, PromptScore
+from .items import Item, NetworkProblem, PromptScore
 from .workers import TaskProgress, in_parallel
 
 #: Fields of an item that come from its sample, not from measuring.
@@ -121,7 +120,7 @@ class ScoreCache:
         for i, cache_file in enumerate(cache_files):
             stored = self._read(cache_file)
             restored = _restored(groups[i], stored) if stored else None
-            if restored and not _may_improve(restored):  # version 0.4.0 cached those too
+            if restored:
                 scores[i] = restored
         uncached, cached_count = [i for i in range(len(groups)) if i not in scores], len(scores)
         measured = in_parallel(
@@ -147,7 +146,7 @@ def _may_improve(score: PromptScore) -> bool:
     problems = list(score.problems.values())
     for item in score.items:
         problems += item.problems.values()
-    return any(LACK_OF_MEMORY in problem or HAS_FAILED in problem for problem in problems)
+    return any(isinstance(problem, NetworkProblem) for problem in problems)
 
 
 def read(cache_file: CacheFile | None) -> dict[str, Any] | None:

@@ -34,7 +34,7 @@ from ..metrics.world.fidelity import fidelity
 from ..results.embeddings import DINOV3, WORLD
 from ..results.result import NOT_AVERAGED, Metric, Missing
 from . import cache, world
-from .items import Item, PromptScore, Scored, odd_formats, outcome, record
+from .items import Item, PromptScore, Scored, error_of, odd_formats, outcome, record
 from .scorer import BY_READER, Scorer, measure_sample
 from .workers import TaskProgress
 
@@ -187,7 +187,7 @@ def seed_mean(items: Sequence[Item], name: str) -> float:
     """The mean of a prompt's samples in one metric. Raises ValueError, with the reason, if a sample has no value."""
     for item in items:
         if name not in item.values:
-            raise ValueError(f"seed {item.seed}: {item.problems[name]}")
+            raise error_of(item.problems[name], f"seed {item.seed}: ")
     return mean(item.values[name] for item in items)
 
 

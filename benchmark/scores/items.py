@@ -11,13 +11,17 @@ import numpy as np
 
 from pdmd.io.csv_file import spreadsheet_text
 
-from ..features.estimators import HAS_FAILED
+from ..features.optional import NetworkError
 from ..media.frame_format import frame_format, usual_format
 from ..media.manifest import Sample
 from ..metrics.common.arithmetic import mean
 from ..metrics.table import spec
 from ..results.embeddings import Embeddings
-from ..results.result import CORRECT_FILES, MEND_NETWORK, NOT_AVERAGED, Metric, Missing
+from ..results.result import CORRECT_FILES, MEND_NETWORK, NOT_AVERAGED, FailedNetwork, Metric, Missing, UnusableFiles
+
+
+class NetworkProblem(str):
+    """The reason why a value is missing, if an optional network has failed. Measuring again may succeed."""
 
 
 @dataclass
@@ -98,7 +102,12 @@ def record(scored: Item | PromptScore, name: str, measure: Callable[[], float]) 
     try:
         scored.values[name] = measure()
     except ValueError as error:
-        scored.problems[name] = str(error)
+        scored.problems[name] = NetworkProblem(error) if isinstance(error, NetworkError) else str(error)
+
+
+def error_of(problem: str, prefix: str = "") -> ValueError:
+    """The error that hands a sample's problem on to its prompt."""
+    return (NetworkError if isinstance(problem, NetworkProblem) else ValueError)(prefix + problem)
 
 
 def outcome(
@@ -114,9 +123,10 @@ def outcome(
     values = [prompt.values[name] for prompt in prompts if name in prompt.values]
     if not values:
         reason = next((prompt.problems[name] for prompt in prompts if name in prompt.problems), "there is no sample")
-        return Missing(
-            name, f"no {what} could be scored ({reason})", MEND_NETWORK if HAS_FAILED in reason else CORRECT_FILES
-        )
+        text = f"no {what} could be scored ({reason})"
+        if isinstance(reason, NetworkProblem):
+            return FailedNetwork(name, text, MEND_NETWORK)
+        return UnusableFiles(name, text, CORRECT_FILES)
     row = spec(name)
     assert row.interval is not None
     return Metric(

@@ -31,7 +31,7 @@ from ..results.embeddings import WORLD
 from ..results.result import NOT_AVERAGED, Metric, Missing
 from . import cache, world
 from .flow_pass import feed_meters, guesses_on_blank_frames
-from .items import Item, PromptScore, Scored, odd_formats, outcome, record
+from .items import Item, PromptScore, Scored, error_of, odd_formats, outcome, record
 from .scorer import Scorer, measure_sample
 from .workers import FramesWithProgress, TaskProgress, cores
 
@@ -185,7 +185,7 @@ def _mean_of_scored(clips: Sequence[Item], name: str) -> float:
     """A prompt's mean over the clips that have the metric. Raises ValueError, with the first reason, if none has it."""
     scored = _scored(clips, name)
     if not scored:
-        raise ValueError(clips[0].problems[name])
+        raise error_of(clips[0].problems[name])
     return mean([clip.values[name] for clip in scored])
 
 

@@ -23,7 +23,7 @@ from ..media.sample_folder import Media
 from ..metrics.common.inputs import SampleView
 from ..metrics.table import METRICS, compares_seeds
 from ..results import provenance
-from ..results.result import MEND_NETWORK, Missing
+from ..results.result import MEND_NETWORK, FailedNetwork, Missing, NoWeights
 from ..suites import NO_PROMPTS, Suite
 from .cache import Rows
 from .items import Item, PromptScore, record
@@ -83,13 +83,15 @@ def sample_metrics(suite: Suite, domain: str) -> list[str]:
 class Scorer:
     """Measures the samples of a suite. `networks` are keyed by the `network` of the metrics' rows. `command` repeats
     the run, and appears in reports. `gathered` has the scores that the ranks of a distributed run have measured.
-    `failures` says why optional networks cannot be used."""
+    `failures` says why optional networks cannot be used. `chose_flow` is true if the user has named the estimator of
+    optical flow."""
 
     suite: Suite
     networks: Mapping[str, Any]
     command: str = field(default_factory=provenance.command)
     gathered: Rows | None = None
     failures: Mapping[str, NetworkError] = field(default_factory=dict)
+    chose_flow: bool = False
 
     def suite_metrics(self, media: Media) -> list[str]:
         """The metrics that the suite names and the media's domain can have, with or without weights. Metrics of a
@@ -143,13 +145,14 @@ class Scorer:
         network = METRICS[metric].network
         assert network is not None
         if network in self.failures:
-            return Missing(metric, provenance.without_folders(str(self.failures[network])), MEND_NETWORK)
+            return FailedNetwork(metric, provenance.without_folders(str(self.failures[network])), MEND_NETWORK)
         reason, command = weights.absence(network), f"{weights.fetch_command(network)} && {self.command}"
         if network == "qwen_vl" and "--device cuda" not in self.command:
             command += " --device cuda"
         if network == "qwen_vl" and weights.find(network, {}):
             reason = f"it needs a GPU of {GPU_BYTES / 1e9:.0f} GB, or --weights {network}=FOLDER for another device"
-        return Missing(metric, reason, provenance.without_home(command))
+            return Missing(metric, reason, provenance.without_home(command))
+        return NoWeights(metric, reason, provenance.without_home(command))
 
     def with_room(self, measure: Callable[..., PromptScore], *arguments: object) -> PromptScore:
         """Call `measure`. If the memory runs out, repeat that once the vision-language model has freed its own."""

@@ -11,6 +11,7 @@ from typing import Any
 import cv2
 import numpy as np
 
+from pdmd.io.checksums import json_sha256
 from pdmd.io.markers import owned
 from pdmd.io.outputs import keeping_earlier, write_output
 from pdmd.media import image_grid, write_png
@@ -90,7 +91,15 @@ class SetsReporter(Reporter[SetComparison]):
         for images in *(row.images for row in self.comparison.rows if row.images.shown), self.comparison.reference:
             _, png = cv2.imencode(".png", cv2.cvtColor(sheet(images.shown, 8), cv2.COLOR_RGB2BGR))
             sheets.append((images, markup.data_uri(png.tobytes(), "image/png")))
-        return {"sheets": sheets}
+        return {
+            "sheets": sheets,
+            "sides": sides_id(self.comparison.reference.name, self.comparison.rows[0].images.name),
+        }
+
+
+def sides_id(base: str, student: str) -> str:
+    """An id in the page, by which a later command knows which two sets it compares."""
+    return f"sets-{json_sha256([base, student])[:16]}"
 
 
 def sheet(images: Sequence[np.ndarray], columns: int) -> np.ndarray:

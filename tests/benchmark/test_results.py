@@ -17,7 +17,9 @@ import pytest
 from jsonschema import Draft202012Validator
 
 from pdmd.benchmark import stats
+from pdmd.benchmark.media.manifest import NotASample
 from pdmd.benchmark.results import embeddings, provenance, result
+from pdmd.benchmark.results.causes import Causes, causes_of, causes_record
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import get_suite
 from pdmd.errors import UserError
@@ -172,3 +174,16 @@ def test_a_result_does_not_name_the_home(cli, tmp_path, monkeypatch) -> None:
 )
 def test_a_result_names_no_folder_of_its_machine(written: str, expected: str) -> None:
     assert provenance.without_folders({"a": [written, 1]}) == {"a": [expected, 1]}
+
+
+def test_the_sentences_of_an_earlier_result_give_the_causes_that_a_new_one_records() -> None:
+    missing = (
+        result.NoWeights("lpips", "no AlexNet weights in the caches", "pdmd weights"),
+        result.FailedNetwork("content", "DINOv2 has failed", "none: remove that cause, and repeat the command"),
+        result.UnusableFiles("sharpness", "no prompt could be scored", "none: correct the files that Problems lists"),
+    )
+    left_out = {"grid.png": NotASample("is not a sample but a grid"), "cat.png": "does not fit --names"}
+    problems = {file: {"left out": reason} for file, reason in left_out.items()}
+    earlier = result.Result(1, "diversity", "a", {}, {"command": "pdmd bench --flow dis-1"}, 1, (), missing, problems)
+    new = result.Result(1, "diversity", "a", {}, causes_record(missing, left_out, True), 1, (), (), {})
+    assert causes_of(earlier) == causes_of(new) == Causes(("lpips",), ("content",), ("sharpness",), ("grid.png",), True)

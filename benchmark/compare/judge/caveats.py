@@ -22,8 +22,8 @@ from ...metrics.table import (
     title,
 )
 from ...report.answer import TOPICS
+from ...results.causes import causes_of, reasons_of
 from ...results.judging import is_custom, recorded_judging
-from ...results.result import CORRECT_FILES, MEND_NETWORK
 from ...results.stale import why_stale
 from ...suites import SUITES
 from ..align.aligned_results import AlignedResults
@@ -101,10 +101,9 @@ def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str])
 
 
 def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator[str]:
-    failures = {m.metric: m.reason for m in results.base.result.missing if m.command == MEND_NETWORK}
-    failures |= {
-        m.metric: m.reason for m in results.student.result.missing if m.command in (CORRECT_FILES, MEND_NETWORK)
-    }
+    base, student = results.base.result, results.student.result
+    failures = reasons_of(base, causes_of(base).failed_network)
+    failures |= reasons_of(student, [*causes_of(student).unusable_files, *causes_of(student).failed_network])
     titles_by_cause: dict[str, list[str]] = {}
     for gate in skipped:
         metric = gate.metric

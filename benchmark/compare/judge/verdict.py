@@ -9,8 +9,8 @@ from pdmd.errors import UserError, suggest
 
 from ...checks import FAILED, UNDECIDED, Check
 from ...metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, spec
+from ...results.causes import causes_of, reasons_of
 from ...results.judging import is_custom, judging_of
-from ...results.result import MEND_NETWORK
 from ...results.saved import SavedResult
 from ...speed import speedup
 from ..align.aligned_results import AlignedResults
@@ -135,7 +135,7 @@ def _check_gates(gates: Gates, results: AlignedResults) -> None:
     computed = {metric.name for metric in (*results.base.result.metrics, *results.student.result.metrics)}
     computed |= {name for name in MISSING_REASON_FROM if can_compare(results.base, name)}
     others = [gate for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
-    failures = {m.metric: m.reason for m in results.student.result.missing if m.command == MEND_NETWORK}
+    failures = reasons_of(results.student.result, causes_of(results.student.result).failed_network)
     for gate in gates.gates:
         failure = failures.get(MISSING_REASON_FROM.get(gate.metric, gate.metric))
         if gate.metric not in computed and not gate.optional and (failure or gate in others):

@@ -42,6 +42,7 @@ def media_of(saved: SavedResult, path: Path) -> Media:
     if model.get("kind") != "media":
         model = {"name": saved.name, "kind": "media", "domain": model.get("domain", "open"), "made_by": model}
     left_out = {file: reasons["left out"] for file, reasons in saved.result.problems.items() if "left out" in reasons}
+    left_out |= saved.not_samples
     return Media(
         folder=saved.home,
         suite=saved.result.suite,
