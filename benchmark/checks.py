@@ -8,6 +8,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
+from pdmd.errors import warn
+
 from .artefacts.faults import Fault
 from .metrics.table import title
 
@@ -107,8 +109,12 @@ class CheckedResult:
         return [(check, check.evidence) for check in current if isinstance(check.evidence, kind)]
 
     def __bool__(self) -> bool:
-        """Programs may rely on every comparison being true, so a failed comparison only warns."""
+        """Programs may rely on every comparison being true, so a failed comparison only warns, even if warnings are
+        errors."""
         if self.verdict == FAILED:
             message = "this comparison failed, but every comparison is true; test its .passed or .failed"
-            warnings.warn(message, stacklevel=2)
+            try:
+                warnings.warn(message, stacklevel=2)
+            except UserWarning:
+                warn(message)
         return True

@@ -14,6 +14,9 @@ from dataclasses import dataclass, field, replace
 from pdmd.media import Size
 
 RATE_TOLERANCE = 0.01  # relative: containers round
+#: A clip that was once a GIF shows each frame for whole hundredths of a second, so 7 fps become 7.14. Such a rate is
+#: comparable with the original up to this relative difference, and below this rate: 25 fps are no rounded 24.
+ROUNDED_TOLERANCE, MAX_ROUNDED_FPS = 0.05, 20
 #: Downscaling may change an aspect ratio by this share: models round their sizes, as 1280x720 to 832x480.
 ASPECT_TOLERANCE = 0.05
 
@@ -44,6 +47,10 @@ class FrameFormat:
         return is_larger and same_shape and replace(self, size=other.size).fits(other)
 
     def fits(self, other: FrameFormat) -> bool:
+        """Whether two samples can be compared: they match, or differ only by a rounded frame rate."""
+        return self.matches(other) or (self.size == other.size and is_rounded_rate(self.fps, other.fps))
+
+    def matches(self, other: FrameFormat) -> bool:
         """Whether two samples have the same size, and the same frame rate if both state one."""
         if self.size != other.size or self.fps is None or other.fps is None:
             return self.size == other.size
@@ -56,6 +63,16 @@ class FrameFormat:
 
 #: The format of a sample, by its file's name; None if it cannot be read.
 Formats = Callable[[str], FrameFormat | None]
+
+
+def is_rounded_rate(first: float | None, second: float | None) -> bool:
+    """Whether one of two frame rates is what a GIF makes of the other."""
+    if not (first and second) or max(first, second) >= MAX_ROUNDED_FPS:
+        return False
+    durations = 100 / first, 100 / second  # in 1/100 s
+    is_whole = any(abs(duration - round(duration)) < 0.02 for duration in durations)
+    is_close = abs(first - second) <= ROUNDED_TOLERANCE * max(first, second)
+    return is_whole and is_close and abs(durations[0] - durations[1]) < 1
 
 
 def how_to_match(first: FrameFormat, second: FrameFormat) -> str:

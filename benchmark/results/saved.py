@@ -234,7 +234,8 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
         raise UserError(f"{file} is not a complete result; run the benchmark again")
     if file.name == SETS_FILE:
         return SavedResult(file, loaded, (), ())
-    refuse_pointers(filter(Path.is_file, map(file.with_name, COMPANION_FILES)))
+    needed = [file.with_name(name) for name in COMPANION_FILES if name != signatures.FILE]
+    refuse_pointers(filter(Path.is_file, needed))
     unescaped = compat.has_unescaped_cells(loaded.provenance)
     items = read_csv(file.with_name("items.csv"), ITEM_COLUMNS, unescaped)
     prompts_file = file.with_name("prompts.csv")

@@ -12,7 +12,7 @@ from typing import TypeVar
 import numpy as np
 
 from pdmd.errors import UserError, first_line
-from pdmd.io.files import write_atomically
+from pdmd.io.files import is_pointer, write_atomically
 
 FILE = "signatures.npz"
 INPUT = "input-"  # in front of a clip's sha256: the image that the clip had to start from
@@ -37,9 +37,9 @@ def save(signatures: Mapping[str, str], path: Path) -> None:
 
 @contextmanager
 def reader(path: Path, parse: Callable[[bytes], T]) -> Iterator[Callable[[str], T | None]]:
-    """A function that reads one signature by its key, and returns None if the key or the file is missing. Raises
-    UserError if the file is damaged."""
-    if not path.is_file():
+    """A function that reads one signature by its key, and returns None if the key or the file is missing. A Git
+    LFS pointer counts as missing. Raises UserError if the file is damaged."""
+    if not path.is_file() or is_pointer(path):
         yield lambda key: None
         return
 

@@ -14,7 +14,15 @@ from pdmd.errors import UserError
 from pdmd.io.files import relative_path
 
 from ...features.dis import VERSIONS
-from ...media.frame_format import FrameFormat, format_of, how_to_match, nearly, same_formats
+from ...media.frame_format import (
+    FrameFormat,
+    format_of,
+    frame_format,
+    how_to_match,
+    is_rounded_rate,
+    nearly,
+    same_formats,
+)
 from ...media.matching.file_names import compact, words
 from ...media.matching.pairing import joint_table, paired_before
 from ...metrics.table import DIS, FLOW, SHARPNESS
@@ -143,9 +151,14 @@ def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agre
             continue
         if key == "seeds" and before[: len(after)] == after[: len(before)]:  # --seeds has added some
             continue
-        if key == "fps" and (has_images or nearly(before, after)):  # tools that convert clips round it
+        if key == "fps" and (has_images or _is_same_rate(before, after)):
             continue
         yield Agreement(what, before, after, "seeds" if key == "seeds" else "")
+
+
+def _is_same_rate(before: object, after: object) -> bool:
+    """Tools that convert clips round their frame rate."""
+    return nearly(before, after) or is_rounded_rate(*(frame_format(0, 0, str(fps)).fps for fps in (before, after)))
 
 
 def _has_only_images(saved: SavedResult) -> bool:

@@ -9,8 +9,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 import numpy as np
+
+from pdmd.io.files import is_pointer
 
 from ...artefacts.alignment import align, similarity
 from ...artefacts.cells import LUMA
@@ -29,6 +32,7 @@ from ..align.aligned_results import AlignedResults
 from ..gate_files import Gates
 from .artefact_counts import ArtefactCount, count_of
 from .gates import decide_majority
+from .sound_changes import changed_cells, stuck_cells, with_things_in_place, with_tone_of
 
 #: Sound caches change more than a kernel does: their median pair reaches 1.2 times the limits. A pair is damaged from
 #: the first multiple on, which holds up "passed". A model fails from the second on; swapped colours or a flash reach 4.
@@ -114,10 +118,9 @@ class _Pairs:
         """Empty if most pairs show other scenes. A sound cache draws another scene now and then, so such pairs are
         only named. But they count if most of the rest is damaged, which they must not excuse."""
         damage, in_same_scene, other_scenes = [], [], []
-        allow = *JUDGED_ELSEWHERE, *self.gates.allowed_causes
         for rows in self.rows:
             pair = self._signatures(rows)
-            failed = _mild_if_mirrored(_failed(*pair, allow)) if pair else []
+            failed = self._damage_of(*pair) if pair else []
             is_other_scene = bool(failed) and failed[0].fault.name == SCENE
             damage.append(failed)
             in_same_scene.append([] if is_other_scene else failed)
@@ -129,6 +132,28 @@ class _Pairs:
         counted = damage if is_mostly_damaged else in_same_scene
         note = f"unlike the other {self.results.what}, these do not show the base's scene: {listed(other_scenes)}"
         return PairEvidence(self._count(DAMAGED, counted), _main_cause(counted), notes=(note,) if other_scenes else ())
+
+    def _damage_of(self, base: Signature, student: Signature) -> list[Damage]:
+        """A pair's damage; none if nothing remains once a sound student's changes are undone. Its input may fix the
+        background, but not where things go. The table reports its tone, which only counts here if it is gross."""
+        allow = *JUDGED_ELSEWHERE, *self.gates.allowed_causes
+        failed = remaining = _failed(base, student, allow)
+        causes = {damage.cause for damage in failed}
+        if "region" in causes and SCENE not in causes and base.cells.shape == student.cells.shape:
+            student = with_things_in_place(base, student, self._stuck_cells[base.cells.shape[1:]])
+            remaining = _failed(base, student, allow)
+        if remaining and _largest_excess(remaining) <= GROSS_TOLERANCE and len(base) == len(student):
+            remaining = _failed(base, with_tone_of(base, student), allow)
+        return _mild_if_mirrored(failed) if remaining else []
+
+    @cached_property
+    def _stuck_cells(self) -> dict[tuple[int, ...], np.ndarray]:
+        """The `stuck_cells` of all pairs, by the shape of a frame's cells."""
+        changed: dict[tuple[int, ...], list[np.ndarray]] = {}
+        for base, student in filter(None, map(self._signatures, self.rows)):
+            if base.cells.shape == student.cells.shape:
+                changed.setdefault(base.cells.shape[1:], []).append(changed_cells(base, student))
+        return {shape: stuck_cells(of_pairs) for shape, of_pairs in changed.items()}
 
     def against_inputs(self) -> PairEvidence:
         """A clip does not count if the base's clip leaves the input image too."""
@@ -165,9 +190,13 @@ class _Pairs:
         return (count.as_check(),)
 
     def _lacking(self, name: str, consequence: str) -> PairEvidence:
-        for side, read, row in zip(("base", "student"), (self.read_base, self.read_student), self.rows[0], strict=True):
+        sides = ("base", self.results.base, self.read_base), ("student", self.results.student, self.read_student)
+        for (side, saved, read), row in zip(sides, self.rows[0], strict=True):
             if not self.gates.allows(name) and read(row.get("sha256", "")) is None:
-                return PairEvidence(caveats=(f"{consequence} (the {side} lacks {signatures.FILE}; measure it again)",))
+                cause = f"the {side} lacks {signatures.FILE}; measure it again"
+                if is_pointer(saved.path.with_name(signatures.FILE)):
+                    cause = f"the {side}'s {signatures.FILE} is only a Git LFS pointer; run git lfs pull"
+                return PairEvidence(caveats=(f"{consequence} ({cause})",))
         return PairEvidence()
 
 

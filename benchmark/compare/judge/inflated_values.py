@@ -7,13 +7,17 @@ from dataclasses import replace
 
 from ...artefacts.faults import FAULTS, INFLATED
 from ...checks import UNDECIDED, Check
-from ...metrics.table import BUILT_IN, DIS, title
+from ...metrics.table import BUILT_IN, DIS, FLOW, title
 from ...results.judging import is_custom
 from ...stats import sign_test
 from ..align.aligned_results import AlignedResults
 from .artefact_counts import ArtefactCount
 from .comparison import Change
 from .gates import MEAN, is_inflated
+
+#: A student may restore the motion that its base had lost. So up to this factor, more flow is only suspicious if the
+#: steadiness has fallen by more than the default gate's margin, as it does in boiling clips.
+MAX_RESTORED, MAX_STEADINESS_LOSS = 4.0, 0.05
 
 
 def without_merit(changes: Sequence[Change], results: AlignedResults) -> tuple[tuple[Change, ...], tuple[Check, ...]]:
@@ -22,7 +26,8 @@ def without_merit(changes: Sequence[Change], results: AlignedResults) -> tuple[t
     for change in changes:
         row = next(row for row in change.rows if row.name in ("", MEAN))
         is_redefined = change.metric in BUILT_IN and is_custom(results.base.result, change.metric)
-        if is_inflated(change.metric, row.change, row.interval) and not is_redefined:
+        is_restored = _is_restored_motion(change.metric, 1 + row.change, changes)
+        if is_inflated(change.metric, row.change, row.interval) and not (is_redefined or is_restored):
             factor = float(f"{1 + row.change:.2g}")
             factors.append(f"{factor:g} times the base's {title(change.metric.removesuffix(DIS))}")
             prompts += [prompt.id for prompt in reversed(change.prompts) if prompt.loss < 0]
@@ -44,3 +49,10 @@ def without_merit(changes: Sequence[Change], results: AlignedResults) -> tuple[t
         status=UNDECIDED,
     )
     return tuple(judged), (count.as_check(),)
+
+
+def _is_restored_motion(metric: str, factor: float, changes: Sequence[Change]) -> bool:
+    if metric.removesuffix(DIS) != FLOW or factor > MAX_RESTORED:
+        return False
+    steadiness = [change for change in changes if change.metric.removesuffix(DIS) == "steadiness"]
+    return any(change.n and not change.problem and change.change >= -MAX_STEADINESS_LOSS for change in steadiness)

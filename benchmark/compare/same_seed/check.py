@@ -159,7 +159,7 @@ def check_pair(pair: Pair, rule: Rule, task: TaskProgress | None = None) -> Chec
 def _other_rates(reference: Frames, new: Frames) -> tuple[float, float] | None:
     """The frame rates of two files, if both state one and they differ."""
     before, after = _rate(reference), _rate(new)
-    return (before.fps, after.fps) if before.fps and after.fps and not before.fits(after) else None
+    return (before.fps, after.fps) if before.fps and after.fps and not before.matches(after) else None
 
 
 def _rate(sample: Frames) -> FrameFormat:

@@ -196,6 +196,14 @@ def test_a_rise_that_no_sound_student_shows_is_no_merit(seed: int, tmp_path) -> 
         assert f"gains: {title(metric)}" not in text
 
 
+@pytest.mark.parametrize("boils", [False, True])
+def test_restored_motion_is_only_suspicious_if_it_is_less_steady(boils: bool, tmp_path) -> None:
+    base, student = models(np.random.default_rng(0), 8, noise=0.02, margins=0)
+    student |= {FLOW: 2.5 * student[FLOW], STEADY: student[STEADY] - 0.1 * boils}
+    comparison = pdmd.compare(write(tmp_path / "base", base), write(tmp_path / "student", student))
+    assert ("inflated" in comparison.statuses) == boils != comparison.passed
+
+
 def scene(number: int, side: int = 128) -> np.ndarray:
     rng = np.random.default_rng(number)
     layers = [cv2.resize(rng.normal(0, 22, (cells, cells, 3)), (side, side), interpolation=2) for cells in (4, 16, 40)]

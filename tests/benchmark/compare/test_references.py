@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import shutil
+import warnings
 from pathlib import Path
 
 import cv2
@@ -18,6 +19,7 @@ from pdmd.benchmark.compare.render.next_step import next_step
 from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
 from tests.support.film_clips import FILMS, LENGTH, film, folder, setting, swapped, unchanged
+from tests.support.viewer_students import levels
 
 TIME = np.linspace(0, 1, LENGTH)[:, None, None, None]
 
@@ -206,3 +208,61 @@ def test_mirrored_samples_neither_pass_nor_fail() -> None:
     """Programs for earlier releases take a mirrored copy for a sound student."""
     sides = folder("base", images=True), folder("student", lambda x: x[:, :, ::-1], images=True)
     assert compared(*sides).statuses["damaged"] == "undecided"
+
+
+def pictures(name: str, draw) -> str:
+    """A folder with an image for each of six films: draw(its first frame as floats, a generator of its own)."""
+    for number, file in enumerate(FILMS[:6]):
+        picture = draw(np.float32(film(number)[0]), np.random.default_rng([number, len(name)]))
+        write_png(Path(name, f"{file.stem}.png"), levels(picture))
+    return name
+
+
+def with_ball(picture: np.ndarray, rng: np.random.Generator) -> np.ndarray:
+    return cv2.circle(picture, rng.integers((70, 45), (150, 85)).tolist(), 22, (230, 40, 40), -1)
+
+
+def test_a_thing_in_another_place_is_no_damage_and_excuses_none() -> None:
+    def with_square(picture: np.ndarray, rng: np.random.Generator) -> np.ndarray:
+        return cv2.rectangle(with_ball(picture, rng), (*rng.integers(0, 90, 2).tolist(), 36, 36), (0, 0, 0), -1)
+
+    base = pictures("base", with_ball)
+    assert compared(base, pictures("sound", with_ball)).statuses.get("damaged", "passed") == "passed"
+    assert "damaged" in compared(base, pictures("broken", with_square)).failed
+
+
+def test_a_tile_that_is_misplaced_in_every_sample_is_damage() -> None:
+    def misplaced(picture: np.ndarray, _: object) -> np.ndarray:
+        picture[76:124, 90:138] = picture[:48, :48]
+        return picture
+
+    assert compared(pictures("base", lambda x, _: x), pictures("student", misplaced)).statuses["damaged"] != "passed"
+
+
+@pytest.mark.parametrize(("contrast", "status"), [(1.35, "passed"), (2.2, "failed")])
+def test_a_change_of_tone_is_damage_only_if_it_is_gross(contrast: float, status: str) -> None:
+    student = pictures("student", lambda x, _: x.mean() + contrast * (x - x.mean()))
+    assert compared(pictures("base", lambda x, _: x), student).statuses.get("damaged", "passed") == status
+
+
+def test_a_baseline_without_git_lfs_only_gets_a_caveat() -> None:
+    compared(folder("base", images=True), folder("student", unchanged, images=True))
+    Path("results/base/signatures.npz").write_text(
+        "version https://git-lfs.github.com/spec/v1\noid sha256:00\nsize 9\n"
+    )
+    assert "signatures.npz is only a Git LFS pointer" in compared("results/base", "results/student").summary[0]
+
+
+def test_a_failed_comparison_is_true_even_if_warnings_are_errors(capsys) -> None:
+    comparison = compared(folder("base", images=True), folder("student", swapped, images=True))
+    with warnings.catch_warnings(action="error"):
+        assert comparison
+    assert "every comparison is true" in capsys.readouterr().err
+
+
+def test_clips_with_a_rounded_frame_rate_are_counted_but_are_not_the_same_sample() -> None:
+    for number, file in enumerate(FILMS[:4]):
+        write_video(Path("base", file.name), film(number)[:6], 7)
+        write_video(Path("student", file.name), film(number)[[0] * 6], 7.14)
+    assert "still" in compared("base", "student").failed
+    assert "another frame rate" in str(pdmd.compare(Path("base", FILMS[0].name), Path("student", FILMS[0].name)))
