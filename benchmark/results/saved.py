@@ -18,9 +18,10 @@ from pdmd.io.outputs import is_set_aside
 from pdmd.media import path_inside
 
 from ..media.black import skipped_as_black
-from ..media.manifest import MANIFEST, NOT_A_SAMPLE, Sample, grouped
+from ..media.manifest import MANIFEST, NotASample, Sample, grouped
 from ..media.matching.pairing import own_table
 from . import compat, embeddings, result, signatures
+from .causes import causes_of
 from .result import NOT_AVERAGED, Result
 
 #: The files that belong to a result.json. Not every result has the last four.
@@ -116,8 +117,10 @@ class SavedResult:
     @cached_property
     def not_samples(self) -> Mapping[str, str]:
         """The grids and copies that were left out, by file name, with the reason."""
-        reasons = {file: problems.get("left out", "") for file, problems in self.result.problems.items()}
-        return {file: reason for file, reason in reasons.items() if reason.startswith(NOT_A_SAMPLE)}
+        reasons = {
+            file: self.result.problems.get(file, {}).get("left out", "") for file in causes_of(self.result).not_samples
+        }
+        return {file: NotASample(reason) for file, reason in reasons.items()}
 
     @cached_property
     def black_images(self) -> Sequence[Mapping[str, str]]:
@@ -239,7 +242,8 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
         raise UserError(f"{file} is not a complete result; run the benchmark again")
     if file.name == SETS_FILE:
         return SavedResult(file, loaded, (), ())
-    refuse_pointers(filter(Path.is_file, map(file.with_name, COMPANION_FILES)))
+    needed = [file.with_name(name) for name in COMPANION_FILES if name != signatures.FILE]
+    refuse_pointers(filter(Path.is_file, needed))
     unescaped = compat.has_unescaped_cells(loaded.provenance)
     items = read_csv(file.with_name("items.csv"), ITEM_COLUMNS, unescaped)
     prompts_file = file.with_name("prompts.csv")
