@@ -7,12 +7,16 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
+from pdmd.domains import domain_of
 from pdmd.errors import UserError, suggest
+from pdmd.teachers.sources.names import FUNCTION
 
 from ..compare.align.comparable import check_planned
 from ..compare.gate_files import check_suite, default_gates, needed, read_gates
 from ..compare.pair.sides import flow_of
+from ..features.weights import find
 from ..media.generate import Generation
+from ..report.terminal import log
 from ..request import Request, suite_in
 from ..results.saved import SavedResult, is_result, locate, read_saved
 from ..suites import load_prompts
@@ -82,14 +86,22 @@ def _check_has_students(request: Request) -> None:
 
 def _fitted_to(stored: SavedResult, request: Request) -> Request:
     """The request with the stored base's estimator of flow. Raises UserError if a model's result could not be compared
-    with that base."""
+    with that base. A function gets the prompts of the base's test world, as it would beside the base's model."""
+    domain = stored.result.generation.get("prompts", {}).get("domain")
     for model in request.models:
+        if model.identity.get("kind") == FUNCTION and model.domain == "open" and domain:
+            model.domain = domain
         prompts = load_prompts(request.suite, model.domain, request.prompts, request.limit)
         record = Generation(request.suite, prompts, model, request.batch_size, request.codec).record()
         check_planned(stored, record, request.out / model.name)
-    if request.flow or request.dynamic_degree == "vbench":
+    flow = flow_of(stored)
+    if flow is None or request.flow or request.dynamic_degree == "vbench":
         return request
-    return replace(request, flow=flow_of(stored))
+    if flow == domain_of(domain or "open").flow and not (request.fetch or find("raft", request.weights)):
+        return request
+    if request.shard.rank == 0:
+        log(f"flow is measured by {flow}, as in {stored.path}")
+    return replace(request, flow=flow)
 
 
 def _with_gated_metrics(request: Request, file: Path) -> Request:

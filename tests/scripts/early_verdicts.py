@@ -158,7 +158,7 @@ def cases(gates: Gates, by_chance: Artefacts, runs: int) -> list[Case]:
         Case("cache: flow at its margin", cache, {}, runs, {FLOW: margins[FLOW]}),
         Case("cache: one clip in nine is blank", cache, {}, few, added={BLANK: 1 / 9}),
         Case("cache: one clip in nine flickers", cache, {}, few, added={"flicker": 1 / 9}),
-        Case("cache: as many flicker as are allowed", cache, {}, few, added={"flicker": ALLOWED_RISE}),
+        Case("cache: 5 % flicker, as many as are allowed", cache, {}, few, added={"flicker": ALLOWED_RISE}),
     ]
 
 
