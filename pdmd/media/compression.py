@@ -53,7 +53,7 @@ def _of_images(file: Path, sample: Clip) -> Compression | None:
             subsampling = JpegImagePlugin.get_sampling(image)
             return partial(_through_pillow, format="JPEG", qtables=image.quantization, subsampling=subsampling)
         if image.format == "GIF":
-            return partial(_through_pillow, format="GIF")
+            return partial(_through_gif, sample)
         chunk = WEBP_PICTURE.search(file.read_bytes()) if image.format == "WEBP" else None
     return partial(_through_webp, sample) if chunk and chunk[0] == b"VP8 " else None
 
@@ -66,6 +66,27 @@ def _through_pillow(frames: Frames, **options: Any) -> np.ndarray:
         with Image.open(content) as image:
             saved.append(np.asarray(image.convert("RGB")))
     return np.stack(saved)
+
+
+def _through_gif(model: Clip, frames: Frames) -> np.ndarray:
+    """A GIF does not say how it was dithered. So this takes the way that changes the first frame as much as the `model`
+    differs from it."""
+    target, first = model.pick([0])[0], next(iter(frames))
+    palette = Image.fromarray(np.concatenate(model.pick(sorted({0, len(model) // 2, len(model) - 1})))).quantize()
+    ways = [partial(_through_pillow, format="GIF"), partial(_dithered, palette), _in_fixed_palette]
+    loss = cv2.norm(target, first)
+    return min(ways, key=lambda save: abs(cv2.norm(save(first[None])[0], first) - loss))(frames)
+
+
+def _dithered(palette: Image.Image, frames: Frames) -> np.ndarray:
+    """With one palette for all frames and error diffusion, as FFmpeg's `palettegen` and most editors save a GIF."""
+    return np.stack([Image.fromarray(frame).quantize(palette=palette).convert("RGB") for frame in frames])
+
+
+def _in_fixed_palette(frames: Frames) -> np.ndarray:
+    """As FFmpeg saves a GIF by default."""
+    write = partial(encode_video, frames=frames, fps=FOLDER_FPS, encoder=Encoder("gif", "bgr8", {}))
+    return _through_file("clip.gif", write)
 
 
 def _through_webp(model: Clip, frames: Frames) -> np.ndarray:

@@ -38,7 +38,7 @@ def failure_of(new: Any, reference: Any, rule: Rule, picture: Any = None, batch:
     """What is wrong with the new samples, and where their files are; empty if all is well. Raises UserError or
     ValueError if a sample cannot be read, and UserError if a reference is missing or cannot be written."""
     updates = may_update()
-    goldens = goldens_of(new, reference, batch)
+    goldens = goldens_of(new, reference, batch, allows_length="length" in rule.allow)
     files = _failure_files(picture, goldens)
     failed_by_golden = [_failed_pairs(golden, rule) for golden in goldens]
 

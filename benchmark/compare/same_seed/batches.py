@@ -49,14 +49,14 @@ class Golden:
     pairs: Sequence[Pair]
 
 
-def goldens_of(new: Any, reference: Any, batch: bool | None) -> list[Golden]:
-    """The references with their new samples. `batch` is guessed if it is None. Raises UserError or ValueError if a
-    sample cannot be read."""
+def goldens_of(new: Any, reference: Any, batch: bool | None, allows_length: bool = False) -> list[Golden]:
+    """The references with their new samples. `batch` is guessed if it is None. Whoever `allows_length` means a clip,
+    even if it has many cuts. Raises UserError or ValueError if a sample cannot be read."""
     new, reference = _rereadable(new), _rereadable(reference)
     if isinstance(new, Path) and not new.is_dir():
         check_file(new)
     if batch is None:
-        batch = _is_batch(new, reference)
+        batch = _is_batch(new, reference, allows_length)
     if not batch:
         return [_golden("", new, reference)]
 
@@ -151,12 +151,15 @@ def _items(batch: Any) -> list[Any]:
 
 
 def _media_in(folder: Path) -> list[Path]:
-    """The images and clips of a folder, by their names, with 2.png before 10.png."""
+    """The images and clips of a folder, by their names, with 2.png before 10.png. Beside numbered images, a file
+    without a number is a preview or the like."""
 
     def order(file: Path) -> list[str | int]:
         return [int(part) if index % 2 else part for index, part in enumerate(NUMBERS.split(file.name))]
 
     files = [file for file in folder.iterdir() if file.suffix.lower() in IMAGES | VIDEOS or holds_array(file)]
+    if frame_files(folder):
+        files = [file for file in files if NUMBERS.search(file.stem)]
     return sorted((file for file in files if not file.name.startswith(".")), key=order)
 
 
@@ -186,15 +189,17 @@ def _files_for(samples: list[Any], folder: Path) -> list[Path]:
 # A batch or a clip
 
 
-def _is_batch(new: Any, reference: Any) -> bool:
+def _is_batch(new: Any, reference: Any, allows_length: bool) -> bool:
     samples = _items(new)
     if isinstance(new, Path) and new.is_dir() and not frame_files(new):
         return False  # two folders are paired by their names, which is `pdmd.compare`'s job
     if len(samples) == 1:
-        is_for_one_image = isinstance(reference, Path) and is_folder(reference) and not frame_files(reference)
+        is_for_one_image = isinstance(reference, Path) and is_folder(reference) and _holds_batch(reference)
         return is_for_one_image and not _is_clip(samples[0])
     if getattr(new, "images", None) is not None or any(map(_is_clip, samples)):
         return True
+    if allows_length:
+        return False
 
     if not isinstance(reference, Path):
         references = _items(reference)
@@ -205,7 +210,11 @@ def _is_batch(new: Any, reference: Any) -> bool:
         return _are_unrelated(samples)
     if not reference.is_dir():
         return holds_array(reference) and _are_unrelated(_items(reference))
-    frames = frame_files(reference)
+    return _holds_batch(reference)
+
+
+def _holds_batch(folder: Path) -> bool:
+    frames = frame_files(folder)
     return not frames or (not is_named_as_frame(frames[0]) and _are_unrelated(frames))
 
 

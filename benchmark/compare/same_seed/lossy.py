@@ -19,8 +19,8 @@ from ...artefacts.differences import Differences, differences_of
 from ...artefacts.same_sample import LENGTH, SCENE, SIZE, Damage, damage_of
 
 #: Saving removes real grain too, so it only excuses a pair up to this multiple of the limits. Photographs reach 1.9
-#: against their own MP4 at CRF 30.
-NARROW = 2.0
+#: against their own MP4 at CRF 30, and frames with a grain of two grey levels reach 3.2 at FFmpeg's defaults.
+NARROW = 3.5
 
 
 def damage_beyond_compression(

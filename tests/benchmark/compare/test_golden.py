@@ -188,10 +188,17 @@ def with_pillow(file: Path, frames: np.ndarray) -> None:
     first.save(file, **({"save_all": True, "append_images": others, "duration": 100} if others else {}))
 
 
+def with_one_palette(file: Path, frames: np.ndarray) -> None:
+    """Dithered, which looks like detail that the fresh frames lack."""
+    palette = Image.fromarray(np.concatenate(frames)).quantize(64)
+    with_pillow(file, np.stack([Image.fromarray(frame).quantize(palette=palette).convert("RGB") for frame in frames]))
+
+
 SAVERS: dict[str, Callable[[Path, np.ndarray], None]] = {
     "x264.mp4": lambda file, frames: write_video(file, frames, 16, Codec(crf=25, preset=None)),
     "opencv.mp4": lambda file, frames: encode_video(file, frames, 16, Encoder("mpeg4", "yuv420p", {"b": "100k"})),
     "clip.gif": with_pillow,
+    "dithered.gif": with_one_palette,
     "clip.webp": with_pillow,
     "image.jpg": with_pillow,
     "image.webp": with_pillow,
@@ -244,11 +251,22 @@ def test_frames_stay_a_clip_and_the_argument_settles_it() -> None:
         update(IMAGES, "one.png")
 
 
+def test_what_version_0_9_took_for_a_clip_still_passes() -> None:
+    """A folder of frames may hold its preview, and a clip with many cuts may be shorter if that is allowed."""
+    for folder, frames in {"clip": CLIP[:, :62, :94], "cuts": IMAGES}.items():
+        for number, frame in enumerate(frames):
+            write_png(Path(folder, f"{number:04}.png"), frame)
+        write_video(Path(folder, "preview.mp4"), frames, 8)
+        assert failure(folder, frames) == failure(frames, folder) == ""
+    assert failure(IMAGES[:2], IMAGES, allow=["length"]) == ""
+
+
 def test_no_sample_of_a_batch_is_dropped() -> None:
     """zip would pass a batch that has lost or gained a sample."""
     update(IMAGES, "references")
     for reference in list(IMAGES), "references":
         assert "sample 2 of the batch: the new sample is missing" in failure(IMAGES[:2], reference)
+    assert "sample 1 of the batch: the new sample is missing" in failure(IMAGES[:1], "references")
     assert "more samples than references" in failure(IMAGES, IMAGES[:2])
     Path("references/0001.png").unlink()
     assert update(IMAGES, "references") == [f"wrote the reference {Path('references/0001.png')}"]
