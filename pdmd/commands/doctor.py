@@ -35,6 +35,9 @@ def doctor(
     It shows versions and devices, runs the built-in teacher, writes and reads a video, and says which weights the
     benchmark has, and which features lack a library.
     """
+    if unmet("compare") and not fetch:  # the list of weights needs these packages too
+        check()
+        raise typer.Exit(1)
     from pdmd.benchmark.features import weights
 
     if fetch:

@@ -262,6 +262,8 @@ def test_the_line_has_a_schedulers_options_and_no_shift_that_is_not_used(route_m
         ("--model=wan --shift=3 --timesteps=900", "leave out either"),
         ("--model=wan --shift=0", "it must be from"),
         ("--model=wan --timesteps=500,900", "give falling numbers"),
+        ("--model=wan --timesteps=1,0.7,0.3", "these look like sigmas"),
+        ("--model=wan --timesteps=1000,500,0", "leave out the final 0"),
         ("--model=wan --timesteps=nan", "give falling numbers"),
         ("--model=wan --timesteps=900,500 --steps=3", "has 2 timesteps, but takes 3 steps"),
     ],

@@ -101,6 +101,8 @@ def spacing_options(shift: float | None, timesteps: str | None) -> dict[str, Any
     is_falling = all(t > following for t, following in pairwise(numbers))
     if not (numbers and is_falling and numbers[0] <= MAX_TIMESTEP and numbers[-1] >= 0):
         raise UserError(problem)
+    if 0 < numbers[0] <= 1:
+        raise UserError(f"--timesteps {timesteps}: these look like sigmas; multiply them by {MAX_TIMESTEP}")
     return {"timesteps": numbers, "steps": len(numbers)}
 
 
