@@ -73,14 +73,15 @@ def _through_gif(model: Clip, frames: Frames) -> np.ndarray:
     differs from it."""
     target, first = model.pick([0])[0], next(iter(frames))
     palette = Image.fromarray(np.concatenate(model.pick(sorted({0, len(model) // 2, len(model) - 1})))).quantize()
-    ways = [partial(_through_pillow, format="GIF"), partial(_dithered, palette), _in_fixed_palette]
+    ways: list[Compression] = [partial(_through_pillow, format="GIF"), partial(_dithered, palette), _in_fixed_palette]
     loss = cv2.norm(target, first)
     return min(ways, key=lambda save: abs(cv2.norm(save(first[None])[0], first) - loss))(frames)
 
 
 def _dithered(palette: Image.Image, frames: Frames) -> np.ndarray:
     """With one palette for all frames and error diffusion, as FFmpeg's `palettegen` and most editors save a GIF."""
-    return np.stack([Image.fromarray(frame).quantize(palette=palette).convert("RGB") for frame in frames])
+    images = [Image.fromarray(frame).quantize(palette=palette) for frame in frames]
+    return np.stack([np.asarray(image.convert("RGB")) for image in images])
 
 
 def _in_fixed_palette(frames: Frames) -> np.ndarray:
