@@ -1,7 +1,7 @@
 """Few-step distillation of diffusion models by distribution matching, and its measurement.
 
 The core, in reading order:    trainer, plan, step, rollout, loss, flow
-Its helpers:                   draw, trainees, protocol, errors; regression (methods without a critic)
+Its helpers:                   draw, experts, trainees, protocol, errors; regression (methods without a critic)
 Around the user's own method:  overrides, trainer_checks
 The entrances:                 cli and commands/; api and flow_model in Python; config and recipes/ for the settings
 A run:                         train/, distributed/ (many processes), memory/ (estimates of memory and cost)

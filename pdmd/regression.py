@@ -14,10 +14,10 @@ import torch
 from torch import Tensor, nn
 
 from pdmd.draw import Batch
+from pdmd.experts import network_of
 from pdmd.flow import euler
 from pdmd.plan import Phase, Plan, by_expert, expert_at
 from pdmd.protocol import Cond, Teacher
-from pdmd.rollout import network_of
 from pdmd.trainees import BeforePart, Group, Nets, Update, finite, in_groups, nothing
 
 __all__ = [

@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Any
 
 import torch
 from torch import Tensor, nn
 
+from pdmd.experts import Experts, Velocity, network_of, velocity_at
 from pdmd.flow import euler, x0_from_velocity
 from pdmd.plan import Phase, by_expert
 from pdmd.protocol import Cond
 
 __all__ = ["Experts", "Rollout", "jumps", "network_of", "rollout", "simulate"]
-
-#: (network, x_t (n, ...), t (n,), condition) -> velocity (n, ...), float32.
-Velocity = Callable[[nn.Module, Tensor, Tensor, Any], Tensor]
 
 
 @dataclass(frozen=True)
@@ -34,38 +31,6 @@ class Rollout:
         return Rollout(self.x_s.detach(), self.x0)
 
 
-class Experts(nn.ModuleDict):
-    """Experts that train together, by index: {"0": ..., "1": ...}."""
-
-
-def network_of(expert: nn.Module, phase: Phase, step: int) -> nn.Module:
-    """The network that takes a step of the phase. A plain ModuleDict with the experts' indices holds experts if the
-    phase has a boundary or its members have the same shapes. Any other is one network that keeps its layers by name."""
-    index = str(phase.experts[step])
-    if isinstance(expert, Experts):
-        return expert[index]
-    if not isinstance(expert, nn.ModuleDict) or not all(str(k) in expert for k in phase.experts):
-        return expert
-    has_forward = type(expert).forward is not nn.Module.forward
-    are_copies = len({_shapes(net) for net in expert.values()}) == 1
-    return expert[index] if phase.boundary or (are_copies and not has_forward) else expert
-
-
-def _shapes(net: nn.Module) -> tuple[torch.Size, ...]:
-    return tuple(parameter.shape for parameter in net.parameters())
-
-
-def _velocity_at(velocity: Velocity, expert: nn.Module, phase: Phase, step: int, x: Tensor, cond: Cond) -> Tensor:
-    """The student's velocity (n, ...) at the start of a step."""
-    t, index = x.new_full((len(x),), phase.times[step]), str(phase.experts[step])
-    if type(expert) is not nn.ModuleDict or phase.boundary or index not in expert:
-        return velocity(network_of(expert, phase, step), x, t, cond)
-    try:  # numbered layers may look like experts, but only a velocity for layers can use the whole ModuleDict
-        return velocity(expert, x, t, cond)
-    except (NotImplementedError, AttributeError, KeyError, TypeError):
-        return velocity(expert[index], x, t, cond)
-
-
 def rollout(velocity: Velocity, expert: nn.Module, phase: Phase, x: Tensor, cond: Cond, stop: int) -> Rollout:
     """Run `stop` steps of the phase from x (n, ...) at `phase.start`. The last step jumps to `phase.end`.
 
@@ -77,7 +42,7 @@ def rollout(velocity: Velocity, expert: nn.Module, phase: Phase, x: Tensor, cond
     for i, (t, s) in enumerate(pairwise(times)):
         with torch.set_grad_enabled(needs_graph and (phase.full_graph or i == stop - 1)):
             inputs.append(x)
-            v = _velocity_at(velocity, expert, phase, i, x, cond)
+            v = velocity_at(velocity, expert, phase, i, x, cond)
             x0 = x0_from_velocity(x, v, t)
             x = euler(x, v, t, s)
     return Rollout(x, x0.detach(), tuple(inputs))
@@ -93,7 +58,7 @@ def jumps(velocity: Velocity, expert: nn.Module, phase: Phase, sample: Rollout, 
     steps = range(len(sample.inputs))  # a rollout may have stopped early
     for i in steps if phase.each_step else steps[-1:]:
         x, t = sample.inputs[i], phase.times[i]
-        v = _velocity_at(velocity, expert, phase, i, x, cond)
+        v = velocity_at(velocity, expert, phase, i, x, cond)
         yield euler(x, v, t, phase.end)
 
 

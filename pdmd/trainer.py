@@ -32,12 +32,13 @@ from torch import Tensor, nn
 from pdmd import trainer_checks as checks
 from pdmd.draw import Batch, Stream, draw, random_stream
 from pdmd.errors import UserError, explained
+from pdmd.experts import Experts
 from pdmd.loss import student_gradient
 from pdmd.overrides import Overrides
 from pdmd.plan import WARM_START, Phase, Plan, stage_at, training_schedule
 from pdmd.protocol import Cond, Teacher
 from pdmd.regression import WARM_START_BETA1, follow_teacher, share_warm_start, warm_start_plan
-from pdmd.rollout import Experts, Rollout, simulate
+from pdmd.rollout import Rollout, simulate
 from pdmd.step import StudentLoss, dmd_loss, fresh_samples, reused_samples, update_critic, update_student
 from pdmd.trainees import Nets, Trainee, Update
 

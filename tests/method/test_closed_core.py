@@ -10,7 +10,8 @@ import pytest
 
 import pdmd
 
-CORE = "trainer plan step rollout loss flow draw trainees protocol regression overrides trainer_checks errors".split()
+CORE = "trainer plan step rollout loss flow".split()
+CORE += "draw experts trainees protocol regression overrides trainer_checks errors".split()
 LIBRARIES = {"numpy", "torch", *sys.stdlib_module_names}
 
 

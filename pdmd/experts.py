@@ -1,0 +1,47 @@
+"""Which network takes a step of a phase. `Trainer` keeps several in `Experts`, but a user may pass any ModuleDict."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+
+from pdmd.plan import Phase
+from pdmd.protocol import Cond
+
+#: (network, x_t (n, ...), t (n,), condition) -> velocity (n, ...), float32.
+Velocity = Callable[[nn.Module, Tensor, Tensor, Any], Tensor]
+
+
+class Experts(nn.ModuleDict):
+    """Experts that train together, by index: {"0": ..., "1": ...}."""
+
+
+def network_of(expert: nn.Module, phase: Phase, step: int) -> nn.Module:
+    """The network that takes a step of the phase. A plain ModuleDict with the experts' indices holds experts if the
+    phase has a boundary or its members have the same shapes. Any other is one network that keeps its layers by name."""
+    index = str(phase.experts[step])
+    if isinstance(expert, Experts):
+        return expert[index]
+    if not isinstance(expert, nn.ModuleDict) or not all(str(k) in expert for k in phase.experts):
+        return expert
+    has_forward = type(expert).forward is not nn.Module.forward
+    are_copies = len({_shapes(net) for net in expert.values()}) == 1
+    return expert[index] if phase.boundary or (are_copies and not has_forward) else expert
+
+
+def _shapes(net: nn.Module) -> tuple[torch.Size, ...]:
+    return tuple(parameter.shape for parameter in net.parameters())
+
+
+def velocity_at(velocity: Velocity, expert: nn.Module, phase: Phase, step: int, x: Tensor, cond: Cond) -> Tensor:
+    """The student's velocity (n, ...) at the start of a step."""
+    t, index = x.new_full((len(x),), phase.times[step]), str(phase.experts[step])
+    if type(expert) is not nn.ModuleDict or phase.boundary or index not in expert:
+        return velocity(network_of(expert, phase, step), x, t, cond)
+    try:  # numbered layers may look like experts, but only a velocity for layers can use the whole ModuleDict
+        return velocity(expert, x, t, cond)
+    except (NotImplementedError, AttributeError, KeyError, TypeError):
+        return velocity(expert[index], x, t, cond)
