@@ -57,8 +57,9 @@ def reproduce(
 ) -> None:
     """Test the paper's claims on the built-in models.
 
-    If --out has saved results, as it does in a clone, the tables are only redrawn from them. To train the students
-    again, which takes hours, give new folders for --runs and --out. After an interruption, the same command resumes.
+    If --out has saved results, as it does in a clone, the tables are redrawn from them; only figure2 always trains
+    its nine small networks. To train the students again, which takes hours, give new folders for --runs and --out.
+    After an interruption, the same command resumes.
     """
     check_known(f"there is no table {table!r}", table, KNOWN)
     check_number("--seeds", seeds)

@@ -1,4 +1,4 @@
-"""The layout of the long commands' help: two examples, then the options in groups, with the usual ones first."""
+"""The layout of the long commands' help: examples, then the options in groups, with the usual ones first."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typer.core import TyperCommand
 class Layout:
     """A command's examples, and the options under each heading, separated by spaces. Unlisted options come last."""
 
-    examples: tuple[str, str]
+    examples: tuple[str, ...]
     groups: Mapping[str, str]
 
 
@@ -37,7 +37,8 @@ LAYOUTS = {
         {
             "Common options": "--prompt --image --seed --out --device",
             "Size": "--frames --height --width",
-            "Sampling": "--steps --guidance --negative-prompt --scheduler --lora --lora-strength --dtype",
+            "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --lora "
+            "--lora-strength --dtype",
         },
     ),
     "bench": Layout(
@@ -49,8 +50,8 @@ LAYOUTS = {
             "Common options": "--suite --model --media --with-teacher --with-untrained --device --fetch --out",
             "Prompts and samples": "--prompts --limit --seeds --clips --first-frames",
             "Baselines": "--base --teacher --untrained-calls --untrained-solver",
-            "Sampling": "--steps --guidance --negative-prompt --scheduler --lora --lora-strength --height --width "
-            "--batch-size --dtype",
+            "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --lora "
+            "--lora-strength --height --width --batch-size --dtype",
             "Reading --media": "--names --domain",
             "Metrics": "--weights --flow --dynamic-degree",
             "Output": "--json --lossless --quiet",
@@ -60,9 +61,11 @@ LAYOUTS = {
         (
             "pdmd compare base-clips/ student-clips/",
             "pdmd compare bench/motion/pans bench/motion/pans-phased --junit gates.xml",
+            "pdmd compare references/ new/ --same-seed",
         ),
         {
             "Common options": "--suite --gates --fail-if-undecided --device --fetch --out",
+            "Samples from the same seed": "--same-seed --tolerance --allow",
             "Pairing and measuring": "--as --names --prompts --clips --other-noise --weights",
             "Output": "--html --markdown --junit --json",
             "Updating the baseline": "--accept --reason",
