@@ -62,7 +62,6 @@ def bench(
         raise UserError("pdmd.bench takes a list of models, such as [teacher, student]")
 
     suite, folder = optional(as_text, "suite", suite), optional(as_path, "out", out)
-    values["gates"] = optional(as_path, "gates", values.get("gates"))
     options = Options(suite=suite, model=names, out=folder if out else None, clips=as_flag("clips", clips), **values)
     is_file = prompts is None or isinstance(prompts, str | os.PathLike)
     texts = [] if is_file else _texts(prompts)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import is_dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
@@ -41,6 +42,11 @@ def _as_pattern(name: str, pattern: object) -> str:
     return "" if pattern is None else as_text(name, pattern)
 
 
+def _as_gates(name: str, gates: object) -> object:
+    """A file of gates. `pdmd.results` takes parsed gates instead."""
+    return gates if is_dataclass(gates) else as_path(name, gates)
+
+
 def _as_timesteps(name: str, timesteps: Any) -> str:
     """Timesteps as the command line has them."""
     if isinstance(timesteps, str):
@@ -66,6 +72,7 @@ _SETTINGS_BY_CONVERTER: dict[Callable[[str, Any], Any], str] = {
     "reports same_seed until_decided with_teacher with_untrained",
     as_int: "batch_size height limit seeds width",
     as_float: "guidance min_psnr min_ssim shift tolerance",
+    _as_gates: "gates",
     _as_timesteps: "timesteps",
     as_device: "device",
     as_dtype: "dtype",

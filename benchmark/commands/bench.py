@@ -154,7 +154,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     checked = [replace(request, models=models) for request in requests]  # validates all before the first runs
     if teacher and teacher.module and teacher.module.condition and not options.prompts:
         checked = [_with_prompts_of(teacher.module, request) for request in checked]
-    checked = [_with_base(request, sources) for request in checked]
+    checked = [_with_base(request, sources, options.dry_run) for request in checked]
     if options.dry_run:
         print_cost(options, checked, models)
         return Measured({}, [])
@@ -259,10 +259,10 @@ def _with_default_batch_size(request: Request, models: Sequence[LazyModel]) -> R
     return replace(request, batch_size=min(sizes))  # it is part of a sample's identity, and cards may differ
 
 
-def _with_base(request: Request, sources: Sequence[ModelSource]) -> Request:
+def _with_base(request: Request, sources: Sequence[ModelSource], is_dry_run: bool) -> Request:
     from .bench_base import with_base  # slow to import
 
-    return with_base(request, {Path(source.name): _table_name(source) for source in sources})
+    return with_base(request, {Path(source.name): _table_name(source) for source in sources}, is_dry_run)
 
 
 def _table_name(source: ModelSource) -> str:

@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, suggest
@@ -15,14 +16,18 @@ from ..compare.align.comparable import check_planned
 from ..compare.gate_files import check_suite, default_gates, needed, read_gates
 from ..compare.pair.sides import flow_of
 from ..features.weights import find
+from ..media.frame_format import format_of
 from ..media.generate import Generation
 from ..report.terminal import log
 from ..request import Request, suite_in
 from ..results.saved import SavedResult, is_result, locate, read_saved
 from ..suites import load_prompts
 
+if TYPE_CHECKING:
+    from pdmd.sample import Model
 
-def with_base(request: Request, model_names: Mapping[Path, str]) -> Request:
+
+def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: bool) -> Request:
     """The request with its base resolved. `model_names` has each model's name in the table, by what --model calls it.
 
     Raises UserError if there is no such base, or if the base or the gates do not fit the run.
@@ -34,7 +39,7 @@ def with_base(request: Request, model_names: Mapping[Path, str]) -> Request:
     if request.until_decided:
         _check_has_students(request)
     if request.base_file and request.base not in request.names and (request.stored_base or request.until_decided):
-        request = _fitted_to(read_saved(request.base_file), request)
+        request = _fitted_to(read_saved(request.base_file), request, is_dry_run)
     if request.gates:
         request = _with_gated_metrics(request, request.gates)
     elif request.until_decided:
@@ -84,7 +89,7 @@ def _check_has_students(request: Request) -> None:
         raise UserError("--until-decided needs the same prompts for all models, but theirs differ; add --prompts FILE")
 
 
-def _fitted_to(stored: SavedResult, request: Request) -> Request:
+def _fitted_to(stored: SavedResult, request: Request, is_dry_run: bool) -> Request:
     """The request with the stored base's estimator of flow. Raises UserError if a model's result could not be compared
     with that base. A function gets the prompts of the base's test world, as it would beside the base's model."""
     domain = stored.result.generation.get("prompts", {}).get("domain")
@@ -93,7 +98,11 @@ def _fitted_to(stored: SavedResult, request: Request) -> Request:
             model.domain = domain
         prompts = load_prompts(request.suite, model.domain, request.prompts, request.limit)
         record = Generation(request.suite, prompts, model, request.batch_size, request.codec).record()
+        if is_dry_run:  # only a loaded model is sure of its frame rate and size
+            del record["media"]["fps"]
         check_planned(stored, record, request.out / model.name)
+        if not (is_dry_run or request.suite.first_frames):  # else the size may follow the input image
+            _check_size(stored, model)
     flow = flow_of(stored)
     if flow is None or request.flow or request.dynamic_degree == "vbench":
         return request
@@ -102,6 +111,18 @@ def _fitted_to(stored: SavedResult, request: Request) -> Request:
     if request.shard.rank == 0:
         log(f"flow is measured by {flow}, as in {stored.path}")
     return replace(request, flow=flow)
+
+
+def _check_size(stored: SavedResult, model: Model) -> None:
+    """Raises UserError if a model states a size that none of the stored base's samples has."""
+    height, width = getattr(model, "size", None) or (0, 0)
+    sizes = {(int(row["height"]), int(row["width"])) for row in stored.items if format_of(row)}
+    if height and width and sizes and (height, width) not in sizes:
+        base_height, base_width = min(sizes)
+        raise UserError(
+            f"not comparable: {model.name} makes samples of {width}x{height}, but {stored.path} has "
+            f"{base_width}x{base_height}; give both the same --height and --width"
+        )
 
 
 def _with_gated_metrics(request: Request, file: Path) -> Request:

@@ -80,9 +80,8 @@ def compare_and_report(
 
 def _with_pairs(row: Row, base: Row, rule: Rule) -> Row:
     """A model's row with its means to the base, and with the number of its samples that are still the base's."""
-    of_base = base.saved.with_prompts(row.saved.by_prompt) if row.saved.result.stopped_early else base.saved
     try:
-        checks = check_all(pairs_of_results(of_base, row.saved).pairs, rule, quiet=True)
+        checks = check_all(pairs_of_results(base.saved, row.saved).pairs, rule, quiet=True)
     except UserError as error:
         return replace(row, details=[*row.details, f"no PSNR or SSIM: {error}"])
     pairs = SameSeedComparison(base.label, row.label, rule, checks=checks)

@@ -10,6 +10,7 @@ import numpy as np
 import pytest
 
 import pdmd
+from pdmd.benchmark import models
 from pdmd.benchmark.checks import FAILED, PASSED, UNDECIDED
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.compare.gate_files import NON_INFERIOR, Gate, Gates
@@ -25,6 +26,7 @@ from pdmd.benchmark.suites import DIVERSITY, MOTION, load_prompts, parse_prompts
 from pdmd.errors import UserError
 from tests.support.forks import DONE, Process, train_together
 from tests.support.renderer import Renderer
+from tests.support.simulation.card import card
 
 PROMPTS = 40  # rounds of 16, 32 and 40
 GATES = Gates("test", (), allow=())
@@ -96,9 +98,9 @@ class Ruining(Renderer):
         return clips
 
 
-def bench(out: Path, *models: Renderer, **settings: object) -> list[Path]:
+def bench(out: Path, *renderers: Renderer, **settings: object) -> list[Path]:
     settings = {"limit": PROMPTS, "quiet": True, "reports": False, "until_decided": True} | settings
-    return pdmd.bench("motion", models, out, **settings)
+    return pdmd.bench("motion", renderers, out, **settings)
 
 
 def checksums(folder: Path) -> dict[str, str]:
@@ -139,6 +141,7 @@ def test_an_unchanged_model_passes_after_32_prompts_in_every_format(baseline, tm
         pdmd.compare(result, baseline)
     assert len(histories([baseline, result])["motion"]) == 1
     assert "is left out" in capsys.readouterr().err
+    assert pdmd.compare(result, result, same_seed=True).caveats
 
 
 @pytest.mark.integration
@@ -202,3 +205,17 @@ def test_a_run_that_cannot_be_judged_is_refused_before_any_sample(baseline, tmp_
         with pytest.raises(UserError, match=message):
             bench(tmp_path / "out", model, **settings)
         assert not model.asked
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("card_bytes", "loads_in_rounds"), [(80e9, 0), (8e9, 1)])
+def test_a_model_stays_on_a_gpu_that_has_room_for_the_metrics(cli, monkeypatch, card_bytes, loads_in_rounds) -> None:
+    """Loading a large model takes minutes."""
+    loads, load_row = [], models._load
+    monkeypatch.setattr(models, "_load", lambda *args: loads.append(args) or load_row(*args))
+    command = "bench", "--model", "sprites", "--steps", 1, "--limit", 17, "--device", "cuda", "--quiet"
+    with card(card_bytes):
+        assert cli(*command, "--out", "whole") == 0
+        loads_of_a_whole_run = len(loads)
+        assert cli(*command, "--base", "whole/sprites", "--until-decided") == 0
+    assert len(loads) == 2 * loads_of_a_whole_run + loads_in_rounds

@@ -70,9 +70,13 @@ def pairs_in(paths: Sequence[Path], out: Path, suite: str | None = None, clips: 
 
 def pairs_of_results(base: SavedResult, student: SavedResult) -> Pairs:
     """As `pairs_in`, for loaded results."""
+    if student.result.stopped_early:
+        base = base.with_prompts(student.by_prompt)
     table = with_same_ids(_with_samples(base), _with_samples(student)).pairs
     pairs = _pairs(table, [base.path, student.path], [_files_of(base), _files_of(student)])
     pairs.caveats += _stale([base, student])
+    if student.result.stopped_early:
+        pairs.caveats.append(f"only {student.result.round} were checked (--until-decided left out the others)")
     return pairs
 
 
