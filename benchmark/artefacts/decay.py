@@ -16,6 +16,9 @@ from .cells import DETAIL, DOUBLING, TONE, sorted_cells
 FRAMES_APART, MAX_TIMES = 8, 13  # a clip is looked at about every 8 frames, but at most 13 times
 TONE_WEIGHTS = np.array([[0.4], [1], [1]])  # of Y, Cr and Cb, which makes a distance similar to CIELAB's
 ENERGY_FLOOR = 0.1  # squared grey levels of detail that nobody sees
+#: The columns of items.csv with a clip's tones at its start and its end: the means of the lowest, the second, the third
+#: and the highest quarter of the cells' Y, Cr and Cb.
+START_TONES, END_TONES, QUARTERS = "start_tones", "end_tones", 4
 
 
 @dataclass(frozen=True)
@@ -71,7 +74,16 @@ def decay_curves(cells: Sequence[np.ndarray]) -> dict[str, str]:
     colour = np.linalg.norm(TONE_WEIGHTS * (values[:, TONE] - values[0, TONE]), axis=1).mean(axis=1)
     energy = ((np.exp2(values[:, DETAIL] / DOUBLING) - 1) ** 2).mean(axis=1) + ENERGY_FLOOR
     halvings = np.log2(energy[0] / energy) / 2
+    is_end = np.linspace(0, 1, len(cells)) >= COLOUR.start
     return {
+        START_TONES: _quarters(values[0, TONE]),
+        END_TONES: _quarters(values[is_end, TONE].mean(axis=0)),
         COLOUR.column: " ".join(f"{value:.1f}" for value in colour),
         FADING.column: " ".join(f"{value:z.2f}" for value in halvings),
     }
+
+
+def _quarters(tones: np.ndarray) -> str:
+    """A column of tones, from sorted cells (3, cells)."""
+    quarters = np.repeat(tones, QUARTERS, axis=1).reshape(3 * QUARTERS, -1)  # repeated, so that any number divides
+    return " ".join(f"{value:.1f}" for value in quarters.mean(axis=1))

@@ -1,4 +1,4 @@
-"""Statistics of a single frame: its tone, its texture, and lines that no camera makes.
+"""Statistics of a single frame: its tone, its texture, its structure, and lines that no camera makes.
 
 They serve to detect artefacts (detectors.py), and to say how the tone has changed. If you change or add a statistic,
 raise STATISTICS_VERSION in scores/cache.py.
@@ -32,6 +32,9 @@ SCAN_LINES = 240  # rows, or columns, that are enough to find lines and grids
 CELLS = 8, 16  # pixels a side of the cells that codecs and decoders of latents have
 MAX_STEP = 12  # grey levels: larger steps between pixels are clipped to this
 LINE_STEP = 3  # grey levels by which the steps along a line exceed the steps beside it
+STRUCTURE_SIDE = 64  # pixels along the short side at which structure is measured
+LAYOUT_PARTS = 8  # layout is measured between points that lie this fraction of the short side apart
+FLAT = 1.0  # squared grey levels that nobody sees
 
 
 def frame_statistics(frame: np.ndarray) -> dict[str, float]:
@@ -41,6 +44,7 @@ def frame_statistics(frame: np.ndarray) -> dict[str, float]:
     if grey[inner].shape != grey.shape:
         inner_steps = steps(grey[inner])
     values = texture(grey[inner]) | tone(frame[inner]) | {"grid": grid(all_steps), "line": line(inner_steps)}
+    values |= structure(frame[inner])
     coarse = reduced(grey[inner], VIEWED_SIDE)
     if len(coarse) < len(grey[inner]):
         values |= {f"coarse_{name}": value for name, value in texture(coarse).items() if name != "fineness"}
@@ -48,11 +52,11 @@ def frame_statistics(frame: np.ndarray) -> dict[str, float]:
     return values | {"grey_mean": brightness.item(), "grey_spread": contrast.item()}  # users name metrics "contrast"
 
 
-def reduced(grey: np.ndarray, side: int) -> np.ndarray:
+def reduced(picture: np.ndarray, side: int) -> np.ndarray:
     """A picture, reduced by the whole factor that brings its short side closest to `side`."""
-    factor = max(1, round(min(grey.shape) / side))
-    rows, columns = (length // factor for length in grey.shape)
-    return cv2.resize(grey[: rows * factor, : columns * factor], (columns, rows), interpolation=cv2.INTER_AREA)
+    factor = max(1, round(min(picture.shape[:2]) / side))
+    rows, columns = (length // factor for length in picture.shape[:2])
+    return cv2.resize(picture[: rows * factor, : columns * factor], (columns, rows), interpolation=cv2.INTER_AREA)
 
 
 def between_bars(frame: np.ndarray) -> tuple[slice, slice]:
@@ -97,6 +101,30 @@ def _blocks(picture: np.ndarray) -> np.ndarray:
     cut = picture[: picture.shape[0] // rows * rows, : picture.shape[1] // columns * columns]
     bands = cut.reshape(rows, cut.shape[0] // rows, columns, -1).sum(axis=1)  # faster than both axes at once
     return bands.sum(axis=2) / (cut.size // (rows * columns))
+
+
+def structure(frame: np.ndarray) -> dict[str, float]:
+    """What tells a picture from noise of any grain. A frame that is too small for it has none of these statistics.
+
+    layout_correlation    that of distant points, across or down: about 0.5 in a photograph, and 0 in noise
+    step_ratio            the root mean square of the steps between pixels over their mean size: 1.25 in Gaussian
+                          noise, and about 1.8 in a photograph, which has calm areas and outlines
+    channel_independence  the shortest axis of those steps in RGB over the longest: 1 in coloured noise, and about 0.1
+                          in a photograph, where light and shade change all channels together
+    """
+    picture = reduced(frame, STRUCTURE_SIDE).astype(np.float32)
+    distance = min(picture.shape[:2]) // LAYOUT_PARTS
+    if distance < 2:
+        return {}
+    variance = float(np.square(cv2.meanStdDev(picture)[1]).mean())
+    down, across = picture[distance:] - picture[:-distance], picture[:, distance:] - picture[:, :-distance]
+    layout = 1 - float(min(np.square(down).mean(), np.square(across).mean())) / (2 * (variance + FLAT))
+
+    pixel_steps = np.concatenate([np.diff(picture, axis=axis).reshape(-1, 3) for axis in (0, 1)], dtype=float)
+    step_ratio = np.sqrt(np.square(pixel_steps).mean()) / (abs(pixel_steps).mean() + EPSILON)
+    shortest, _, longest = np.linalg.eigvalsh(pixel_steps.T @ pixel_steps / len(pixel_steps))
+    independence = np.sqrt(max(shortest, 0) / (longest + FLAT))
+    return {"layout_correlation": layout, "step_ratio": float(step_ratio), "channel_independence": float(independence)}
 
 
 def tone(frame: np.ndarray) -> dict[str, float]:
