@@ -39,6 +39,8 @@ MIN_USUAL_SHARE = 1 / 3  # if fewer images share a size, as in a data set of pho
 MAX_TILES = 512  # a larger image is not searched for samples, which would take seconds
 #: If the tiles were resized, the image is tried at the areas of this many samples, in steps of 6 % in length.
 RESIZED_TILES = np.geomspace(2, 100, 35)
+#: That takes about a second, so images that are not named like grids are no longer tried after this many were none.
+MAX_FRUITLESS_SEARCHES = 4
 TILE_SIDE = 48  # pixels: samples are compared at about this size
 TILE_BLUR = 1.5  # pixels; it hides compression, and that a tile may lie between two pixels of a shrunk grid
 TILE_BORDER = 3  # pixels, into which the blur mixes a tile's surroundings
@@ -87,30 +89,37 @@ class _Pictures:
         fitting = [sample for sample in samples if 2 <= self.area(file) / self.area(sample) <= MAX_TILES]
         return sum(self._shows(file, self.sizes[file], sample) for sample in fitting) >= 2
 
-    def is_resized_grid(self, file: File, samples: Sequence[File]) -> bool:
-        """Whether an image shows at least two of the `samples`, all at another size."""
+    def is_resized_grid(self, file: File, samples: Sequence[File], named: bool) -> bool:
+        """Whether an image shows at least two of the `samples`, all at another size. Unless it is `named` like a grid,
+        it has to show them in two places, since a wider view of a collapsed student's scene shows all its samples."""
         for tiles in RESIZED_TILES:
-            shown = 0
+            shown = []
             for sample in samples:
                 factor = math.sqrt(tiles * self.area(sample) / self.area(file))
                 width, height = (round(factor * side) for side in self.sizes[file])
-                shown += self._shows(file, (width, height), sample, side=TILE_SIDE // 2)
-            if shown >= 2:
+                places = self._places(file, (width, height), sample, side=TILE_SIDE // 2)
+                if len(places):
+                    shown.append(places)
+            if len(shown) >= 2 and (named or np.ptp(np.concatenate(shown), axis=0).max() >= 1):
                 return True
         return False
 
-    def _shows(self, file: File, size: Size, sample: File, named: bool = False, side: int = TILE_SIDE) -> bool:
-        """Whether some part of an image equals a sample, if the image is resized to `size`."""
+    def _shows(self, file: File, size: Size, sample: File, named: bool = False) -> bool:
+        return len(self._places(file, size, sample, named)) > 0
+
+    def _places(self, file: File, size: Size, sample: File, named: bool = False, side: int = TILE_SIDE) -> np.ndarray:
+        """Where an image equals a sample, if the image is resized to `size`: rows and columns (n, 2), in tiles."""
         scale = min(1, side / math.sqrt(self.area(sample)))
         image = self._small(file, size, scale)
         tile = self._small(sample, self.sizes[sample], scale)[TILE_BORDER:-TILE_BORDER, TILE_BORDER:-TILE_BORDER]
         if not tile.size or image.shape[0] < tile.shape[0] or image.shape[1] < tile.shape[1]:
-            return False
+            return np.empty((0, 2))
         contrast = math.sqrt(tile.var(axis=(0, 1)).mean())
-        squared_error = cv2.matchTemplate(image, tile, cv2.TM_SQDIFF).min() / tile.size
-        if named:
-            return bool(squared_error < max(MAX_NAMED_DIFFERENCE * contrast, MIN_CONTRAST) ** 2)
-        return bool(contrast > MIN_CONTRAST and squared_error < (MAX_DIFFERENCE * contrast) ** 2)
+        if not named and contrast <= MIN_CONTRAST:
+            return np.empty((0, 2))
+        limit = max(MAX_NAMED_DIFFERENCE * contrast, MIN_CONTRAST) if named else MAX_DIFFERENCE * contrast
+        squared_errors = cv2.matchTemplate(image, tile, cv2.TM_SQDIFF) / tile.size
+        return np.argwhere(squared_errors < limit**2) / tile.shape[:2]
 
     def _shrunk(self, file: File, size: Size, scale: float) -> np.ndarray:
         """An image at `scale` times this size, and blurred: float32 (h, w, 3). It is empty for a damaged file."""
@@ -185,7 +194,7 @@ def _of_unusual_size(pictures: _Pictures, files: Sequence[File]) -> dict[File, s
     in_order, usual = sorted(files), sorted(file for file in files if sizes[file] == usual_size)
     plain = [file for file in in_order if sizes[file] == usual_size or not GRID_WORD.search(str(file))]
 
-    extras = {}
+    extras, fruitless_searches = {}, 0
     for file in in_order:
         is_unusual = has_usual_size and sizes[file] != usual_size
         has_grid_word = bool(GRID_WORD.search(str(file)))
@@ -197,12 +206,16 @@ def _of_unusual_size(pictures: _Pictures, files: Sequence[File]) -> dict[File, s
         may_be_shrunk_grid = _is_called_grid(file) and (is_unusual or pictures.area(file) >= 2 * largest_area)
         if original := next((sample for sample in originals if pictures.is_copy(file, sample)), None):
             extras[file] = f"a copy of {original}"
-        elif (
-            may_be_shrunk_grid
-            or pictures.is_grid(file, nearby)
-            or (has_grid_word and sizes[file] != usual_size and pictures.is_resized_grid(file, _nearby(file, plain)))
-        ):
+        elif may_be_shrunk_grid or pictures.is_grid(file, nearby):
             extras[file] = "a grid"
+        elif has_grid_word:
+            if sizes[file] != usual_size and pictures.is_resized_grid(file, _nearby(file, plain), named=True):
+                extras[file] = "a grid"
+        elif pictures.area(file) >= 2 * math.prod(usual_size) and fruitless_searches < MAX_FRUITLESS_SEARCHES:
+            if pictures.is_resized_grid(file, nearby, named=False):
+                extras[file] = "a grid"
+            else:
+                fruitless_searches += 1
     return extras
 
 

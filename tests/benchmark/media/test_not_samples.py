@@ -9,6 +9,7 @@ import pytest
 from PIL import Image
 
 from pdmd.benchmark.media.not_samples import sample_files
+from pdmd.media import image_grid
 
 ANIMALS = ("cat", "dog", "fox")
 
@@ -80,3 +81,18 @@ def test_a_sheet_of_resized_samples_is_left_out_and_a_picture_of_a_mosaic_is_not
         sheet.paste(picture(index).resize((side, side)), (index % columns * (side + 3), index // columns * (side + 3)))
     samples["a long Roman mosaic of fish.png"] = picture(50, (144, 96))
     assert left_out(tmp_path, samples | {f"{name}.png": sheet}) == {f"{name}.png"}
+
+
+@pytest.mark.parametrize("seeds", [(0, 1, 2, 3), (0, 0, 0, 0)])
+def test_a_sheet_of_enlarged_samples_is_left_out_whatever_its_name(tmp_path, seeds: tuple[int, ...]) -> None:
+    samples = {f"ant_{index}.png": picture(seed) for index, seed in enumerate(seeds)}
+    tiles = [np.asarray(image) for image in samples.values()]
+    sheet = Image.fromarray(image_grid(tiles, columns=2, scale=3))
+    assert left_out(tmp_path, samples | {"overview.png": sheet}) == {"overview.png"}
+
+
+def test_a_wider_view_of_a_collapsed_student_s_scene_stays_a_sample(tmp_path) -> None:
+    samples = {f"ant_{seed}.png": picture(0) for seed in range(4)}
+    wider = picture(1, (288, 96))
+    wider.paste(picture(0, (96, 96)), (96, 0))
+    assert not left_out(tmp_path, samples | {"ant_4.png": wider})
