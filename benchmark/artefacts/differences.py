@@ -8,6 +8,7 @@ from itertools import zip_longest
 
 import cv2
 import numpy as np
+from numpy.lib.stride_tricks import sliding_window_view
 
 from pdmd.media import Frames, Size
 
@@ -15,9 +16,11 @@ from ..media.glimpse import evenly
 from . import frame_statistics
 from .alignment import Alignment, align
 from .cells import BLUE, CHROMA, DETAIL, DOUBLING, FINE_DETAIL, LUMA, RED, cells_of, median, sorted_cells
+from .noise import has_become_noise
 from .signature import Signature, Timeline, key_frame_indices
 
-NEARBY = np.ones((5, 5), np.uint8)  # drift may move a thing by two cells
+REACH = 2  # cells by which drift may move a thing
+NEARBY = np.ones((2 * REACH + 1, 2 * REACH + 1), np.uint8)
 REGION = 4  # cells on each side of the smallest region that is judged
 #: What a region is compared with if the rest of the frame does not differ at all, in the unit of each channel.
 TONE_FLOOR, DETAIL_FLOOR = 10, 9
@@ -53,11 +56,12 @@ class Differences:
     timelines   as in a Signature, with all frames of each sample
     spread      the range of the new sample's luma in its key frames
     rates       the frame rates, if they differ
-    patterns    by how much `grid` and `line` of frame_statistics.py have risen
+    patterns    by how much `grid` and `line` of frame_statistics.py have risen; a line may be one of colour alone
+    noisy       the key frames that show nothing but noise, where the reference shows a picture
     misplaced   for some frames, how many times as close they are to another frame of the reference as to their own
     rearranged  the median `distance` that no change of light or colour explains, in grey levels of one channel
 
-    Signatures give none of the last five.
+    Signatures give none of the last six.
     """
 
     frames: Sequence[int]
@@ -69,6 +73,7 @@ class Differences:
     sizes: tuple[Size, Size] | None = None
     rates: tuple[float, float] | None = None
     patterns: Mapping[str, float] = field(default_factory=dict)
+    noisy: Sequence[int] = ()
     misplaced: Sequence[float] = ()
     rearranged: float = 0.0
 
@@ -83,7 +88,7 @@ def differences_of(reference: Frames, new: Frames) -> Differences:
     length, timelines = min(len(reference), len(new)), (Timeline(), Timeline())
     measures = np.empty((length, len(MEASURES)), np.float32)
     previews: tuple[list[np.ndarray], list[np.ndarray]] = [], []
-    key_cells = []
+    key_cells, noisy = [], []
     for index, (before, after) in enumerate(zip_longest(reference, new)):
         for side, frame in enumerate((before, after)):
             if frame is not None:
@@ -99,12 +104,15 @@ def differences_of(reference: Frames, new: Frames) -> Differences:
         measures[index] = _measures(reference_cells, new_cells)
         if index in key_frame_indices(length):
             key_cells.append((reference_cells, new_cells))
+            if has_become_noise(before, after):
+                noisy.append(index)
         if index == length // 2:
             patterns = _patterns(before, after)
     differences = _differences(range(length), measures, key_cells, (timelines[0].values(), timelines[1].values()))
     values = differences.by_frame
     rearranged = float(median(values["distance"] - values["luma"] - values["chroma"])) / 3
-    return replace(differences, sizes=sizes, patterns=patterns, misplaced=_misplaced(*previews), rearranged=rearranged)
+    misplaced = _misplaced(*previews)
+    return replace(differences, sizes=sizes, patterns=patterns, noisy=noisy, misplaced=misplaced, rearranged=rearranged)
 
 
 def differences_of_signatures(reference: Signature, new: Signature) -> Differences:
@@ -157,8 +165,11 @@ def _measures(reference: np.ndarray, new: np.ndarray) -> list[float]:
     of_frame = size[LUMA], size[CHROMA].sum(), change[LUMA], contrast, doublings[DETAIL], doublings[FINE_DETAIL]
 
     tones = _tone(reference), _tone(new)
-    by_tone = _unexplained(*tones, TONE_FLOOR)
-    by_detail = _unexplained(reference[..., DETAIL].copy(), new[..., DETAIL].copy(), DETAIL_FLOOR)
+    tone_change = cv2.subtract(tones[1], tones[0], dtype=cv2.CV_32F)
+    by_tone = _by_region(_unexplained_tone(tones[0], tone_change), tone_change, TONE_FLOOR)
+    details = reference[..., DETAIL].copy(), new[..., DETAIL].copy()
+    detail_change = cv2.subtract(details[1], details[0], dtype=cv2.CV_32F)
+    by_detail = _by_region(_unexplained_detail(*details), detail_change, DETAIL_FLOOR)
     row, column = divmod(int((by_tone + by_detail).argmax()), by_tone.shape[1])
     of_region = by_tone.max(), by_detail.max(), column / by_tone.shape[1], row / by_tone.shape[0]
     return [*of_frame, *of_region, cv2.norm(*tones, cv2.NORM_L1) / by_tone.size]
@@ -169,15 +180,38 @@ def _tone(cells: np.ndarray) -> np.ndarray:
     return cv2.merge([cells[..., LUMA], cells[..., RED], cells[..., BLUE]])
 
 
-def _unexplained(reference: np.ndarray, new: np.ndarray, floor: float) -> np.ndarray:
-    """For the region around each cell (rows, columns): how far it lies outside the values that the reference has
-    nearby, relative to the upper quartile of all cells' differences."""
+def _by_region(unexplained: np.ndarray, change: np.ndarray, floor: float) -> np.ndarray:
+    """For the region around each cell (rows, columns): the `unexplained` part of its `change`, relative to the upper
+    quartile of all cells' changes."""
+    excess = _length(cv2.blur(unexplained, (REGION, REGION), borderType=cv2.BORDER_REFLECT))
+    changes = np.sort(_length(change), axis=None)
+    return excess / (changes[3 * len(changes) // 4] + floor)
+
+
+def _unexplained_tone(reference: np.ndarray, change: np.ndarray) -> np.ndarray:
+    """The part of each cell's `change` that no move explains, float32 (rows, columns, 3).
+
+    A move mixes a cell's colour with one of the colours nearby. The channels are judged together, or black would pass
+    for the luma of a blue neighbour with the chroma of a grey one.
+    """
+    rows, columns = reference.shape[:2]
+    planes = np.stack(cv2.split(cv2.copyMakeBorder(reference, *[REACH] * 4, cv2.BORDER_REPLICATE)), dtype=np.float32)
+    neighbours = sliding_window_view(planes, (rows, columns), axis=(1, 2)).reshape(3, -1, rows * columns)
+    towards = neighbours - neighbours[:, [neighbours.shape[1] // 2]]  # (3, neighbours, cells)
+    changes = np.ascontiguousarray(change.reshape(-1, 3).T)  # (3, cells)
+
+    along, squares = np.einsum("knc,kc->nc", towards, changes), np.einsum("knc,knc->nc", towards, towards)
+    shares = np.clip(along / np.maximum(squares, 1), 0, 1)  # of each neighbour, in the nearest mix with it
+    explained_squares = shares * (2 * along - shares * squares)
+    best, cells = explained_squares.argmax(axis=0), np.arange(rows * columns)
+    explained = shares[best, cells] * towards[:, best, cells]
+    return change - explained.T.reshape(change.shape)
+
+
+def _unexplained_detail(reference: np.ndarray, new: np.ndarray) -> np.ndarray:
+    """How far each cell's detail lies outside the range that the reference has nearby, float32 (rows, columns)."""
     explained = cv2.min(cv2.max(new, cv2.erode(reference, NEARBY)), cv2.dilate(reference, NEARBY))
-    excess = _length(
-        cv2.blur(cv2.subtract(new, explained, dtype=cv2.CV_32F), (REGION, REGION), borderType=cv2.BORDER_REFLECT)
-    )
-    differences = np.sort(_length(cv2.subtract(new, reference, dtype=cv2.CV_32F)), axis=None)
-    return excess / (differences[3 * len(differences) // 4] + floor)
+    return cv2.subtract(new, explained, dtype=cv2.CV_32F)
 
 
 def _length(cells: np.ndarray) -> np.ndarray:
@@ -199,10 +233,19 @@ def _in_place(reference: np.ndarray, new: np.ndarray) -> list[float]:
 def _patterns(reference: np.ndarray, new: np.ndarray) -> dict[str, float]:
     before = frame_statistics.steps(cv2.cvtColor(reference, cv2.COLOR_RGB2GRAY))
     after = frame_statistics.steps(cv2.cvtColor(new, cv2.COLOR_RGB2GRAY))
+    in_luma = frame_statistics.line(after) - frame_statistics.line(before)
+    in_chroma = _chroma_lines(new) - _chroma_lines(reference)
     return {
         "grid": frame_statistics.grid(after) - max(frame_statistics.grid(before), 0),
-        "line": frame_statistics.line(after) - frame_statistics.line(before),
+        "line": max(in_luma, *in_chroma.tolist()),
     }
+
+
+def _chroma_lines(frame: np.ndarray) -> np.ndarray:
+    """`line` of a frame's Cr and Cb (2,). They are halved first, since codecs keep them at half the size."""
+    halved = frame_statistics.reduced(frame, max(1, min(frame.shape[:2]) // 2))
+    _, *chroma = cv2.split(cv2.cvtColor(halved, cv2.COLOR_RGB2YCrCb))
+    return np.array([frame_statistics.line(frame_statistics.steps(plane)) for plane in chroma])
 
 
 def _misplaced(reference: Sequence[np.ndarray], new: Sequence[np.ndarray]) -> list[float]:

@@ -1,0 +1,41 @@
+"""Noise of any grain. A latent model that fails draws blobs of 8 or 16 pixels, which single pixels do not show.
+
+Such noise has neither a layout nor outlines, and its colours are often random. Gravel and foliage come close to that,
+so a sample only counts as noise if its partner clearly shows a picture.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import numpy as np
+
+from .frame_statistics import between_bars, structure
+
+GAUSSIAN_STEP_RATIO = 1.25
+COLOUR_WEIGHT = 0.5  # of `channel_independence`
+#: Of `order_of`. reports/artefacts says which noise and which pictures they were chosen with.
+MAX_NOISE_ORDER, MIN_PICTURE_ORDER = 0.12, 0.35
+
+
+def order_of(statistic: Callable[[str], Any]) -> np.ndarray:
+    """How far samples are from noise: about 0 for grey noise, less for coloured noise, and about 1 for a photograph.
+    `statistic` returns the values of a name in `structure`, with NaN where there is none."""
+    layout = abs(statistic("layout_correlation"))  # it is negative in a regular pattern
+    outlines = np.maximum(statistic("step_ratio") - GAUSSIAN_STEP_RATIO, 0)  # a blank picture has no steps
+    return layout + outlines - COLOUR_WEIGHT * statistic("channel_independence")
+
+
+def is_noise(order: np.ndarray, partner_order: np.ndarray) -> np.ndarray:
+    return (order < MAX_NOISE_ORDER) & (partner_order > MIN_PICTURE_ORDER)
+
+
+def has_become_noise(reference: np.ndarray, new: np.ndarray) -> bool:
+    """Whether a new frame is noise, and its reference a picture. Both are uint8 (H, W, 3)."""
+    return bool(is_noise(_order_of_frame(new), _order_of_frame(reference)))
+
+
+def _order_of_frame(frame: np.ndarray) -> np.ndarray:
+    values = structure(frame[between_bars(frame)])
+    return order_of(lambda name: values.get(name, np.nan))
