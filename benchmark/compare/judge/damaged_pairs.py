@@ -12,12 +12,14 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from ...artefacts.alignment import MIRRORED, align, similarity
+from ...artefacts.alignment import align, similarity
 from ...artefacts.cells import LUMA
-from ...artefacts.detectors import DAMAGED, WRONG_START, Row
+from ...artefacts.detectors import Row
 from ...artefacts.differences import differences_of_signatures
-from ...artefacts.same_sample import MAX_REDRAWN, OTHER_SCENE, SHIFTED, Damage, damage_of, redrawn
+from ...artefacts.faults import DAMAGED, FAULTS, MIRRORED, SCENE, SHIFTED, WRONG_START
+from ...artefacts.same_sample import MAX_REDRAWN, Damage, damage_of, redrawn
 from ...artefacts.signature import Signature
+from ...checks import FAILED, PASSED, UNDECIDED, Check, worst
 from ...media.black import is_black
 from ...media.glimpse import evenly
 from ...media.matching.file_names import listed
@@ -26,7 +28,7 @@ from ...suites import FIRST_FRAMES
 from ..align.aligned_results import AlignedResults
 from ..gate_files import Gates
 from .artefact_counts import ArtefactCount, count_of
-from .gates import FAILED, PASSED, UNDECIDED, decide_majority
+from .gates import decide_majority
 
 #: Sound caches change more than a kernel does: their median pair reaches 1.2 times the limits. A pair is damaged from
 #: the first multiple on, which holds up "passed". A model fails from the second on; swapped colours or a flash reach 4.
@@ -45,10 +47,12 @@ Read = Callable[[str], Signature | None]
 
 @dataclass(frozen=True)
 class PairEvidence:
-    """The `counts` of damaged pairs and of wrong first frames. The student `follows_its_base` if it draws nearly the
-    same frames, and `shares_first_frames` if only its clips' beginnings are the base's."""
+    """The `checks` of damaged pairs and of wrong first frames. The student `follows_its_base` if it draws nearly the
+    same frames, and `shares_first_frames` if only its clips' beginnings are the base's. Most damaged pairs have the
+    `main_cause`."""
 
-    counts: tuple[ArtefactCount, ...] = ()
+    checks: tuple[Check, ...] = ()
+    main_cause: str = ""
     caveats: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     follows_its_base: bool = False
@@ -70,7 +74,7 @@ def judge_pairs(results: AlignedResults, gates: Gates) -> PairEvidence:
         if results.base.result.suite != FIRST_FRAMES:
             return evidence
         starts = pairs.against_inputs()
-    return replace(evidence, counts=starts.counts + evidence.counts, caveats=starts.caveats or evidence.caveats)
+    return replace(evidence, checks=starts.checks + evidence.checks, caveats=starts.caveats or evidence.caveats)
 
 
 @dataclass(frozen=True)
@@ -110,10 +114,11 @@ class _Pairs:
         """Empty if most pairs show other scenes. A sound cache draws another scene now and then, so such pairs are
         only named. But they count if most of the rest is damaged, which they must not excuse."""
         damage, in_same_scene, other_scenes = [], [], []
+        allow = *JUDGED_ELSEWHERE, *self.gates.allowed_causes
         for rows in self.rows:
             pair = self._signatures(rows)
-            failed = _mild_if_mirrored(_failed(*pair, JUDGED_ELSEWHERE)) if pair else []
-            is_other_scene = bool(failed) and failed[0].words == OTHER_SCENE
+            failed = _mild_if_mirrored(_failed(*pair, allow)) if pair else []
+            is_other_scene = bool(failed) and failed[0].fault.name == SCENE
             damage.append(failed)
             in_same_scene.append([] if is_other_scene else failed)
             other_scenes += [rows[1]["file"]] if is_other_scene else []
@@ -121,9 +126,9 @@ class _Pairs:
         if same_scenes < len(other_scenes):
             return PairEvidence()
         is_mostly_damaged = 2 * sum(map(bool, in_same_scene)) > same_scenes
-        counts = self._count(DAMAGED, "are damaged", damage if is_mostly_damaged else in_same_scene)
+        counted = damage if is_mostly_damaged else in_same_scene
         note = f"unlike the other {self.results.what}, these do not show the base's scene: {listed(other_scenes)}"
-        return PairEvidence(counts, notes=(note,) if other_scenes else ())
+        return PairEvidence(self._count(DAMAGED, counted), _main_cause(counted), notes=(note,) if other_scenes else ())
 
     def against_inputs(self) -> PairEvidence:
         """A clip does not count if the base's clip leaves the input image too."""
@@ -137,14 +142,14 @@ class _Pairs:
             damage.append([] if is_excused else _wrong_start(image or base, student, is_input=bool(image)))
         if not has_reference:
             return self._lacking(WRONG_START, "the first frames were not checked")
-        return PairEvidence(self._count(WRONG_START, "do not start from their input image", damage))
+        return PairEvidence(self._count(WRONG_START, damage))
 
     def _signatures(self, rows: tuple[Row, Row]) -> tuple[Signature, Signature] | None:
         """Both signatures of a pair. None if either is missing, or if the base's sample is black."""
         base, student = self.read_base(rows[0].get("sha256", "")), self.read_student(rows[1].get("sha256", ""))
         return (base, student) if base and student and _fit(base, student) and not is_black(rows[0]) else None
 
-    def _count(self, name: str, says: str, damage: Sequence[Sequence[Damage]]) -> tuple[ArtefactCount, ...]:
+    def _count(self, name: str, damage: Sequence[Sequence[Damage]]) -> tuple[Check, ...]:
         """The count of the samples with any damage, which names the most frequent cause."""
         if not any(damage):
             return ()
@@ -156,13 +161,37 @@ class _Pairs:
         if status != FAILED and decide_majority(excess > 0) != PASSED:
             status = UNDECIDED
         notable = status != PASSED or is_gross.mean() >= 1 / 4
-        return (count_of(name, f"{says} ({cause})", excess, self.results, self.gates, status, notable),)
+        count = count_of(name, f"{FAULTS[name].says} ({cause})", excess, self.results, status, notable)
+        return (count.as_check(),)
 
     def _lacking(self, name: str, consequence: str) -> PairEvidence:
         for side, read, row in zip(("base", "student"), (self.read_base, self.read_student), self.rows[0], strict=True):
             if not self.gates.allows(name) and read(row.get("sha256", "")) is None:
                 return PairEvidence(caveats=(f"{consequence} (the {side} lacks {signatures.FILE}; measure it again)",))
         return PairEvidence()
+
+
+def _main_cause(damage: Sequence[Sequence[Damage]]) -> str:
+    """The most telling cause of more than half of the damaged samples; empty if they share none."""
+    causes = Counter(failed[0].cause for failed in damage if failed)
+    return next((cause for cause, times in causes.items() if 2 * times > causes.total()), "")
+
+
+def with_repeats_marked(checks: Sequence[Check], main_cause: str) -> list[Check]:
+    """Mark the count of damaged pairs if an artefact says the same: it has their `main_cause`, most of their prompts,
+    and no better status."""
+    counts = [(check, check.evidence) for check in checks if isinstance(check.evidence, ArtefactCount)]
+    artefacts = [(check, count) for check, count in counts if main_cause and FAULTS[count.name].cause == main_cause]
+
+    def is_repeat(damaged: Check) -> bool:
+        prompts = set(damaged.evidence.prompts) if isinstance(damaged.evidence, ArtefactCount) else set()
+        for check, count in artefacts:
+            has_most_prompts = 2 * len(prompts.intersection(count.prompts)) > len(prompts)
+            if count.notable and has_most_prompts and worst([check.status, damaged.status]) == check.status:
+                return True
+        return False
+
+    return [replace(check, is_repeat=is_repeat(check)) if check.name == DAMAGED else check for check in checks]
 
 
 def _fit(reference: Signature, new: Signature) -> bool:
@@ -181,7 +210,7 @@ def _failed(reference: Signature, new: Signature, allow: Collection[str]) -> lis
 
 def _mild_if_mirrored(failed: list[Damage]) -> list[Damage]:
     """A mirrored sample is still a sound picture, so it holds up "passed", but only wrong colours can fail it."""
-    if not (failed and failed[0].words.endswith(MIRRORED)):
+    if not (failed and failed[0].fault.name == MIRRORED):
         return failed
     return [replace(failed[0], excess=1.0), *(damage for damage in failed if damage.cause == "colour")]
 
@@ -192,7 +221,7 @@ def _wrong_start(reference: Signature | None, clip: Signature | None, is_input: 
     if not (reference and clip and _fit(reference, clip)):
         return []
     failed = _failed(reference.first_frame, clip.first_frame, HARMLESS_AT_THE_START)
-    is_resized = not is_input and any(damage.words == SHIFTED for damage in failed)
+    is_resized = not is_input and any(damage.fault.name == SHIFTED for damage in failed)
     return [damage for damage in failed if not is_resized or damage.cause == "colour"]
 
 
