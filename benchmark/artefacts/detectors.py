@@ -20,6 +20,7 @@ from ..metrics.common.similarity import by_cosines
 from ..metrics.table import DIS
 from .clip_statistics import thumbnails
 from .creep import only_creep
+from .noise import MAX_NOISE_ORDER, is_noise, layout_of_thumbnail, order_of
 
 SAME_LOOK = 0.97  # correlation of thumbnails that show the same
 OTHER_LOOK = 0.9  # correlation of thumbnails below which they may show different things
@@ -143,7 +144,23 @@ def harsh(samples: Samples) -> np.ndarray:
 
 
 def static(samples: Samples) -> np.ndarray:
-    return samples.own("noise") > PURE_NOISE
+    """Samples that are nothing but noise, in single pixels or at any grain (noise.py)."""
+    return (samples.own("noise") > PURE_NOISE) | _is_coarse_noise(samples)
+
+
+def newly_static(samples: Samples) -> np.ndarray:
+    """Samples that are nothing but noise, although their partners are not."""
+    return static(samples) & (samples.partner("noise") <= PURE_NOISE)
+
+
+def _is_coarse_noise(samples: Samples) -> np.ndarray:
+    order, partner_order = order_of(samples.own), order_of(samples.partner)
+    # A partner from an older result has only its thumbnail. It shows a picture if that has a layout of its own.
+    for i in np.flatnonzero((order < MAX_NOISE_ORDER) & np.isnan(partner_order)):
+        (partner_look,) = looks([samples.partners[i]])
+        if partner_look @ samples.looks[i] < OTHER_LOOK:
+            partner_order[i] = layout_of_thumbnail(partner_look)
+    return is_noise(order, partner_order)
 
 
 def unsteady(samples: Samples) -> np.ndarray:

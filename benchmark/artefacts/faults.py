@@ -22,6 +22,7 @@ MISSING, DAMAGED, WRONG_START, DRIFTING, INFLATED = "missing", "damaged", "wrong
 BLANK, STATIC, SOFT, NOISY, BRIGHT = "blank", "static", "soft", "noisy", "bright"
 #: Faults of one pair that rules refer to.
 SIZE, LENGTH, SCENE, MIRRORED, SHIFTED, UNREADABLE = "size", "length", "scene", "mirrored", "shifted", "unreadable"
+REDRAWN = "redrawn"  # stands for a pair's other faults if redrawn objects explain them
 #: Nobody can see these artefacts in a clip that only creeps.
 MOTION_ARTEFACTS = "still", "halted", "dead", "again", "jerky"
 
@@ -198,6 +199,12 @@ _ROWS = (
     Fault(MIRRORED, cause="geometry", rank=2),
     Fault("upside_down", cause="geometry", rank=2),
     Fault(SHIFTED, cause="geometry", rank=2),
+    Fault(
+        REDRAWN,
+        pair_advice="look at both samples, and update the reference if the new one is as good",
+        is_damage=False,
+        may_be_intended=False,
+    ),
     Fault("brightness", cause="brightness"),
     Fault("contrast", cause="contrast"),
     Fault("colour", cause="colour"),

@@ -6,6 +6,7 @@ so a sample only counts as noise if its partner clearly shows a picture.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import Any
 
@@ -29,6 +30,13 @@ def order_of(statistic: Callable[[str], Any]) -> np.ndarray:
 
 def is_noise(order: np.ndarray, partner_order: np.ndarray) -> np.ndarray:
     return (order < MAX_NOISE_ORDER) & (partner_order > MIN_PICTURE_ORDER)
+
+
+def layout_of_thumbnail(thumbnail: np.ndarray) -> float:
+    """The mean correlation of neighbours in a square thumbnail (pixels,) of mean 0 and length 1."""
+    square = thumbnail.reshape(math.isqrt(len(thumbnail)), -1)
+    products = np.concatenate([square[1:] * square[:-1], (square[:, 1:] * square[:, :-1]).T])
+    return float(products.mean()) * len(thumbnail)
 
 
 def has_become_noise(reference: np.ndarray, new: np.ndarray) -> bool:

@@ -4,11 +4,12 @@ Another kernel or precision makes a sample drift: things move a little, and deta
 
 1. the scene, and where it lies in the frame;
 2. the amounts of light, colour and detail in each frame, and on whatever stays in place;
-3. in each region, values that the reference has nearby;
+3. in each region, colours and detail that the reference has nearby;
 4. the pace and the order of the frames; and it grows gradually.
 
-Whatever breaks one of these is damage, whichever bug has caused it. Each difference (differences.py) is divided by its
-limit, and a quotient above 1 fails. "Drift reaches" below means the worst of the harmless pairs in reports/pairs.
+Whatever breaks one of these fails, whichever bug has caused it. Each difference (differences.py) is divided by its
+limit, and a quotient above 1 fails. "Drift reaches" below means the worst of the 62 harmless tuning pairs in
+reports/pairs. A failure is called damage, unless redrawn objects explain it.
 """
 
 from __future__ import annotations
@@ -19,10 +20,11 @@ from dataclasses import dataclass
 import numpy as np
 
 from ..media.frame_format import size_in_words
-from .alignment import LEFT_RIGHT, Alignment
+from .alignment import CLOSE, LEFT_RIGHT, Alignment
 from .cells import median
 from .differences import Differences
 from .faults import BLANK, FAULTS, LENGTH, MIRRORED, NOISY, SCENE, SHIFTED, SIZE, SOFT, STATIC, Fault
+from .signature import key_frame_indices
 
 CERTAIN = 100.0  # the quotient of a difference that has no degrees, such as another size
 
@@ -59,6 +61,10 @@ MAX_SPEED = 0.7  # doublings of the median step; caches reach 0.3, and half the 
 MAX_FLASH = 3.0  # grey levels by which a channel's mean jumps; drift reaches 1.2
 MAX_SUDDEN, DISTANCE_FLOOR = 0.9, 2.0  # doublings of the distance in one step; drift reaches 0.35
 MAX_MISPLACED = 1.6  # in a quarter of the frames; drift reaches 1.05
+
+#: What redrawn objects bring about, and up to which multiple of its limit. Clean redraws reach 1.7, and 2.2 with a
+#: lighter wall. A black tile and visibly melting shapes begin at 1.9.
+REDRAWING_REACHES = dict.fromkeys([SHIFTED, "warp", "region", "shading"], 1.8) | {"brightness": 2.5, "contrast": 1.8}
 
 
 @dataclass(frozen=True)
@@ -122,6 +128,17 @@ def redrawn(alignments: Sequence[Alignment]) -> float:
     return max(0.0, 1 - float(median(similarities)))
 
 
+def is_clean_redraw(differences: Differences, failed: Sequence[Damage], tolerance: float) -> bool:
+    """Whether redrawn objects explain all that has `failed` at this `tolerance`. That changes only a failure's name."""
+    similarity = median([alignment.similarity for alignment in differences.alignments])
+    if not failed or similarity > CLOSE:
+        return False
+    faults = {damage.fault.name for damage in failed}
+    if faults & {SHIFTED, "shading"} and not faults & {"warp", "region"}:  # the whole frame has moved, or has tiles
+        return False
+    return all(damage.excess * tolerance <= REDRAWING_REACHES.get(damage.fault.name, 0) for damage in failed)
+
+
 def _outcome(difference: _Difference, tolerance: float) -> Damage:
     excess = difference.excess / tolerance
     if not isinstance(excess, np.ndarray):
@@ -146,15 +163,18 @@ def _format(differences: Differences) -> Iterator[_Difference]:
 
 
 def _scene(differences: Differences) -> Iterator[_Difference]:
-    # As odds, so that a high tolerance still tells unrelated scenes apart.
     share = redrawn(differences.alignments)
-    odds = share / max(1 - share, 1 / CERTAIN)
+    is_mostly_noise = 2 * len(differences.noisy) > len(differences.alignments)
     fault, words = SCENE, "another scene"
     if differences.spread <= BLANK_SPREAD:
         fault, words = BLANK, "a blank picture"
-    elif median(differences.by_frame["fine_detail"]) > PURE_NOISE:
+    elif median(differences.by_frame["fine_detail"]) > PURE_NOISE or is_mostly_noise:
         fault, words = STATIC, "nothing but noise"
-    yield _Difference(fault, words, odds * (1 - MAX_REDRAWN) / MAX_REDRAWN)
+    yield _Difference(fault, words, _scene_excess(share))
+    key_frames = key_frame_indices(differences.length)
+    for frame in differences.noisy if fault != STATIC else ():  # a clip may turn into noise only at its end
+        excess = _scene_excess(redrawn([differences.alignments[key_frames.index(frame)]]))
+        yield _Difference(NOISY, "nothing but noise", np.array([excess]), [frame])
     if not any(alignment.flip for alignment in differences.alignments):
         yield _Difference(fault, words, min(share / SLIGHTLY_REDRAWN, differences.rearranged / MAX_REARRANGED))
 
@@ -167,6 +187,12 @@ def _scene(differences: Differences) -> Iterator[_Difference]:
         yield _Difference(SHIFTED, "the picture is shifted, zoomed or stretched", moved[0].shift / MAX_SHIFT)
     if moved:
         yield _Difference("warp", "shapes are warped", max(alignment.bend for alignment in moved) / MAX_BEND)
+
+
+def _scene_excess(share: float) -> float:
+    """A redrawn share over its limit. Both are odds, so that a high tolerance still tells unrelated scenes apart."""
+    odds = share / max(1 - share, 1 / CERTAIN)
+    return odds * (1 - MAX_REDRAWN) / MAX_REDRAWN
 
 
 def _whole_frames(differences: Differences) -> Iterator[_Difference]:

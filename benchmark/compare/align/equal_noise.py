@@ -19,7 +19,7 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import digest, state
 from pdmd.media import Frames, Size, read_through
 
-from ...artefacts.detectors import PURE_NOISE, Row
+from ...artefacts.detectors import Row, newly_static
 from ...features.dis import VERSIONS, halved
 from ...features.estimators import FlowEstimator
 from ...media.frame_format import size_of
@@ -81,11 +81,11 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     pure_noise = list[tuple[int, Row]]()  # these clips show no motion, whatever their flow
     for side, noisy in enumerate(reversed(results.samples)):  # `noisy` is the other side
         noises = zip(noisy.rows, noisy.partners, noisy.own("noise"), noisy.partner("noise"), strict=True)
-        for row, partner, noise, partner_noise in noises:
+        for (row, partner, noise, partner_noise), is_static in zip(noises, newly_static(noisy), strict=True):
             if row["id"] not in positions or not (row[paired.metric] and partner[paired.metric]):
                 continue
             seeds[1 - side, row["id"]] += 1
-            if noise > PURE_NOISE >= partner_noise:
+            if is_static:
                 pure_noise.append((1 - side, row))
             elif partner_noise < noise - NOISE_TOLERANCE and not (
                 _mostly_blank(row, paired.metric) or _mostly_blank(partner, paired.metric)

@@ -21,7 +21,7 @@ import numpy as np
 from pdmd.errors import UserError
 from pdmd.io.strict import ANY
 
-from ...artefacts.detectors import PURE_NOISE, Row, Samples, blank, static
+from ...artefacts.detectors import Row, blank, newly_static
 from ...media.manifest import MAX_DAMAGED_SHARE
 from ...media.matching.file_names import listed
 from ...metrics.diversity.pictures_alike import nearest
@@ -184,18 +184,13 @@ def statistic_by_prompt(results: AlignedResults, column: str) -> tuple[dict[str,
         is_counted = np.array([key_of(row) not in results.black_pairs for row in samples.rows], bool)
         values = samples.own(column)[is_counted]
         if column == SHARPNESS:  # pure noise has no detail
-            values = np.where(_is_pure_noise(samples)[is_counted], MIN_SHARPNESS, values)
+            values = np.where(newly_static(samples)[is_counted], MIN_SHARPNESS, values)
         elif column == PICTURES_ALIKE and is_counted.any():  # a ruined image adds no diversity
-            is_ruined = _is_pure_noise(samples) | blank(samples)
+            is_ruined = newly_static(samples) | blank(samples)
             values = np.where(is_ruined[is_counted], 1.0, nearest(samples.looks[is_counted]))
         by_sample = zip(map(key_of, compress(samples.rows, is_counted)), values.tolist(), strict=True)
         means.append(prompt_means({key: value for key, value in by_sample if value in ANY}))
     return means[0], means[1]
-
-
-def _is_pure_noise(samples: Samples) -> np.ndarray:
-    """Which samples are pure noise, although their partners are not (n,)."""
-    return static(samples) & (samples.partner("noise") <= PURE_NOISE)
 
 
 def _without_diversity_of_noise(paired: PairedValues, results: AlignedResults) -> PairedValues:
@@ -204,7 +199,7 @@ def _without_diversity_of_noise(paired: PairedValues, results: AlignedResults) -
         return paired
     sides = []
     for values, samples in zip((paired.base, paired.student), results.samples, strict=True):
-        has_noise = np.isin(paired.ids, samples.prompts[_is_pure_noise(samples)])
+        has_noise = np.isin(paired.ids, samples.prompts[newly_static(samples)])
         sides.append(np.where(has_noise, NO_DIVERSITY[paired.metric], values))
     return replace(paired, base=sides[0], student=sides[1])
 

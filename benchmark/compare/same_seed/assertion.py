@@ -91,6 +91,8 @@ def _report(golden: Golden, checked: CheckedPair, files: FailureFiles) -> str:
     name = checked.pair.name
     lines = [f"{name} of the batch: {checked.line}" if name else checked.line]
     lines.append(f"causes: {', '.join(damage.cause for damage in checked.damage)}")
+    if checked.is_redrawn:
+        lines.append(checked.fault.pair_advice)
     if golden.files and golden.new is None:
         lines.append(f"if that is intended, delete {golden.files[0]}")
     elif golden.files:

@@ -16,8 +16,8 @@ from pdmd.media import Clip, Frames
 from pdmd.media.picture import check_picture
 
 from ...artefacts.differences import Differences, at_size_of, differences_of
-from ...artefacts.faults import FAULTS, MISSING, SCENE, SOFT, UNREADABLE, names_of_causes
-from ...artefacts.same_sample import CERTAIN, Damage, rank_of
+from ...artefacts.faults import FAULTS, MISSING, REDRAWN, SCENE, SOFT, UNREADABLE, Fault, names_of_causes
+from ...artefacts.same_sample import CERTAIN, Damage, is_clean_redraw, rank_of
 from ...checks import FAILED, PASSED, Check
 from ...media.frame_format import FrameFormat, frame_format
 from ...media.matching.file_names import listed
@@ -75,7 +75,8 @@ class Pair:
 @dataclass(frozen=True)
 class CheckedPair:
     """A pair's outcome. `damage` is what fails it, the most telling first, and `allowed` is what would have.
-    `excess` is its largest difference over the limit. `distances` has each frame's difference, in grey levels."""
+    `excess` is its largest difference over the limit. `distances` has each frame's difference, in grey levels.
+    It `is_redrawn` if redrawn objects explain its `damage`."""
 
     pair: Pair
     damage: Sequence[Damage]
@@ -83,11 +84,17 @@ class CheckedPair:
     excess: float = CERTAIN
     distances: Sequence[float] = ()
     metrics: Mapping[str, float] = field(default_factory=dict)
+    is_redrawn: bool = False
+
+    @property
+    def fault(self) -> Fault:
+        """What a failed pair's advice follows from."""
+        return FAULTS[REDRAWN] if self.is_redrawn else self.damage[0].fault
 
     def as_check(self) -> Check:
         values = [f"{name} {PAIR_METRICS[name].text(value)}" for name, value in self.metrics.items()]
         details = "; ".join([*map(self.describe, self.damage), *values])
-        status, fault = (FAILED, self.damage[0].fault) if self.damage else (PASSED, None)
+        status, fault = (FAILED, self.fault) if self.damage else (PASSED, None)
         return Check(self.pair.name, status, self.line, details, fault=fault, evidence=self)
 
     @property
@@ -104,6 +111,9 @@ class CheckedPair:
         if not self.damage:
             apart_from = ", ".join(damage.cause for damage in self.allowed)
             return f"the same sample, apart from what is allowed ({apart_from})" if apart_from else "the same sample"
+        if self.is_redrawn:
+            gates = [damage.words for damage in self.damage if damage.cause in PAIR_METRICS]
+            return "; ".join(["redrawn: the same scene, but some things in it look different", *gates])
         first = self.damage[0]
         if first.fault.name == SCENE:  # heavy blur hides a scene
             return first.words + ", with less detail" * any(damage.fault.name == SOFT for damage in self.damage)
@@ -153,6 +163,7 @@ def check_pair(pair: Pair, rule: Rule, task: TaskProgress | None = None) -> Chec
         excess=max((outcome.excess for outcome in outcomes if outcome.cause not in rule.allow), default=0.0),
         distances=(differences.by_frame["distance"] / 3).tolist(),
         metrics=metrics,
+        is_redrawn=is_clean_redraw(differences, damage, rule.tolerance),
     )
 
 

@@ -103,6 +103,7 @@ def _pair_record(check: Check, checked: CheckedPair) -> dict[str, Any]:
         "verdict": check.status,
         "answer": check.text,
         "excess": checked.excess,
+        "redrawn": checked.is_redrawn,
         "damage": list(map(_damage_record, checked.damage)),
         "allowed": list(map(_damage_record, checked.allowed)),
         **checked.metrics,

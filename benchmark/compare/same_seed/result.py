@@ -68,7 +68,7 @@ class SameSeedComparison(CheckedResult):
             if allowed:
                 answer += f", and the others are allowed ({', '.join(sorted(allowed))})"
         else:
-            causes = Counter(checked.damage[0].cause for checked in self.pairs if checked.damage)
+            causes = Counter(checked.fault.cause or checked.fault.name for checked in self.pairs if checked.damage)
             answer = f"{len(self.failed)} of {len(self.pairs)} pairs ({', '.join(c for c, _ in causes.most_common())})"
         return ", but ".join([answer, *self.caveats]) if self.passed else "; ".join([answer, *self.caveats])
 
@@ -76,9 +76,10 @@ class SameSeedComparison(CheckedResult):
     def next_step(self) -> str:
         if self.passed:
             return ""
-        damage = self.pairs[0].damage
-        advice = damage[0].fault.pair_advice
-        if not damage[0].fault.may_be_intended:
+        failed = [checked for checked in self.pairs if checked.damage]
+        worst = next((checked for checked in failed if not checked.is_redrawn), failed[0])
+        damage, advice = worst.damage, worst.fault.pair_advice
+        if not worst.fault.may_be_intended:
             return advice
         options = " ".join(f"--allow {d.cause}" for d in damage if d.fault.can_be_allowed)
         return f"{advice}; if the change is intended, replace the reference, or add {options}"
