@@ -41,7 +41,8 @@ def layout_of_thumbnail(thumbnail: np.ndarray) -> float:
 
 def has_become_noise(reference: np.ndarray, new: np.ndarray) -> bool:
     """Whether a new frame is noise, and its reference a picture. Both are uint8 (H, W, 3)."""
-    return bool(is_noise(_order_of_frame(new), _order_of_frame(reference)))
+    order = _order_of_frame(new)
+    return bool(order < MAX_NOISE_ORDER and is_noise(order, _order_of_frame(reference)))
 
 
 def _order_of_frame(frame: np.ndarray) -> np.ndarray:

@@ -63,7 +63,7 @@ MAX_SUDDEN, DISTANCE_FLOOR = 0.9, 2.0  # doublings of the distance in one step; 
 MAX_MISPLACED = 1.6  # in a quarter of the frames; drift reaches 1.05
 
 #: What redrawn objects bring about, and up to which multiple of its limit. Clean redraws reach 1.7, and 2.2 with a
-#: lighter wall. A black tile and visibly melting shapes begin at 1.9.
+#: lighter wall. The black tiles of the tuning pairs begin at 1.9.
 REDRAWING_REACHES = dict.fromkeys([SHIFTED, "warp", "region", "shading"], 1.8) | {"brightness": 2.5, "contrast": 1.8}
 
 
@@ -135,6 +135,8 @@ def is_clean_redraw(differences: Differences, failed: Sequence[Damage], toleranc
         return False
     faults = {damage.fault.name for damage in failed}
     if faults & {SHIFTED, "shading"} and not faults & {"warp", "region"}:  # the whole frame has moved, or has tiles
+        return False
+    if faults == {"region"} and 1 - similarity < SLIGHTLY_REDRAWN:  # a stain on a picture that is otherwise kept
         return False
     return all(damage.excess * tolerance <= REDRAWING_REACHES.get(damage.fault.name, 0) for damage in failed)
 

@@ -56,9 +56,15 @@ def swapped(frames: np.ndarray) -> np.ndarray:
     return frames[..., [1, 2, 0]]
 
 
-def setting(where: tuple | slice, value: float) -> Change:
+def setting(where: tuple | slice, value: float | np.ndarray) -> Change:
     def change(frames: np.ndarray) -> np.ndarray:
         frames[where] = value
         return frames
 
     return change
+
+
+def blobs(size: tuple[int, int], grain: int, channels: int = 3, seed: int = 0) -> np.ndarray:
+    """Noise as a decoder draws it, with blobs of `grain` pixels: uint8 (H, W, 3). It is grey with one channel."""
+    latent = np.random.default_rng(seed).normal(115, 40, (size[1] // grain, size[0] // grain, channels))
+    return levels(cv2.resize(latent * np.ones(3), size, interpolation=cv2.INTER_CUBIC))

@@ -18,11 +18,12 @@ import pytest
 from PIL import Image
 
 import pdmd
+from pdmd.benchmark.compare.same_seed.formats import SameSeedReporter
 from pdmd.benchmark.metrics.quality.to_base import psnr, ssim
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_png, write_video
 from tests.support.engine_faults import IN_SPACE, IN_TIME
-from tests.support.film_clips import FILMS, changed, drifted, film, folder, setting, swapped, unchanged
+from tests.support.film_clips import FILMS, SIZE, blobs, changed, drifted, film, folder, setting, swapped, unchanged
 from tests.support.viewer_students import levels
 
 ROOT = Path(__file__).parents[3]
@@ -79,6 +80,56 @@ def test_faults_from_bug_reports_fail(name: str) -> None:
     """Ghosting is a known miss where little moves (reports/pairs)."""
     fault = (IN_SPACE | IN_TIME)[name]
     assert line_of(changed(MOVING, lambda x: fault(x, np.random.default_rng(0))), film(MOVING)).startswith("damaged")
+
+
+@pytest.mark.parametrize("grain", [4, 8, 16])
+def test_noise_of_any_grain_is_named_even_at_the_end_of_a_clip(grain: int) -> None:
+    assert line_of(blobs(SIZE, grain), film(0)[0]) == "damaged: nothing but noise"
+    ends_in_noise = changed(MOVING, setting(np.s_[12:], blobs(SIZE, grain)))
+    assert line_of(ends_in_noise, film(MOVING)).startswith("damaged: nothing but noise in frame 16")
+
+
+def test_a_colour_is_not_excused_channel_by_channel() -> None:
+    """Black has about the luma of blue and the chroma of grey, so a blue square on grey could turn black."""
+    reference = np.full((240, 240, 3), 128, np.uint8)
+    for top in range(8, 240, 48):
+        for left in range(8, 240, 48):
+            reference[top : top + 32, left : left + 32] = 0, 0, 255
+    new = reference.copy()
+    new[8:40, 8:40] = 20
+    assert line_of(new, reference) == "damaged: a region differs at the top left"
+    assert line_of(np.roll(reference, 8, axis=1), reference, allow="geometry") == ""
+
+
+def test_a_seam_of_colour_alone_fails() -> None:
+    reference = cv2.resize(film(0)[0], (896, 512))
+    new = reference.astype(np.float32)
+    new[:, 300:304] += 14, 4, -40
+    assert line_of(levels(new), reference) == "damaged: a seam or straight lines"
+
+
+def redraw(frame: np.ndarray) -> np.ndarray:
+    """The same scene, in which each thing has a slightly different place and shape."""
+    moves = cv2.resize(np.random.default_rng(0).normal(0, 4, (8, 14, 2)), SIZE)
+    places = (np.dstack(np.meshgrid(*map(np.arange, SIZE))) + moves).astype(np.float32)
+    return cv2.remap(frame, places, None, cv2.INTER_LANCZOS4, borderMode=cv2.BORDER_REFLECT)
+
+
+def test_a_clean_redraw_fails_as_redrawn_and_keeps_its_causes() -> None:
+    write_png(Path("reference.png"), film(0)[0])
+    write_png(Path("new.png"), redraw(film(0)[0]))
+    comparison = pdmd.compare("reference.png", "new.png")
+    assert "FAILED: redrawn" in comparison.headline
+    assert "update the reference" in comparison.next_step
+    (record,) = SameSeedReporter(comparison).record()["pairs"]
+    assert record["redrawn"]
+    assert [damage["cause"] for damage in record["damage"]] == ["warp"]
+    assert line_of("new.png", "reference.png", allow="warp") == ""
+
+
+@pytest.mark.parametrize("change", [blurred, swapped, setting(np.s_[:, :30, :30], 0), lambda x: x // 2])
+def test_a_redraw_hides_no_damage(change) -> None:
+    assert line_of(change(redraw(film(0)[0])[None]), film(0)[0]).startswith("damaged")
 
 
 def test_the_tolerance_works_both_ways_and_an_allowed_cause_hides_no_other() -> None:
