@@ -64,16 +64,17 @@ TORCH = ("torch", "safetensors")
 #: The key is the class of a pipeline, the name of a metric's network, or a name that the feature's own code uses.
 FEATURES = {
     "compare": Feature("comparing", ("av", "jinja2", "numpy", OPENCV, "pillow", "rich", "scipy", "typer")),
+    "avif": Feature("an AVIF file", newer={"pillow": "11.3"}),
     "models": Feature("training or sampling", TORCH),
     "diffusers": Feature(
         "a diffusers model",
         (*TORCH, "diffusers", "transformers", "peft", "accelerate", "huggingface-hub", "ftfy", "sentencepiece"),
         gaps={"transformers": ("5.0", "5.3")},
     ),
-    "QwenImagePipeline": Feature("Qwen-Image", newer={"transformers": "4.57"}),
+    "QwenImagePipeline": Feature("Qwen-Image", newer={"diffusers": "0.37", "transformers": "4.57"}),
     "ZImagePipeline": Feature("Z-Image", newer={"diffusers": "0.37", "transformers": "4.57"}),
     "Flux2KleinPipeline": Feature("FLUX.2-klein", newer={"diffusers": "0.37", "transformers": "4.57"}),
-    "context": Feature("context parallelism", newer={"diffusers": "0.37"}),
+    "context": Feature("context parallelism", newer={"diffusers": "0.42"}),
     "attention": Feature("an attention backend", newer={"diffusers": "0.42"}),
     "encoder_lora": Feature("a LoRA for a text encoder", gaps={"transformers": ("5.0", "5.13")}),
     "raft": Feature("RAFT", (*TORCH, "torchvision")),
