@@ -155,7 +155,7 @@ def newly_static(samples: Samples) -> np.ndarray:
 
 def _is_coarse_noise(samples: Samples) -> np.ndarray:
     order, partner_order = order_of(samples.own), order_of(samples.partner)
-    # A partner from an older result has only its thumbnail. It shows a picture if that has a layout of its own.
+    # A partner from an older result has only its thumbnail, whose layout counts unless it is the sample's too.
     for i in np.flatnonzero((order < MAX_NOISE_ORDER) & np.isnan(partner_order)):
         (partner_look,) = looks([samples.partners[i]])
         if partner_look @ samples.looks[i] < OTHER_LOOK:
