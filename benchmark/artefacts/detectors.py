@@ -156,7 +156,7 @@ def newly_static(samples: Samples) -> np.ndarray:
 def _is_coarse_noise(samples: Samples) -> np.ndarray:
     order, partner_order = order_of(samples.own), order_of(samples.partner)
     # A partner from an older result has only its thumbnail, whose layout counts unless it is the sample's too.
-    for i in np.flatnonzero((order < MAX_NOISE_ORDER) & np.isnan(partner_order)):
+    for i in np.flatnonzero((order < MAX_NOISE_ORDER) & np.isnan(partner_order)).tolist():
         (partner_look,) = looks([samples.partners[i]])
         if partner_look @ samples.looks[i] < OTHER_LOOK:
             partner_order[i] = layout_of_thumbnail(partner_look)

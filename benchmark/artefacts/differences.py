@@ -195,7 +195,8 @@ def _unexplained_tone(reference: np.ndarray, change: np.ndarray) -> np.ndarray:
     for the luma of a blue neighbour with the chroma of a grey one.
     """
     rows, columns = reference.shape[:2]
-    planes = np.stack(cv2.split(cv2.copyMakeBorder(reference, *[REACH] * 4, cv2.BORDER_REPLICATE)), dtype=np.float32)
+    padded = cv2.copyMakeBorder(reference, REACH, REACH, REACH, REACH, cv2.BORDER_REPLICATE)
+    planes = np.stack(cv2.split(padded), dtype=np.float32)
     neighbours = sliding_window_view(planes, (rows, columns), axis=(1, 2)).reshape(3, -1, rows * columns)
     towards = neighbours - neighbours[:, [neighbours.shape[1] // 2]]  # (3, neighbours, cells)
     changes = np.ascontiguousarray(change.reshape(-1, 3).T)  # (3, cells)
