@@ -16,6 +16,7 @@ from pdmd.errors import UserError, warn
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import parse_json, without_path
 from pdmd.io.outputs import EARLIER, free_place, move_aside
+from pdmd.libraries.installed import SAMPLING, version_of
 from pdmd.teachers.sources.model_files import PIN
 
 RECORD = "generation.json"
@@ -61,6 +62,19 @@ def make_room(out: Path, record: Mapping[str, Any]) -> None:
             _bring_back(out, out / EARLIER / _name_of(record))
     except OSError as error:
         raise UserError(f"cannot move the earlier samples in {out}: {error.strerror}; give another --out") from error
+    if any((out / "media").glob("[!.]*")):
+        _warn_of_other_libraries(out)
+
+
+def _warn_of_other_libraries(out: Path) -> None:
+    """Samples are reused after an upgrade, but their next result will state today's versions."""
+    try:
+        recorded = dict(parse_json((out / "result.json").read_bytes())["provenance"]["packages"])
+    except (OSError, ValueError, KeyError, TypeError):  # a run that was killed has no result yet
+        return
+    others = [f"{name} {recorded[name]}" for name in SAMPLING if recorded.get(name) not in (None, version_of(name))]
+    if others:
+        warn(f"{out} has samples from {', '.join(others)}, which are reused; to make them anew, give another --out")
 
 
 def recorded_schedule(out: Path, record: Mapping[str, Any]) -> dict[str, Any]:

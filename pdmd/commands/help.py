@@ -48,6 +48,7 @@ LAYOUTS = {
         ),
         {
             "Common options": "--suite --model --media --with-teacher --with-untrained --device --fetch --out",
+            "Sampling less": "--until-decided --gates --dry-run",
             "Prompts and samples": "--prompts --limit --seeds --clips --first-frames",
             "Baselines": "--base --teacher --untrained-calls --untrained-solver",
             "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --lora "

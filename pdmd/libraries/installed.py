@@ -15,6 +15,8 @@ OPENCV = "opencv-python-headless"
 OTHER_OPENCVS = ("opencv-python", "opencv-contrib-python", "opencv-contrib-python-headless")
 #: The packages whose modules have other names.
 MODULES = {OPENCV: "cv2", "huggingface-hub": "huggingface_hub", "pillow": "PIL", "pyyaml": "yaml"}
+#: The packages whose versions can change a sample.
+SAMPLING = ("torch", "diffusers", "transformers", "peft")
 #: The packages that depend on torch. Unless it is pinned, pip may replace torch to install their newest version.
 DEPEND_ON_TORCH = frozenset({"torchvision", "timm", "lpips", "peft", "accelerate"})
 #: The packages whose newest versions may ask for numpy 2.

@@ -175,6 +175,16 @@ def test_a_comparison_names_the_libraries_that_differ(tmp_path, cli, capsys) -> 
     assert f"(av 12.0.0 and {installed.version_of('av')})" in " ".join(capsys.readouterr().out.split())
 
 
+@pytest.mark.integration
+def test_samples_of_another_version_are_not_reused_in_silence(tmp_path, cli, capsys) -> None:
+    bench = "bench", "--suite=motion", "--model=pans", "--steps=1", "--limit=1", "--out=out", "--quiet"
+    assert cli(*bench) == 0
+    file = tmp_path / "out/pans/result.json"
+    file.write_text(file.read_text().replace(f'"torch": "{installed.version_of("torch")}"', '"torch": "2.9.0"'))
+    assert cli(*bench) == 0
+    assert capsys.readouterr().err.count("has samples from torch 2.9.0, which are reused") == 1
+
+
 OWN_CODE = """
 import sys, warnings
 from importlib import metadata

@@ -9,6 +9,7 @@ from transformers import AutoTokenizer
 
 from pdmd.benchmark.studies.gpu.blank import blank_teacher
 from pdmd.config import make_config
+from pdmd.libraries.installed import is_before
 from pdmd.memory import estimate, sizes
 from pdmd.plan import WARM_START
 from pdmd.sample import guided_flow, noise
@@ -106,7 +107,10 @@ def test_what_a_block_keeps_without_checkpointing_is_as_computed():
         expected = estimate.total(sizes.size_in(blueprint), config)
         taken.append((expected, max(piece.peak for piece in measure("wan2.1-1.3b", blueprint, config))))
     expected, measured = (two - one for one, two in zip(*taken, strict=True))
-    assert expected == pytest.approx(measured, rel=0.1)
+    if is_before("torch", "2.11") and torch.backends.cuda.is_built():  # that build keeps 12 % less than estimated
+        assert measured <= expected <= 1.2 * measured
+    else:
+        assert expected == pytest.approx(measured, rel=0.1)
 
 
 class RandomEncoder(Embeddings):

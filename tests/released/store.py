@@ -118,10 +118,12 @@ def store_module() -> None:
 
 
 def store_pans() -> None:
-    """A student of the built-in module, and a sample of it."""
+    """A student of the built-in module, a sample of it, and its benchmark, which fails in the first round."""
     short = {"generator_steps": 2, "batch": 2, "lr": 0.01, "ema": 0, "probe_every": 0}
     student = distill("pans", "dmd", out="pans-run", quiet=True, **short)
     write_png(Path("pans-run.png"), student.generate(["dunes"], [3])[0, 0])
+    models = "--model=pans-run", "--with-teacher"
+    assert pdmd("bench", "--suite=motion", *models, "--limit=20", "--until-decided", "--out=early", "--quiet") == 0
 
 
 def counting_trainer() -> type:
@@ -185,7 +187,7 @@ def store() -> None:
 NOT_READ = (
     "run/student", "run/checkpoints/step-00000[134]", "*run/tensorboard", "mixture-run", "**/.lock",
     "*/sprites/report.*", "*/sprites/*.png", "baseline/sprites/media", "diversity/sprites/media",
-    "pans-run/checkpoints",
+    "pans-run/checkpoints", "early/report.*", "early/*.png", "early/*/report.*", "early/*/*.png", "early/*/media",
 )  # fmt: skip
 
 

@@ -26,17 +26,19 @@ from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.suites import SUITES, load_prompts
 from pdmd.config import Config, make_config
 from pdmd.media import read_video
+from pdmd.version import version_numbers
 from tests.released.store import counting_trainer, module_teacher
 
 pytestmark = pytest.mark.integration
 
 HERE = Path(__file__).parent
 SAFELY = {"filter": "data"} if hasattr(tarfile, "data_filter") else {}  # Python has it from 3.11.4 on
-ARCHIVES = sorted(HERE.glob("*.tar.gz"))
+ARCHIVES = sorted(HERE.glob("*.tar.gz"), key=lambda path: version_numbers(path.name))
 WITH_A_UNET = ARCHIVES[2:]  # from version 0.3.0 on
 WITH_A_MODULE = ARCHIVES[4:]  # from version 0.5.0 on
 WITH_PANS = ARCHIVES[5:]  # from version 0.6.0 on
 WITH_A_SUBCLASS = ARCHIVES[7:]  # from version 0.8.0 on
+WITH_AN_EARLY_STOP = ARCHIVES[9:]  # from version 0.10.0 on
 #: Settings that say how a run is computed, not what the student learns.
 COMPUTED = "dtype", "checkpointing", "accumulate"
 
@@ -209,3 +211,11 @@ def test_a_student_of_pans_draws_the_same_picture(stored):
     """Its folder has no code, so this fails if the built-in teacher or its decoder changes."""
     now = pdmd.load_student(stored / "pans-run").generate(["dunes"], [3])[0, :1].astype(float)
     assert np.abs(now - read_video(stored / "pans-run.png").frames).mean() < 1  # of 255 levels
+
+
+@pytest.mark.parametrize(
+    "stored", WITH_AN_EARLY_STOP, indirect=True, ids=lambda path: path.name.removesuffix(".tar.gz")
+)
+def test_a_result_that_stopped_early_keeps_its_round(stored, cli, capsys):
+    assert cli("compare", stored / "early/pans", stored / "early/pans-run") == 1
+    assert "FAILED after 16 of 20 prompts" in capsys.readouterr().out

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from pdmd.libraries.installed import OPENCV
+from pdmd.libraries.installed import OPENCV, SAMPLING
 
 from ...metrics.table import spec
 from ...results.result import Result
 
 #: The keys of an estimator's provenance that hold a library's version. "package" is named like the estimator.
 VERSION_KEYS = ("opencv", "timm", "rapidocr", "package")
-#: The packages that read samples, that run the metrics' networks, and that make samples.
+#: The packages that read samples, and those that run the metrics' networks.
 READING = ("av", "pillow", OPENCV)
 MEASURING = ("torch", "torchvision", "transformers")
-SAMPLING = ("torch", "diffusers", "transformers", "peft")
 
 
 def of_estimators(result: Result) -> dict[str, str]:
