@@ -4,6 +4,7 @@ import gc
 from pathlib import Path
 
 import pytest
+import torch
 import torch.distributed as dist
 from transformers import AutoTokenizer
 
