@@ -79,10 +79,11 @@ def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Chec
     in_base = decaying(base)
     base_excess = in_base.excess if in_base else np.zeros(1)
     base_count = int(np.count_nonzero(base_excess))
-    if np.count_nonzero(decay.excess) < max(2, MIN_LEAD * base_count):
-        return None
     cannot_decay = _is_ruined(student) & ~_is_ruined(base)  # such clips must not excuse the others
-    status = decide_majority((decay.excess > 0) | cannot_decay, gates)
+    is_damaged = (decay.excess > 0) | cannot_decay
+    if np.count_nonzero(decay.excess) < 2 or is_damaged.sum() < MIN_LEAD * base_count:
+        return None
+    status = decide_majority(is_damaged, gates)
     is_gross = decay.excess > GROSS
     is_frequent = is_gross.sum() >= HEADLINE_PROMPTS and is_gross.mean() >= HEADLINE_RISE
     if status == PASSED and (not is_frequent or (base_excess > GROSS).any()):
