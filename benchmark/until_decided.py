@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn
 from pdmd.io.modes import ordinary_modes
 
 from .compare.align.values import align
@@ -52,6 +52,8 @@ def run_until_decided(request: Request, matched: Sequence[Media], gates: Gates |
                 elif samples_base and prompts_of_base < round.prompts:
                     due[str(request.base)] = round
                 run.sample(due, bars)
+                if round is rounds[0] and round.is_early and request.shard.rank == 0:
+                    _warn_of_whole_results(request, students, round.planned)
                 run.measure(due, run.folders if round is rounds[0] else [], bars)
             if request.base in due:
                 prompts_of_base = due[request.base].prompts
@@ -85,6 +87,14 @@ def _first_round_of_base(run: Run, rounds: Sequence[Round], bars: Progress) -> R
     run.sample({name: rounds[0]}, bars)  # this sets aside what another model has left
     prompts = request.shard.gather(_prompts_with_samples(request.out / name, request))[0]
     return next((round for round in reversed(rounds) if round.prompts <= prompts), rounds[0])
+
+
+def _warn_of_whole_results(request: Request, students: Sequence[str], planned: int) -> None:
+    """The first round replaces a student's earlier result, which a table or a comparison may need whole."""
+    for name in students:
+        if _prompts_with_samples(request.out / name, request) >= planned:
+            advice = "to get it back without sampling, repeat the command without --until-decided"
+            warn(f"{request.out / name} has a result of all {planned} prompts, which the rounds replace; {advice}")
 
 
 def _prompts_with_samples(folder: Path, request: Request) -> int:

@@ -14,7 +14,7 @@ import numpy as np
 
 from .frame_statistics import between_bars, structure
 
-GAUSSIAN_STEP_RATIO = 1.25
+GAUSSIAN_STEP_RATIO, MAX_NOISE_STEP_RATIO = 1.25, 1.55  # decoded latents reach 1.41
 COLOUR_WEIGHT = 0.5  # of `channel_independence`
 #: Of `order_of`. reports/artefacts says which noise and which pictures they were chosen with.
 MAX_NOISE_ORDER, MIN_PICTURE_ORDER = 0.12, 0.35
@@ -25,7 +25,8 @@ def order_of(statistic: Callable[[str], Any]) -> np.ndarray:
     `statistic` returns the values of a name in `structure`, with NaN where there is none."""
     layout = abs(statistic("layout_correlation"))  # it is negative in a regular pattern
     outlines = np.maximum(statistic("step_ratio") - GAUSSIAN_STEP_RATIO, 0)  # a blank picture has no steps
-    return layout + outlines - COLOUR_WEIGHT * statistic("channel_independence")
+    hard_outlines = np.maximum(statistic("step_ratio") - MAX_NOISE_STEP_RATIO, 0)  # confetti has random colours too
+    return layout + outlines + hard_outlines - COLOUR_WEIGHT * statistic("channel_independence")
 
 
 def is_noise(order: np.ndarray, partner_order: np.ndarray) -> np.ndarray:

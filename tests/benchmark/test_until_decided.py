@@ -145,7 +145,7 @@ def test_an_unchanged_model_passes_after_32_prompts_in_every_format(baseline, tm
 
 
 @pytest.mark.integration
-def test_an_interrupted_run_continues_and_a_whole_run_completes_it(baseline, whole, tmp_path, monkeypatch) -> None:
+def test_an_interrupted_run_continues_and_a_whole_run_completes_it(baseline, whole, tmp_path, monkeypatch, capsys):
     measured, measure = [], Motion.measure
     monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
     monkeypatch.setattr(Motion, "measure", lambda *args: measured.append(args[2][0].id) or measure(*args))
@@ -163,6 +163,9 @@ def test_an_interrupted_run_continues_and_a_whole_run_completes_it(baseline, who
     assert len(model.asked) == len(measured) == PROMPTS
     assert checksums(result.parent) == checksums(whole)
     assert load(result).generation == load(whole / "result.json").generation
+    assert "which the rounds replace" not in capsys.readouterr().err
+    bench(tmp_path, model, base=baseline)
+    assert "has a result of all 40 prompts, which the rounds replace" in capsys.readouterr().err
 
 
 @pytest.mark.integration

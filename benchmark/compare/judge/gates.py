@@ -215,10 +215,11 @@ def _is_secondary_without_loss(outcome: Outcome, paired: PairedValues) -> bool:
 def decide_artefacts(gates: Gates, counts: Mapping[str, PairedCounts]) -> dict[str, str]:
     """The status of each artefact's count, before the gates' `allow` applies."""
     judged = [name for name in counts if not gates.allows(name)]
-    ruins = [name for name in judged if name in RUINS and not counts[name].better]  # else they come and go by chance
-    if ruins:
-        ruined = PairedCounts.together([counts[name] for name in ruins])
-        counts = {name: paired.without_falls_in(ruined) for name, paired in counts.items()}
+    ruins = []
+    for ruin in RUINS:  # in this order, since a blank clip hides that it stands still
+        if ruin in judged and not counts[ruin].better:  # else it comes and goes by chance
+            ruins.append(ruin)
+            counts = {name: paired.without_falls_in(counts[ruin]) for name, paired in counts.items()}
     statuses = {name: _status_of_count([name], paired, counts, gates) for name, paired in counts.items()}
     for names in *_groups(judged), *_groups_with_ruins(judged, ruins, counts):
         together = PairedCounts.together([counts[name] for name in names])

@@ -18,6 +18,7 @@ NEUTRAL = 128  # the chroma of grey
 SAME_LOOK = 20.0
 MAX_MOVED = 1 / 3  # of a frame's cells; if more of them differ, the two samples share no background
 MAX_GROWTH = 2  # a thing that has moved may cover this many times as many cells as in the base
+MIN_TURNED_UP = 0.2  # of the changed cells show a thing that has moved; the others show its edges and what it uncovers
 MIN_IN_ONE_PLACE = 0.9  # of all changed cells, if a model's changes count as lying in one place
 
 
@@ -56,10 +57,10 @@ def stuck_cells(changed: Sequence[np.ndarray]) -> np.ndarray:
 def with_things_in_place(base: Signature, student: Signature, is_stuck: np.ndarray) -> Signature:
     """The student's signature with the base's cells wherever it only shows what the base shows elsewhere, and not much
     more of it. The cells that `is_stuck` marks, bool (rows, columns), stay as they are."""
-    cells, looks = student.cells.copy(), _looks(student)
-    for frame, is_changed in enumerate(changed_cells(base, student)):
-        if is_changed.mean() > MAX_MOVED:
-            return student
+    cells, looks, changes = student.cells.copy(), _looks(student), changed_cells(base, student)
+    if changes.mean(axis=(1, 2)).max() > MAX_MOVED or not _has_moved_thing(_looks(base)[changes], looks[changes]):
+        return student
+    for frame, is_changed in enumerate(changes):
         rows, columns = np.nonzero(is_changed & ~is_stuck)
         changed = looks[frame, rows, columns]
         in_base = np.max([_count_similar(changed, base_frame) for base_frame in _looks(base)], axis=0)
@@ -67,6 +68,12 @@ def with_things_in_place(base: Signature, student: Signature, is_stuck: np.ndarr
         places = frame, rows[has_moved], columns[has_moved]
         cells[places] = base.cells[places]
     return Signature(cells, student.timeline)
+
+
+def _has_moved_thing(gone: np.ndarray, come: np.ndarray) -> bool:
+    """Whether some of the looks (n, 4) that the changed cells have lost turn up in other changed cells. A hole in the
+    colour of the background takes something away, and brings none of it back."""
+    return len(come) > 0 and bool((_count_similar(come, gone) > 0).mean() >= MIN_TURNED_UP)
 
 
 def _looks(signature: Signature) -> np.ndarray:

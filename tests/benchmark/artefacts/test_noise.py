@@ -54,3 +54,10 @@ def test_photographs_patterns_and_blank_pictures_are_no_noise() -> None:
     stars = cv2.dilate(np.uint8(255 * (np.random.default_rng(0).random((256, 448, 3)) < 0.001)), np.ones((4, 4)))
     for image in *map(photo, range(len(FILMS))), chessboard, stars, 0 * stars, photo(0)[:8, :8]:
         assert "static" not in artefacts(row(image), row(photo(1)))
+
+
+def test_crisp_confetti_is_no_noise() -> None:
+    rng, confetti = np.random.default_rng(0), np.zeros((128, 192, 3), np.uint8)
+    for _ in range(2000):
+        cv2.circle(confetti, rng.integers((192, 128)).tolist(), 6, rng.integers(256, size=3).tolist(), -1, cv2.LINE_AA)
+    assert "static" not in artefacts(row(confetti), row(photo(1)))

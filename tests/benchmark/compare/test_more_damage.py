@@ -109,3 +109,12 @@ def test_a_ruined_sample_never_improves_the_counts(ruin: str) -> None:
         assert WORST_FIRST.index(verdict_of_counts(base, worse)) <= WORST_FIRST.index(before)
         seen.add(before)
     assert FAILED in seen
+
+
+def test_a_black_clip_in_place_of_one_that_both_sides_have_frozen_lifts_no_failure() -> None:
+    numbers, none = np.arange(8), np.zeros(8, bool)
+    base = {"dead": none, "blank": none, "flicker": none, "still": numbers == 7}
+    student = base | {"flicker": numbers < 3, "still": np.isin(numbers, [3, 4, 7])}
+    worse = student | {"blank": numbers == 7, "still": np.isin(numbers, [3, 4])}
+    assert verdict_of_counts(base | {"dead": numbers > 4}, student) == FAILED
+    assert verdict_of_counts(base | {"dead": numbers > 4}, worse) == FAILED

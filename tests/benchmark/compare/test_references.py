@@ -231,6 +231,17 @@ def test_a_thing_in_another_place_is_no_damage_and_excuses_none() -> None:
     assert "damaged" in compared(base, pictures("broken", with_square)).failed
 
 
+def test_a_hole_in_the_colour_of_the_background_is_no_thing_that_has_moved() -> None:
+    def on_white(picture: np.ndarray, _: object) -> np.ndarray:
+        return np.pad(picture[14:-14, 30:-30], ((14, 14), (30, 30), (0, 0)), constant_values=255)
+
+    def with_hole(picture: np.ndarray, rng: np.random.Generator) -> np.ndarray:
+        corner = rng.integers((34, 18), (140, 66)).tolist()
+        return cv2.rectangle(on_white(picture, rng), (*corner, 44, 44), (255, 255, 255), -1)
+
+    assert "damaged" in compared(pictures("base", on_white), pictures("student", with_hole)).failed
+
+
 def test_a_tile_that_is_misplaced_in_every_sample_is_damage() -> None:
     def misplaced(picture: np.ndarray, _: object) -> np.ndarray:
         picture[76:124, 90:138] = picture[:48, :48]
