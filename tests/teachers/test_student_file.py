@@ -75,6 +75,8 @@ def test_a_mistake_in_the_settings_is_named_with_its_line(tmp_path, text: str, s
         read_overrides(tmp_path)
 
 
-@pytest.mark.parametrize(("version", "newer"), [("0.1.0", False), (__version__, False), ("0.10", True), ("x", False)])
+@pytest.mark.parametrize(
+    ("version", "newer"), [("0.1.0", False), (__version__, False), ("0.9", False), ("0.100", True), ("x", False)]
+)
 def test_versions_are_compared_by_their_numbers(version: str, newer: bool) -> None:
     assert is_newer(version) == newer

@@ -253,6 +253,7 @@ def test_a_ruined_image_does_not_excuse_the_collapse_of_the_others(ruin: Callabl
 def test_blur_and_blotches_are_seen_behind_a_decoder_s_fine_texture(artefact: str) -> None:
     def large(number: int) -> np.ndarray:
         shapes = np.random.default_rng(number).integers(60, 200, (12, 12, 3)).astype(np.float32)
+        shapes += np.linspace(50, -50, 12)[:, None, None]  # without any layout, they would be coarse noise once blurred
         return cv2.resize(shapes, (768, 768), interpolation=cv2.INTER_NEAREST)
 
     def with_artefact(_: np.ndarray, number: int) -> np.ndarray:
