@@ -125,9 +125,12 @@ def results(folder: Folder, **settings: Any) -> DataFrame:
     path, settings = as_path("folder", folder), _settings("pdmd.results", settings, ("gates", "same_noise"))
     saved = saved_in(path)
     if not saved:
+        from .compare.gate_files import read_gates
         from .compare.measure import measure
         from .compare.pair.sides import pair
 
+        if isinstance(settings.get("gates"), Path):
+            settings["gates"] = read_gates(settings["gates"])
         with restoring_bars():
             saved = measure(pair([path], **settings))
     return sample_frame(saved, path)

@@ -43,7 +43,7 @@ def _as_pattern(name: str, pattern: object) -> str:
 
 
 def _as_gates(name: str, gates: object) -> object:
-    """A file of gates. `pdmd.results` takes parsed gates instead."""
+    """A file of gates. `pdmd.results` also takes parsed gates."""
     return gates if is_dataclass(gates) else as_path(name, gates)
 
 

@@ -62,11 +62,9 @@ def make_room(out: Path, record: Mapping[str, Any]) -> None:
             _bring_back(out, out / EARLIER / _name_of(record))
     except OSError as error:
         raise UserError(f"cannot move the earlier samples in {out}: {error.strerror}; give another --out") from error
-    if any((out / "media").glob("[!.]*")):
-        _warn_of_other_libraries(out)
 
 
-def _warn_of_other_libraries(out: Path) -> None:
+def warn_of_other_libraries(out: Path) -> None:
     """Samples are reused after an upgrade, but their next result will state today's versions."""
     try:
         recorded = dict(parse_json((out / "result.json").read_bytes())["provenance"]["packages"])

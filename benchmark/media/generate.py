@@ -45,7 +45,7 @@ from pdmd.teachers.sources.names import FUNCTION
 
 from ..rounds import PLANNED
 from ..suites import SEED_BLOCK, FirstFrame, Prompt, PromptSet, Suite, first_frames_record, prompts_record
-from .earlier import FILES, RECORD, SCHEDULE, make_room, recorded_schedule, set_aside
+from .earlier import FILES, RECORD, SCHEDULE, make_room, recorded_schedule, set_aside, warn_of_other_libraries
 from .manifest import Sample, is_file, line, read_manifest
 
 if TYPE_CHECKING:
@@ -225,6 +225,8 @@ def generate(
         for half_written in (out / "media").glob(PART):
             half_written.unlink()
         old = _gather(out, wanted, lambda row: is_file(out, row.file) and digest(out / row.file) == row.sha256)
+        if old:
+            warn_of_other_libraries(out)
         if old and is_function and not continues:
             _check_old_samples(generation, out, old, wanted, log)
     shard.wait()
