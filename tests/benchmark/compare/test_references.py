@@ -152,6 +152,17 @@ def test_decay_needs_four_clips_and_a_base_that_is_steadier() -> None:
 
 
 @pytest.mark.integration
+def test_clips_that_are_too_ruined_to_decay_do_not_excuse_those_that_do() -> None:
+    """Two decaying clips are no lead over the base's one, but the student's other clips are black."""
+    folder("base", count=8)
+    folder("base", discolours, count=1)
+    folder("student", np.zeros_like, count=8)
+    for number in 1, 2:
+        write_video(Path("student", FILMS[number].name), levels(discolours(film(number))), 8)
+    assert "drifting" in compared("base", "student").failed
+
+
+@pytest.mark.integration
 def test_a_student_that_only_moves_more_does_not_decay() -> None:
     for side, speed in ("base", 1), ("student", 8):
         for number, file in enumerate(FILMS):
