@@ -300,5 +300,6 @@ complete() { COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _pdmd_completion pdmd; e
 complete pdmd tr; complete pdmd compare --fe"""
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     run = {"env": os.environ | {"HOME": str(tmp_path), "PATH": path}, "capture_output": True, "text": True}
-    assert subprocess.run(["pdmd", "--install-completion", "bash"], **run).returncode == 0
+    install = "pdmd --install-completion bash && true"  # typer asks which shell is its parent, so bash has to stay
+    assert subprocess.run(["bash", "-c", install], **run).returncode == 0
     assert subprocess.run(["bash", "-c", script], **run).stdout.split() == ["train", "--fetch"]
