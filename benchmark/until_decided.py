@@ -101,8 +101,12 @@ def _prompts_with_samples(folder: Path, request: Request) -> int:
     """How many prompts of a folder's result still have the files of all seeds; 0 without a readable result."""
     try:
         saved = read_saved(folder)
-        complete = [rows for rows in saved.by_prompt.values() if len(rows) >= len(request.suite.seeds)]
-        return sum(all(saved.file_of(row).is_file() for row in rows) for rows in complete)
+        count = 0
+        for rows in saved.by_prompt.values():
+            has_all_seeds = len(rows) >= len(request.suite.seeds)
+            if has_all_seeds and all(saved.file_of(row).is_file() for row in rows):
+                count += 1
+        return count
     except UserError:
         return 0
 

@@ -99,7 +99,7 @@ def _of_module(model: PlannedModel) -> PlannedModel:
 
 
 def _of_pipeline(model: PlannedModel) -> PlannedModel:
-    """Its defaults and its size are those that it would have as a teacher, if it can be one."""
+    """If the pipeline can be a teacher, take that teacher's defaults and size."""
     source, record = _as_teacher(model.source, model.record), model.record
     takes_euler_steps = record.sampler == EULER
     changes = {**record.overrides, **record.values("guidance", "shift", "negative_prompt", *SIZE_KEYS)}

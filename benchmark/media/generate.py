@@ -256,8 +256,9 @@ def generate(
     shard.wait()
     if shard.rank == 0:
         samples = _gather(out, due)
-        if lost := [f"{prompt.id}-{seed}" for key, (prompt, seed) in due.items() if key not in samples]:
-            raise UserError(f"{out} lacks sample {lost[0]}: the processes do not share one folder")
+        for key, (prompt, seed) in due.items():
+            if key not in samples:
+                raise UserError(f"{out} lacks sample {prompt.id}-{seed}: the processes do not share one folder")
     return [samples[key] for key in due if key in samples]
 
 

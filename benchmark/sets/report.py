@@ -87,8 +87,9 @@ class SetsReporter(Reporter[SetComparison]):
         }
 
     def exhibits(self) -> dict[str, Any]:
+        shown = [row.images for row in self.comparison.rows if row.images.shown]
         sheets = []
-        for images in *(row.images for row in self.comparison.rows if row.images.shown), self.comparison.reference:
+        for images in [*shown, self.comparison.reference]:
             _, png = cv2.imencode(".png", cv2.cvtColor(sheet(images.shown, 8), cv2.COLOR_RGB2BGR))
             sheets.append((images, markup.data_uri(png.tobytes(), "image/png")))
         return {

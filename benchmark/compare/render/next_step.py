@@ -42,7 +42,9 @@ def next_step(comparison: Comparison) -> str:
         if fault.is_root_cause:
             return fault.advice
     fault_of = {check.name: check.fault for check in comparison.failed_checks}
-    for name in *(fault.name for fault in faults), *(name for name in comparison.failed if name not in unjudged):
+    counts = [fault.name for fault in faults]
+    judged = [name for name in comparison.failed if name not in unjudged]
+    for name in counts + judged:
         counted = fault_of[name]
         if counted and counted.advice:
             return counted.advice

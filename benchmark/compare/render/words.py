@@ -73,7 +73,8 @@ def after_round(comparison: Comparison) -> str:
 
 def switched_off(comparison: Comparison) -> str:
     """A clause that names the counts that only pass because the gates allow them; empty if there is none."""
-    names = [f'"{name}"' for name in dict.fromkeys(check.name for check in comparison.checks if check.would_fail)]
+    allowed = dict.fromkeys(check.name for check in comparison.checks if check.would_fail)
+    names = [f'"{name}"' for name in allowed]
     if not names:
         return ""
     return f"the gates switch off the count{'s' * (len(names) > 1)} {with_and(names)}, which would fail"

@@ -58,7 +58,7 @@ def _arguments_for(scheduler: Any, levels: Mapping[str, Any]) -> dict[str, Any]:
     if is_flow(scheduler) and "sigmas" in parameters and "timesteps" not in parameters:
         if "sigmas" not in arguments:
             arguments["sigmas"] = [t / scheduler.config.num_train_timesteps for t in arguments.pop("timesteps")]
-        arguments["sigmas"] = np.array(arguments["sigmas"], dtype=float)  # it computes with them as they are
+        arguments["sigmas"] = np.array(arguments["sigmas"], dtype=float)  # the scheduler does not convert a list
         if not arguments["sigmas"].all():
             raise OptionError(f"{type(scheduler).__name__} adds the last noise level itself; leave out the final 0")
     for name in arguments:

@@ -153,7 +153,7 @@ def test_decay_needs_four_clips_and_a_base_that_is_steadier() -> None:
 
 @pytest.mark.integration
 def test_clips_that_are_too_ruined_to_decay_do_not_excuse_those_that_do() -> None:
-    """Two decaying clips are no lead over the base's one, but the student's other clips are black."""
+    """Two decaying clips against the base's one would not fail. They do here, because the other six are black."""
     folder("base", count=8)
     folder("base", discolours, count=1)
     folder("student", np.zeros_like, count=8)
