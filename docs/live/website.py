@@ -11,7 +11,7 @@ from typing import Any
 from mkdocs.structure.files import File, Files
 
 ROOT = Path(__file__).resolve().parents[2]
-LIVE = ROOT / "reports" / "live" / "README.md"  # README's link to it leads to the page itself with `nox -s site`
+LIVE = "CONTRIBUTING.md#the-live-page"  # README's link to it leads to the page itself with `nox -s site`
 PICTURES = (".png", ".webp")
 LINK = re.compile(r'(\]\(|src=")(?!https?:|#)([^)"\s#]+)')
 
@@ -37,8 +37,6 @@ def on_page_markdown(markdown: str, page: Any, config: Any, files: Files) -> str
 
     def replaced(match: re.Match[str]) -> str:
         path = (folder / match[2]).resolve()
-        if path == LIVE and folder == ROOT and "LIVE_PAGE" in os.environ:
-            return f"{match[1]}live/"
         if path == ROOT / "README.md":
             return f"{match[1]}index.md"
         if path.is_relative_to(ROOT / "docs"):
@@ -50,4 +48,7 @@ def on_page_markdown(markdown: str, page: Any, config: Any, files: Files) -> str
             files.append(File.generated(config, uri, abs_src_path=str(path)))
         return match[1] + uri
 
-    return LINK.sub(replaced, markdown)
+    markdown = LINK.sub(replaced, markdown)
+    if folder == ROOT and "LIVE_PAGE" in os.environ:
+        markdown = markdown.replace(f"{config.repo_url}/blob/main/{LIVE}", "live/")
+    return markdown

@@ -9,8 +9,8 @@ from tests.scripts.card_peaks import COLUMNS, ROOT, documented_cards, usable_byt
 
 
 def reported_peaks() -> dict[str, dict[str, float]]:
-    """The table in reports/gpu/README.md: GB by teacher and column."""
-    page = (ROOT / "reports/gpu/README.md").read_text(encoding="utf-8")
+    """The table in CONTRIBUTING.md: GB by teacher and column."""
+    page = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
     table = {}
     for teacher, cells in re.findall(r"^\| (\S+) \| (\d.*) \|$", page, re.MULTILINE):
         values = map(float, cells.split(" | "))
@@ -19,7 +19,7 @@ def reported_peaks() -> dict[str, dict[str, float]]:
 
 
 def test_the_reported_peaks_fit_the_documented_cards() -> None:
-    """A new row or a smaller card in the manual needs a simulation first."""
+    """A smaller card in the manual needs a simulation first."""
     table = reported_peaks()
     assert list(table) == list(documented_cards()) != []
     for teacher, card in documented_cards().items():

@@ -1,4 +1,4 @@
-"""The simulated peaks of GPU memory beside the cards of docs/teachers.md: the table in reports/gpu/README.md.
+"""The simulated peaks of GPU memory beside the cards of docs/teachers.md: the table in CONTRIBUTING.md.
 
 python -m tests.scripts.card_peaks
 """
@@ -15,6 +15,7 @@ from tests.support.simulation import bench
 from tests.support.simulation.run import CARDS, simulate
 
 ROOT = Path(__file__).resolve().parents[2]
+TEACHERS = "FLUX.2-klein-base-4B", "Z-Image", "Wan2.1-1.3B", "Wan2.1-14B"
 
 
 def training(name: str, size: float) -> float:
@@ -33,10 +34,10 @@ COLUMNS: dict[str, Callable[[str, float], float]] = {
 
 
 def documented_cards() -> dict[str, int]:
-    """The card that docs/teachers.md names for each teacher, in the GB that it is sold with."""
+    """The card that docs/teachers.md names for each of TEACHERS, in the GB that it is sold with."""
     page = (ROOT / "docs/teachers.md").read_text(encoding="utf-8")
-    rows = re.findall(r"^\| ([\w.-]+) \| (\d+) GB \| \d", page, re.MULTILINE)
-    return {teacher: int(card) for teacher, card in rows}
+    cards = dict(re.findall(r"^\| `([\w.-]+)` \| (\d+) GB \| \d", page, re.MULTILINE))
+    return {teacher: int(cards[teacher.lower()]) for teacher in TEACHERS}
 
 
 def usable_bytes(card: int) -> float:

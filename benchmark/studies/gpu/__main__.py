@@ -5,7 +5,7 @@ python -m pdmd.benchmark.studies.gpu --device cpu --tiny        # try the progra
 
 Compares training and the benchmark's networks with the CPU, runs a whole job from training to the gate, times a
 training step of Wan2.1-1.3B and 14B, and distils `sprites`. It writes a page and a JSON file after each part:
-reports/gpu/README.md says how to send them.
+CONTRIBUTING.md says how to send them.
 """
 
 from __future__ import annotations
