@@ -21,19 +21,22 @@ BY_PROTOCOL_TEXT = f"{FAST_MOTION}, {PAPER_BASELINES} and {THREE_METHODS}"
 FURTHER = tuple(name for name, table in TABLES.items() if not table.in_all)
 KNOWN = (*BY_PROTOCOL, *IN_ALL, ALL, *FURTHER)
 TABLE_HELP = (
-    f"The main tables are {FAST_MOTION} and {PAPER_BASELINES}. '{ALL}' makes only these: {', '.join(IN_ALL)}. "
-    f"The others are {', '.join((THREE_METHODS, *FURTHER))}."
+    f"The main tables are {FAST_MOTION} and {PAPER_BASELINES}; run each by its name. "
+    f"'{ALL}' leaves them out, and makes {', '.join(IN_ALL)}. The others are {', '.join((THREE_METHODS, *FURTHER))}."
 )
 
 
 def reproduce(
     table: Annotated[str, typer.Argument(metavar="TABLE", help=TABLE_HELP)],
     teacher: Annotated[
-        str, typer.Option(help="sprites, or the folder of another model trained on its synthetic data set.")
+        str,
+        typer.Option(
+            metavar="MODEL", help="sprites, or the folder of another model trained on its synthetic data set."
+        ),
     ] = "sprites",
-    i2v_teacher: Annotated[str, typer.Option(help="The teacher for image to video.")] = "sprites-i2v",
+    i2v_teacher: Annotated[str, typer.Option(metavar="MODEL", help="The teacher for image to video.")] = "sprites-i2v",
     seeds: Annotated[
-        int | None, typer.Option(help="Training seeds per student.  [the table's own number, mostly 3]")
+        int | None, typer.Option(metavar="N", help="Training seeds per student.  [the table's own number, mostly 3]")
     ] = None,
     limit: Annotated[int | None, typer.Option(metavar="N", help="Use only the first N prompts of a suite.")] = None,
     set_: Annotated[
@@ -44,8 +47,10 @@ def reproduce(
             help="A setting of every student; lr skips the learning rate sweep; repeatable.",
         ),
     ] = None,
-    runs: Annotated[Path, typer.Option(help="The folder of students and samples.")] = Path("runs/paper"),
-    out: Annotated[Path, typer.Option(help="The folder of the tables and saved results.")] = Path("reports/paper"),
+    runs: Annotated[Path, typer.Option(metavar="DIR", help="The folder of students and samples.")] = Path("runs/paper"),
+    out: Annotated[Path, typer.Option(metavar="DIR", help="The folder of the tables and saved results.")] = Path(
+        "reports/paper"
+    ),
     weights: Annotated[
         list[str] | None,
         typer.Option(
@@ -76,6 +81,7 @@ def reproduce(
 
     from ..reproduce import fast_motion, modes, one_dimension, three_methods
     from ..reproduce.make_table import make, prepare
+    from ..reproduce.model_results import all_lines
     from ..reproduce.students import ReproduceOptions
     from ..results import provenance
 
@@ -84,7 +90,7 @@ def reproduce(
     wanted = IN_ALL if table == ALL else (table,)
     comparisons = [name for name in wanted if name in TABLES]
     start = time.monotonic()
-    students_before, results_before = _finished_students(runs), _saved_results(out)
+    students_before, results_before = _finished_students(runs), all_lines(options)
     try:
         if table == FAST_MOTION:
             print(fast_motion.make(options), flush=True)
@@ -107,20 +113,12 @@ def reproduce(
     if "figure2" in wanted:
         print("trained the networks of figure2, which has no saved results")
     if table != "figure2":
-        print(_work_done(len(_finished_students(runs) - students_before), len(_saved_results(out) - results_before)))
+        print(_work_done(len(_finished_students(runs) - students_before), len(all_lines(options) - results_before)))
     print(f"{(time.monotonic() - start) / 60:.0f} minutes")
 
 
 def _finished_students(runs: Path) -> set[Path]:
     return set(runs.glob("students/**/student/student.json"))
-
-
-def _saved_results(out: Path) -> set[bytes]:
-    """The lines of all files of results. Each line is one measurement of a model."""
-    lines: set[bytes] = set()
-    for file in out.glob("results/*.jsonl"):
-        lines.update(file.read_bytes().splitlines())
-    return lines
 
 
 def _work_done(students: int, measurements: int) -> str:

@@ -3,13 +3,20 @@
 Training a student takes minutes to hours, but its result is only a few kilobytes. So results are cached and committed,
 one line per model in OUT/results/SAMPLES.jsonl. A cached line is used if it names the same teacher and the same
 settings. Each line ends with the sha256 of its content.
+
+The repository has these files compressed, as SAMPLES.jsonl.gz. A compressed file is only read, and only while there is
+no SAMPLES.jsonl. The first new result writes SAMPLES.jsonl with all lines.
 """
 
 from __future__ import annotations
 
 import dataclasses
+import gzip
 import json
+import zlib
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import lru_cache
 from importlib.resources import files
 from pathlib import Path
 from typing import Any
@@ -157,8 +164,9 @@ def write_line(options: ReproduceOptions, samples: str, name: str, content: Mapp
     options.runs.mkdir(parents=True, exist_ok=True)
     with (options.runs / "results.lock").open("ab") as lock:
         wait_for_lock(lock)  # another process may be saving a result
-        others = [text for text in _lines(options, samples) if _name(text) != name]
-        write_text(lines_file(options, samples), "".join(sorted([*others, line], key=_name)))
+        file = lines_file(options, samples)
+        others = [text for text in _lines(_file_to_read(file)) if _name(text) != name]
+        write_text(file, "".join(sorted([*others, line], key=_name)))
 
 
 def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str, Any] | None:
@@ -178,7 +186,8 @@ def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str
 
 def read_line(options: ReproduceOptions, samples: str, name: str) -> dict[str, Any] | None:
     """The line with this name; None if there is none. Raises UserError if the line was changed."""
-    text = next((line for line in _lines(options, samples) if _name(line) == name), None)
+    file = _file_to_read(lines_file(options, samples))
+    text = next((line for line in _lines(file) if _name(line) == name), None)
     if text is None:
         return None
     try:
@@ -187,9 +196,7 @@ def read_line(options: ReproduceOptions, samples: str, name: str) -> dict[str, A
     except (ValueError, KeyError, AttributeError):
         intact = False
     if not intact:
-        raise UserError(
-            f"{lines_file(options, samples)}: the line of {name} was changed; restore it, or delete it to measure again"
-        )
+        raise UserError(f"{file}: the line of {name} was changed; restore it, or delete it to measure again")
     return row
 
 
@@ -224,7 +231,7 @@ def find_result(
     row = find_line(options, kind, model)
     if row is None:
         return None
-    file = lines_file(options, kind)
+    file = _file_to_read(lines_file(options, kind))
     saved = result.from_json(row["result"], file)
     if not same_prompts(saved.generation, suite_prompts(options, samples)):
         return None
@@ -243,9 +250,39 @@ def _identity(options: ReproduceOptions, model: Model) -> dict[str, Any]:
     return identity
 
 
-def _lines(options: ReproduceOptions, samples: str) -> list[str]:
-    file = lines_file(options, samples)
-    return file.read_text(encoding="utf-8").splitlines(keepends=True) if file.is_file() else []
+def all_lines(options: ReproduceOptions) -> set[str]:
+    """The lines of all readable files of results. Each line is one measurement of a model."""
+    lines: set[str] = set()
+    for path in options.out.glob("results/*.jsonl*"):
+        plain = path.with_name(path.name.removesuffix(".gz"))
+        if plain.suffix == ".jsonl":
+            with suppress(UserError):  # a damaged file only stops the tables that need it
+                lines.update(_lines(_file_to_read(plain)))
+    return lines
+
+
+def _file_to_read(file: Path) -> Path:
+    """The file of results itself, or its compressed copy if only that exists."""
+    compressed = file.with_name(f"{file.name}.gz")
+    return compressed if compressed.is_file() and not file.is_file() else file
+
+
+def _lines(file: Path) -> list[str]:
+    """The lines of a plain or compressed file; none if it is absent. Raises UserError if it is damaged."""
+    if not file.is_file():
+        return []
+    try:
+        text = _decompress(file.read_bytes()) if file.suffix == ".gz" else file.read_text(encoding="utf-8")
+    except (gzip.BadGzipFile, EOFError, zlib.error, UnicodeDecodeError) as error:
+        raise UserError(f"{file} is damaged; restore it, or delete it to measure again") from error
+    return text.splitlines(keepends=True)
+
+
+@lru_cache(maxsize=1)  # a table looks up hundreds of lines in one file
+def _decompress(content: bytes) -> str:
+    if not content:  # gzip would return no lines, and every student would be trained again
+        raise EOFError("the file is empty")
+    return gzip.decompress(content).decode("utf-8")
 
 
 def _name(line: str) -> str:

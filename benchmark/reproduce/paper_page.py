@@ -36,8 +36,8 @@ README_TITLE = "# The paper's claims on the built-in models\n\n"
 #: README.md is generated from this heading on. The text above it is written by hand and is preserved.
 COUNTS_HEADING = "## Verdicts by table\n"
 COUNTS_COLUMNS = ("table", "hold", "reversed", "undecided", "undecided with †")
-LEGEND = f"""## How to read the pages
-
+LEGEND_HEADING = "## How to read the pages\n"
+LEGEND = f"""{LEGEND_HEADING}
 `pdmd reproduce TABLE` writes a page. A row `a > b` asks whether model a has more of a metric than model b; for
 similarity it asks whether a has less. `base` is the teacher, and `fidelity` is prompt accuracy. Each cell has the
 lead and p.
@@ -176,10 +176,15 @@ def verdict_text(orderings: Sequence[Ordering]) -> str:
 
 
 def update_readme(page: Path, title: str, orderings: Sequence[Ordering]) -> None:
-    """Add or replace a page's row in the README.md of its folder."""
+    """Add or replace a page's row in the README.md of its folder.
+
+    An index that has the legend but no table of counts, like that of reports/paper, stays as it is.
+    """
     readme = page.with_name("README.md")
     text = readme.read_text(encoding="utf-8") if readme.is_file() else ""
     opening, heading, generated = text.partition(COUNTS_HEADING)
+    if not heading and text.startswith(README_TITLE) and LEGEND_HEADING in text:
+        return
     rows: dict[str, Sequence[object]] = {}
     for line in re.finditer(r"^\| (\[.*\]\((.*)\) \|.*) \|$", generated, re.MULTILINE):
         rows[line[2]] = line[1].split(" | ")

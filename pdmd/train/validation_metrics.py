@@ -52,7 +52,7 @@ class Limits:
 
 
 #: SGTS keeps about half of the motion, on `pans` and in Phased DMD's paper. Good students of `sprites` reach 1.44 times
-#: the colour, because they choose other scenes (the pictures in reports/paper).
+#: the colour, because they choose other scenes (the pictures in reports/paper at commit 9f7d2f62).
 LIMITS = {
     "distance": Limits("diversity", 0.6, "collapsing", 1.75, "adding grain"),
     "motion": Limits("motion", 0.6, "slowing down", 3.0, "flickering or adding grain", CLEAR_MOTION),

@@ -16,7 +16,7 @@ import pytest
 from pdmd.benchmark.metrics.world.fidelity import fidelity
 from pdmd.benchmark.reproduce import one_dimension, readings, students, verdict
 from pdmd.benchmark.reproduce.make_table import learning_rates
-from pdmd.benchmark.reproduce.paper_page import Section, cell, publish
+from pdmd.benchmark.reproduce.paper_page import LEGEND, Section, cell, publish
 from pdmd.benchmark.reproduce.students import ReproduceOptions, StudentRun
 from pdmd.benchmark.reproduce.tables import DMD, FLOW_READ, PHASED, TABLES, Part, Variant
 from pdmd.benchmark.reproduce.verdict import FAILS, HOLDS, UNDECIDED, Ordering
@@ -244,7 +244,8 @@ def test_the_committed_results_give_the_committed_page(table, tmp_path, cli) -> 
         assert rows == table_rows(PAPER / f"{table}.md")
     assert (tmp_path / "out" / f"{table}.csv").read_text() == (PAPER / f"{table}.csv").read_text()
     (counts,) = table_rows(tmp_path / "out" / "README.md")[2:]
-    assert (counts in table_rows(PAPER / "README.md")) == (table not in IN_THE_INDEX)
+    verdicts = [test["verdict"] for test in committed_tests(table)]
+    assert f"({table}.md) | {verdicts.count(HOLDS)} | {verdicts.count(FAILS)} | {verdicts.count(UNDECIDED)} |" in counts
     if table not in ("modes", *SUMMARISED):  # their learning rates are fixed
         assert table_rows(tmp_path / "out" / "sweep.md") == table_rows(PAPER / "sweep.md")
     assert not (tmp_path / "runs" / "students").exists()  # nothing was trained
@@ -353,9 +354,20 @@ def test_figure2_is_judged_over_training_seeds_and_bad_input_is_one_line(tmp_pat
     assert "no model 'absent'" in capsys.readouterr().err
 
 
-def test_the_readme_keeps_its_handwritten_opening_and_the_other_tables(tmp_path) -> None:
+def test_the_committed_index_has_the_current_legend_and_stays_as_it_is(tmp_path: Path) -> None:
+    """It has no table of counts, and a run in a clone must not move it aside for that."""
     readme = Path(shutil.copy(PAPER / "README.md", tmp_path))
-    before = readme.read_text(encoding="utf-8")
+    publish(tmp_path / "freeze.md", "New", "A note.", [], "")
+    assert readme.read_bytes() == (PAPER / "README.md").read_bytes()
+    assert readme.read_text(encoding="utf-8").endswith(LEGEND)
+
+
+def test_the_readme_keeps_its_handwritten_opening_and_the_other_tables(tmp_path) -> None:
+    for name in "freeze.md", "modes.md":
+        publish(tmp_path / name, "Old", "A note.", [], "")
+    readme = tmp_path / "README.md"
+    before = "My opening.\n\n" + readme.read_text(encoding="utf-8")
+    readme.write_text(before, encoding="utf-8")
     (old_row,) = (row for row in table_rows(readme) if "(freeze.md)" in row)
     orderings = [Ordering(FLOW_READ, *PAIR, 3, verdict=FAILS)]
     publish(tmp_path / "freeze.md", "New", "A note.", [Section("Clips", orderings=orderings)], "")

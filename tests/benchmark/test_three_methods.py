@@ -105,7 +105,7 @@ def without_origin(page: Path) -> list[str]:
 def reproduced(name: str, tmp_path: Path, cli) -> Path:
     """The page that the committed results give."""
     (tmp_path / "out" / "results").mkdir(parents=True)
-    shutil.copy(PAPER / "results" / "three-methods.jsonl", tmp_path / "out" / "results")
+    shutil.copy(PAPER / "results" / "three-methods.jsonl.gz", tmp_path / "out" / "results")
     assert cli("reproduce", name, "--out", "out", "--runs", "runs") == 0
     assert (tmp_path / "out" / f"{name}.png").is_file()
     assert not (tmp_path / "runs").exists()  # nothing was trained

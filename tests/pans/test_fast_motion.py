@@ -29,7 +29,7 @@ def rows_of(page: Path) -> list[str]:
 @pytest.mark.integration
 def test_the_page_comes_from_the_saved_results_without_any_training(cli, tmp_path, capfd):
     (tmp_path / "out/results").mkdir(parents=True)
-    for name in "results/fast-motion.jsonl", "fast-motion.webp":
+    for name in "results/fast-motion.jsonl.gz", "fast-motion.webp":
         shutil.copy(PAPER / name, tmp_path / "out" / name)
     assert cli("reproduce", "fast-motion", "--out", "out") == 0
     assert rows_of(tmp_path / "out/fast-motion.md") == rows_of(PAPER / "fast-motion.md")
@@ -42,7 +42,7 @@ def test_the_page_comes_from_the_saved_results_without_any_training(cli, tmp_pat
 def test_a_user_s_files_move_aside_and_the_table_s_own_files_are_replaced(cli, tmp_path):
     out = tmp_path / "out"
     (out / "results").mkdir(parents=True)
-    for name in "results/fast-motion.jsonl", "fast-motion.webp", "fast-motion-blur.png":
+    for name in "results/fast-motion.jsonl.gz", "fast-motion.webp", "fast-motion-blur.png":
         shutil.copy(PAPER / name, out / name)
     notes = "# My notes\n\n| motion |\n| --- |\n\n`pdmd reproduce fast-motion`, commit 1234abc.\n"
     for name in "fast-motion.md", "fast-motion-speed.png":
