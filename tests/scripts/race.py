@@ -1,4 +1,4 @@
-"""The table of reports/cifar-methods: methods with several training seeds, and their differences, paired by noise.
+"""The table of reports/cifar: methods with several training seeds, and their differences, paired by noise.
 
 python -m tests.scripts.race IMAGES OUT METHOD=RUN,RUN,RUN METHOD=RUN,RUN,RUN ...
 

@@ -93,7 +93,7 @@ def test_students_of_the_mixture_are_gated_by_their_modes(cli, tmp_path):
 @pytest.mark.integration
 def test_the_sets_file_of_an_earlier_version_opens(cli, tmp_path, refused):
     (tmp_path / "old").mkdir()
-    shutil.copy(ROOT / "reports/cifar-methods/sets.json", tmp_path / "old")
+    shutil.copy(ROOT / "reports/cifar/no-warm-start.json", tmp_path / "old/sets.json")
     stored = json.loads((tmp_path / "old/sets.json").read_text())["sets"]["path-0"]["kernel_distance"]
     metric = load(tmp_path / "old/sets.json").metric("kernel_distance")
     assert (metric.value, metric.interval.low, metric.interval.high) == tuple(stored.values())
