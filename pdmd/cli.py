@@ -21,7 +21,7 @@ from pdmd.benchmark.commands.report import report
 from pdmd.benchmark.commands.reproduce import reproduce
 from pdmd.commands.doctor import doctor
 from pdmd.commands.export import export
-from pdmd.commands.help import LAYOUTS, GroupedCommand
+from pdmd.commands.help import GroupedCommand
 from pdmd.commands.sample import sample
 from pdmd.commands.train import train
 from pdmd.errors import UserError
@@ -55,8 +55,7 @@ def _advice_on_loras(command: str) -> Iterator[None]:
 
 
 for command in train, sample, bench, report, compare, history, prompts, reproduce, export, doctor:
-    command_class = GroupedCommand if command.__name__ in LAYOUTS else None
-    app.command(command.__name__, cls=command_class)(_advice_on_loras(command.__name__)(command))
+    app.command(command.__name__, cls=GroupedCommand)(_advice_on_loras(command.__name__)(command))
 
 
 def app_for(words: Sequence[str]) -> typer.Typer:

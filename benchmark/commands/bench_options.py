@@ -27,7 +27,7 @@ class Options:
     action: Annotated[
         str | None,
         typer.Argument(
-            metavar="[prepare-i2v]", help="Only make first frames for the motion-i2v suite.", show_default=False
+            metavar="prepare-i2v", help="Only make first frames for the motion-i2v suite.", show_default=False
         ),
     ] = None
     suite: Annotated[
@@ -37,7 +37,7 @@ class Options:
     model: Annotated[
         list[str] | None,
         typer.Option(
-            metavar="<str>",
+            metavar="MODEL",
             help="A run, a checkpoint or RUN/checkpoints for all, a student, a diffusers pipeline, or "
             "FILE.py:FUNCTION; repeatable.  [the newest run]",
         ),
@@ -55,7 +55,7 @@ class Options:
         typer.Option(metavar="X", help="The LoRA scale; repeat it for a sweep.  [1]"),
     ] = None
     scheduler: Annotated[str | None, typer.Option(metavar="NAME", help=SCHEDULER_HELP)] = None
-    shift: Annotated[float | None, typer.Option(help=SHIFT_HELP)] = None
+    shift: Annotated[float | None, typer.Option(metavar="X", help=SHIFT_HELP)] = None
     timesteps: Annotated[str | None, typer.Option(metavar="T,T,...", help=TIMESTEPS_HELP)] = None
     base: Annotated[
         str | None,
@@ -73,7 +73,8 @@ class Options:
         ),
     ] = False
     gates: Annotated[
-        Path | None, typer.Option(help="A TOML file of gates, which replace the default gates (docs/compare.md).")
+        Path | None,
+        typer.Option(metavar="FILE", help="A TOML file of gates, which replace the default gates (docs/compare.md)."),
     ] = None
     with_teacher: Annotated[
         bool,
@@ -104,7 +105,7 @@ class Options:
     media: Annotated[
         list[Path] | None,
         typer.Option(
-            metavar="<path>",
+            metavar="DIR",
             help="A folder of videos or images from any tool. It is only read; repeatable.  (docs/measure.md)",
         ),
     ] = None
@@ -119,7 +120,8 @@ class Options:
         str | None, typer.Option(help="The prompt set: open, sprites or pans.  [from the folder's manifest, else open]")
     ] = None
     out: Annotated[
-        Path | None, typer.Option(help="The folder for results; --suite all adds one per suite.  [bench/SUITE]")
+        Path | None,
+        typer.Option(metavar="DIR", help="The folder for results; --suite all adds one per suite.  [bench/SUITE]"),
     ] = None
     weights: Annotated[
         list[str] | None,
@@ -132,18 +134,22 @@ class Options:
         bool, typer.Option("--fetch", help="Download missing weights. Their names and sizes are printed first.")
     ] = False
     prompts: Annotated[
-        Path | None, typer.Option(help="A file of prompts to use instead of the suite's: text, JSON or a table.")
+        Path | None,
+        typer.Option(metavar="FILE", help="A file of prompts to use instead of the suite's: text, JSON or a table."),
     ] = None
     first_frames: Annotated[
         Path | None,
         typer.Option(
+            metavar="DIR",
             help="For motion-i2v, and for a model that edits: a folder from prepare-i2v, or with files ID.png.  "
-            "[rendered for sprites]"
+            "[rendered for sprites]",
         ),
     ] = None
     limit: Annotated[
         int | None,
-        typer.Option(metavar="N", help="Use only the first N prompts; without prompts, N images.  [all; 256]"),
+        typer.Option(
+            metavar="N", help="Use only the first N prompts; without prompts, N images.  [all prompts, or 256 images]"
+        ),
     ] = None
     seeds: Annotated[
         int | None,
@@ -152,10 +158,11 @@ class Options:
         ),
     ] = None
     dynamic_degree: Annotated[
-        str, typer.Option(help="pdmd, or vbench: VBench's own code, slower, installed separately.")
+        str, typer.Option(metavar="NAME", help="pdmd, or vbench: VBench's own code, slower, installed separately.")
     ] = "pdmd"
     flow: Annotated[
-        str | None, typer.Option(help="dis-1 or dis-2, which need no weights.  [RAFT if its weights are there]")
+        str | None,
+        typer.Option(metavar="NAME", help="dis-1 or dis-2, which need no weights.  [RAFT if its weights are there]"),
     ] = None
     steps: Annotated[
         list[int] | None,
@@ -165,22 +172,26 @@ class Options:
             "the reference.",
         ),
     ] = None
-    guidance: Annotated[float | None, typer.Option(help="A pipeline's CFG scale; 0 and 1 turn it off.")] = None
-    negative_prompt: Annotated[
-        str | None, typer.Option(help="A pipeline's negative prompt.  [the family's default]")
+    guidance: Annotated[
+        float | None, typer.Option(metavar="X", help="A pipeline's CFG scale; 0 and 1 turn it off.")
     ] = None
-    height: Annotated[int | None, typer.Option(help=HEIGHT_HELP)] = None
-    width: Annotated[int | None, typer.Option(help=WIDTH_HELP)] = None
+    negative_prompt: Annotated[
+        str | None, typer.Option(metavar="TEXT", help="A pipeline's negative prompt.  [the family's own]")
+    ] = None
+    height: Annotated[int | None, typer.Option(metavar="N", help=HEIGHT_HELP)] = None
+    width: Annotated[int | None, typer.Option(metavar="N", help=WIDTH_HELP)] = None
     batch_size: Annotated[
         int | None,
         typer.Option(
+            metavar="N",
             help="Samples generated at once. Changing it changes their rounding.  "
-            "[8; fewer if they are large for the GPU, or if a model takes no batches]"
+            "[8; fewer if they are large for the GPU, or if a model takes no batches]",
         ),
     ] = None
     clips: Annotated[bool, typer.Option("--clips", help="For diversity: generate clips instead of images.")] = False
     same_seed: Annotated[
-        bool, typer.Option("--same-seed", help="Add PSNR, SSIM and LPIPS to the base to the table of several models.")
+        bool,
+        typer.Option("--same-seed", help="With several models: also report PSNR, SSIM and LPIPS against the base."),
     ] = False
     lossless: Annotated[bool, typer.Option("--lossless", help="Write lossless videos: FFV1 instead of H.264.")] = False
     device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu"
@@ -192,9 +203,9 @@ class Options:
         bool, typer.Option("--dry-run", help="Estimate the samples, time, cost and downloads without sampling.")
     ] = False
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress bars or settings.")] = False
-    json: Annotated[Path | None, typer.Option(help="Write the numbers as JSON to this file; - is standard output.")] = (
-        None
-    )
+    json: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Write the numbers as JSON to this file; - is standard output.")
+    ] = None
 
     @property
     def wants_untrained(self) -> bool:

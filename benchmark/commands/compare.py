@@ -62,7 +62,8 @@ def compare(
         ),
     ] = False,
     tolerance: Annotated[
-        float | None, typer.Option(help="For two files or --same-seed: multiplies all limits; 2 suits caches.  [1]")
+        float | None,
+        typer.Option(metavar="X", help="For two files or --same-seed: multiplies all limits; 2 suits caches.  [1]"),
     ] = None,
     allow: Annotated[
         list[str] | None,
@@ -74,7 +75,9 @@ def compare(
     ] = None,
     as_: Annotated[
         str | None,
-        typer.Option("--as", help="pairs, or sets for images without prompts.  [pairs, if the names allow]"),
+        typer.Option(
+            "--as", metavar="pairs|sets", help="pairs, or sets for images without prompts.  [pairs, if the names allow]"
+        ),
     ] = None,
     names: Annotated[
         list[str] | None,
@@ -88,9 +91,14 @@ def compare(
         bool, typer.Option("--downscale", help="If the sizes differ, measure both at the smaller size.")
     ] = False,
     prompts: Annotated[
-        Path | None, typer.Option(help="A file of the prompts that both show.  [the suite's, if files are named so]")
+        Path | None,
+        typer.Option(
+            metavar="FILE", help="A file of the prompts that both show.  [the suite's, if files are named so]"
+        ),
     ] = None,
-    out: Annotated[Path | None, typer.Option(help="The folder for the measurements.  [bench/SUITE]")] = None,
+    out: Annotated[
+        Path | None, typer.Option(metavar="DIR", help="The folder for the measurements.  [bench/SUITE]")
+    ] = None,
     device: Annotated[str, typer.Option(help="Where the metrics' networks run: cpu, cuda, cuda:1.")] = "cpu",
     weights: Annotated[
         list[str] | None,
@@ -103,22 +111,29 @@ def compare(
         bool, typer.Option("--fetch", help="Download missing weights into the libraries' caches.")
     ] = False,
     gates: Annotated[
-        Path | None, typer.Option(help="A TOML file of gates, which replace the default gates (docs/compare.md).")
+        Path | None,
+        typer.Option(metavar="FILE", help="A TOML file of gates, which replace the default gates (docs/compare.md)."),
     ] = None,
-    markdown: Annotated[Path | None, typer.Option(help="Write a pull-request comment to this file.")] = None,
+    markdown: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Write a pull-request comment to this file.")
+    ] = None,
     html: Annotated[
         Path | None,
-        typer.Option(help="Write a page that can be sent to others.  [compare-BASE-STUDENT.html in --out]"),
+        typer.Option(
+            metavar="FILE", help="Write a page that can be sent to others.  [compare-BASE-STUDENT.html in --out]"
+        ),
     ] = None,
-    blind: Annotated[Path | None, typer.Option(help="Write a page for a blind vote.")] = None,
-    question: Annotated[str | None, typer.Option(help="The question on that page.  [Which one do you prefer?]")] = None,
+    blind: Annotated[Path | None, typer.Option(metavar="FILE", help="Write a page for a blind vote.")] = None,
+    question: Annotated[
+        str | None, typer.Option(metavar="TEXT", help="The question on that page.  [Which one do you prefer?]")
+    ] = None,
     votes: Annotated[
         list[Path] | None,
-        typer.Option(metavar="<path>", help="A file or folder of votes from that page; repeatable."),
+        typer.Option(metavar="PATH", help="A file or folder of votes from that page; repeatable."),
     ] = None,
-    junit: Annotated[Path | None, typer.Option(help="Write JUnit XML to this file.")] = None,
+    junit: Annotated[Path | None, typer.Option(metavar="FILE", help="Write JUnit XML to this file.")] = None,
     json: Annotated[
-        Path | None, typer.Option(help="Write everything as JSON to this file; - is standard output.")
+        Path | None, typer.Option(metavar="FILE", help="Write everything as JSON to this file; - is standard output.")
     ] = None,
     other_noise: Annotated[
         bool, typer.Option("--other-noise", help="Allow the two sides to have different seeds.")
@@ -128,7 +143,9 @@ def compare(
     ] = False,
     without_fidelity: Annotated[bool, typer.Option("--without-fidelity", hidden=True)] = False,
     accept: Annotated[bool, typer.Option("--accept", help="Make the new result the baseline. Needs --reason.")] = False,
-    reason: Annotated[str | None, typer.Option(help="Why the new result is accepted; saved with the baseline.")] = None,
+    reason: Annotated[
+        str | None, typer.Option(metavar="TEXT", help="Why the new result is accepted; saved with the baseline.")
+    ] = None,
 ) -> None:
     """Did a student lose motion or diversity, compared with its base?
 

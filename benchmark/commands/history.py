@@ -13,10 +13,15 @@ from .report import check_results_exist
 
 
 def history(
-    results: Annotated[list[Path], typer.Argument(help="Results, baselines, or folders to search for them.")],
-    out: Annotated[Path, typer.Option(help="The folder for history.html and history.png.")] = Path("history"),
+    results: Annotated[
+        list[Path], typer.Argument(metavar="RESULT", help="Results, baselines, or folders to search for them.")
+    ],
+    out: Annotated[Path, typer.Option(metavar="DIR", help="The folder for history.html and history.png.")] = Path(
+        "history"
+    ),
     prompt: Annotated[
-        str | None, typer.Option(help="The prompt whose samples are shown, by its id.  [the one that changed most]")
+        str | None,
+        typer.Option(metavar="ID", help="The prompt whose samples are shown, by its id.  [the one that changed most]"),
     ] = None,
 ) -> None:
     """Show how a model's numbers changed over time, or by checkpoint."""

@@ -20,7 +20,9 @@ FORMAT_BY_SUFFIX = {".txt": "text", ".csv": "csv", ".jsonl": "jsonl"}
 
 def prompts(
     suite: Annotated[str, typer.Argument(help=f"{', '.join(SUITES)}.")],
-    out: Annotated[Path | None, typer.Option(help="Write them to this file: .txt, .csv or .jsonl.")] = None,
+    out: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Write them to this file: .txt, .csv or .jsonl.")
+    ] = None,
     format: Annotated[
         str | None, typer.Option(help="text (one per line), csv or jsonl.  [by the extension of --out, else text]")
     ] = None,

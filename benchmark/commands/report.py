@@ -12,8 +12,12 @@ from pdmd.errors import UserError, visible
 
 
 def report(
-    results: Annotated[list[Path], typer.Argument(help="result.json files or their folders, all from one suite.")],
-    out: Annotated[Path, typer.Option(help="The folder for report.md and report.html.")] = Path("report"),
+    results: Annotated[
+        list[Path], typer.Argument(metavar="RESULT", help="result.json files or their folders, all from one suite.")
+    ],
+    out: Annotated[Path, typer.Option(metavar="DIR", help="The folder for report.md and report.html.")] = Path(
+        "report"
+    ),
     base: Annotated[
         str | None,
         typer.Option(

@@ -18,7 +18,7 @@ def export(
     ] = "diffusers",
     result: Annotated[
         list[Path] | None,
-        typer.Option(metavar="<path>", help="A result.json of its benchmark, for the model card; repeatable."),
+        typer.Option(metavar="FILE", help="A result.json of its benchmark, for the model card; repeatable."),
     ] = None,
     device: Annotated[str, typer.Option(help="The torch device that merges the adapters: cpu, cuda.")] = "cpu",
     dtype: Annotated[str, typer.Option(help="Precision of merged weights: float32 or bfloat16.")] = "float32",

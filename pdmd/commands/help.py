@@ -1,12 +1,17 @@
-"""The layout of the long commands' help: examples, then the options in groups, with the usual ones first."""
+"""The layout of the commands' help: examples, then the options in groups, with the usual ones first."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+import textwrap
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 from typer.core import TyperCommand
+
+#: The column in which descriptions begin. A name that reaches it gets its own line.
+DESCRIPTION_COLUMN = 24
 
 
 @dataclass(frozen=True)
@@ -14,7 +19,7 @@ class Layout:
     """A command's examples, and the options under each heading, separated by spaces. Unlisted options come last."""
 
     examples: tuple[str, ...]
-    groups: Mapping[str, str]
+    groups: Mapping[str, str] = field(default_factory=dict)
 
 
 LAYOUTS = {
@@ -39,12 +44,14 @@ LAYOUTS = {
             "Size": "--frames --height --width",
             "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --lora "
             "--lora-strength --dtype",
+            "Your own module": "--teacher",
         },
     ),
     "bench": Layout(
         (
             "pdmd bench --suite motion --model runs/pans-phased --with-untrained",
             "pdmd bench --suite diversity --media images/ --fetch",
+            "pdmd bench prepare-i2v --model Qwen/Qwen-Image --out frames --device cuda",
         ),
         {
             "Common options": "--suite --model --media --with-teacher --with-untrained --device --fetch --out",
@@ -54,7 +61,7 @@ LAYOUTS = {
             "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --lora "
             "--lora-strength --height --width --batch-size --dtype",
             "Reading --media": "--names --domain",
-            "Metrics": "--weights --flow --dynamic-degree",
+            "Metrics": "--weights --flow --dynamic-degree --same-seed",
             "Output": "--json --lossless --quiet",
         },
     ),
@@ -67,7 +74,7 @@ LAYOUTS = {
         {
             "Common options": "--suite --gates --fail-if-undecided --device --fetch --out",
             "Samples from the same seed": "--same-seed --tolerance --allow",
-            "Pairing and measuring": "--as --names --prompts --clips --other-noise --weights",
+            "Pairing and measuring": "--as --names --prompts --clips --other-noise --downscale --weights",
             "Output": "--html --markdown --junit --json",
             "Updating the baseline": "--accept --reason",
             "Blind vote": "--blind --question --votes",
@@ -84,11 +91,28 @@ LAYOUTS = {
             "Metrics": "--fetch --weights",
         },
     ),
+    "report": Layout(("pdmd report bench/motion/pans bench/motion/pans-phased",)),
+    "history": Layout(("pdmd history bench/motion",)),
+    "prompts": Layout(("pdmd prompts motion --out prompts.jsonl",)),
+    "export": Layout(("pdmd export runs/wan wan-4-steps", "pdmd export runs/wan wan-lora --format lora")),
+    "doctor": Layout(("pdmd doctor", "pdmd doctor --fetch dinov2")),
 }
 
 
 class GroupedCommand(TyperCommand):
-    """A command whose help follows LAYOUTS. typer's own groups need rich, which is slow to import."""
+    """A command whose help follows LAYOUTS.
+
+    typer's own groups need rich, which is slow to import. Its usage line and rows differ between its versions, and
+    show Python's types, so they are written here too.
+    """
+
+    def collect_usage_pieces(self, ctx: Any) -> list[str]:
+        pieces = ["[OPTIONS]"]
+        for parameter in self.get_params(ctx):
+            if parameter.param_type_name == "argument":
+                name = _argument_name(parameter)
+                pieces.append(name if parameter.required else f"[{name}]")
+        return pieces
 
     def format_options(self, ctx: Any, formatter: Any) -> None:  # newer versions of typer keep these types private
         layout = LAYOUTS[str(self.name)]
@@ -98,19 +122,56 @@ class GroupedCommand(TyperCommand):
 
         arguments, options = [], {}
         for parameter in self.get_params(ctx):
-            row = parameter.get_help_record(ctx)
-            if row is None:  # a hidden option
+            if getattr(parameter, "hidden", False):
                 continue
             if parameter.param_type_name == "argument":
-                arguments.append(row)
+                arguments.append((_argument_name(parameter), _description(parameter)))
             else:
-                options[parameter.opts[0]] = row
+                options[parameter.opts[0]] = (_option_name(parameter), _description(parameter))
 
         sections = {"Arguments": arguments}
         for heading, names in layout.groups.items():
             sections[heading] = [options.pop(name) for name in names.split()]
-        sections["Other options"] = list(options.values())
+        sections["Other options" if layout.groups else "Options"] = list(options.values())
         for heading, rows in sections.items():
             if rows:
                 with formatter.section(heading):
-                    formatter.write_dl(rows, col_max=22)  # a longer option gets its own line
+                    formatter.write(_two_columns(rows, formatter.width))
+
+
+def _argument_name(argument: Any) -> str:
+    name: str = argument.metavar or argument.name.upper()
+    return f"{name}..." if argument.nargs == -1 else name
+
+
+def _option_name(option: Any) -> str:
+    """An option as it is typed, such as `--out DIR`. Without a metavar, the value is named after the option."""
+    spellings = ", ".join(sorted(option.opts, key=len) + option.secondary_opts)
+    if option.is_flag:
+        return spellings
+    return f"{spellings} {option.metavar or option.opts[0].lstrip('-').upper()}"
+
+
+def _description(parameter: Any) -> str:
+    """A parameter's help with its default. The text may describe the default itself, in brackets after two spaces."""
+    text: str = parameter.help
+    if "  [" in text:
+        return text.replace("  [", "  [default: ")
+    has_default = isinstance(parameter.default, str | int | float | Path) and parameter.default != ""
+    if has_default and not getattr(parameter, "is_flag", False):
+        return f"{text}  [default: {parameter.default}]"
+    return text
+
+
+def _two_columns(rows: Sequence[tuple[str, str]], width: int) -> str:
+    """Names and their wrapped descriptions. Lines do not break at hyphens, which would split options and file names."""
+    indent = " " * DESCRIPTION_COLUMN
+    wrapper = textwrap.TextWrapper(width, subsequent_indent=indent, break_on_hyphens=False, break_long_words=False)
+    lines = []
+    for name, description in rows:
+        wrapper.initial_indent = f"  {name}  ".ljust(DESCRIPTION_COLUMN)
+        if len(wrapper.initial_indent) > DESCRIPTION_COLUMN:
+            lines.append(f"  {name}")
+            wrapper.initial_indent = indent
+        lines += wrapper.wrap(description)
+    return "\n".join(lines) + "\n"

@@ -39,30 +39,36 @@ def sample(
     model: Annotated[
         str, typer.Argument(help="A run, a checkpoint, a student, a diffusers pipeline, or FILE.py:FUNCTION.")
     ],
-    prompt: Annotated[str | None, typer.Option(help="What to show; unconditional models take none.")] = None,
+    prompt: Annotated[
+        str | None, typer.Option(metavar="TEXT", help="What to show; unconditional models take none.")
+    ] = None,
     image: Annotated[
         list[Path] | None,
         typer.Option(
-            metavar="<path>", help="The image to edit, or the first frame of a clip; repeat it for several references."
+            metavar="FILE", help="The image to edit, or the first frame of a clip; repeat it for several references."
         ),
     ] = None,
     seed: Annotated[
         list[int] | None,
         typer.Option(metavar="N", help="The seed of the noise; repeat it for a contact sheet.  [0]"),
     ] = None,
-    out: Annotated[Path | None, typer.Option(help=".mp4, or .png for an image or a contact sheet.")] = None,
-    frames: Annotated[int | None, typer.Option(help="1 makes an image.  [the model's default]")] = None,
-    height: Annotated[int | None, typer.Option(help=HEIGHT_HELP)] = None,
-    width: Annotated[int | None, typer.Option(help=WIDTH_HELP)] = None,
-    steps: Annotated[int | None, typer.Option(help="A pipeline's sampling steps.")] = None,
-    guidance: Annotated[float | None, typer.Option(help="A pipeline's CFG scale; 0 and 1 turn CFG off.")] = None,
+    out: Annotated[
+        Path | None, typer.Option(metavar="FILE", help=".mp4, or .png for an image or a contact sheet.")
+    ] = None,
+    frames: Annotated[int | None, typer.Option(metavar="N", help="1 makes an image.  [the model's own]")] = None,
+    height: Annotated[int | None, typer.Option(metavar="N", help=HEIGHT_HELP)] = None,
+    width: Annotated[int | None, typer.Option(metavar="N", help=WIDTH_HELP)] = None,
+    steps: Annotated[int | None, typer.Option(metavar="N", help="A pipeline's sampling steps.")] = None,
+    guidance: Annotated[
+        float | None, typer.Option(metavar="X", help="A pipeline's CFG scale; 0 and 1 turn CFG off.")
+    ] = None,
     negative_prompt: Annotated[
-        str | None, typer.Option(help="What CFG steers away from.  [the family's default]")
+        str | None, typer.Option(metavar="TEXT", help="What CFG steers away from.  [the family's own]")
     ] = None,
     lora: Annotated[list[str] | None, typer.Option(metavar="FILE", help=LORA_HELP)] = None,
-    lora_strength: Annotated[float | None, typer.Option(help="The LoRA scale.  [1]")] = None,
+    lora_strength: Annotated[float | None, typer.Option(metavar="X", help="The LoRA scale.  [1]")] = None,
     scheduler: Annotated[str | None, typer.Option(metavar="NAME", help=SCHEDULER_HELP)] = None,
-    shift: Annotated[float | None, typer.Option(help=SHIFT_HELP)] = None,
+    shift: Annotated[float | None, typer.Option(metavar="X", help=SHIFT_HELP)] = None,
     timesteps: Annotated[str | None, typer.Option(metavar="T,T,...", help=TIMESTEPS_HELP)] = None,
     device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu",
     dtype: Annotated[

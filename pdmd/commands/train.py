@@ -45,8 +45,9 @@ def train(
     teacher: Annotated[
         str | None,
         typer.Option(
+            metavar="MODEL",
             help="sprites, sprites-i2v, pans, mixture, a folder or hub id of a diffusers pipeline, a .safetensors "
-            "checkpoint of SD 1.5 or SDXL, or FILE.py:FUNCTION that returns a pdmd.FlowModel.  [sprites]"
+            "checkpoint of SD 1.5 or SDXL, or FILE.py:FUNCTION that returns a pdmd.FlowModel.  [sprites]",
         ),
     ] = None,
     recipe: Annotated[
@@ -57,10 +58,14 @@ def train(
         ),
     ] = None,
     student: Annotated[
-        str | None, typer.Option(help="full for full fine-tuning, or lora for adapters.  [the recipe's]")
+        str | None,
+        typer.Option(metavar="full|lora", help="full for full fine-tuning, or lora for adapters.  [the recipe's]"),
     ] = None,
     fake: Annotated[
-        str | None, typer.Option(help="full or lora, for the critic (the fake score network).  [the recipe's]")
+        str | None,
+        typer.Option(
+            metavar="full|lora", help="full or lora, for the critic (the fake score network).  [the recipe's]"
+        ),
     ] = None,
     device: Annotated[str | None, typer.Option(help="The torch device: cpu, cuda, cuda:1.  [cpu]")] = None,
     set_: Annotated[
@@ -69,7 +74,7 @@ def train(
             "--set", metavar="KEY=VALUE", help="Override a setting of the recipe (docs/settings.md); repeatable."
         ),
     ] = None,
-    out: Annotated[Path | None, typer.Option(help="The run's folder.  [runs/TEACHER-METHOD]")] = None,
+    out: Annotated[Path | None, typer.Option(metavar="DIR", help="The run's folder.  [runs/TEACHER-METHOD]")] = None,
     resume: Annotated[
         bool,
         typer.Option(
@@ -88,7 +93,10 @@ def train(
         int, typer.Option(min=1, metavar="N", help="Train in N processes on this machine, each with a GPU of its own.")
     ] = 1,
     json: Annotated[
-        Path | None, typer.Option(help="With --dry-run: write its numbers as JSON to this file; - is standard output.")
+        Path | None,
+        typer.Option(
+            metavar="FILE", help="With --dry-run: write its numbers as JSON to this file; - is standard output."
+        ),
     ] = None,
     trainer: Annotated[
         str | None,

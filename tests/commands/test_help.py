@@ -1,4 +1,4 @@
-"""The help of the long commands loses no option to its groups, and its examples are valid."""
+"""Every command's help lists each option once, fits a narrow terminal, and has valid examples."""
 
 import re
 import shlex
@@ -7,6 +7,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
+from pdmd.benchmark.commands.reproduce import KNOWN
 from pdmd.benchmark.suites import SUITES
 from pdmd.cli import app
 from pdmd.commands.help import LAYOUTS
@@ -15,17 +16,18 @@ COMMANDS = typer.main.get_command(app).commands  # type: ignore[attr-defined]
 
 
 def help_of(name: str) -> str:
-    return CliRunner().invoke(app, [name, "--help"]).stdout
+    """The help in a terminal of 80 columns, of which typer uses 78."""
+    return CliRunner().invoke(app, [name, "--help"], prog_name="pdmd", terminal_width=78).stdout
 
 
-@pytest.mark.parametrize("name", LAYOUTS)
+@pytest.mark.parametrize("name", COMMANDS)
 def test_every_option_is_listed_once(name: str) -> None:
     options = [parameter for parameter in COMMANDS[name].params if parameter.param_type_name == "option"]
     listed = re.findall(r"^  (--[\w-]+)", help_of(name).partition("Examples:")[2], re.MULTILINE)
     assert sorted(listed) == sorted(option.opts[0] for option in options if not option.hidden)
 
 
-@pytest.mark.parametrize("name", LAYOUTS)
+@pytest.mark.parametrize("name", COMMANDS)
 def test_the_examples_are_shown_and_parse(name: str) -> None:
     for example in LAYOUTS[name].examples:
         assert example in help_of(name)
@@ -34,3 +36,38 @@ def test_the_examples_are_shown_and_parse(name: str) -> None:
 
 def test_bench_describes_every_suite() -> None:
     assert set(SUITES) <= set(re.findall(r"^ +(\S+)  +\w", help_of("bench"), re.MULTILINE))
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_the_help_fits_80_columns_and_splits_no_name(name: str) -> None:
+    for line in help_of(name).splitlines():
+        assert len(line) <= 80
+        assert not re.search(r"\w-$", line)
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_the_help_has_none_of_typers_notation(name: str) -> None:
+    """Such as `<list[Path]>`, `x>=1`, `[[prepare-i2v]]` and `{model}`."""
+    text = help_of(name)
+    assert re.findall(r"<\w|[<>]=|\[\[|INTEGER|FLOAT|\b(?:None|False|Sentinel)\b", text) == []
+    assert re.fullmatch(rf"Usage: pdmd {name} \[OPTIONS\]( [A-Z]+(\.\.\.)?| \[[\w-]+\])*", text.splitlines()[0])
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_a_command_with_groups_has_a_group_for_every_option(name: str) -> None:
+    assert re.findall(r"^  (--[\w-]+)", help_of(name).partition("Other options:")[2], re.MULTILINE) == []
+
+
+def test_optional_and_repeated_arguments_are_marked() -> None:
+    assert "[OPTIONS] [prepare-i2v]\n" in help_of("bench")
+    assert "[OPTIONS] RESULT...\n" in help_of("report")
+
+
+def test_literal_and_described_defaults_look_alike() -> None:
+    text = " ".join(help_of("train").split())
+    assert "[default: 1]" in text
+    assert "[default: runs/TEACHER-METHOD]" in text
+
+
+def test_reproduce_names_every_table() -> None:
+    assert set(KNOWN) <= set(re.findall(r"[\w-]+", help_of("reproduce")))
