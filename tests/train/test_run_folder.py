@@ -61,6 +61,7 @@ def test_an_unknown_setting_is_named(tmp_path) -> None:
         ("0.1.0", 12, {"guidance": 4, "negative_prompt": "blurry"}, None, None),
         ("0.1.0", 40, {}, None, ""),
         ("0.3.0", 12, {}, None, None),
+        ("0.10.0", 12, {}, None, None),
         ("0.1.0", 2, {}, None, None),  # none of Wan's models
     ],
 )
@@ -144,7 +145,8 @@ def test_a_run_whose_critic_began_as_one_network_continues_with_it(tmp_path) -> 
 
 
 @pytest.mark.parametrize(
-    ("made_by", "shift", "warns"), [("0.6.0", 0.4, True), ("0.6.0", 5, False), ("0.7.0", 0.4, False)]
+    ("made_by", "shift", "warns"),
+    [("0.6.0", 0.4, True), ("0.6.0", 5, False), ("0.7.0", 0.4, False), ("0.10.0", 0.4, False)],
 )
 def test_a_run_that_began_on_the_low_noise_expert_is_warned(tmp_path, made_by, shift, warns):
     run = Run(tmp_path, make_config("sgts", "mixture", None, [f"shift={shift}"]), {"pdmd": made_by})
