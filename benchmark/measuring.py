@@ -361,7 +361,7 @@ def write(measured: Result, scored: Scored, reports: bool, folder: Path) -> None
 def write_reports(measured: Result, folder: Path) -> None:
     """Write report.md with its picture, and report.html. The result's CSV files must be in the folder already."""
     saved = with_rows(folder / "result.json", measured)
-    write_output(folder / "report.md", markdown(measured, write_picture(saved, folder)))
+    write_output(folder / "report.md", markdown(saved, write_picture(saved, folder)))
     write_output(folder / "report.html", results_page({measured.model: saved}, folder))
 
 

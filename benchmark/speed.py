@@ -94,8 +94,14 @@ class Speed:
 
     def in_detail(self) -> str:
         """The NFE and seconds of a sample, with the seconds of each part and the hardware."""
-        if not self.has_parts:
-            return _with_doubt(f"{self._cost()} on {self.conditions}", self.doubt)
+        parts = f" ({self._parts()})" if self.has_parts else ""
+        return _with_doubt(f"{self._cost()}{parts} on {self.conditions}", self.doubt)
+
+    def breakdown(self) -> str:
+        """Only the hardware and the seconds of each part, for a report that has the NFE and the total already."""
+        return f"on {self.conditions}" + (f"; seconds: {self._parts()}" if self.has_parts else "")
+
+    def _parts(self) -> str:
         parts = {
             "denoising": self.denoising_seconds,
             "text encoder": self.text_encoder_seconds or 0,
@@ -104,7 +110,7 @@ class Speed:
         listed = [
             f"{part} {rounded(seconds)}" for part, seconds in parts.items() if seconds > MIN_SHARE_SHOWN * self.seconds
         ]
-        return _with_doubt(f"{self._cost()} ({', '.join(listed)}) on {self.conditions}", self.doubt)
+        return ", ".join(listed)
 
 
 def read_speed(record: object) -> Speed | None:

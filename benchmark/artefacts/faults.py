@@ -20,6 +20,8 @@ from .detectors import Detector, Samples, above, below
 MISSING, DAMAGED, WRONG_START, DRIFTING, INFLATED = "missing", "damaged", "wrong_start", "drifting", "inflated"
 #: Artefacts that rules refer to.
 BLANK, STATIC, SOFT, NOISY, BRIGHT = "blank", "static", "soft", "noisy", "bright"
+#: A sample with one of these artefacts is ruined: it no longer shows the others, or those of motion.
+RUINS = BLANK, STATIC, "still"
 #: Faults of one pair that rules refer to.
 SIZE, LENGTH, SCENE, MIRRORED, SHIFTED, UNREADABLE = "size", "length", "scene", "mirrored", "shifted", "unreadable"
 REDRAWN = "redrawn"  # stands for a pair's other faults if redrawn objects explain them

@@ -25,7 +25,9 @@ from .gate_files import Gates
 from .judge.comparison import Comparison
 from .judge.verdict import judge
 from .render import words
-from .render.answer import beside_the_shares, gained_and_kept, shares_kept, verdict_sentence
+from .render.answer import beside_the_shares, further_changes, gained_and_kept, shares_kept, verdict_sentence
+from .render.artefact_table import artefact_table
+from .render.comparison_page import evidence_of_failure
 from .render.more_seeds import how_to_add_seeds, next_seeds, recorded_command
 from .render.next_step import advice_on_counts, next_step
 from .render.sampling import other_sampling
@@ -180,25 +182,33 @@ def against_base(by_label: Mapping[str, SavedResult], command: str = "", gates: 
     rows, comparisons = [], {}
     for label, entry in others:
         row, comparisons[label] = _judged_row(label, base, entry, gates)
-        rows.append(row)
+        rows.append(replace(row, has_answer=len(others) == 1 or not is_untrained(entry.result)))
     untrained = [row for row in rows if is_untrained(row.saved.result)]
     models = [row for row in rows if not is_untrained(row.saved.result)]
-    subjects = rows if len(rows) == 1 else models
-    answers, notes = [], []
+    subjects = [row for row in rows if row.has_answer]
+    answers, notes, script_lines = [], [], []
     for row in subjects:
         in_detail = f"{row.label} against {base_label}: {gained_and_kept(comparisons[row.label])}"
         if not row.status:
             answers.append(in_detail)
             continue
         answers.append(verdict_sentence(row.label, comparisons[row.label]))
-        if len(subjects) == 1:  # scripts read this line
-            notes.append(in_detail)
+        if len(subjects) == 1:
+            script_lines.append(in_detail)
     if untrained:
         notes += against_untrained([row for row in models if row.status != FAILED], untrained)
     advice = _advice({row.label: comparisons[row.label] for row in subjects or rows if row.status}, command)
     if any(entry.result.stopped_early for entry in by_label.values()):
         notes.append(f"{EARLY_STOP[0].upper()}{EARLY_STOP[1:]}.")
-    return Overview([Row(base_label, base, BASE), *rows], answers, notes, advice, gates.source if gates else "")
+    return Overview(
+        rows=[Row(base_label, base, BASE), *rows],
+        answers=answers,
+        artefacts=artefact_table(by_label, comparisons),
+        notes=notes,
+        advice=advice,
+        gates=gates.source if gates else "",
+        script_lines=script_lines,
+    )
 
 
 def _advice(comparisons: Mapping[str, Comparison], command: str) -> list[str]:
@@ -251,6 +261,7 @@ def _judged_row(label: str, base: SavedResult, entry: SavedResult, gates: Gates 
         distance=comparison.distance,
         fails_on_quality=comparison.fails_on_quality,
         status=status,
+        evidence=evidence_of_failure(comparison),
     )
     return row, comparison
 
@@ -291,9 +302,9 @@ def _calls(row: Row) -> int:
 
 
 def differences(comparison: Comparison) -> list[str]:
-    """How each metric differs between two results, a line each."""
+    """How two results differ in each metric that has no share in the table, a line each."""
     lines = []
-    for change in map(words.leading, comparison.changes):
+    for change in map(words.leading, further_changes(comparison)):
         if not (change.judged.interval or change.judged.stopped > 0):
             continue
         line = f"{title(change.metric)}: {words.change_words(change)}"

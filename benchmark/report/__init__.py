@@ -10,8 +10,9 @@ reporter.py           the five formats of any comparison
 findings.py, junit.py what they say, for the terminal and as Markdown; checks as JUnit XML
 markdown.py           report.md, of one result or of several
 pictures.py           the picture in report.md
-visible_artefacts.py  the artefacts that samples show without a base to compare with
+visible_artefacts.py  the table of each model's artefacts
 results_page.py       report.html: which samples it shows, and its numbers
+opening.py            the samples on a page's first screen
 charts.py             axes, bars and histograms of the page's charts
 paper.py              the paper's numbers, and what stands in for its metrics
 exhibits.py           samples as a page shows them: inline or linked, with their motion as colour

@@ -40,4 +40,4 @@ def blank_note(metric: Metric) -> str:
 
 def _in_words(metric: Metric) -> str:
     note = blank_note(metric)
-    return f"{title(metric.name)} {figure(metric.value, metric.unit, 0)}" + (f" (but {note})" if note else "")
+    return f"{title(metric.name)} {figure(metric.value, metric.unit)}" + (f" (but {note})" if note else "")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import html
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -14,7 +13,7 @@ from rich.text import Text
 
 from pdmd.errors import visible
 
-from .markdown import escape, grid
+from .markdown import escape, folded, grid
 
 #: A suggested command: from a colon to the end of its clause.
 COMMAND = re.compile(r": ((?:pdmd|python -m pdmd|hf) [^;]+)(?:; )?")
@@ -107,7 +106,7 @@ def markdown(findings: Findings, alert: str = "") -> str:
         paragraphs += [markdown_table(findings.head, findings.rows), escape(findings.legend)]
     paragraphs.append(markdown_list(findings.notes))
     for heading, body in findings.folded:
-        paragraphs.append(f"<details><summary>{html.escape(visible(heading))}</summary>\n\n{body}\n\n</details>")
+        paragraphs.append(folded(heading, body))
     return "\n\n".join(filter(None, paragraphs)) + "\n"
 
 

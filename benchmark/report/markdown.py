@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import html
 import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
@@ -17,6 +18,7 @@ from .answer import blank_note, summary
 from .markup import relative_url
 from .overview import Overview
 from .paper import not_run
+from .visible_artefacts import ArtefactTable, unpaired_table
 
 #: What a reader has to know about a suite's numbers.
 NOTES = {
@@ -76,11 +78,27 @@ def grid(head: Sequence[object], rows: Iterable[Sequence[object]]) -> str:
     return "\n".join("| " + " | ".join(map(str, row)) + " |" for row in (head, ["---"] * len(head), *rows))
 
 
-def markdown(result: Result, picture: Sequence[str]) -> str:
+def folded(heading: str, body: str) -> str:
+    """Markdown that only shows once its heading is clicked."""
+    return f"<details><summary>{html.escape(visible(heading))}</summary>\n\n{body}\n\n</details>"
+
+
+def _folded_artefacts(artefacts: ArtefactTable) -> list[str]:
+    """The lines of the table of artefacts; none if no sample has an artefact."""
+    rows = []
+    for artefact in artefacts.artefacts:
+        rows.append([escape(artefact), *(artefacts.cell(label, artefact) for label in artefacts.columns)])
+    head = [f"{artefacts.what} that", *map(escape, artefacts.columns)]
+    return [folded("Visible artefacts", f"{grid(head, rows)}\n\n{artefacts.legend}"), ""] if rows else []
+
+
+def markdown(saved: SavedResult, picture: Sequence[str]) -> str:
     """The report of one result. `picture` has the lines of Markdown that show its picture."""
+    result, artefacts = saved.result, unpaired_table({saved.name: saved})
     flags = [escape(quirk) for metric in result.metrics for quirk in metric.details.get("quirks", [])]
     lines = [f"# {escape(result.suite)}: {escape(result.model)}", "", f"**{escape(summary(result))}**", ""]
-    lines += [table([result]), "", *_below_table([result])]
+    lines += [table([result]), "", _brackets(result), "", *_how_to_read(result)]
+    lines += [*_paragraphs(artefacts.ruined_lines()), *_folded_artefacts(artefacts)]
     lines += [f"> {flag}" for flag in flags] + [""] * bool(flags)
     lines += [*picture, "## The metrics", "", *map(metric_details, result.metrics)]
     if result.missing:
@@ -94,13 +112,21 @@ def markdown(result: Result, picture: Sequence[str]) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _below_table(results: Sequence[Result]) -> list[str]:
-    """How to read the table of these results, which metrics it lacks, and each model's speed."""
-    lines = [f"Brackets: 95 % confidence intervals over {results[0].units}. {note(results[0].suite)}", ""]
-    if lacking := not_run(results[0]):
-        lines += [escape(lacking), ""]
-    speeds = [f"- {escape(f'{result.model}: {result.speed.in_detail()}')}" for result in results if result.speed]
-    return lines + speeds + [""] * bool(speeds)
+def _brackets(result: Result) -> str:
+    return f"Brackets: 95 % confidence intervals over {result.units}."
+
+
+def _how_to_read(result: Result) -> list[str]:
+    """The note on the suite's numbers, and which of the paper's metrics the result lacks."""
+    return _paragraphs([note(result.suite), not_run(result)])
+
+
+def _paragraphs(texts: Iterable[str]) -> list[str]:
+    """The lines of a paragraph for each text that is not empty."""
+    lines = []
+    for text in filter(None, texts):
+        lines += [escape(text), ""]
+    return lines
 
 
 def metric_details(metric: Metric) -> str:
@@ -126,9 +152,17 @@ def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | N
     goes into `folder`."""
     results = [entry.result for entry in saved.values()]
     lines = [f"# {escape(results[0].suite)}", ""]
+    all_metrics = [table(results, list(saved)), _brackets(results[0])]
+    for label, entry in saved.items():
+        if speed := entry.result.speed:
+            timing = f"timed {speed.breakdown()}" if overview else speed.in_detail()
+            all_metrics.append(escape(f"{label}: {timing}"))
+    body = "\n\n".join(all_metrics)
     if overview:
-        lines += [*_overview(overview), "## All metrics", ""]
-    lines += [table(results, list(saved)), "", *_below_table(results)]
+        lines += [*_overview(overview), folded("All metrics, by their names in result.json", body), ""]
+    else:
+        lines += [body, ""]
+    lines += _how_to_read(results[0])
     for label, entry in saved.items():
         lines.append(f"- [{escape(label)}]({relative_url(entry.path.with_name('report.md'), folder)})")
     if command := next_command([*saved.values()], folder):
@@ -137,14 +171,14 @@ def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | N
 
 
 def _overview(overview: Overview) -> list[str]:
-    """The answers, the table of all models with its notes, and how each metric changed."""
+    """The answers, the table of all models with its notes, its artefacts, and how the further metrics changed."""
     lines = []
     for answer in overview.answers:
         lines += [f"**{escape(answer)}**", ""]
     rows = [list(map(escape, overview.cells(row))) for row in overview.rows]
     lines += [grid(overview.head, rows), ""]
-    for text in *overview.legend, *overview.advice, *overview.notes, *overview.remarks:
-        lines += [escape(text), ""]
+    lines += _paragraphs([*overview.legend, *overview.remarks, *overview.caveats, *overview.notes, *overview.advice])
+    lines += _folded_artefacts(overview.artefacts)
     for row in overview.rows:
         if row.changes:
             lines += [f"## {escape(f'{row.label} against {overview.base.label}')}", ""]
@@ -189,6 +223,7 @@ def facts(result: Result) -> dict[str, str]:
         **({"its network got": _plain(generation["schedule"])} if "schedule" in generation else {}),
         **(sampled if result.has_prompts else {}),
         **({"computed on": _plain(generation["computed"])} if "computed" in generation else {}),
+        **({"timed": result.speed.breakdown()} if result.speed else {}),
         "measured": f"{origin.get('created')} by {origin.get('command')}",
         "code": f"git {_plain(origin.get('git'))}; {_plain(origin.get('packages'))}; {origin.get('platform')}",
     }

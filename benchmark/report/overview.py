@@ -14,9 +14,10 @@ from ..metrics.sets.jackknife import Estimate
 from ..metrics.table import DIS, spec, title
 from ..results.saved import SavedResult
 from ..speed import Speed, Speedup, rounded
-from .answer import TOPICS
+from .answer import TOPICS, blank_note
 from .charts import figure
 from .paper import STAND_INS
+from .visible_artefacts import ArtefactTable
 
 BASE = "base"  # in place of the base's verdict
 ABSENT = "–"
@@ -24,7 +25,7 @@ NFE, SECONDS, SPEEDUP = "NFE", "seconds", "speed-up"
 #: The topics whose metrics follow the paper's in the table.
 FURTHER_TOPICS = "text", "camera", "prompt accuracy"
 #: If a model fails on quality, a higher value in these topics does not count as a gain.
-RAISED_BY_ARTEFACTS = "motion", "diversity"
+RAISED_BY_ARTEFACTS = "motion", "diversity", "sharpness"
 FALSE_GAIN_LEGEND = "* Not a gain: the model fails on quality, and artefacts raise this value too."
 DISTANCE = "distance to the base"
 DISTANCE_LEGEND = "0 means that DINOv2 cannot tell the two models apart, and no gate judges it"
@@ -59,8 +60,9 @@ class Kept:
 @dataclass(frozen=True)
 class Row:
     """One model against the base. `kept` is by topic, such as "motion". `explained_verdict` is the verdict with its
-    reason, if it has a reason. `details` say what else the cells cannot. `changes` has a line for each metric.
-    `to_base` has the value and the interval in each column of --same-seed, by its head."""
+    reason, if it has a reason; a row that `has_answer` states both above the table. `details` say what else the cells
+    cannot. `changes` has a line for each metric without a share. `to_base` has the value and the interval in each
+    column of --same-seed, by its head. `evidence` has the prompt that shows a failure best, with the reason."""
 
     label: str
     saved: SavedResult
@@ -74,17 +76,24 @@ class Row:
     fails_on_quality: bool = False
     status: str = ""  # the verdict for code; empty for the base, and if the gates do not fit
     to_base: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+    has_answer: bool = False
+    evidence: Mapping[str, str] = field(default_factory=dict)
 
-    @property
-    def remarks(self) -> list[str]:
+    def remarks(self, repeat_answer: bool = False) -> list[str]:
         """The model's line below the table, if it needs a line."""
-        text = "; ".join(filter(None, [self.explained_verdict, *self.details]))
+        verdict = self.explained_verdict if repeat_answer or not self.has_answer else ""
+        text = "; ".join(filter(None, [verdict, *self.details]))
         return [f"{self.label}: {text}"] if text else []
 
     @property
-    def only_repeats_verdict(self) -> bool:
-        """Whether the `remarks` say no more than a student's opening sentence."""
-        return not self.details
+    def caveats(self) -> list[str]:
+        """A line if blank clips inflate the dynamic degree, and a line if a metric lacks some of the prompts."""
+        result = self.saved.result
+        lines = list(filter(None, map(blank_note, result.metrics)))
+        fewest = min(result.metrics, key=lambda metric: metric.n, default=None)
+        if fewest and fewest.n < result.expected:
+            lines.append(f"{title(fewest.name)} has {fewest.n} of {result.expected} {result.units}")
+        return [f"{self.label}: {line}" for line in lines]
 
     def has_false_gain(self, topic: str) -> bool:
         """Whether the model has more than its base of something that artefacts raise, and fails on quality."""
@@ -95,10 +104,16 @@ class Row:
     def speed(self) -> Speed | None:
         return self.saved.result.speed
 
-    def value_cell(self, name: str) -> str:
-        """The mean of a metric, or ABSENT if this model has none."""
+    def value_cell(self, name: str, interval: str = "") -> str:
+        """The mean of a metric, or ABSENT if this model has none. `interval` is the format of its interval."""
         metric = self.saved.result.metric(name)
-        return figure(metric.value, metric.unit).replace("\xa0", " ") if metric else ABSENT
+        if metric is None:
+            return ABSENT
+        text = figure(metric.value, metric.unit)
+        if metric.interval:
+            ends = f"{figure(metric.interval.low, metric.unit)} to {figure(metric.interval.high, metric.unit)}"
+            text += interval.format(ends.replace("\xa0%", ""))
+        return text.replace("\xa0", " ")
 
     def cost_cells(self) -> list[str]:
         """The NFE, the seconds and the speed-up. A question mark follows a figure that is unreliable."""
@@ -114,13 +129,16 @@ class Row:
 @dataclass(frozen=True)
 class Overview:
     """A row for each model, the base first. Reports begin with the `answers`, a sentence for each student. The
-    `notes` on timing and on undistilled baselines follow the table, and so does the `advice`."""
+    `notes` on undistilled baselines follow the table, and so does the `advice`. The `script_lines` repeat an answer in
+    the words that scripts look for, so only a pipe gets them."""
 
     rows: Sequence[Row]
     answers: Sequence[str]
+    artefacts: ArtefactTable
     notes: Sequence[str] = ()
     advice: Sequence[str] = ()
     gates: str = ""  # the file of the user's gates, if they gave the verdicts
+    script_lines: Sequence[str] = ()
 
     @property
     def base(self) -> Row:
@@ -176,9 +194,10 @@ class Overview:
         against_base = *self.shares_head, *self.distance_head, *self.to_base_head
         return ["model", *self.prompts_head, *self.cost_head, *self.metrics.values(), *against_base, "verdict"]
 
-    def cells(self, row: Row, interval: str = " ({})") -> list[str]:
-        """A row's text under `head`. `interval` is the format of an interval after its share."""
-        values = [row.value_cell(name) for name in self.metrics]
+    def cells(self, row: Row, interval: str = " ({})", mean_interval: str = "") -> list[str]:
+        """A row's text under `head`. `interval` is the format of an interval after its share, and `mean_interval`
+        after a metric's mean."""
+        values = [row.value_cell(name, mean_interval) for name in self.metrics]
         shares = []
         for topic in self.topics:
             kept = row.kept.get(topic)
@@ -197,7 +216,20 @@ class Overview:
 
     @property
     def remarks(self) -> list[str]:
-        return [remark for row in self.rows for remark in row.remarks]
+        return [remark for row in self.rows for remark in row.remarks()]
+
+    @property
+    def caveats(self) -> list[str]:
+        """The ruined samples, and what else makes a model's means doubtful."""
+        lines = self.artefacts.ruined_lines()
+        for row in self.rows:
+            lines += row.caveats
+        return lines
+
+    @property
+    def evidence(self) -> dict[str, str]:
+        """The `evidence` of the first student that failed."""
+        return next((dict(row.evidence) for row in self.rows if row.has_answer and row.evidence), {})
 
     @property
     def footnotes(self) -> list[str]:
@@ -222,6 +254,8 @@ class Overview:
             sentences.append("Prompt accuracy is called fidelity in result.json and in gates.")
         if self.topics:
             sentences.append("What a model keeps is a share of the base, with the interval that its gate judges.")
+        if "sharpness" in self.topics:
+            sentences.append("Sharpness is compared by geometric means, and more than 100 % is no merit.")
         if self.distance_head:
             sentences.append(f"In the {DISTANCE}, {DISTANCE_LEGEND}.")
         if self.to_base_head:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cache
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -12,21 +14,20 @@ import numpy as np
 
 from pdmd.errors import UserError
 
-from ..artefacts.faults import FAULTS, detectors
 from ..media.glimpse import evenly
 from ..metrics.table import METRICS, spec, title
 from ..results.saved import SavedResult
 from ..results.values import Values, values
-from . import charts, markup
-from .answer import blank_note, summary
+from . import charts, markup, opening
+from .answer import TOPICS, blank_note, summary
 from .charts import answer
-from .exhibits import page_media, wheel
+from .exhibits import Shown, page_media, wheel
 from .flow_plot import flow_plot
 from .markdown import facts, next_command, note
 from .overview import Overview
 from .paper import CITATION, PAPER_NOTES, not_run, paper_rows
 from .tradeoff import plots
-from .visible_artefacts import artefact_lines, rows_with_artefacts
+from .visible_artefacts import unpaired_table
 
 CLIPS_PER_HEADING = 4  # clips under each heading
 MAX_PROMPTS = 42  # whose images a page shows
@@ -71,17 +72,16 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
         by_label[label] = {name: by_metric[name].means for name in names}
         averaged[label] = {name: by_metric[name].averaged for name in names}
     texts = {key: text for entry in saved.values() for key, text in entry.first("prompt").items()}
-    artefacts: dict[str, list[str]] = {FAULTS[name].says: [] for name in detectors()}
-    for entry in saved.values():
-        for artefact, rows in rows_with_artefacts(entry).items():
-            artefacts[artefact] += [row["id"] for row in rows]
+    artefacts = overview.artefacts if overview else unpaired_table(saved)
     if not first.has_prompts:
         groups = first_samples(next(iter(saved.values())))
     elif still(saved):
         groups = by_diversity(by_label, texts)
     else:
-        groups = by_motion(by_label, texts, artefacts)
+        groups = by_motion(by_label, texts, artefacts.prompts_to_show())
     published = list(paper[0].values) if paper else []  # all rows of a suite have the same metrics
+    in_table = overview.metrics if overview else {}
+    first_prompts = opening_prompts(saved, by_label, overview.evidence if overview else {})
     return markup.render(
         "report/results.html.j2",
         title=f"{suite}: {', '.join(results)}",
@@ -94,7 +94,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
         summary=summary(first),
         not_run=not_run(first),
         blank_note=blank_note,
-        artefacts={label: artefact_lines(entry) for label, entry in saved.items()},
+        artefacts=artefacts,
         next=next_command([*saved.values()], folder),
         results=results,
         names=names,
@@ -105,12 +105,12 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
         citation=CITATION,
         paper_note=PAPER_NOTES.get(suite.split("-")[0], ""),
         note=note(suite),
-        bars=charts.bars(results, names),
+        bars=charts.bars(results, [name for name in names if name not in in_table]),
         histograms=charts.histograms(results, averaged, names),
         values=by_label,
         texts=texts,
         facts=facts,
-        **gallery(saved, by_label, folder, groups),
+        **gallery(saved, by_label, folder, groups, first_prompts),
     )
 
 
@@ -131,27 +131,48 @@ def still(saved: Mapping[str, SavedResult]) -> bool:
     return all(row["frames"] in ("0", "1") for entry in saved.values() for row in entry.items)
 
 
+def opening_prompts(saved: Mapping[str, SavedResult], by_label: Means, evidence: Mapping[str, str]) -> dict[str, str]:
+    """The prompts that a page may open with, by id, each with the reason: the `evidence` of a failure, and then the
+    prompts nearest to the median of the suite's first metric."""
+    candidates, reason = list(next(iter(saved.values())).by_prompt), "Example"
+    for name in chain.from_iterable(TOPICS.values()):
+        if scores := mean_over_models(by_label, name):
+            median = float(np.median(list(scores.values())))
+            distances = {key: abs(score - median) for key, score in scores.items()}
+            candidates, reason = sorted(distances, key=distances.__getitem__), TYPICAL
+            break
+    others = [key for key in candidates if key not in evidence]
+    return {**evidence, **dict.fromkeys(others[: opening.MAX_PROMPTS - len(evidence)], reason)}
+
+
 def gallery(
-    saved: Mapping[str, SavedResult], by_label: Means, folder: Path | None, groups: Sequence[PromptGroup]
+    saved: Mapping[str, SavedResult],
+    by_label: Means,
+    folder: Path | None,
+    groups: Sequence[PromptGroup],
+    first_prompts: Mapping[str, str],
 ) -> dict[str, Any]:
-    """What a template needs to show these groups of prompts on a page in `folder`. Without a folder, the page is
-    self-contained."""
+    """What a template needs to show these groups of prompts on a page in `folder`, and to open with `first_prompts`
+    (see `opening_prompts`). Without a folder, the page is self-contained."""
     keys = dict.fromkeys(key for group in groups for key in group.ids)
     homes = {label: entry.home for label, entry in saved.items()}
     samples = {}
     for label, entry in saved.items():
-        for key in keys:
+        for key in *keys, *first_prompts:
             samples[label, key] = [row for row in entry.by_prompt.get(key, []) if row["file"]]
     files = [(homes[label], row["file"]) for (label, _), rows in samples.items() for row in rows[:MAX_SEEDS]]
     media = page_media(folder, files)
+
+    @cache
+    def show(label: str, key: str) -> list[Shown]:
+        return [media.show(homes[label], row) for row in samples[label, key][:MAX_SEEDS]]
 
     def exhibit(label: str, key: str) -> dict[str, Any]:
         """What one model made of a prompt."""
         rows = samples[label, key]
         metrics = [metric for metric in saved[label].result.metrics if key in by_label[label].get(metric.name, {})]
         numbers = [(title(m.name), answer(by_label[label][m.name][key], m.unit)) for m in metrics]
-        shown = [media.show(homes[label], row) for row in rows[:MAX_SEEDS]]
-        return {"label": label, "facts": numbers, "shown": shown, "hidden": len(rows[MAX_SEEDS:])}
+        return {"label": label, "facts": numbers, "shown": show(label, key), "hidden": len(rows[MAX_SEEDS:])}
 
     def block(key: str) -> dict[str, Any]:
         text = next((samples[label, key][0]["prompt"] for label in saved if samples[label, key]), "")
@@ -162,6 +183,7 @@ def gallery(
         "linked": media.folder is not None,
         "still": images,
         "wheel": "" if images else wheel(),
+        "scenes": opening.opening_scenes(saved, first_prompts, show),
         "groups": [(group.title, [block(key) for key in group.ids]) for group in groups],
         "shown": len(keys),
     }
@@ -217,7 +239,7 @@ def each_once(candidates: Iterable[tuple[str, Sequence[str]]], limit: int) -> li
     """A group for each heading, with its first `limit` prompts that no earlier group has."""
     groups, seen = [], set[str]()
     for heading, keys in candidates:
-        picked = [key for key in keys if key not in seen][:limit]
+        picked = [key for key in dict.fromkeys(keys) if key not in seen][:limit]
         seen.update(picked)
         groups += [PromptGroup(heading, picked)] if picked else []
     return groups

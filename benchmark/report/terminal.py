@@ -15,16 +15,14 @@ from rich.text import Text
 
 from pdmd.errors import visible
 
-from ..metrics.table import title
 from ..results.result import NOT_AVERAGED, Result, load
 from ..results.saved import with_rows
 from .answer import blank_note, summary
 from .charts import figure
 from .findings import with_commands
-from .markdown import is_untrained
 from .overview import SECONDS, SPEEDUP, Overview
 from .paper import how_to_run, not_run
-from .visible_artefacts import artefact_lines
+from .visible_artefacts import unpaired_table
 
 MAX_NAMED_SAMPLES = 3  # of those without a value
 UNWRAPPED_WIDTH = 1_000_000  # characters
@@ -73,11 +71,13 @@ def show(result: Result, path: Path) -> None:
             interval = f"{low} to {high}"
         table.add_row(metric.name, figure(metric.value, metric.unit), interval, str(metric.n))
         if note := blank_note(metric):
-            table.add_row(Text(f"  {visible(note)}", "red"))
-    lines = [Text(visible(line), "red") for line in artefact_lines(with_rows(path, result))]
+            table.add_row(Text(f"  {visible(note)}", "yellow"))
+    artefacts = unpaired_table({result.model: with_rows(path, result)})
+    lines = [Text(artefacts.in_one_line())] if artefacts.artefacts else []
+    lines += [Text(visible(line), "yellow") for line in artefacts.ruined_lines()]
     lines += [Text(visible(line)) for line in left_out(result, path)]
     if result.speed:
-        lines.append(Text(visible(result.speed.in_detail())))
+        lines.append(Text(visible(f"Timed {result.speed.breakdown()}")))
     print_for_people(Group(Text(f"{result.suite}: {visible(result.model)}", "bold"), table, *lines))
 
 
@@ -104,7 +104,7 @@ def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, ad
 
 def show_overview(overview: Overview, console: Console | None = None) -> None:
     """Print the answers, the table of several models, the reasons for its verdicts, and which samples it lacks. The
-    legend and the lists of samples with artefacts are left to the page."""
+    legend and the table of artefacts are left to the page."""
     console = console or Console()
     parts: list[RenderableType] = [Text(visible(answer), "bold") for answer in overview.answers]
     parts += [Text()] * bool(parts)
@@ -115,18 +115,16 @@ def show_overview(overview: Overview, console: Console | None = None) -> None:
     has_asterisk = any("%*" in cell for cell in chain.from_iterable(columns.values()))
     parts += [_overview_table(columns), *map(Text, overview.footnotes if has_asterisk else ()), Text()]
     remarks: list[str] = []
-    for row in overview.rows:  # a pipe keeps all remarks, because scripts read them
-        if not (console.is_terminal and row.only_repeats_verdict and not is_untrained(row.saved.result)):
-            remarks += row.remarks
+    for row in overview.rows:
+        remarks += row.remarks(repeat_answer=not console.is_terminal)  # scripts read the gates' names there
     one_line_each = len(remarks) > MAX_WRAPPED_REMARKS
     for remark in remarks:
         parts.append(Text(visible(remark), no_wrap=one_line_each, overflow="ellipsis" if one_line_each else None))
+    parts += [Text(visible(line), "yellow") for line in overview.caveats]
     for row in overview.rows:
-        result = row.saved.result
-        blank = filter(None, map(blank_note, result.metrics))  # they inflate the dynamic degree
-        parts += [Text(visible(f"{row.label}: {line}"), "red") for line in blank]
-        omissions = [*_fewer_measured(result), *left_out(result, row.saved.path)]
-        parts += [Text(visible(f"{row.label}: {line}")) for line in omissions]
+        parts += [Text(visible(f"{row.label}: {line}")) for line in left_out(row.saved.result, row.saved.path)]
+    if not console.is_terminal:
+        parts += [Text(visible(line)) for line in overview.script_lines]
     parts += [Text(visible(note)) for note in overview.notes]
     parts += [with_commands(advice) for advice in overview.advice]
     print_for_people(Group(*parts), console)
@@ -191,14 +189,6 @@ def _fitted(columns: Mapping[str, list[str]], width: int, optional: Sequence[str
         room = max(len("model"), widths["model"] - excess)
         fitted["model"] = [textwrap.fill(label, room) for label in columns["model"]]  # at hyphens, if there are any
     return fitted
-
-
-def _fewer_measured(result: Result) -> list[str]:
-    """A line if a metric lacks some of the prompts."""
-    fewest = min(result.metrics, key=lambda metric: metric.n, default=None)
-    if fewest is None or fewest.n >= result.expected:
-        return []
-    return [f"{title(fewest.name)} has {fewest.n} of {result.expected} {result.units}"]
 
 
 def left_out(result: Result, path: Path) -> Iterator[str]:

@@ -1,33 +1,136 @@
-"""The visible artefacts that the samples of a single result show without a base to compare with."""
+"""How many samples of each model have each visible artefact: a folded table for reports, and lines for a terminal.
+
+A count is no alarm, because sound models have artefacts too. Only a comparison can fail it.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from itertools import compress
 
-from ..artefacts.detectors import Row, Samples
-from ..artefacts.faults import FAULTS, detectors, find_artefacts
+from ..artefacts.detectors import Samples
+from ..artefacts.faults import FAULTS, RUINS, detectors, find_artefacts
 from ..media.matching.file_names import listed
 from ..results.saved import SavedResult
 
+NOT_COUNTED = "–"
 
-def rows_with_artefacts(saved: SavedResult) -> dict[str, list[Row]]:
-    """The samples that have each artefact, by its description. Artefacts that need a partner are left out."""
+
+@dataclass(frozen=True)
+class ModelCount:
+    """`affected` of one model's `total` samples have the fault with this `name`. `prompts` are their ids, and `files`
+    are known if no partner was needed to find them. A comparison adds the count `in_base`, whether the rise
+    `stands_out`, and whether it `failed`."""
+
+    name: str
+    affected: int
+    total: int
+    prompts: Sequence[str] = ()
+    files: Sequence[str] = ()
+    in_base: int | None = None
+    stands_out: bool = False
+    failed: bool = False
+
+    @property
+    def examples(self) -> str:
+        return listed(self.files or self.prompts)
+
+
+@dataclass(frozen=True)
+class ArtefactTable:
+    """`columns` has the counts by the model's label, the base first, and by the artefact's description, such as "stand
+    still". `what` is "clips" or "images"."""
+
+    what: str
+    columns: Mapping[str, Mapping[str, ModelCount]]
+
+    @property
+    def artefacts(self) -> list[str]:
+        """The descriptions of the artefacts that any model has, in the order of FAULTS."""
+        positions = {}
+        for column in self.columns.values():
+            for artefact, count in column.items():
+                if count.affected:
+                    positions[artefact] = list(FAULTS).index(count.name)
+        return sorted(positions, key=positions.__getitem__)
+
+    @property
+    def legend(self) -> str:
+        if len(self.columns) == 1:
+            return "Sound models have some artefacts too. Only a comparison with a base judges these counts."
+        return (
+            "Sound models have some artefacts too, so only a clear rise over the base fails. "
+            f"{NOT_COUNTED} means that it was not counted, or that the model differs from the base only by chance."
+        )
+
+    def cell(self, label: str, artefact: str) -> str:
+        """Such as "31 of 220". The base's count follows if this model's comparison has another count than the base's
+        column, as it can with fewer prompts."""
+        count = self.columns[label].get(artefact)
+        if count is None:
+            return NOT_COUNTED
+        text = f"{count.affected} of {count.total}"
+        base_column = next(iter(self.columns.values()))
+        if count.in_base is not None and count.in_base != base_column[artefact].affected:
+            text += f" (base: {count.in_base})"
+        return f"{text}: FAILED" if count.failed else text
+
+    def is_ruin(self, count: ModelCount) -> bool:
+        """Whether these samples are ruined. Clips that stand still are not, if the base has about as many."""
+        if not count.affected or count.name not in RUINS:
+            return False
+        return detectors()[count.name].unambiguous or count.stands_out or len(self.columns) == 1
+
+    def ruined_lines(self) -> list[str]:
+        """The names of the ruined samples, such as "Clips of dmd that show nothing: cat.mp4, dog.mp4"."""
+        lines = []
+        for label, column in self.columns.items():
+            samples = self.what.capitalize() + (f" of {label}" if len(self.columns) > 1 else "")
+            for artefact, count in column.items():
+                if self.is_ruin(count):
+                    lines.append(f"{samples} that {artefact}: {count.examples}")
+        return lines
+
+    def in_one_line(self) -> str:
+        """A single model's counts, such as "Artefacts: 2 of 20 clips stand still; 3 flicker". Empty if it has none."""
+        (column,) = self.columns.values()
+        clauses: list[str] = []
+        for artefact in self.artefacts:
+            count = column[artefact]
+            total = "" if clauses else f" of {count.total} {self.what}"
+            clauses.append(f"{count.affected}{total} {artefact}")
+        return f"Artefacts: {'; '.join(clauses)}" if clauses else ""
+
+    def prompts_to_show(self) -> dict[str, list[str]]:
+        """The prompts that deserve a look, by artefact. Among several models, these are the prompts with ruined samples
+        or with an artefact that stands out."""
+        prompts: dict[str, list[str]] = {artefact: [] for artefact in self.artefacts}
+        for column in self.columns.values():
+            for artefact, count in column.items():
+                if count.affected and (len(self.columns) == 1 or count.stands_out or self.is_ruin(count)):
+                    prompts[artefact] += count.prompts
+        return prompts
+
+
+def unpaired_table(by_label: Mapping[str, SavedResult]) -> ArtefactTable:
+    """The table of the artefacts that each result shows without a base to compare with."""
+    first = next(iter(by_label.values()))
+    what = "clips" if any(row["frames"] not in ("0", "1") for row in first.items) else "images"
+    return ArtefactTable(what, {label: _unpaired_counts(saved) for label, saved in by_label.items()})
+
+
+def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
+    """The counts that need no partner, by description, as far as the result has their statistics."""
     rows = [row for row in saved.items if row.get("look") and row["frames"] != "0"]
     if not rows:
         return {}
-    by_artefact = {}
-    for name, has_artefact in find_artefacts(Samples(rows, rows), student=False).items():
+    samples, counts = Samples(rows, rows), {}
+    for name, has_artefact in find_artefacts(samples, student=False).items():
         detector = detectors()[name]
-        if has_artefact.any() and not (detector.paired or detector.in_base):
-            by_artefact[FAULTS[name].says] = list(compress(rows, has_artefact))
-    return by_artefact
-
-
-def artefact_lines(saved: SavedResult) -> list[str]:
-    """A line for each artefact, such as "2 of 20 clips stand still: cat.mp4, dog.mp4"."""
-    what = "clips" if any(row["frames"] not in ("0", "1") for row in saved.items) else "images"
-    lines = []
-    for artefact, rows in rows_with_artefacts(saved).items():
-        files = listed([row["file"] for row in rows])
-        lines.append(f"{len(rows)} of {len(saved.items)} {what} {artefact}: {files}")
-    return lines
+        if detector.paired or detector.in_base or (detector.needs and not samples.has(detector.needs)):
+            continue
+        affected = list(compress(rows, has_artefact))
+        prompts, files = [row["id"] for row in affected], [row["file"] for row in affected]
+        counts[FAULTS[name].says] = ModelCount(name, len(affected), len(saved.items), prompts, files)
+    return counts

@@ -55,6 +55,11 @@ class ArtefactCount:
         """The count for a headline, with the base's count if the base has such samples too."""
         return f"{self} (base: {self.base})" if self.base else str(self)
 
+    @property
+    def stands_out(self) -> bool:
+        """Whether a page shows these samples. A few more than the base has are no reason to."""
+        return self.student > self.base and (self.notable or not self.base)
+
     def as_check(self) -> Check:
         """The count's check, before the gates' `allow` applies. Its text has the base's count and the first prompts."""
         text = f"{self} (base: {self.base}): {listed(self.prompts)}"

@@ -34,7 +34,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from ...artefacts.detectors import MIN_SAMPLES, of_nearly_all
-from ...artefacts.faults import BLANK, BRIGHT, STATIC, detectors
+from ...artefacts.faults import BRIGHT, RUINS, detectors
 from ...checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, WORST_FIRST, Check, worst
 from ...metrics.table import SHARPNESS, gate_spec, spec
 from ...paired_tests import MIN_PROMPTS, Difference, PairedCounts, PairedValues, RatioOfMeans
@@ -55,8 +55,6 @@ OBVIOUS_RISE = 0.5
 PAIRED_ALPHA_SHARE = 0.2
 #: An artefact comes and goes by chance if the base alone has it in this many prompts.
 CHANCE_PROMPTS = 3
-#: A sample with one of these artefacts is ruined: it no longer shows the others, or those of motion.
-RUINS = BLANK, STATIC, "still"
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,7 @@ from ...report.answer import TOPICS
 from ...report.overview import RAISED_BY_ARTEFACTS, Kept
 from ...speed import rounded
 from ..judge.comparison import Change, Comparison
-from ..judge.gates import MEAN, exceeds_sound_rises
+from ..judge.gates import MEAN, TYPICAL, exceeds_sound_rises
 from . import words
 from .words import ARTEFACT_CAVEAT, with_and
 
@@ -34,8 +34,10 @@ def verdict_sentence(label: str, comparison: Comparison) -> str:
         verdict += f", {'but' if comparison.passed else 'and'} {with_and(comparison.caveats)}"
     keeps, other_gates = _losses(comparison)
     clauses = [keeps, other_gates, *words.headline_artefacts(comparison), words.tone_words(comparison)]
-    findings = "; ".join(filter(None, [*clauses, _speed(comparison)]))
-    return f"{verdict}: {findings}." if findings else f"{verdict}."
+    clauses += [words.switched_off(comparison), _speed(comparison), words.same_files_words(comparison)]
+    findings = "; ".join(filter(None, clauses))
+    sentence = f"{verdict}: {findings}" if findings else verdict
+    return sentence if sentence.endswith("?") else f"{sentence}."
 
 
 def lead(comparison: Comparison) -> str:
@@ -56,7 +58,7 @@ def _losses(comparison: Comparison) -> tuple[str, str]:
             continue
         if round(kept.share, 2) >= 1 and not is_behind_verdict and (shares or change.metric == SHARPNESS):
             continue
-        shares.append(_share_words(noun, change, kept))
+        shares.append(_share_words(noun, change, kept, _mean_beside_typical(change)))
         if verdict == FAILED:
             behind_verdict.remove(change.metric)
     keeps = f"it keeps {'only ' * (verdict == FAILED)}{with_and(shares)}" if shares else ""
@@ -67,9 +69,15 @@ def _losses(comparison: Comparison) -> tuple[str, str]:
     return keeps, fails if verdict == FAILED else f"more samples are needed to judge {names}"
 
 
-def _share_words(noun: str, change: Change, kept: Kept) -> str:
+def _share_words(noun: str, change: Change, kept: Kept, aside: str = "") -> str:
     where = words.ROW_WORDS.get(change.judged.name, "")
-    return f"{kept.percent} of the {noun} {where}({kept.interval()})"
+    return f"{kept.percent} of the {noun} {where}({kept.interval()}{aside})"
+
+
+def _mean_beside_typical(change: Change) -> str:
+    """Such as "; 90 % on average", if a sentence is about the typical prompt. The table of models has the mean."""
+    of_means = _share_kept(change.of_means)
+    return f"; {of_means.percent} on average" if of_means and change.judged.name == TYPICAL else ""
 
 
 def _speed(comparison: Comparison) -> str:
@@ -124,6 +132,12 @@ def beside_the_shares(comparison: Comparison) -> list[str]:
     return remarks
 
 
+def further_changes(comparison: Comparison) -> list[Change]:
+    """The changes that neither `shares_kept` nor `beside_the_shares` reports."""
+    reported = {change.metric for change in _by_noun(comparison, TABLE_NOUNS).values()}
+    return [change for change in comparison.changes if change.metric not in reported]
+
+
 def _by_noun(comparison: Comparison, nouns: Mapping[str, str]) -> dict[str, Change]:
     """The leading row of the first metric of each topic that could be compared, by the topic's noun."""
     changes = {change.metric: change for change in comparison.changes if change.n and not change.problem}
@@ -136,7 +150,7 @@ def _by_noun(comparison: Comparison, nouns: Mapping[str, str]) -> dict[str, Chan
 
 def _share_kept(change: Change) -> Kept | None:
     """The judged row as a share of the base. None if the metric has no such share, or too few prompts for one.
-    Sharpness beyond the base's is no merit, so its share ends at 100 %. An inflated value has no share."""
+    An inflated value has no share."""
     row = change.judged
     if change.kept is None or row.interval is None or words.unknown(change):
         return None
@@ -144,8 +158,6 @@ def _share_kept(change: Change) -> Kept | None:
         return None
     unit = 1.0 if change.scale == Ratio.name else change.base
     shares = [max(0.0, 1 + end / unit) for end in (row.change, row.interval.low, row.interval.high)]
-    if change.metric == SHARPNESS and shares[0] > 1:
-        return Kept(1.0, min(shares[1], 1.0), 1.0)
     return Kept(*shares)
 
 

@@ -16,14 +16,16 @@ from markupsafe import Markup
 
 from pdmd.errors import visible
 
-from ...checks import word
+from ...artefacts.faults import MISSING
+from ...checks import FAILED, word
 from ...metrics.table import gate_spec, spec, title
 from ...report.exhibits import PageMedia
 from ...report.flow_plot import flow_plot
-from ...report.results_page import PromptGroup, each_once, first_samples, gallery
+from ...report.results_page import PromptGroup, each_once, first_samples, gallery, opening_prompts
 from ..judge.artefact_counts import ArtefactCount
 from ..judge.comparison import Change, Comparison
 from . import tables, words
+from .artefact_table import artefact_table
 from .decay_plot import decay_plot
 
 PICTURE = Markup(
@@ -43,6 +45,7 @@ def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
         means[base][change.metric] = {prompt.id: prompt.base for prompt in change.prompts}
         means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
     sides = {base: comparison.results.base, student: comparison.results.student}
+    first_prompts = opening_prompts(sides, means, evidence_of_failure(comparison))
     return {
         "word": word,
         "words": words,
@@ -50,7 +53,8 @@ def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
         "forest": forest,
         "decay": decay_plot(comparison),
         "flows": flow_plot(sides),
-        **gallery(sides, means, folder, prompts_to_show(comparison)),
+        "artefacts": artefact_table(sides, {student: comparison}),
+        **gallery(sides, means, folder, prompts_to_show(comparison), first_prompts),
     }
 
 
@@ -71,13 +75,27 @@ def failures_first(comparison: Comparison) -> list[Change]:
     return sorted(comparison.changes, key=lambda change: change.metric not in comparison.failed)
 
 
+def evidence_of_failure(comparison: Comparison) -> dict[str, str]:
+    """The id of the prompt that shows a failure best, with the reason. Empty if no sample shows a failure."""
+    if not comparison.has_prompts:
+        return {}
+    counts = [count for count in comparison.faults if count.status == FAILED and count.name != MISSING]
+    rarest_in_base = min((count for count in counts if count.prompts), key=lambda count: count.base, default=None)
+    losses = [change for change in comparison.changes if change.metric in comparison.failed and change.prompts]
+    if rarest_in_base and not (rarest_in_base.base and losses):  # else both samples of its pair may have the artefact
+        return {rarest_in_base.prompts[0]: f"{rarest_in_base.what.capitalize()} that {rarest_in_base.says}"}
+    if losses and losses[0].prompts[0].loss > 0:
+        return {losses[0].prompts[0].id: f"Greatest loss of {title(losses[0].metric)}"}
+    return {}
+
+
 def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
-    """The first prompts of each artefact that increased, and for each metric those with the greatest losses and the
+    """The first prompts of each artefact that stands out, and for each metric those with the greatest losses and the
     greatest gains. What failed comes first, and each prompt comes once. Samples without prompts are shown in order."""
     if not comparison.has_prompts:
         return first_samples(comparison.results.student)
     counts = [count for check, count in comparison.with_evidence(ArtefactCount) if not check.is_repeat]
-    candidates = [(count.name, str(count), count.prompts) for count in counts if count.student > count.base]
+    candidates = [(count.name, str(count), count.prompts) for count in counts if count.stands_out]
     for change in comparison.changes:
         name, reason = title(change.metric), spec(change.metric).when_low
         lost = f"Greatest losses: {name}" + (f" ({reason})" if reason else "")

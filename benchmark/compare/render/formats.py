@@ -55,7 +55,7 @@ class ComparisonReporter(Reporter[Comparison]):
         """A narrow terminal's table lacks the two means."""
         comparison = self.comparison
         is_brief = self.has_page and medium in (Medium.TERMINAL, Medium.NARROW_TERMINAL)
-        answers = _answers_beside_the_table(comparison, is_brief)
+        answers = _answers_beside_the_table(comparison, is_brief or medium == Medium.PAGE)
         table_rows: list[tables.CheckRow | tables.TableRow] = [
             *tables.check_rows(comparison),
             *tables.table_rows(comparison),

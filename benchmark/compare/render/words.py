@@ -66,6 +66,13 @@ def verdict_words(comparison: Comparison) -> str:
     return f"{outcome}; {SAME_FILES}" if comparison.same_files else outcome
 
 
+def same_files_words(comparison: Comparison) -> str:
+    """A clause on why both sides have the same files; empty if they do not."""
+    if comparison.results.is_unchanged:
+        return UNCHANGED
+    return SAME_FILES if comparison.same_files else ""
+
+
 def after_round(comparison: Comparison) -> str:
     """Words such as " after 32 of 220 prompts" to follow a verdict; empty unless the student was sampled in rounds."""
     return f" after {comparison.round}" if comparison.round else ""

@@ -101,6 +101,11 @@ def checked(path: Path) -> Page:
     return found
 
 
+def below_the_opening(found: Page) -> list[tuple[str, dict[str, str]]]:
+    """The tags from the first prompt of the gallery on. The first screen repeats some of its samples."""
+    return found.tags[[tag for tag, _ in found.tags].index("article") :]
+
+
 def decoded(uri: str) -> np.ndarray:
     """The pixels of a picture in a page, as OpenCV has them."""
     content = np.frombuffer(base64.b64decode(uri.split(",")[1]), np.uint8)
@@ -155,7 +160,7 @@ def test_hostile_text_is_shown_and_nothing_else(hostile) -> None:
 
 def test_clips_play_in_the_page_beside_frames_and_flow(hostile) -> None:
     found = checked(hostile / "report.html")
-    clips = [a for tag, a in found.tags if tag == "video"]
+    clips = [a for tag, a in below_the_opening(found) if tag == "video"]
     assert len(clips) == len(HOSTILE)
     assert all({"controls", "muted", "loop"} <= set(a) for a in clips)
     first = base64.b64decode(clips[0]["src"].removeprefix("data:video/mp4;base64,"))
@@ -191,7 +196,7 @@ def test_images_are_sorted_from_least_to_most_diverse(images) -> None:
     score = {row["id"]: float(row["factor_diversity"]) for row in read_saved(images / "one").prompts}
     assert order == sorted(score, key=lambda key: score[key])
     assert len(set(score.values())) > 1
-    pictures = [a for tag, a in found.tags if tag == "img"]
+    pictures = [a for tag, a in below_the_opening(found) if tag == "img"]
     assert len(pictures) == 3 * 8
     content = base64.b64decode(pictures[0]["src"].removeprefix("data:image/png;base64,"))
     assert content == (images / "one" / "media" / f"{order[0]}-{pictures[0]['alt'].split()[1]}.png").read_bytes()
@@ -287,9 +292,11 @@ def test_several_results_share_a_table_and_a_page(images, tmp_path, cli) -> None
     (link,) = re.findall(r"\[one\]\((.*)\)", text)
     assert (tmp_path / "both" / link).resolve() == images / "one" / "report.md"
     found = checked(tmp_path / "both" / "report.html")
-    assert sum(tag == "img" for tag, _ in found.tags) == 2 * 3 * 8
+    assert sum(tag == "img" for tag, _ in below_the_opening(found)) == 2 * 3 * 8
     prose = " ".join(found.text.split())
-    assert re.search(r"two FAILED: 24 of 24 images show nothing.* prompt accuracy: 1 worse", prose)
+    assert re.search(
+        r"two FAILED: 24 of 24 images show nothing.* Images of two that show nothing: media/d00-0.png", prose
+    )
     assert "0.708" not in found.text  # the paper's numbers say nothing about the built-in world
     checked(images / "report.html")
 
@@ -331,7 +338,7 @@ def test_a_comparison_shows_what_changed_side_by_side(images, tmp_path, cli, ref
     found = checked(target)
     assert "24 of 24 images show nothing" in found.text
     assert "undecided" in found.text  # the gates, with 3 prompts
-    assert sum(tag == "img" for tag, _ in found.tags) == 2 * 3 * 8
+    assert sum(tag == "img" for tag, _ in below_the_opening(found)) == 2 * 3 * 8
     shutil.rmtree(tmp_path / "two" / "media")  # as a baseline in a repository
     assert cli(*command) == 1
     assert "media/d00-0.png does not exist" in checked(target).text

@@ -92,11 +92,12 @@ def test_the_teacher_is_the_base_and_each_verdict_is_that_of_a_comparison(result
 
 
 def test_the_answer_says_what_training_gains_over_fewer_steps(results) -> None:
-    against_teacher, against_untrained = overview_of(*results.values()).notes
+    overview = overview_of(*results.values())
+    (against_teacher,), (against_untrained,) = overview.script_lines, overview.notes
     assert against_teacher.startswith("student against sprites: 20 times fewer calls")
     assert against_untrained.startswith("student against sprites-euler-16-calls, the cheapest undistilled")
     assert against_untrained.endswith("4 times fewer calls, 4 times as fast")
-    none_as_good = overview_of(results["teacher"], results["euler-4"], results["student"]).notes[1]
+    none_as_good = overview_of(results["teacher"], results["euler-4"], results["student"]).notes[0]
     assert none_as_good == "No undistilled baseline with up to 4 NFE keeps as much as student."
 
 
@@ -172,7 +173,7 @@ def test_a_time_from_a_busy_machine_is_called_unreliable(results, tmp_path) -> N
     """Under load a student with 20 times fewer calls was once said to be 31 times as fast."""
     overview = overview_of(results["teacher"], result(tmp_path / "busy", 4, waiting=0.5))
     assert overview.cells(overview.rows[1])[2:4] == ["0.4?", "20x?"]
-    assert "timing unreliable: the machine was busy" in overview.notes[0]
+    assert "timing unreliable: the machine was busy" in overview.script_lines[0]
     assert overview.legend[-1].startswith("? Unsure")
     assert "uneven" in str(speedup(replace(TEACHER, batch_spread=0.5), TEACHER))
     assert "unreliable" not in str(speedup(replace(TEACHER, waiting_share=0.02, batch_spread=0.05), TEACHER))

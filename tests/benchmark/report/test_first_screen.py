@@ -1,0 +1,142 @@
+"""A report opens with samples, keeps red for what fails, and does not repeat or contradict its figures."""
+
+from __future__ import annotations
+
+import io
+import json
+import re
+from pathlib import Path
+
+import numpy as np
+import pytest
+from rich.console import Console
+
+from pdmd.benchmark.compare import compare
+from pdmd.benchmark.compare.joint_report import compare_and_report
+from pdmd.benchmark.compare.render.formats import ComparisonReporter
+from pdmd.benchmark.features.dis import Dis
+from pdmd.benchmark.measuring import measure
+from pdmd.benchmark.media.sample_folder import read_media
+from pdmd.benchmark.report.terminal import show, show_overview
+from pdmd.benchmark.results.result import load
+from pdmd.benchmark.scores.motion import Motion
+from pdmd.benchmark.suites import MOTION
+from pdmd.media import write_video
+from tests.benchmark.compare.test_compare import flow, write
+from tests.support.film_clips import film
+
+from .test_html import checked
+from .test_overview import overview_of
+
+CLIPS = 8
+RED = re.compile(r"\x1b\[(?:1;)?31m")
+
+
+def measured(folder: Path, frozen: int = 1, black: int = 0) -> Path:
+    """The result of small clips in which the camera pans. The first are frozen, and the last are black."""
+    lines = []
+    for number in range(CLIPS):
+        speed = 0 if number < frozen else 2
+        frames = np.stack([film(number)[0, 32:96, 60 + speed * t :][:, :96] for t in range(9)])
+        write_video(folder / f"clip{number}.mp4", frames * (number < CLIPS - black), 8)
+        lines.append(json.dumps({"id": f"clip{number}", "seed": 0, "prompt": "", "file": f"clip{number}.mp4"}))
+    (folder / "manifest.jsonl").write_text("\n".join(lines))
+    measure(read_media(folder, "motion"), Motion(MOTION, {"dis": Dis()}), folder)
+    return folder
+
+
+@pytest.fixture(scope="module")
+def results(tmp_path_factory) -> Path:
+    folder = tmp_path_factory.mktemp("results")
+    measured(folder / "teacher")
+    measured(folder / "sound")
+    measured(folder / "frozen", frozen=CLIPS)
+    measured(folder / "ruined", black=1)
+    return folder
+
+
+def reports(out: Path, *paths: Path) -> tuple[str, str, str]:
+    """The page, the Markdown, and the terminal's output with its colours."""
+    (markdown, page), overview = compare_and_report(paths, out)
+    console = Console(file=io.StringIO(), force_terminal=True, width=400, color_system="standard", no_color=False)
+    show_overview(overview, console)
+    return checked(page).source, markdown.read_text(encoding="utf-8"), console.file.getvalue()
+
+
+def opening_of(page: str) -> str:
+    """The samples above the first table."""
+    return page.partition("<table")[0].partition('<section class="opening">')[2]
+
+
+def test_both_pages_open_with_base_and_student_side_by_side(results, tmp_path) -> None:
+    sides = results / "teacher", results / "frozen"
+    for page in reports(tmp_path, *sides)[0], ComparisonReporter(compare(*sides)).page():
+        failure, typical = opening_of(page).split("<figure>")[1:]
+        assert re.findall(r'<video .*aria-label=".*?(\w+)"', failure) == ["teacher", "frozen"]
+        assert "Greatest loss of optical flow" in failure
+        assert "clip0" not in failure  # the teacher's is frozen too
+        assert "Typical" in typical
+
+
+def test_a_base_without_its_clips_leaves_the_opening_to_the_student(results, tmp_path) -> None:
+    baseline = measured(tmp_path / "baseline")
+    for clip in baseline.glob("*.mp4"):
+        clip.unlink()
+    opening = opening_of(reports(tmp_path / "out", baseline, results / "sound")[0])
+    assert set(re.findall(r'aria-label="(\w+)"', opening)) == {"sound"}
+
+
+def test_an_artefact_that_the_base_has_as_often_stands_only_in_the_folded_table(results, tmp_path) -> None:
+    page, markdown, terminal = reports(tmp_path, results / "teacher", results / "sound")
+    assert "| stand still | 1 of 8 | 1 of 8 |" in markdown
+    for text in page, markdown:
+        assert "stand still" in text
+        assert "stand still" not in re.sub("<details>.*?</details>", "", text, flags=re.DOTALL)
+    assert "stand still" not in terminal
+    assert not re.search(r'class="[^"]*\bbad\b', page)
+    assert not RED.search(terminal)
+    assert "was the student's LoRA applied?" in terminal
+
+
+def test_only_the_count_that_fails_is_red_and_it_agrees_with_the_headline(results, tmp_path) -> None:
+    page, markdown, terminal = reports(tmp_path, results / "teacher", results / "sound", results / "frozen")
+    assert "8 of 8 clips stand still (base: 1)" in terminal
+    assert "| stand still | 1 of 8 | 1 of 8 | 8 of 8: FAILED |" in markdown
+    assert re.findall(r'\bbad">([^<]*)', page) == ["FAILED", "8 of 8: FAILED"]
+    assert len(RED.findall(terminal)) == 1
+
+
+@pytest.mark.parametrize("names", [("teacher", "ruined"), ("ruined", "sound")])
+def test_a_ruined_sample_is_named_above_the_folds_in_every_format(results, tmp_path, names) -> None:
+    for text in reports(tmp_path, *(results / name for name in names)):
+        assert "Clips of ruined that show nothing: clip7.mp4" in text.partition("<details>")[0]
+
+
+def test_a_single_model_has_its_counts_in_one_line(results, capsys) -> None:
+    path = results / "ruined" / "result.json"
+    show(load(path), path)
+    printed = capsys.readouterr().out
+    assert "\nArtefacts: 1 of 8 clips show nothing; 1 stand still" in printed
+    assert "\nClips that show nothing: clip7.mp4\n" in printed
+    assert 'class="bad"' not in path.with_name("report.html").read_text(encoding="utf-8")
+
+
+def test_a_share_is_not_capped_and_no_line_repeats_it(tmp_path) -> None:
+    values = flow(1) | {"sharpness": np.linspace(100, 200, 60)}
+    changed = {"sharpness": 1.1 * values["sharpness"], "optical_flow_dis": 0.93 * values["optical_flow_dis"]}
+    sides = write(tmp_path / "base", values), write(tmp_path / "student", values | changed)
+    page, markdown, terminal = reports(tmp_path / "out", *sides)
+    for text in re.sub("<svg.*?</svg>", "", page, flags=re.DOTALL), markdown, terminal:
+        assert text.count("110 %") == 1
+        assert text.count("93 %") == 2  # the answer, and its row
+        assert not re.search(r"% (sharper|less motion)", text)
+
+
+def test_an_answer_about_the_typical_prompt_also_has_the_share_of_its_row(tmp_path) -> None:
+    flows = np.geomspace(0.5, 50, 60)
+    base = write(tmp_path / "base", {"optical_flow_dis": flows})
+    student = write(tmp_path / "student", {"optical_flow_dis": np.where(flows < 5, 0.3 * flows, flows)})
+    overview = overview_of(base, student)
+    (answer,) = overview.answers
+    assert "% of the motion in the typical prompt" in answer
+    assert f"; {overview.rows[1].kept['motion'].percent} on average)" in answer
