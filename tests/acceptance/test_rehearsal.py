@@ -88,10 +88,10 @@ class Machine:
     model_folder: Callable[[str], Path]
     size: float = CARD
 
-    def run(self, line: str, **names: str) -> int:
+    def run(self, line: str) -> int:
         """Run a command of the manual, shortened, and return its exit code. It must use the card if it names it."""
         with card(self.size) as gpu:
-            code = self.cli(*shlex.split(shortened(line, names, on_card=True))[1:])
+            code = self.cli(*shlex.split(shortened(line, on_card=True))[1:])
         assert code > 1 or (gpu.uploaded > 0) == ("--device cuda" in line), line
         return code
 
@@ -129,10 +129,10 @@ class Machine:
         assert (speed["hardware"], speed["dtype"]) == (NAME, "bfloat16")
         assert set(metrics) <= {metric["name"] for metric in result["metrics"]}, result["missing"]
 
-    def check_gate(self, line: str, **names: str) -> None:
+    def check_gate(self, line: str) -> None:
         """A comparison judges the speed-up. Its other gates may fail, because the weights are random."""
         (self.folder / "gates.toml").write_text(ANY_SPEEDUP)
-        code = self.run(f"{line} --gates gates.toml", **names)
+        code = self.run(f"{line} --gates gates.toml")
         cases = {case.attrib["name"]: case for case in ET.parse(self.folder / "gates.xml").iter("testcase")}
         failed = [name for name, case in cases.items() if case.find("failure") is not None]
         assert "times as fast" in ET.tostring(cases["speed"], "unicode")
@@ -197,13 +197,11 @@ def test_a_student_of_two_experts_against_its_teacher(machine) -> None:
 def test_the_recipe_for_ci_judges_the_speed(machine) -> None:
     """Two commands time the base and the student, and each model takes another sampler."""
     machine.train_sample_and_export(WAN)
-    base = Path(WAN).name
     for line in [command.line for command in commands_of("docs/compare.md") if command.heading == "Compare in CI"]:
-        line = line.replace("bench/BASE", f"bench/{base}").replace("bench/STUDENT", "bench/wan")
         if "--junit" in line:
             machine.check_gate(line)
         else:
-            assert machine.run(line, BASE=WAN, STUDENT="runs/wan") == 0
+            assert machine.run(line) == 0
 
 
 @pytest.mark.long
