@@ -27,6 +27,7 @@ from .judge.verdict import judge
 from .render import words
 from .render.answer import beside_the_shares, further_changes, gained_and_kept, shares_kept, verdict_sentence
 from .render.artefact_table import artefact_table
+from .render.base_ids import ids_in_base, with_ids_of_base
 from .render.comparison_page import evidence_of_failure
 from .render.more_seeds import how_to_add_seeds, next_seeds, recorded_command
 from .render.next_step import advice_on_counts, next_step
@@ -73,7 +74,7 @@ def compare_and_report(
         _warn_of_fast_base(overview)
     reports = {
         out / "report.md": joint(by_label, out, overview),
-        out / "report.html": results_page(by_label, out, overview),
+        out / "report.html": results_page(overview.side_by_side if overview else by_label, out, overview),
     }
     for path, text in reports.items():
         write_output(path, text)
@@ -179,9 +180,10 @@ def _calls_of(result: Result) -> int:
 def against_base(by_label: Mapping[str, SavedResult], command: str = "", gates: Gates | None = None) -> Overview:
     """How each further result differs from the first one. Raises UserError if the results cannot be compared."""
     (base_label, base), *others = by_label.items()
-    rows, comparisons = [], {}
+    rows, comparisons, side_by_side = [], {}, {base_label: base}
     for label, entry in others:
         row, comparisons[label] = _judged_row(label, base, entry, gates)
+        side_by_side[label] = with_ids_of_base(entry, base, comparisons[label])
         rows.append(replace(row, has_answer=len(others) == 1 or not is_untrained(entry.result)))
     untrained = [row for row in rows if is_untrained(row.saved.result)]
     models = [row for row in rows if not is_untrained(row.saved.result)]
@@ -203,7 +205,8 @@ def against_base(by_label: Mapping[str, SavedResult], command: str = "", gates: 
     return Overview(
         rows=[Row(base_label, base, BASE), *rows],
         answers=answers,
-        artefacts=artefact_table(by_label, comparisons),
+        artefacts=artefact_table(side_by_side, comparisons),
+        side_by_side=side_by_side,
         notes=notes,
         advice=advice,
         gates=gates.source if gates else "",
@@ -244,11 +247,13 @@ def _judged_row(label: str, base: SavedResult, entry: SavedResult, gates: Gates 
     else:
         status, with_reason = comparison.verdict, words.verdict_words(comparison)
         details = []
-    details += [*beside_the_shares(comparison), *aligned.noise_notes]
+    details += beside_the_shares(comparison)
+    details += [note for note in aligned.noise_notes if note not in with_reason]  # a caveat may quote it
     if not is_untrained(entry.result):  # its name has its solver
         details += other_sampling(base.result, entry.result)
     if comparison.speedup and comparison.speedup.problem:
         details.append(comparison.speedup.problem)
+    base_ids = ids_in_base(base, comparison)
     row = Row(
         label,
         entry,
@@ -261,7 +266,7 @@ def _judged_row(label: str, base: SavedResult, entry: SavedResult, gates: Gates 
         distance=comparison.distance,
         fails_on_quality=comparison.fails_on_quality,
         status=status,
-        evidence=evidence_of_failure(comparison),
+        evidence={base_ids.get(key, key): reason for key, reason in evidence_of_failure(comparison).items()},
     )
     return row, comparison
 

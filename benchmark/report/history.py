@@ -257,7 +257,7 @@ def samples(points: Sequence[Point], folder: Path, prompt: str | None) -> dict[s
     key = prompt or max(sorted(shared), key=lambda key: _range(by_label, names, key), default=None)
     if key is None or not any(key in entry.first("id") for entry in picked.values()):
         return None
-    return gallery(picked, by_label, folder, [PromptGroup("Samples", [key])], first_prompts={})
+    return gallery(picked, by_label, folder, [PromptGroup("Samples", [key])])
 
 
 def _has_media(saved: SavedResult) -> bool:

@@ -80,7 +80,8 @@ def grid(head: Sequence[object], rows: Iterable[Sequence[object]]) -> str:
 
 def folded(heading: str, body: str) -> str:
     """Markdown that only shows once its heading is clicked."""
-    return f"<details><summary>{html.escape(visible(heading))}</summary>\n\n{body}\n\n</details>"
+    text = AUTOLINK.sub(r"\g<0><!-- -->", html.escape(visible(heading)))
+    return f"<details><summary>{text}</summary>\n\n{body}\n\n</details>"
 
 
 def _folded_artefacts(artefacts: ArtefactTable) -> list[str]:
@@ -89,7 +90,7 @@ def _folded_artefacts(artefacts: ArtefactTable) -> list[str]:
     for artefact in artefacts.artefacts:
         rows.append([escape(artefact), *(artefacts.cell(label, artefact) for label in artefacts.columns)])
     head = [f"{artefacts.what} that", *map(escape, artefacts.columns)]
-    return [folded("Visible artefacts", f"{grid(head, rows)}\n\n{artefacts.legend}"), ""] if rows else []
+    return [folded(artefacts.in_one_line(), f"{grid(head, rows)}\n\n{artefacts.legend}"), ""] if rows else []
 
 
 def markdown(saved: SavedResult, picture: Sequence[str]) -> str:
@@ -161,7 +162,8 @@ def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | N
     if overview:
         lines += [*_overview(overview), folded("All metrics, by their names in result.json", body), ""]
     else:
-        lines += [body, ""]
+        artefacts = unpaired_table(saved)
+        lines += [body, "", *_paragraphs(artefacts.ruined_lines()), *_folded_artefacts(artefacts)]
     lines += _how_to_read(results[0])
     for label, entry in saved.items():
         lines.append(f"- [{escape(label)}]({relative_url(entry.path.with_name('report.md'), folder)})")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from statistics import median
 
 from ..results.saved import SavedResult
 from .exhibits import Shown
@@ -29,15 +30,41 @@ class Scene:
         return sum(samples[0].width / samples[0].height for samples in self.samples.values())
 
 
+@dataclass(frozen=True)
+class Opening:
+    """What a page opens with: the models by their `labels`, and by id the prompts with the `reasons` to show them."""
+
+    labels: Sequence[str]
+    reasons: Mapping[str, str]
+
+
+def choose_opening(
+    saved: Mapping[str, SavedResult], scores: Mapping[str, float], evidence: Mapping[str, str], failed: str
+) -> Opening:
+    """The `evidence` against the model with the label `failed`, if there is any, and then the prompts whose `scores`
+    are nearest to the median. Without scores, the first prompts are shown."""
+    labels = _labels_to_show(saved, failed)
+    reasons = {key: f"{reason}, in {failed}" if len(labels) > 2 else reason for key, reason in evidence.items()}
+    candidates = list(saved[labels[0]].by_prompt)
+    if scores:
+        middle = median(scores.values())
+        candidates = sorted(scores, key=lambda key: abs(scores[key] - middle))
+    for key in candidates:
+        if len(reasons) == MAX_PROMPTS:
+            break
+        reasons.setdefault(key, "Typical" if scores else "Example")
+    return Opening(labels, reasons)
+
+
 def opening_scenes(
-    saved: Mapping[str, SavedResult], reasons: Mapping[str, str], show: Callable[[str, str], Sequence[Shown]]
+    saved: Mapping[str, SavedResult], opening: Opening, show: Callable[[str, str], Sequence[Shown]]
 ) -> list[Scene]:
-    """The scenes of the first prompts in `reasons`, which is by id. `show` returns the samples for a label and an id.
-    A model whose files are gone, as a baseline's are, is left out."""
+    """The scenes that fit into the row. `show` returns the samples for a label and an id. A model whose files are gone,
+    as a baseline's are, is left out."""
     scenes: list[Scene] = []
-    for key, reason in reasons.items():
+    for key, reason in opening.reasons.items():
         samples = {}
-        for label in _labels_to_show(saved):
+        for label in opening.labels:
             readable = [sample for sample in show(label, key) if not sample.problem]
             is_grid = len(readable) >= GRID_IMAGES and not readable[0].strip
             if readable:
@@ -51,8 +78,9 @@ def opening_scenes(
     return scenes
 
 
-def _labels_to_show(saved: Mapping[str, SavedResult]) -> list[str]:
-    """The base and the first students. Undistilled baselines are only shown if there is no student."""
+def _labels_to_show(saved: Mapping[str, SavedResult], failed: str) -> list[str]:
+    """The base, the student that `failed`, and the next students. Undistilled baselines only stand in for students."""
     base, *others = saved
     students = [label for label in others if not is_untrained(saved[label].result)]
+    students.sort(key=lambda label: label != failed)
     return [base, *(students or others)][:MAX_MODELS]

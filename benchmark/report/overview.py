@@ -10,6 +10,8 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from ..checks import WORST_FIRST, word
+from ..media.matching.file_names import listed
 from ..metrics.sets.jackknife import Estimate
 from ..metrics.table import DIS, spec, title
 from ..results.saved import SavedResult
@@ -135,6 +137,7 @@ class Overview:
     rows: Sequence[Row]
     answers: Sequence[str]
     artefacts: ArtefactTable
+    side_by_side: Mapping[str, SavedResult]  # the results by label, with the base's ids for their samples
     notes: Sequence[str] = ()
     advice: Sequence[str] = ()
     gates: str = ""  # the file of the user's gates, if they gave the verdicts
@@ -227,9 +230,20 @@ class Overview:
         return lines
 
     @property
-    def evidence(self) -> dict[str, str]:
-        """The `evidence` of the first student that failed."""
-        return next((dict(row.evidence) for row in self.rows if row.has_answer and row.evidence), {})
+    def featured(self) -> Row | None:
+        """The first student whose failure a sample shows."""
+        return next((row for row in self.rows if row.has_answer and row.evidence), None)
+
+    @property
+    def tally(self) -> str:
+        """Such as "FAILED: turbo. Passed: a, b, c and 2 more.", for a page without room for all answers."""
+        sentences = []
+        for status in *WORST_FIRST, "":
+            labels = [row.label for row in self.rows if row.has_answer and row.status == status]
+            if labels:
+                verdict = word(status) or "no verdict"
+                sentences.append(f"{verdict[0].upper()}{verdict[1:]}: {listed(labels)}.")
+        return " ".join(sentences)
 
     @property
     def footnotes(self) -> list[str]:

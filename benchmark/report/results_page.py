@@ -18,12 +18,13 @@ from ..media.glimpse import evenly
 from ..metrics.table import METRICS, spec, title
 from ..results.saved import SavedResult
 from ..results.values import Values, values
-from . import charts, markup, opening
+from . import charts, markup
 from .answer import TOPICS, blank_note, summary
 from .charts import answer
 from .exhibits import Shown, page_media, wheel
 from .flow_plot import flow_plot
 from .markdown import facts, next_command, note
+from .opening import Opening, choose_opening, opening_scenes
 from .overview import Overview
 from .paper import CITATION, PAPER_NOTES, not_run, paper_rows
 from .tradeoff import plots
@@ -81,7 +82,9 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
         groups = by_motion(by_label, texts, artefacts.prompts_to_show())
     published = list(paper[0].values) if paper else []  # all rows of a suite have the same metrics
     in_table = overview.metrics if overview else {}
-    first_prompts = opening_prompts(saved, by_label, overview.evidence if overview else {})
+    featured = overview.featured if overview else None
+    evidence, failed = (featured.evidence, featured.label) if featured else ({}, "")
+    opening = choose_opening(saved, leading_scores(by_label), evidence, failed)
     return markup.render(
         "report/results.html.j2",
         title=f"{suite}: {', '.join(results)}",
@@ -110,7 +113,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
         values=by_label,
         texts=texts,
         facts=facts,
-        **gallery(saved, by_label, folder, groups, first_prompts),
+        **gallery(saved, by_label, folder, groups, opening),
     )
 
 
@@ -131,18 +134,12 @@ def still(saved: Mapping[str, SavedResult]) -> bool:
     return all(row["frames"] in ("0", "1") for entry in saved.values() for row in entry.items)
 
 
-def opening_prompts(saved: Mapping[str, SavedResult], by_label: Means, evidence: Mapping[str, str]) -> dict[str, str]:
-    """The prompts that a page may open with, by id, each with the reason: the `evidence` of a failure, and then the
-    prompts nearest to the median of the suite's first metric."""
-    candidates, reason = list(next(iter(saved.values())).by_prompt), "Example"
+def leading_scores(by_label: Means) -> dict[str, float]:
+    """Each prompt's mean over models in the suite's first metric, such as its flow; empty if there is none."""
     for name in chain.from_iterable(TOPICS.values()):
         if scores := mean_over_models(by_label, name):
-            median = float(np.median(list(scores.values())))
-            distances = {key: abs(score - median) for key, score in scores.items()}
-            candidates, reason = sorted(distances, key=distances.__getitem__), TYPICAL
-            break
-    others = [key for key in candidates if key not in evidence]
-    return {**evidence, **dict.fromkeys(others[: opening.MAX_PROMPTS - len(evidence)], reason)}
+            return scores
+    return {}
 
 
 def gallery(
@@ -150,15 +147,15 @@ def gallery(
     by_label: Means,
     folder: Path | None,
     groups: Sequence[PromptGroup],
-    first_prompts: Mapping[str, str],
+    opening: Opening | None = None,
 ) -> dict[str, Any]:
-    """What a template needs to show these groups of prompts on a page in `folder`, and to open with `first_prompts`
-    (see `opening_prompts`). Without a folder, the page is self-contained."""
+    """What a template needs to show the `opening` and these groups of prompts on a page in `folder`.
+    Without a folder, the page is self-contained."""
     keys = dict.fromkeys(key for group in groups for key in group.ids)
     homes = {label: entry.home for label, entry in saved.items()}
     samples = {}
     for label, entry in saved.items():
-        for key in *keys, *first_prompts:
+        for key in *keys, *(opening.reasons if opening else ()):
             samples[label, key] = [row for row in entry.by_prompt.get(key, []) if row["file"]]
     files = [(homes[label], row["file"]) for (label, _), rows in samples.items() for row in rows[:MAX_SEEDS]]
     media = page_media(folder, files)
@@ -183,7 +180,7 @@ def gallery(
         "linked": media.folder is not None,
         "still": images,
         "wheel": "" if images else wheel(),
-        "scenes": opening.opening_scenes(saved, first_prompts, show),
+        "scenes": opening_scenes(saved, opening, show) if opening else [],
         "groups": [(group.title, [block(key) for key in group.ids]) for group in groups],
         "shown": len(keys),
     }

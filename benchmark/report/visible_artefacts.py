@@ -61,18 +61,18 @@ class ArtefactTable:
             return "Sound models have some artefacts too. Only a comparison with a base judges these counts."
         return (
             "Sound models have some artefacts too, so only a clear rise over the base fails. "
-            f"{NOT_COUNTED} means that it was not counted, or that the model differs from the base only by chance."
+            f"{NOT_COUNTED} means not counted: artefacts such as blur are only counted if they rise over the base."
         )
 
     def cell(self, label: str, artefact: str) -> str:
         """Such as "31 of 220". The base's count follows if this model's comparison has another count than the base's
-        column, as it can with fewer prompts."""
+        column, because it has fewer prompts or the artefact is relative to a partner."""
         count = self.columns[label].get(artefact)
         if count is None:
             return NOT_COUNTED
         text = f"{count.affected} of {count.total}"
-        base_column = next(iter(self.columns.values()))
-        if count.in_base is not None and count.in_base != base_column[artefact].affected:
+        base_alone = next(iter(self.columns.values())).get(artefact)
+        if count.in_base is not None and (base_alone is None or base_alone.affected != count.in_base):
             text += f" (base: {count.in_base})"
         return f"{text}: FAILED" if count.failed else text
 
@@ -93,14 +93,27 @@ class ArtefactTable:
         return lines
 
     def in_one_line(self) -> str:
-        """A single model's counts, such as "Artefacts: 2 of 20 clips stand still; 3 flicker". Empty if it has none."""
+        """A single model's counts, such as "Visible artefacts: 2 of 20 clips stand still; 3 flicker". Of
+        several models, the line only names the rises that stand out but do not fail."""
+        clauses = self._counts_in_words() if len(self.columns) == 1 else self._rises_in_words()
+        return f"Visible artefacts: {'; '.join(clauses)}" if clauses else "Visible artefacts"
+
+    def _counts_in_words(self) -> list[str]:
         (column,) = self.columns.values()
         clauses: list[str] = []
         for artefact in self.artefacts:
-            count = column[artefact]
-            total = "" if clauses else f" of {count.total} {self.what}"
-            clauses.append(f"{count.affected}{total} {artefact}")
-        return f"Artefacts: {'; '.join(clauses)}" if clauses else ""
+            total = "" if clauses else f" of {column[artefact].total} {self.what}"
+            clauses.append(f"{column[artefact].affected}{total} {artefact}")
+        return clauses
+
+    def _rises_in_words(self) -> list[str]:
+        clauses = []
+        for label, column in self.columns.items():
+            risen = [artefact for artefact, count in column.items() if count.stands_out and not count.failed]
+            whose = f" of {label}" if len(self.columns) > 2 else ""
+            if risen:
+                clauses.append(f"more {self.what}{whose} {' or '.join(risen)}")
+        return clauses
 
     def prompts_to_show(self) -> dict[str, list[str]]:
         """The prompts that deserve a look, by artefact. Among several models, these are the prompts with ruined samples

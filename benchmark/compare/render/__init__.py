@@ -3,6 +3,7 @@
 words.py            the headline, a sentence for each metric, and the notes
 tables.py           the rows that decide, as cells
 artefact_table.py   the counts of artefacts, with a column for each model
+base_ids.py         a student's samples under the ids of their partners
 answer.py           one sentence on what a student gains and what it keeps
 sampling.py         whether the two results differ in their sampler or their noise
 next_step.py        what to do about a failed or undecided comparison

@@ -21,7 +21,8 @@ from ...checks import FAILED, word
 from ...metrics.table import gate_spec, spec, title
 from ...report.exhibits import PageMedia
 from ...report.flow_plot import flow_plot
-from ...report.results_page import PromptGroup, each_once, first_samples, gallery, opening_prompts
+from ...report.opening import choose_opening
+from ...report.results_page import PromptGroup, each_once, first_samples, gallery, leading_scores
 from ..judge.artefact_counts import ArtefactCount
 from ..judge.comparison import Change, Comparison
 from . import tables, words
@@ -45,7 +46,7 @@ def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
         means[base][change.metric] = {prompt.id: prompt.base for prompt in change.prompts}
         means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
     sides = {base: comparison.results.base, student: comparison.results.student}
-    first_prompts = opening_prompts(sides, means, evidence_of_failure(comparison))
+    opening = choose_opening(sides, leading_scores(means), evidence_of_failure(comparison), student)
     return {
         "word": word,
         "words": words,
@@ -54,7 +55,7 @@ def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
         "decay": decay_plot(comparison),
         "flows": flow_plot(sides),
         "artefacts": artefact_table(sides, {student: comparison}),
-        **gallery(sides, means, folder, prompts_to_show(comparison), first_prompts),
+        **gallery(sides, means, folder, prompts_to_show(comparison), opening),
     }
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 import re
+import shutil
 from pathlib import Path
 
 import numpy as np
@@ -32,13 +33,13 @@ CLIPS = 8
 RED = re.compile(r"\x1b\[(?:1;)?31m")
 
 
-def measured(folder: Path, frozen: int = 1, black: int = 0) -> Path:
+def measured(folder: Path, frozen: int = 1, black: int = 0, clips: int = CLIPS) -> Path:
     """The result of small clips in which the camera pans. The first are frozen, and the last are black."""
     lines = []
-    for number in range(CLIPS):
+    for number in range(clips):
         speed = 0 if number < frozen else 2
         frames = np.stack([film(number)[0, 32:96, 60 + speed * t :][:, :96] for t in range(9)])
-        write_video(folder / f"clip{number}.mp4", frames * (number < CLIPS - black), 8)
+        write_video(folder / f"clip{number}.mp4", frames * (number < clips - black), 8)
         lines.append(json.dumps({"id": f"clip{number}", "seed": 0, "prompt": "", "file": f"clip{number}.mp4"}))
     (folder / "manifest.jsonl").write_text("\n".join(lines))
     measure(read_media(folder, "motion"), Motion(MOTION, {"dis": Dis()}), folder)
@@ -112,11 +113,39 @@ def test_a_ruined_sample_is_named_above_the_folds_in_every_format(results, tmp_p
         assert "Clips of ruined that show nothing: clip7.mp4" in text.partition("<details>")[0]
 
 
+def test_a_ruined_sample_without_a_partner_is_named_too(results, tmp_path) -> None:
+    base = measured(tmp_path / "few", black=1, clips=5)
+    _, markdown, terminal = reports(tmp_path / "out", base, results / "ruined")
+    assert "| show nothing | 1 of 5 | 1 of 8 |" in markdown
+    assert "Clips of ruined that show nothing: clip7.mp4" in terminal
+
+
+def test_partners_with_other_file_names_stand_side_by_side(results, tmp_path, cli) -> None:
+    for name, prefix in ("teacher", ""), ("frozen", "step500_"):
+        (tmp_path / name).mkdir()
+        for clip, animal in zip(sorted((results / name).glob("*.mp4")), ("cat", "dog", "fox", "owl"), strict=False):
+            (tmp_path / name / f"{prefix}{animal}.mp4").write_bytes(clip.read_bytes())
+    assert cli("bench", "--suite", "motion", "--media", "teacher", "--media", "frozen", "--out", "out") == 0
+    page = checked(tmp_path / "out" / "report.html").source
+    assert re.findall(r'<video .*aria-label="(\w+)"', opening_of(page)) == ["teacher", "frozen"] * 2
+    assert "no sample" not in page
+
+
+def test_many_students_leave_the_first_screen_to_the_one_that_failed(results, tmp_path) -> None:
+    sound = [shutil.copytree(results / "sound", tmp_path / name) for name in "abcde"]
+    page = reports(tmp_path / "out", results / "teacher", *sound, results / "frozen")[0]
+    (tally,) = re.findall(r'class="answer"><bdi>(.*)</bdi>', page)
+    assert re.fullmatch(r"FAILED: frozen\. Passed: .* and 2 more\.", tally)
+    assert ", in frozen:" in opening_of(page)
+    assert 'aria-label="frozen"' in opening_of(page)
+    assert page.index("</table>") < page.index("frozen FAILED: ")
+
+
 def test_a_single_model_has_its_counts_in_one_line(results, capsys) -> None:
     path = results / "ruined" / "result.json"
     show(load(path), path)
     printed = capsys.readouterr().out
-    assert "\nArtefacts: 1 of 8 clips show nothing; 1 stand still" in printed
+    assert "\nVisible artefacts: 1 of 8 clips show nothing; 1 stand still" in printed
     assert "\nClips that show nothing: clip7.mp4\n" in printed
     assert 'class="bad"' not in path.with_name("report.html").read_text(encoding="utf-8")
 
