@@ -109,7 +109,10 @@ class ArtefactTable:
     def _rises_in_words(self) -> list[str]:
         clauses = []
         for label, column in self.columns.items():
-            risen = [artefact for artefact, count in column.items() if count.stands_out and not count.failed]
+            risen = []
+            for artefact, count in column.items():
+                if count.stands_out and not (count.failed or self.is_ruin(count)):  # other lines name these
+                    risen.append(artefact)
             whose = f" of {label}" if len(self.columns) > 2 else ""
             if risen:
                 clauses.append(f"more {self.what}{whose} {' or '.join(risen)}")
