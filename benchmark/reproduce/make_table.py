@@ -73,7 +73,7 @@ The critic's learning rate is twice the student's.
 {grid(("method", "learning rate", *METRICS, ""), lines)}
 
 Training seed {SEED}, with all updates. n = {n} prompts, 8 clips per prompt. The prompts are held out from training and
-are not the benchmark's; `results/{SWEEP}.jsonl` has them.
+are not the benchmark's; the folder `results` has them.
 
 {origin(options)}
 """

@@ -55,7 +55,7 @@ lead and p.
   frame. A clip without a legible object has no value. The metrics that end in `_dis` are estimated with DIS flow.
 
 `TABLE.csv` has each test in full: the 95 % interval over prompts, the effect size d, both p-values, and why a verdict
-is undecided. `results/*.jsonl` has each student's settings and values. Within a comparison, all students have the same
+is undecided. `results/` has each student's settings and values. Within a comparison, all students have the same
 batch size and the same numbers of student and critic updates, unless the page says otherwise.
 """
 
