@@ -7,6 +7,7 @@ theme:
   highlightjs: false  # a reader's browser would get it from a third party, and it guesses what language a line is in
 nav:
   - index.md
+  - Tutorial: tutorial.md
   - Install: [install.md, upgrade.md]
   - Train: [train.md, python.md, pipelines.md, cifar.md, teachers.md, paper.md, settings.md, symptoms.md, export.md]
   - Measure: [measure.md, models.md, compare.md, same-seed.md, json.md, metrics.md]

@@ -23,11 +23,12 @@ from .stand_ins import SD15, WAN, WAN_I2V, Z_IMAGE
 from .terminal import Shown, Terminal
 
 THREE_USES = "Three uses"
+TUTORIAL = "docs/tutorial.md"
 #: The other pages are marked `extended`, so that a quick run can leave them out.
-CORE_PAGES = "README.md", "docs/compare.md", "docs/measure.md", "docs/models.md"
+CORE_PAGES = "README.md", TUTORIAL, "docs/compare.md", "docs/measure.md", "docs/models.md"
 OWN_MODULES = ROOT / "tests/support/own_modules.py"
 #: What the placeholders on a page stand for.
-NAMES = {"RUN": "runs/wan", "DIR": "exported", "BASE": "sprites", "STUDENT": "my-student"}
+NAMES = {"RUN": "runs/wan", "DIR": "exported"}
 #: The frames, rows and columns in which README's new.mp4 is damaged.
 BLACK_TILE = np.s_[8:13, :40, -60:]
 
@@ -69,7 +70,6 @@ class Reader:
             "votes": self.vote,
             "runs/wan": lambda _: self.train(f"--teacher {WAN} --out runs/wan"),
             "runs/my-student": lambda _: self.train_from_images("runs/my-student"),
-            "my-student": lambda _: self.train("--set probe_every=0 --out my-student"),
         }
         read = re.sub(r"--out \S+|(?<=export )(\S+) \S+", r"\1", line)  # without what the command writes
         read += {"demo": " noxfile.py", "reproduce": " reports/paper"}.get(kind_of(line), "")
@@ -134,11 +134,26 @@ def test_the_three_uses_of_readme(cold_terminal, stand_in) -> None:
     assert trained.had_row("^samples for the next phase" + screens.BAR), trained
     assert re.search(r"step +━{10,} .*\n  critic \d.*\n  validation: prompt accuracy \d", trained.text), trained
     assert "student: runs/sprites-phased/student" in trained.text
-    assert re.search(r"sprites-phased against sprites: 20 times fewer calls", measured.prose), measured
-    assert re.search(r"keeps \d+ % of the motion", measured.prose), measured
+    assert "4 NFE instead of 80" in measured.prose, measured
+    assert "times fewer calls" not in measured.prose, measured  # only a pipe repeats the answer
+    assert re.search(r"sprites-phased (passed|is undecided|FAILED)", measured.prose), measured
+    assert measured.had_row(r"^sprites-phased +4 .* \d+ %"), measured
     assert "motion: sprites-phased against sprites: " in compared.prose
     failures = list(ET.parse(cold_terminal.folder / "gates.xml").iter("failure"))
     assert bool(failures) == (compared.code == 1)
+
+
+def check_tutorial(shown: list[Shown], folder: Path) -> None:
+    """What holds for any students, so for shortened ones too. `nox -s regression` judges those of full length."""
+    text = (ROOT / TUTORIAL).read_text(encoding="utf-8")
+    printed = "\n".join(screen.text for screen in shown)
+    lines_with_paths = re.findall(r"^    ((?:student|report|page|baseline): .*)", text, re.MULTILINE)
+    assert len(lines_with_paths) >= 4
+    assert [line for line in lines_with_paths if line not in printed] == []
+    assert '<section class="opening">' in (folder / "bench/motion/report.html").read_text(encoding="utf-8")
+    (in_ci,) = [screen for screen in shown if "compare baseline bench/ci/pans-phased" in screen.command]
+    assert in_ci.code == 0, in_ci
+    assert "it is unchanged" in in_ci.prose, in_ci
 
 
 def with_its_marks(page: str) -> object:
@@ -159,5 +174,7 @@ def test_the_commands_of_a_page(page: str, terminal, stand_in) -> None:
         (documented,) = re.findall(r"new\.mp4 against .*", (ROOT / page).read_text(encoding="utf-8"))
         assert pair.code == 1, pair
         assert documented in pair.prose
+    if page == TUTORIAL:
+        check_tutorial(shown, terminal.folder)
     if page == "docs/cifar.md":  # so what an unconditional training suggests has run, too
         assert set(screens.suggestions(shown[0])) <= set(lines_of(page))

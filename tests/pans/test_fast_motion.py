@@ -57,9 +57,16 @@ def test_readme_has_the_pages_figures():
     """README's columns are the page's motion and blur, without intervals."""
     cells = [line[2:-2].split(" | ") for line in rows_of(PAPER / "fast-motion.md")]
     all_models = {row[0]: row[1:3] for row in cells if len(row) == 7}
+    readme = (ROOT / "README.md").read_text(encoding="utf-8")
     for label in "teacher, 80 NFE", "DMD, four steps", "SGTS", "Phased DMD":
         means = " | ".join(cell.split()[0] for cell in all_models[label])
-        assert f"| {label} | {means} |" in rows_of(ROOT / "README.md")
+        assert f"| {label} | {means} |" in readme
+
+    with_four_cells = {row[0]: row[1:3] for row in cells if len(row) == 4}  # the sweep, and then the other methods
+    _, motion, blur = with_four_cells["DMD, four steps"][0].split()
+    assert f"lower learning rate | {motion} | {blur.strip('()')} |" in readme
+    motion, blur = (cell.split()[0] for cell in with_four_cells["trajectory"])
+    assert f"no critic | {motion} | {blur} |" in readme
 
 
 def test_values_by_different_weights_of_raft_are_not_mixed(tmp_path):
