@@ -249,6 +249,8 @@ def _judged_row(label: str, base: SavedResult, entry: SavedResult, gates: Gates 
         details = []
     details += beside_the_shares(comparison)
     details += [note for note in aligned.noise_notes if note not in with_reason]  # a caveat may quote it
+    if aligned.results.unpaired_seeds:
+        details.append("its shares and its verdict rest on the seeds that both sides have")
     if not is_untrained(entry.result):  # its name has its solver
         details += other_sampling(base.result, entry.result)
     if comparison.speedup and comparison.speedup.problem:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from statistics import median
 
 from ..results.saved import SavedResult
@@ -13,7 +15,7 @@ from .markdown import is_untrained
 ROW_ASPECT = 7.4  # the greatest width of the row's samples together, over their height
 MAX_PROMPTS = 4
 MAX_MODELS = 6
-GRID_IMAGES = 4  # a prompt with this many images shows them as a square; otherwise it shows its first sample
+MAX_IMAGES = 4  # of one model for one prompt; they share the room of one sample
 
 
 @dataclass(frozen=True)
@@ -65,17 +67,26 @@ def opening_scenes(
     for key, reason in opening.reasons.items():
         samples = {}
         for label in opening.labels:
-            readable = [sample for sample in show(label, key) if not sample.problem]
-            is_grid = len(readable) >= GRID_IMAGES and not readable[0].strip
-            if readable:
-                samples[label] = readable[: GRID_IMAGES if is_grid else 1]
+            if readable := [sample for sample in show(label, key) if not sample.problem]:
+                samples[label] = readable
         if not samples:
             continue
         rows = saved[next(iter(samples))].by_prompt[key]
-        scenes.append(Scene(reason, rows[0]["prompt"] or key, samples))
+        scenes.append(Scene(reason, rows[0]["prompt"] or key, _matched(samples)))
         if (len(scenes) + 1) * scenes[-1].aspect > ROW_ASPECT:
             break
     return scenes
+
+
+def _matched(by_label: Mapping[str, Sequence[Shown]]) -> dict[str, list[Shown]]:
+    """One clip or equally many images of each model, from the seeds that most models have."""
+    all_samples = list(chain.from_iterable(by_label.values()))
+    models_by_seed = Counter(sample.seed for sample in all_samples)
+    count = 1 if any(sample.strip for sample in all_samples) else min(MAX_IMAGES, *map(len, by_label.values()))
+    matched = {}
+    for label, samples in by_label.items():
+        matched[label] = sorted(samples, key=lambda sample: (-models_by_seed[sample.seed], sample.seed))[:count]
+    return matched
 
 
 def _labels_to_show(saved: Mapping[str, SavedResult], failed: str) -> list[str]:

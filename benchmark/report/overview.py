@@ -23,6 +23,7 @@ from .visible_artefacts import ArtefactTable
 
 BASE = "base"  # in place of the base's verdict
 ABSENT = "–"
+STATUS_ORDER = *WORST_FIRST, ""  # a model has no status if the gates do not fit
 NFE, SECONDS, SPEEDUP = "NFE", "seconds", "speed-up"
 #: The topics whose metrics follow the paper's in the table.
 FURTHER_TOPICS = "text", "camera", "prompt accuracy"
@@ -235,10 +236,16 @@ class Overview:
         return next((row for row in self.rows if row.has_answer and row.evidence), None)
 
     @property
+    def worst_first(self) -> dict[str, SavedResult]:
+        """The results of `side_by_side`: the base, and then the others by their verdicts."""
+        others = sorted(self.rows[1:], key=lambda row: STATUS_ORDER.index(row.status))
+        return {row.label: self.side_by_side[row.label] for row in (self.base, *others)}
+
+    @property
     def tally(self) -> str:
         """Such as "FAILED: turbo. Passed: a, b, c and 2 more.", for a page without room for all answers."""
         sentences = []
-        for status in *WORST_FIRST, "":
+        for status in STATUS_ORDER:
             labels = [row.label for row in self.rows if row.has_answer and row.status == status]
             if labels:
                 verdict = word(status) or "no verdict"

@@ -28,7 +28,7 @@ from .opening import Opening, choose_opening, opening_scenes
 from .overview import Overview
 from .paper import CITATION, PAPER_NOTES, not_run, paper_rows
 from .tradeoff import plots
-from .visible_artefacts import unpaired_table
+from .visible_artefacts import ArtefactTable, unpaired_table
 
 CLIPS_PER_HEADING = 4  # clips under each heading
 MAX_PROMPTS = 42  # whose images a page shows
@@ -84,7 +84,9 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
     in_table = overview.metrics if overview else {}
     featured = overview.featured if overview else None
     evidence, failed = (featured.evidence, featured.label) if featured else ({}, "")
-    opening = choose_opening(saved, leading_scores(by_label), evidence, failed)
+    opening = choose_opening(
+        overview.worst_first if overview else saved, leading_scores(by_label, artefacts), evidence, failed
+    )
     return markup.render(
         "report/results.html.j2",
         title=f"{suite}: {', '.join(results)}",
@@ -134,11 +136,14 @@ def still(saved: Mapping[str, SavedResult]) -> bool:
     return all(row["frames"] in ("0", "1") for entry in saved.values() for row in entry.items)
 
 
-def leading_scores(by_label: Means) -> dict[str, float]:
-    """Each prompt's mean over models in the suite's first metric, such as its flow; empty if there is none."""
+def leading_scores(by_label: Means, artefacts: ArtefactTable) -> dict[str, float]:
+    """Each prompt's mean over models in the suite's first metric, such as its flow; empty if there is none. Prompts
+    with a ruined sample are left out, unless they are the rule."""
+    ruined = artefacts.ruined_prompts()
     for name in chain.from_iterable(TOPICS.values()):
         if scores := mean_over_models(by_label, name):
-            return scores
+            sound = {key: score for key, score in scores.items() if key not in ruined}
+            return sound if 2 * len(sound) >= len(scores) else scores
     return {}
 
 
@@ -226,7 +231,7 @@ def by_motion(by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str,
             candidates.append((f"Lowest {title(name)}: {reason}", sorted(scores, key=scores.__getitem__)))
     candidates += [("Most motion", ranked), ("Least motion", ranked[::-1])]
     extreme = {key for group in each_once(candidates, CLIPS_PER_HEADING) for key in group.ids}
-    middle = ranked[len(ranked) // 4 : -(len(ranked) // 4) or None] or list(texts)
+    middle = ranked[len(ranked) // 4 : -(len(ranked) // 4) or None] or list(flow or texts)
     ordinary = [key for key in middle if key not in extreme]  # among few prompts, every one is extreme in some way
     typical = evenly(ordinary, CLIPS_PER_HEADING) if ordinary else middle[len(middle) // 2 :][:1]
     return each_once([(TYPICAL, typical), *candidates], CLIPS_PER_HEADING)

@@ -20,8 +20,8 @@ NOT_COUNTED = "–"
 @dataclass(frozen=True)
 class ModelCount:
     """`affected` of one model's `total` samples have the fault with this `name`. `prompts` are their ids, and `files`
-    are known if no partner was needed to find them. A comparison adds the count `in_base`, whether the rise
-    `stands_out`, and whether it `failed`."""
+    their names for people. A comparison adds the count `in_base`, whether the rise `stands_out`, and whether it
+    `failed`. If it has left out some of these samples, `in_pairs` is its own count."""
 
     name: str
     affected: int
@@ -31,10 +31,11 @@ class ModelCount:
     in_base: int | None = None
     stands_out: bool = False
     failed: bool = False
+    in_pairs: ModelCount | None = None
 
     @property
     def examples(self) -> str:
-        return listed(self.files or self.prompts)
+        return listed(self.files)
 
 
 @dataclass(frozen=True)
@@ -61,6 +62,7 @@ class ArtefactTable:
             return "Sound models have some artefacts too. Only a comparison with a base judges these counts."
         return (
             "Sound models have some artefacts too, so only a clear rise over the base fails. "
+            "A comparison only counts the samples that have a partner. "
             f"{NOT_COUNTED} means not counted: artefacts such as blur are only counted if they rise over the base."
         )
 
@@ -71,6 +73,8 @@ class ArtefactTable:
         if count is None:
             return NOT_COUNTED
         text = f"{count.affected} of {count.total}"
+        if count.in_pairs:
+            text += f" (compared: {count.in_pairs.affected} of {count.in_pairs.total})"
         base_alone = next(iter(self.columns.values())).get(artefact)
         if count.in_base is not None and (base_alone is None or base_alone.affected != count.in_base):
             text += f" (base: {count.in_base})"
@@ -81,6 +85,13 @@ class ArtefactTable:
         if not count.affected or count.name not in RUINS:
             return False
         return detectors()[count.name].unambiguous or count.stands_out or len(self.columns) == 1
+
+    def ruined_prompts(self) -> set[str]:
+        prompts: set[str] = set()
+        for column in self.columns.values():
+            for count in filter(self.is_ruin, column.values()):
+                prompts.update(count.prompts)
+        return prompts
 
     def ruined_lines(self) -> list[str]:
         """The names of the ruined samples, such as "Clips of dmd that show nothing: cat.mp4, dog.mp4"."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from ...artefacts.faults import BLANK, STATIC
@@ -30,6 +30,7 @@ def artefact_table(by_label: Mapping[str, SavedResult], comparisons: Mapping[str
                 affected=count.student,
                 total=count.of,
                 prompts=[base_ids.get(key, key) for key in count.prompts],
+                files=_names(count.prompts, comparison),
                 in_base=count.base,
                 stands_out=count.stands_out,
                 failed=check.status == FAILED,
@@ -38,13 +39,23 @@ def artefact_table(by_label: Mapping[str, SavedResult], comparisons: Mapping[str
     return replace(unpaired, columns=columns)
 
 
+def _names(prompts: Sequence[str], comparison: Comparison) -> list[str]:
+    """The student's file for each prompt, or the prompt's id unless exactly one of its files was compared."""
+    _, student = comparison.results.samples
+    files: dict[str, list[str]] = {key: [] for key in prompts}
+    for row in student.rows:
+        if row["id"] in files:
+            files[row["id"]].append(row["file"])
+    return [names[0] if len(names) == 1 else key for key, names in files.items()]
+
+
 def _merged(judged: ModelCount, unpaired: ModelCount | None) -> ModelCount:
     """A comparison's count, with the files of the result's own count if both are of the same samples. A blank or noisy
     sample counts even if the comparison has left it out."""
     if unpaired is None:
         return judged
     if judged.name in (BLANK, STATIC) and unpaired.affected > judged.affected:
-        return replace(unpaired, failed=judged.failed)
+        return replace(unpaired, failed=judged.failed, in_pairs=judged)
     if unpaired.affected == judged.affected and set(unpaired.prompts) == set(judged.prompts):
         return replace(judged, files=unpaired.files)
     return judged

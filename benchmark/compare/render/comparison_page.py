@@ -46,7 +46,8 @@ def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
         means[base][change.metric] = {prompt.id: prompt.base for prompt in change.prompts}
         means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
     sides = {base: comparison.results.base, student: comparison.results.student}
-    opening = choose_opening(sides, leading_scores(means), evidence_of_failure(comparison), student)
+    artefacts = artefact_table(sides, {student: comparison})
+    opening = choose_opening(sides, leading_scores(means, artefacts), evidence_of_failure(comparison), student)
     return {
         "word": word,
         "words": words,
@@ -54,7 +55,7 @@ def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
         "forest": forest,
         "decay": decay_plot(comparison),
         "flows": flow_plot(sides),
-        "artefacts": artefact_table(sides, {student: comparison}),
+        "artefacts": artefacts,
         **gallery(sides, means, folder, prompts_to_show(comparison), opening),
     }
 

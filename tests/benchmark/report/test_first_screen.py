@@ -18,8 +18,11 @@ from pdmd.benchmark.compare.render.formats import ComparisonReporter
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.measuring import measure
 from pdmd.benchmark.media.sample_folder import read_media
+from pdmd.benchmark.report.exhibits import Shown
+from pdmd.benchmark.report.opening import Opening, opening_scenes
 from pdmd.benchmark.report.terminal import show, show_overview
 from pdmd.benchmark.results.result import load
+from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.scores.motion import Motion
 from pdmd.benchmark.suites import MOTION
 from pdmd.media import write_video
@@ -79,6 +82,20 @@ def test_both_pages_open_with_base_and_student_side_by_side(results, tmp_path) -
         assert "Typical" in typical
 
 
+@pytest.mark.parametrize(("strip", "expected"), [("frames", ["2"]), ("", ["2", "3", "4"])])
+def test_the_opening_has_the_same_seeds_on_both_sides(results, strip, expected) -> None:
+    """A sample with a strip of frames is a clip. One image beside four would look like a collapse."""
+    seeds = {"teacher": "01234", "sound": "432"}
+    saved = {label: read_saved(results / label) for label in seeds}
+
+    def samples_of(label: str, key: str) -> list[Shown]:
+        return [Shown(seed, 64, 64, strip=strip) for seed in seeds[label]]
+
+    (scene,) = opening_scenes(saved, Opening(list(seeds), {"clip1": "Typical"}), samples_of)
+    for samples in scene.samples.values():
+        assert [sample.seed for sample in samples] == expected
+
+
 def test_a_base_without_its_clips_leaves_the_opening_to_the_student(results, tmp_path) -> None:
     baseline = measured(tmp_path / "baseline")
     for clip in baseline.glob("*.mp4"):
@@ -116,7 +133,7 @@ def test_a_ruined_sample_is_named_above_the_folds_in_every_format(results, tmp_p
 def test_a_ruined_sample_without_a_partner_is_named_too(results, tmp_path) -> None:
     base = measured(tmp_path / "few", black=1, clips=5)
     _, markdown, terminal = reports(tmp_path / "out", base, results / "ruined")
-    assert "| show nothing | 1 of 5 | 1 of 8 |" in markdown
+    assert "| show nothing | 1 of 5 | 1 of 8 (compared: 0 of 5) |" in markdown
     assert "Clips of ruined that show nothing: clip7.mp4" in terminal
 
 
