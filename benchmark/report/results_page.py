@@ -82,11 +82,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
         groups = by_motion(by_label, texts, artefacts.prompts_to_show())
     published = list(paper[0].values) if paper else []  # all rows of a suite have the same metrics
     in_table = overview.metrics if overview else {}
-    featured = overview.featured if overview else None
-    evidence, failed = (featured.evidence, featured.label) if featured else ({}, "")
-    opening = choose_opening(
-        overview.worst_first if overview else saved, leading_scores(by_label, artefacts), evidence, failed
-    )
+    opening = _opening(saved, leading_scores(by_label, artefacts), overview)
     return markup.render(
         "report/results.html.j2",
         title=f"{suite}: {', '.join(results)}",
@@ -117,6 +113,14 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
         facts=facts,
         **gallery(saved, by_label, folder, groups, opening),
     )
+
+
+def _opening(saved: Mapping[str, SavedResult], scores: Mapping[str, float], overview: Overview | None) -> Opening:
+    """What the page opens with. Of several models, the worst come first."""
+    ordered = overview.worst_first if overview else saved
+    if overview and overview.featured:
+        return choose_opening(ordered, scores, overview.featured.evidence, overview.featured.label)
+    return choose_opening(ordered, scores, evidence={}, failed="")
 
 
 def shown_values(saved: SavedResult, metric: str) -> Values:

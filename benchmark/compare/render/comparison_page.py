@@ -81,14 +81,17 @@ def evidence_of_failure(comparison: Comparison) -> dict[str, str]:
     """The id of the prompt that shows a failure best, with the reason. Empty if no sample shows a failure."""
     if not comparison.has_prompts:
         return {}
-    counts = [count for count in comparison.faults if count.status == FAILED and count.name != MISSING]
-    rarest_in_base = min((count for count in counts if count.prompts), key=lambda count: count.base, default=None)
-    losses = [change for change in comparison.changes if change.metric in comparison.failed and change.prompts]
-    if rarest_in_base and not (rarest_in_base.base and losses):  # else both samples of its pair may have the artefact
-        return {rarest_in_base.prompts[0]: f"{rarest_in_base.what.capitalize()} that {rarest_in_base.says}"}
-    if losses and losses[0].prompts[0].loss > 0:
-        return {losses[0].prompts[0].id: f"Greatest loss of {title(losses[0].metric)}"}
-    return {}
+    by_loss = {}
+    for change in comparison.changes:
+        if change.metric in comparison.failed and change.prompts and change.prompts[0].loss > 0:
+            by_loss = {change.prompts[0].id: f"Greatest loss of {title(change.metric)}"}
+            break
+    for count in sorted(comparison.faults, key=lambda count: count.base):
+        if count.base and by_loss:
+            break  # both samples of a pair may have this artefact, so the loss is clearer
+        if count.status == FAILED and count.name != MISSING and count.prompts:
+            return {count.prompts[0]: f"{count.what.capitalize()} that {count.says}"}
+    return by_loss
 
 
 def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
