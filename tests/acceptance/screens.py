@@ -126,7 +126,8 @@ def reproduce(shown: Shown, folder: Path) -> None:
         assert "| Phased DMD against |" in (folder / page).read_text(encoding="utf-8"), shown
         return
     (page,) = re.findall(r"^.*README\.md$", shown.text, re.MULTILINE)
-    assert "| table |" in (folder / page).read_text(encoding="utf-8"), shown
+    head = "| page | subject |" if page == "reports/paper/README.md" else "| table |"  # our own index has no counts
+    assert head in (folder / page).read_text(encoding="utf-8"), shown
 
 
 def demo(shown: Shown, folder: Path) -> None:
