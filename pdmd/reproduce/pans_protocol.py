@@ -19,6 +19,8 @@ SGTS_FINISHED = PansMethod("sgts-finished", "SGTS, critic on finished rollouts",
 PHASED = PansMethod("phased", "Phased DMD", "phased")
 WARM_START = PansMethod("phased-warm-start", "Phased DMD, warm start", "phased", {"warm_start": 100})
 NO_STOP = PansMethod("phased-no-stop", "Phased DMD, no random stop", "phased", {"sgts": False})
+NAIVE_TARGET = PansMethod("phased-naive", "Phased DMD, naive target", "phased", {"target": "naive"})
+DISJOINT = PansMethod("phased-disjoint", "Phased DMD, disjoint intervals", "phased", {"interval": "disjoint"})
 STEPWISE = PansMethod("stepwise", "stepwise", "stepwise")
 TRAJECTORY = PansMethod("trajectory", "trajectory", "trajectory")
 
