@@ -1,7 +1,8 @@
 """The project's commands, each with its own environment under .nox/ and all its set-up.
 
 pip install nox
-nox -s demo             distil the built-in teacher with Phased DMD, measure the student against it, write the reports
+nox -s quickstart       the paper's result on a toy: train SGTS and Phased DMD, measure their motion, gate both
+nox -s demo             a longer run: distil a tiny Wan pipeline with Phased DMD, measure it, write the reports
 nox -s tests            the quick tests; `nox -s tests -- -k flow` passes on to pytest
 nox -s integration      those of several seconds: short trainings, benchmarks, the wheel, what releases stored
 nox -s acceptance       the manual's commands in a terminal, and programs written for earlier releases
@@ -35,6 +36,7 @@ import shutil
 import subprocess
 import sys
 import tomllib
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import nox
@@ -60,6 +62,9 @@ REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
 #: The accepted results of the default students, each with the gates for a retraining.
 BASELINES = Path("reports/baselines")
 
+#: The quickstart's updates, at which both methods take the same compute, and its seeds for each prompt. With fewer
+#: updates SGTS loses too little to fail, and with fewer seeds Phased DMD stays undecided (reports/speed).
+QUICKSTART_UPDATES, QUICKSTART_SEEDS = 500, 2
 #: The demo's suites, each with its folder and a batch size that divides its number of samples. Large batches are
 #: faster for the built-in model.
 DEMO_SUITES = {"motion": (Path("bench/demo"), 20), "diversity": (Path("bench/demo/diversity"), 24)}
@@ -379,6 +384,60 @@ def site(session: nox.Session) -> None:
         train(session, runs / f"mixture-{method}", "site/live", "mixture", method, *pictures)
     session.run("mkdocs", "build", env={"NO_MKDOCS_2_WARNING": "1", "LIVE_PAGE": "1"})
     session.run("python", "docs/live/build.py", str(runs), "site/live", env=ENV)
+
+
+def train_side_by_side(session: nox.Session, runs: dict[str, Path], settings: list[str]) -> None:
+    """Train SGTS and Phased DMD on `pans`, each on one core. Only Phased DMD shows its progress."""
+    settings = [f"--set=generator_steps={QUICKSTART_UPDATES}", "--set=probe_every=0", *settings]
+
+    def train_student(method: str, silent: bool) -> None:
+        options = [f"--method={method}", "--teacher=pans", *settings, f"--out={runs[method]}", "--resume"]
+        session.run("pdmd", "train", *options, env=ENV | {"OMP_NUM_THREADS": "1"}, silent=silent)
+
+    with ThreadPoolExecutor() as pool:
+        sgts = pool.submit(train_student, "sgts", silent=True)
+        train_student("phased", silent=False)
+        sgts.result()
+
+
+def gate_quickstart(session: nox.Session, base: Path, student: Path) -> str:
+    """Compare a student with its teacher as a CI job would. Returns a line with the exit code."""
+    verdict_file = student.parent / f"{student.name}.json"
+    files = [f"--json={verdict_file}", f"--junit={verdict_file.with_suffix('.xml')}"]
+    session.run("pdmd", "compare", base, student, *files, env=ENV, success_codes=[0, 1], silent=True, log=False)
+    if not verdict_file.exists():  # with --install-only
+        return ""
+    has_failed = json.loads(verdict_file.read_text(encoding="utf-8"))["verdict"] == "failed"
+    return f"  {student.name}: exit code {'1, so the job fails' if has_failed else '0'}"
+
+
+@nox.session
+def quickstart(session: nox.Session) -> None:
+    """The paper's result in minutes: on the toy `pans`, SGTS loses motion and fails its gate, and Phased DMD passes.
+
+    After `--`, `--fetch` measures with RAFT, on one seed for each prompt. `--set KEY=VALUE` goes to both trainings, and
+    other arguments go to `pdmd bench`. A second run reuses the students and their clips.
+    """
+    settings, for_bench = split_arguments(session)
+    session.env.update(KEEP_BYTECODE)
+    session.log("installing torch and the light install of pdmd")
+    session.install("--no-compile", "-c", "constraints.txt", "torch", "safetensors", "-r", "compare-only.txt")
+    session.install("--no-deps", "-e", ".")
+
+    runs = {method: Path("runs/quickstart", method) for method in ("sgts", "phased")}
+    train_side_by_side(session, runs, settings)
+
+    out = Path("bench/quickstart")
+    wants_raft = any(argument.startswith(("--fetch", "--weights")) for argument in for_bench)
+    options = [] if wants_raft else ["--flow=dis-2", f"--seeds={QUICKSTART_SEEDS}"]  # also where RAFT is cached
+    options += [*(f"--model={run}" for run in runs.values()), "--with-teacher", f"--out={out}"]
+    session.run("pdmd", "bench", "--suite=motion", *options, *for_bench, env={} if wants_raft else ENV)
+
+    gates = [gate_quickstart(session, out / "pans", out / run.name) for run in runs.values()]
+    if all(gates):
+        print(f"\nIn CI, `pdmd compare {out / 'pans'} {out / 'STUDENT'}` gives:", *gates, sep="\n")
+        print("This is a toy, made to show the paper's effect; see docs/findings.md.")
+        print(f"Open {out / 'report.html'} to see the clips.", flush=True)
 
 
 def has_short_recipe(run: Path) -> bool:

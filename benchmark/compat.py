@@ -89,7 +89,7 @@ def compare(
     from .judge import judge
     from .judging.align.values import align
     from .judging.gate_files import read_gates
-    from .render.words import with_summary
+    from .render.headline import with_summary
 
     gates = read_gates(gates_file) if gates_file else None
     return with_summary(judge(align(baseline, new, same_noise), gates))

@@ -20,13 +20,15 @@ from pdmd.io.outputs import write_output
 
 from .judge import Verdict
 from .judging.checks import word
+from .judging.comparison import Comparison
 from .render import words
-from .render.answer import beside_the_shares, gained_and_kept, shares_kept, verdict_sentence
+from .render.answer import beside_the_shares, gained_and_kept, shares_kept
 from .render.artefact_table import artefact_table
 from .render.base_ids import ids_in_base, with_ids_of_base
 from .render.comparison_page import evidence_of_failure
+from .render.headline import failed_gates, headline_of
 from .render.markdown import joint, markdown
-from .render.overview import ABSENT, BASE, ModelRow, Overview
+from .render.overview import ABSENT, BASE, Answer, ModelRow, Overview
 from .render.overview_notes import advice_for, against_undistilled, differences, warn_of_fast_base
 from .render.pictures import write_picture
 from .render.reporter import Reporter
@@ -104,8 +106,11 @@ def overview_of(
     subjects = [row for row in rows if row.has_answer]
     answers, script_lines = [], []
     for row in subjects:
-        in_detail = f"{row.label} against {base_label}: {gained_and_kept(comparisons[row.label])}"
-        answers.append(verdict_sentence(row.label, comparisons[row.label]) if row.status else in_detail)
+        comparison = comparisons[row.label]
+        in_detail = f"{row.label} against {base_label}: {gained_and_kept(comparison)}"
+        answers.append(_answer(row.label, comparison) if row.status else Answer(in_detail))
+        if gates := failed_gates(comparison):
+            script_lines.append(f"{row.label}: {row.verdict}{gates}")
         if row.status and len(subjects) == 1:
             script_lines.append(in_detail)
 
@@ -127,13 +132,23 @@ def overview_of(
     return overview
 
 
+def _answer(label: str, comparison: Comparison) -> Answer:
+    headline = headline_of(comparison)
+    return Answer(headline.about(label), [remark.text for remark in headline.remarks])
+
+
 def _row(label: str, base: SavedResult, student: SavedResult, verdict: Verdict, has_answer: bool) -> ModelRow:
     """A model's row: its verdict, what it keeps of the base, and what else a reader has to know."""
     comparison, aligned = verdict.comparison, verdict.aligned
-    with_reason = words.verdict_words(comparison) if verdict.status else ""
-    details = [] if verdict.status else [f"no verdict: {verdict.refusal}", *words.headline_artefacts(comparison)]
+    details = []
+    if not verdict.status:
+        details += [f"no verdict: {verdict.refusal}", *words.artefacts_in_brief(comparison)]
+    elif not has_answer:
+        headline = headline_of(comparison)
+        details += [str(headline), *(remark.text for remark in headline.remarks if not remark.is_shown_below)]
     details += beside_the_shares(comparison)
-    details += [note for note in aligned.noise_notes if note not in with_reason]  # a caveat may quote it
+    caveats = " ".join(comparison.caveats) if verdict.status else ""
+    details += [note for note in aligned.noise_notes if note not in caveats]
     if aligned.results.unpaired_seeds:
         details.append("its shares and its verdict rest on the seeds that both sides have")
     if not is_undistilled(student.result):  # its name has its solver
@@ -147,7 +162,6 @@ def _row(label: str, base: SavedResult, student: SavedResult, verdict: Verdict, 
         word(verdict.status) or ABSENT,
         speedup=comparison.speedup,
         kept=shares_kept(comparison),
-        explained_verdict="" if with_reason == word(verdict.status) else with_reason,
         details=details,
         changes=differences(comparison),
         distance=comparison.distance,

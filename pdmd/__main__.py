@@ -28,8 +28,10 @@ def _collect_garbage_rarely() -> None:
 
 def _command_line() -> None:
     from pdmd.cli import app_for
+    from pdmd.commands.pointers import check_command
 
     words = arguments()
+    check_command(words)
     with yielding_to_other_work():
         app_for(words)(args=words)
 

@@ -11,7 +11,8 @@ from inspect import signature
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from pdmd.errors import UserError, check_choices, check_known
+from pdmd.errors import UserError, check_choices, check_known, nearest
+from pdmd.habits import OTHER_TRAINERS_NAMES
 from pdmd.io.files import cache_folder, parse_toml
 from pdmd.io.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
 from pdmd.plan import (
@@ -62,30 +63,6 @@ ON_RESUME = (
     *("device", "dtype", "accumulate", "context", "checkpointing", "offload", "compile", "attention", "tune"),
     *("keep_attention", "checkpoint_every", "keep", "probe_every", "stop_if_stuck", "generator_steps"),
 )
-#: What to set in place of other trainers' settings. The nearest spelling would mislead: `weight` for `height`.
-OTHER_TRAINERS_NAMES = {
-    **dict.fromkeys(["height", "width", "resolution", "image_size"], 'sizes, as in sizes=["480x832"] (HEIGHTxWIDTH)'),
-    **dict.fromkeys(["max_train_steps", "num_train_steps", "train_steps", "max_steps"], "generator_steps"),
-    **dict.fromkeys(["train_batch_size", "batch_size"], "batch, which counts an update's samples on all processes"),
-    **dict.fromkeys(["rank", "lora_rank"], "student_rank, or fake_rank for the critic"),
-    **dict.fromkeys(["lora_alpha", "network_alpha"], "student_alpha, or fake_alpha for the critic"),
-    **dict.fromkeys(["checkpointing_steps", "save_steps"], "checkpoint_every"),
-    "learning_rate": "lr, or fake_lr for the critic",
-    "lr_warmup_steps": "lr_decay for a short warm-up and then a linear decay; the warm-up's length is not a setting",
-    "ema_decay": "ema",
-    "flow_shift": "shift for the sampling steps, or t_shift for t in training",
-    "adam_beta1": "beta1",
-    "adam_beta2": "beta2",
-    "gradient_accumulation_steps": "accumulate, which splits the batch and does not enlarge it",
-    "gradient_checkpointing": "checkpointing",
-    "mixed_precision": "dtype",
-    "checkpoints_total_limit": "keep",
-    "validation_steps": "probe_every",
-    "num_frames": "frames",
-    "num_inference_steps": "steps",
-    "guidance_scale": "guidance",
-    "pretrained_model_name_or_path": "teacher",
-}
 #: Values as Python writes them, where TOML differs.
 PYTHON_WORDS = {"True": True, "False": False, "None": None}
 
@@ -357,6 +334,9 @@ def _checked_settings(settings: Mapping[str, Any], where: str) -> dict[str, Any]
     for key in settings:
         if key in OTHER_TRAINERS_NAMES:
             raise UserError(f"{where}: unknown key {key!r}; set {OTHER_TRAINERS_NAMES[key]}")
+        if key not in Config.__dataclass_fields__:
+            hint = nearest(key, Config.__dataclass_fields__) or "docs/settings.md lists all settings"
+            raise UserError(f"{where}: unknown key {key!r}; {hint}")
     return check(Config, settings, where)
 
 

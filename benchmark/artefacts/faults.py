@@ -1,7 +1,7 @@
 """The table of faults: all that pdmd can find wrong with a sample, by counting it in a model or by checking one pair.
 
-To add a count, write its detector in detectors.py and add a row to FAULTS. Gates files, the verdict and every format
-take it from there. Code tells faults apart by their rows, and never by their words.
+To add a count, write its detector in detectors.py and add a row to FAULTS and TITLES. Gates files, the verdict and
+every format take it from there. Code tells faults apart by their rows, and never by their words.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ REDRAWN = "redrawn"  # stands for a pair's other faults if redrawn objects expla
 MOTION_ARTEFACTS = "still", "halted", "dead", "again", "jerky"
 
 ENGINE_ADVICE = "look at the decoder, the cache and the precision"
-SAME_SCENES_ADVICE = f"it draws its base's scenes, so {ENGINE_ADVICE}; --same-seed shows each pair"
+SAME_SCENES_ADVICE = f"its samples nearly match the base's, so {ENGINE_ADVICE}; --same-seed shows each pair"
 FORMAT_ADVICE = "check the size, the number of frames and the frame rate"
 
 
@@ -44,7 +44,7 @@ class Fault:
     opt_in           a gates file may be older than this count, so it only decides if the file's `forbid` names it
     is_root_cause    it brings about other failures, so its advice comes first
     is_catch_all     it is only named if no detector has a better name for the same samples
-    is_suspicion     it cannot fail, but the headline always names it
+    is_suspicion     it cannot fail, but holds up the verdict
     is_from_training no cache or kernel causes it
 
     A fault that same_sample.py or compare/same_seed/ finds in one pair has these:
@@ -173,7 +173,7 @@ _ROWS = (
         INFLATED,
         "have suspiciously high values",
         advice="look at the page, since blotches multiply the sharpness and boiling multiplies the flow; if the "
-        f'samples are sound, take "{INFLATED}" out of `forbid` in a copy of the gates (docs/compare.md)',
+        f'samples look good, take "{INFLATED}" out of `forbid` in a copy of the gates (docs/compare.md)',
         opt_in=True,
         is_suspicion=True,
     ),
@@ -238,6 +238,40 @@ _ROWS = (
     ),
 )
 FAULTS = {fault.name: fault for fault in _ROWS}
+#: What screens call each count. Its name is only for gates files and the JSON.
+TITLES = {
+    BLANK: "blank samples",
+    STATIC: "pure noise",
+    "twin": "duplicates across prompts",
+    "stranger": "swapped prompts",
+    "repeat": "duplicates across seeds",
+    "still": "frozen clips",
+    "halted": "early freezes",
+    "dead": "camera-only motion",
+    "again": "reversals or loops",
+    "jerky": "repeated frames",
+    "cut": "scene cuts",
+    "flicker": "flicker",
+    "unsteady": "shaking or boiling",
+    DRIFTING: "decay over time",
+    NOISY: "grain",
+    SOFT: "blur",
+    "blocky": "blockiness",
+    "seamed": "seams",
+    "plastic": "plastic look",
+    "sharpened": "oversharpening",
+    "harsh": "harsh contrast",
+    "garish": "burnt colours",
+    "hazy": "haze",
+    "dim": "underexposure",
+    BRIGHT: "overexposure",
+    "tinted": "colour tint",
+    "pale": "faded colours",
+    WRONG_START: "wrong first frames",
+    DAMAGED: "damaged samples",
+    INFLATED: "suspicious gains",
+    MISSING: "missing samples",
+}
 
 
 def detectors() -> dict[str, Detector]:

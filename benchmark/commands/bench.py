@@ -113,6 +113,7 @@ def _result_folders(options: Options, suites: Sequence[Suite]) -> list[tuple[Pat
 
 
 def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Measured:
+    from pdmd.io.terminal import show
     from pdmd.train.trained import with_each_checkpoint
 
     from ..results import provenance
@@ -137,7 +138,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
             return bench_of_kind(options, of_kind)
     requests = _requests(options, suites, command, call)  # refuses bad input before a model is loaded
     if names and not (options.quiet or options.dry_run):
-        print(f"loading {visible(', '.join(names))}")  # it can take minutes
+        show(f"loading {', '.join(names)}")  # it can take minutes
     models = _plan(options, sources, call, is_program) if sources else []
     if options.batch_size is None:
         requests = [_with_default_batch_size(request, models) for request in requests]
@@ -276,6 +277,7 @@ def _table_name(source: ModelSource) -> str:
 
 def _plan(options: Options, sources: Sequence[ModelSource], call: Call, is_program: bool) -> list[LazyModel]:
     """The models to measure. Prints how each is sampled."""
+    from pdmd.io.terminal import show
     from pdmd.teachers.sources.sampling import spacing_options
 
     from .models import SamplingOptions, UndistilledBaselines, plan_models
@@ -300,7 +302,7 @@ def _plan(options: Options, sources: Sequence[ModelSource], call: Call, is_progr
     models = plan_models(sources, overrides, options.with_teacher, untrained if options.wants_untrained else None)
     for model in models:
         if not options.quiet and model.sampling and not model.identity.get("untrained"):  # their names say it
-            print(visible(f"{model.name}: {model.sampling}"))
+            show(f"{model.name}: {model.sampling}")
     return models
 
 

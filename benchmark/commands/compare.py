@@ -147,6 +147,7 @@ def compare(
     reason: Annotated[
         str | None, typer.Option(metavar="TEXT", help="Why the new result is accepted; saved with the baseline.")
     ] = None,
+    quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress bars, only the answer.")] = False,
 ) -> None:
     """Did a student lose motion or diversity, compared with its base?
 
@@ -191,7 +192,7 @@ def compare(
         settings: dict[str, Any] = {"suite": suite, "clips": clips, "prompts": prompts, "out": out, "device": device}
         settings |= {"weights": named_files("--weights", weights or []), "fetch": fetch, "name_patterns": names or ()}
         settings |= {"downscale": downscale, "same_seed": same_seed, "tolerance": tolerance, "allow": allow or ()}
-        settings |= {"metrics": metric} if metric else {}
+        settings |= {"quiet": quiet} | ({"metrics": metric} if metric else {})
         needs_pairs, as_sets = bool(blind) or as_ == "pairs", as_ == "sets"
         comparison = as_pairs_or_sets(*sides, gates, not other_noise, ballots, needs_pairs, as_sets, **settings)
         if isinstance(comparison, Comparison):

@@ -12,7 +12,7 @@ from ..judging.align.values import align
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates
 from ..judging.votes import Ballots
-from ..render.words import with_summary
+from ..render.headline import with_summary
 from ..results.saved import is_result, locate, read_saved
 from .pair.sides import Sides, pair
 

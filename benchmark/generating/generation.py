@@ -105,11 +105,12 @@ def write_record(out: Path, record: Mapping[str, Any]) -> None:
 
 
 def record_schedule(generation: Generation, out: Path, log: Callable[[str], object]) -> None:
-    """After a model has made a batch: log what its network got, and add that to generation.json. Of a function, and of
-    a model of another class, it is not known."""
+    """After a model has made a batch: add what its network got to generation.json, and log it for other people's
+    models. Of a function, and of a model of another class, it is not known."""
     from pdmd.sample.schedule import Schedule  # imports torch
 
     schedule = getattr(generation.model, "schedule", None)
     if isinstance(schedule, Schedule):
-        log(f"sampled {generation.model.name} at {schedule}")
+        if not getattr(generation.model, "is_from_pdmd", False):
+            log(f"sampled {generation.model.name} at {schedule}")
         write_record(out, generation.record() | {SCHEDULE: asdict(schedule)})

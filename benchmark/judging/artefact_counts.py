@@ -11,13 +11,13 @@ from operator import attrgetter
 import numpy as np
 
 from ..artefacts.detectors import Samples
-from ..artefacts.faults import BRIGHT, DRIFTING, FAULTS, detectors, find_artefacts
+from ..artefacts.faults import BRIGHT, DRIFTING, FAULTS, TITLES, detectors, find_artefacts
 from ..samples.matching.file_names import listed
 from ..stats import ROUNDING, sign_test
 from .align.aligned_results import AlignedResults
 from .checks import PASSED, Check
 from .gate_files import Gates
-from .gates import ALLOWED_RISE, decide_artefacts
+from .gates import ALLOWED_RISE, decide_artefacts, decide_with_groups
 from .paired_tests import PairedCounts
 
 #: Sound pairs differ in a paired artefact by chance. It is listed if the sign test's p is at most the first value (four
@@ -26,13 +26,15 @@ LISTED_P, LISTED_P_IF_FREQUENT, LISTED_RISE = 0.07, 0.13, 1 / 6
 #: The headline also names a rise that is not significant, if the base does not have the artefact at all: from this many
 #: prompts and this share of the samples on, or from two prompts on for a rare artefact. See reports/artefacts.
 HEADLINE_PROMPTS, HEADLINE_RISE, HEADLINE_PROMPTS_IF_RARE = 4, 0.25, 2
+NAMED_PARTS = 2  # of a joint count
 
 
 @dataclass(frozen=True)
 class ArtefactCount:
     """How many samples of the `base` and of the `student` have an artefact, out of `of` samples each. `prompts` are the
     student's affected prompts, and `what` is "clips" or "images". `p` is the one-sided p-value of the increase. The
-    headline mentions the count if it is `notable`."""
+    headline mentions the count if it is `notable`. If it only has its status together with other artefacts, `joint`
+    counts the samples that have any of them."""
 
     name: str
     what: str
@@ -44,6 +46,7 @@ class ArtefactCount:
     p: float
     notable: bool
     status: str
+    joint: ArtefactCount | None = None
 
     old, new = property(attrgetter("base")), property(attrgetter("student"))  # as in the JSON
 
@@ -51,9 +54,19 @@ class ArtefactCount:
         return f"{self.student} of {self.of} {self.what} {self.says}"
 
     @property
+    def as_judged(self) -> ArtefactCount:
+        """The count that its status rests on."""
+        return self.joint or self
+
+    @property
+    def title(self) -> str:
+        return "several artefacts" if self.joint else TITLES.get(self.name, self.name)
+
+    @property
     def brief(self) -> str:
-        """The count for a headline, with the base's count if the base has such samples too."""
-        return f"{self} (base: {self.base})" if self.base else str(self)
+        """The judged count for a headline, with the base's count if the base has such samples too."""
+        count = self.as_judged
+        return f"{count} (base: {count.base})" if count.base else str(count)
 
     @property
     def stands_out(self) -> bool:
@@ -63,6 +76,8 @@ class ArtefactCount:
     def as_check(self) -> Check:
         """The count's check, before the gates' `allow` applies. Its text has the base's count and the first prompts."""
         text = f"{self} (base: {self.base}): {listed(self.prompts)}"
+        if self.joint:
+            text += f"; counted together, {self.brief}"
         return Check(self.name, self.status, text, fault=FAULTS[self.name], evidence=self)
 
 
@@ -73,8 +88,10 @@ def count_artefacts(
     If it is known which of the student's clips `decays` (n,), no other clip drifts unless its partner does."""
     base, student = results.samples
     detected = _detect(base, student, decays)
+    statuses, joint_names = decide_with_groups(gates, detected)
+    joint = _joint_count(joint_names, detected, statuses, results) if len(joint_names) > 1 else None
     counts = []
-    for name, status in _statuses(gates, detected).items():
+    for name, status in (statuses | _statuses_if_forbidden(gates, detected)).items():
         paired, detector = detected[name], detectors()[name]
         is_ruin = detector.unambiguous and paired.rise > 0
         notable = status != PASSED or is_ruin or _is_frequent_and_new(paired, detector.rare)
@@ -92,9 +109,30 @@ def count_artefacts(
             p=paired.p,
             notable=notable,
             status=status,
+            joint=joint if name in joint_names else None,
         )
         counts.append(count)
     return tuple(counts)
+
+
+def _joint_count(
+    names: list[str], detected: dict[str, PairedCounts], statuses: dict[str, str], results: AlignedResults
+) -> ArtefactCount:
+    """The count of the samples with any of these artefacts, of which the first has risen most."""
+    together, student = PairedCounts.together([detected[name] for name in names]), results.samples[1]
+    titles = [TITLES.get(name, name) for name in names[:NAMED_PARTS]] + ["other artefacts"] * (len(names) > NAMED_PARTS)
+    return ArtefactCount(
+        name=names[0],
+        what=results.what,
+        says=f"show {', '.join(titles[:-1])} or {titles[-1]}",
+        of=len(student.rows),
+        base=int(together.base.sum()),
+        student=int(together.student.sum()),
+        prompts=tuple(dict.fromkeys(student.prompts[together.student].tolist())),
+        p=together.p,
+        notable=True,
+        status=statuses[names[0]],
+    )
 
 
 def count_of(
@@ -118,14 +156,13 @@ def count_of(
     )
 
 
-def _statuses(gates: Gates, detected: dict[str, PairedCounts]) -> dict[str, str]:
-    """The status of each artefact. One that the gates allow gets the status that it would have if they allowed none."""
-    statuses = decide_artefacts(gates, detected)
+def _statuses_if_forbidden(gates: Gates, detected: dict[str, PairedCounts]) -> dict[str, str]:
+    """The status that each artefact which the gates allow would have if they allowed none."""
     allowed = [name for name in detected if gates.allows(name)]
-    if allowed:
-        strict = decide_artefacts(replace(gates, forbid=tuple(detected)), detected)
-        statuses |= {name: strict[name] for name in allowed}
-    return statuses
+    if not allowed:
+        return {}
+    strict = decide_artefacts(replace(gates, forbid=tuple(detected)), detected)
+    return {name: strict[name] for name in allowed}
 
 
 def _detect(base: Samples, student: Samples, decays: np.ndarray | None) -> dict[str, PairedCounts]:

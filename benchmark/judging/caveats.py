@@ -34,11 +34,23 @@ from .checks import NOT_MEASURED
 from .gate_files import Gate, Gates
 from .gates import Outcome
 
-WITHOUT_FIRST_BASELINE = "the losses since the first baseline were not judged (it cannot be compared)"
+
+class Caveat(str):
+    """A clause that can follow "passed, but", with its cause in brackets. `claim` is the clause without the cause."""
+
+    claim: str
 
 
-def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> tuple[str, ...]:
-    """Clauses that can follow "passed, but", each with its cause."""
+def caveat(claim: str, cause: str) -> Caveat:
+    text = Caveat(f"{claim} ({cause})")
+    text.claim = claim
+    return text
+
+
+WITHOUT_FIRST_BASELINE = caveat("the losses since the first baseline were not judged", "it cannot be compared")
+
+
+def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> tuple[Caveat, ...]:
     results = aligned.results
     judged = [outcome.metric for outcome in outcomes if outcome.status != NOT_MEASURED]
     return (
@@ -66,37 +78,39 @@ def why_one_sided(results: AlignedResults, metric: str) -> str:
     return f"the {lacking[0]} was measured without it" if len(lacking) == 1 else ""
 
 
-def _stale_results(results: AlignedResults) -> Iterator[str]:
+def _stale_results(results: AlignedResults) -> Iterator[Caveat]:
     for side, saved in ("base", results.base), ("student", results.student):
         if error := why_stale(saved.path):
-            yield f"the {side}'s result is from an earlier run (its last benchmark ended with: {error})"
+            yield caveat(f"the {side}'s result is from an earlier run", f"its last benchmark ended with: {error}")
 
 
-def _missing_frames(results: AlignedResults) -> Iterator[str]:
+def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
     student = results.samples[1]
     lengths, expected = student.own("frames"), student.partner("frames")
     is_short = lengths < expected
     if is_short.any():
         example = f"{lengths[is_short][0]:.0f} instead of {expected[is_short][0]:.0f}"
-        yield f"{is_short.sum()} of {len(lengths)} clips lack frames ({example})"
+        yield caveat(f"{is_short.sum()} of {len(lengths)} clips lack frames", example)
 
 
-def _unmeasured_decay(results: AlignedResults) -> Iterator[str]:
+def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
     in_base, in_student = (side.has(COLOUR.column) for side in results.samples)
     are_clips = all((side.own("frames") > 2).any() for side in results.samples)
     if in_base != in_student and are_clips:
-        yield f"decay was not compared (the {'student' if in_base else 'base'} was measured by a pdmd before 0.9.0)"
+        yield caveat(
+            "decay was not compared", f"the {'student' if in_base else 'base'} was measured by a pdmd before 0.9.0"
+        )
 
 
-def _roughly_judged_noise(results: AlignedResults) -> Iterator[str]:
+def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
     student = results.samples[1]
     is_uncertain = judged_by_thumbnail(student) & (student.own("noise") <= PURE_NOISE)
     if is_uncertain.any():
         cause = "the base was measured by a pdmd before 0.10.0; measure it again"
-        yield f"noise was only roughly told from texture in {is_uncertain.sum()} {results.what} ({cause})"
+        yield caveat(f"noise was only roughly told from texture in {is_uncertain.sum()} {results.what}", cause)
 
 
-def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str]) -> Iterator[str]:
+def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str]) -> Iterator[Caveat]:
     """The suite's own question, if it was not asked. Users' own gates may ask another one."""
     suite = SUITES.get(results.base.result.suite)
     if suite is None:
@@ -105,14 +119,16 @@ def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str])
         seeds = [len(rows) for rows in results.readable[1].values()]
         if 0 < seeds.count(1) < len(seeds):
             prompts = f"{seeds.count(1)} of {len(seeds)} prompts"
-            yield f"diversity between seeds was not judged in {prompts} (each has only one pair of samples)"
+            yield caveat(f"diversity between seeds was not judged in {prompts}", "each has only one pair of samples")
         elif seeds.count(1) == len(seeds):
-            yield "diversity between seeds was not judged (no two files are known to share a prompt; see --names)"
+            yield caveat(
+                "diversity between seeds was not judged", "no two files are known to share a prompt; see --names"
+            )
     elif gates.is_default and suite.name in TOPICS and not set(TOPICS[suite.name]) & set(judged):
-        yield f"{title(TOPICS[suite.name][0])} was not judged (it has no default gate)"
+        yield caveat(f"{title(TOPICS[suite.name][0])} was not judged", "it has no default gate")
 
 
-def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator[str]:
+def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator[Caveat]:
     base, student = results.base.result, results.student.result
     failures = reasons_of(base, causes_of(base).failed_network)
     failures |= reasons_of(student, [*causes_of(student).unusable_files, *causes_of(student).failed_network])
@@ -131,24 +147,24 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
             titles_by_cause.setdefault(cause, []).append(title(metric))
     for cause, titles in titles_by_cause.items():
         if len(titles) == 1:
-            yield f"{titles[0]} was not judged ({cause})"
+            yield caveat(f"{titles[0]} was not judged", cause)
         else:
-            yield f"{', '.join(titles)} were not judged ({cause.replace('without it', 'without them')})"
+            yield caveat(f"{', '.join(titles)} were not judged", cause.replace("without it", "without them"))
 
 
-def _rough_gates(aligned: Aligned, judged: Sequence[str]) -> Iterator[str]:
+def _rough_gates(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
     """The gates that lack a part of their evidence."""
     results = aligned.results
     compares_by_network = any(metric == "seeds_alike" or compares_seeds(metric) for metric in judged)
     if results.has_seeds and PICTURES_ALIKE in judged and not compares_by_network:
-        yield "only thumbnails judged the diversity (--fetch downloads LPIPS and DINOv3)"
+        yield caveat("only thumbnails judged the diversity", "--fetch downloads LPIPS and DINOv3")
     if SHARPNESS in judged and not is_custom(results.base.result, SHARPNESS):
         for side, saved in ("base", results.base), ("student", results.student):
             if not any(CONTRAST in row for row in saved.items):
-                yield f"contrast was not compared (the {side} was measured by a pdmd before 0.8.0)"
+                yield caveat("contrast was not compared", f"the {side} was measured by a pdmd before 0.8.0")
 
 
-def _skipped_prompts(results: AlignedResults) -> Iterator[str]:
+def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
     """The student's prompts that no gate saw. Prompts that the student lacks are counted in missing_samples.py."""
     base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
     prompts_by_cause = {
@@ -158,10 +174,10 @@ def _skipped_prompts(results: AlignedResults) -> Iterator[str]:
     }
     for cause, prompts in prompts_by_cause.items():
         if prompts:
-            yield f"{len(prompts)} of {len(student)} {results.base.result.units} were not judged ({cause})"
+            yield caveat(f"{len(prompts)} of {len(student)} {results.base.result.units} were not judged", cause)
 
 
-def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator[str]:
+def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
     """The prompts that have a pair of samples, but no pair of values for some gates."""
     results = aligned.results
     paired = set(results.samples[1].prompts.tolist())
@@ -175,35 +191,39 @@ def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator
     if skipped:
         cause = causes[0].partition("; ")[0] if causes else "they have too few samples"
         units = results.base.result.units
-        yield f"{len(skipped)} of {len(paired)} {units} were not judged on {listed(titles)} ({cause})"
+        yield caveat(f"{len(skipped)} of {len(paired)} {units} were not judged on {listed(titles)}", cause)
 
 
-def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[str]:
+def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
     """The metrics whose definition differs between the two results, or is not known."""
     base, student = aligned.results.base.result, aligned.results.student.result
     if is_custom(base, SHARPNESS) != is_custom(student, SHARPNESS) and SHARPNESS not in judged:
-        yield "sharpness was not judged (only one result has your own metric of that name)"
+        yield caveat("sharpness was not judged", "only one result has your own metric of that name")
     for values in aligned.values:
         metric, name = values.metric, title(values.metric)
         before, after = recorded_judging(base, metric), recorded_judging(student, metric)
         recorded = before or after
         if before and after:
             if before.version != after.version and values.user_spec:
-                yield f"the base has other code for {name} (measure both with the same --metric)"
+                yield caveat(f"the base has other code for {name}", "measure both with the same --metric")
             elif before.version != after.version:
-                yield f"{name} has changed from version {before.version} to {after.version} (measure both again)"
+                yield caveat(
+                    f"{name} has changed from version {before.version} to {after.version}", "measure both again"
+                )
             elif before.scale != after.scale:
-                yield f"{name} was judged by its {after.scale} (the base records the scale {before.scale})"
+                yield caveat(f"{name} was judged by its {after.scale}", f"the base records the scale {before.scale}")
         elif is_custom(student, metric):
             if recorded and recorded.version != "1":
-                yield f"{name} may have changed (only one result records its version; measure both again)"
+                yield caveat(f"{name} may have changed", "only one result records its version; measure both again")
             elif not recorded and metric in judged and spec(metric) is UNKNOWN_METRIC:
-                yield f"{name} was judged by its difference (neither result records its scale; measure both again)"
+                yield caveat(
+                    f"{name} was judged by its difference", "neither result records its scale; measure both again"
+                )
 
 
-def _one_sided_user_metrics(results: AlignedResults, gates: Gates) -> Iterator[str]:
+def _one_sided_user_metrics(results: AlignedResults, gates: Gates) -> Iterator[Caveat]:
     """The student's metrics of --metric that the base lacks. Those with a gate are among the skipped gates."""
     gated = {gate.metric for gate in gates.gates}
     for metric in user_metrics_of(results.student.result):
         if metric not in gated and (cause := why_one_sided(results, metric)):
-            yield f"{title(metric)} was not compared ({cause})"
+            yield caveat(f"{title(metric)} was not compared", cause)

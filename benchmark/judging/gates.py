@@ -171,6 +171,11 @@ def is_secondary_without_loss(outcome: Outcome, paired: PairedValues) -> bool:
 
 def decide_artefacts(gates: Gates, counts: Mapping[str, PairedCounts]) -> dict[str, str]:
     """The status of each artefact's count, before the gates' `allow` applies."""
+    return decide_with_groups(gates, counts)[0]
+
+
+def decide_with_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tuple[dict[str, str], list[str]]:
+    """The statuses of `decide_artefacts`, and the artefacts that have the worst status only as a joint count."""
     judged = [name for name in counts if not gates.allows(name)]
     total_failures = []
     for failure in TOTAL_FAILURES:  # in this order, since a blank clip hides that it stands still
@@ -178,12 +183,14 @@ def decide_artefacts(gates: Gates, counts: Mapping[str, PairedCounts]) -> dict[s
             total_failures.append(failure)
             counts = {name: paired.without_falls_in(counts[failure]) for name, paired in counts.items()}
     statuses = {name: _status_of_count([name], paired, counts, gates) for name, paired in counts.items()}
+    joint: list[str] = []
     for names in *_groups(judged), *_groups_with_total_failures(judged, total_failures, counts):
         together = PairedCounts.together([counts[name] for name in names])
         status = _status_of_count(names, together, counts, gates)
         if WORST_FIRST.index(status) < WORST_FIRST.index(worst(statuses[name] for name in judged)):
-            statuses |= dict.fromkeys(_main_artefacts(names, together, counts), status)
-    return statuses
+            joint = _main_artefacts(names, together, counts)
+            statuses |= dict.fromkeys(joint, status)
+    return statuses, joint
 
 
 def _groups(names: Sequence[str]) -> list[list[str]]:

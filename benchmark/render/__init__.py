@@ -15,8 +15,9 @@ A comparison:
 
 reporter.py             the five formats of any comparison; findings.py and junit.py write them
 comparison_reporter.py  what these formats say of a comparison of prompts
-words.py                its headline, a sentence for each metric, and the notes
-answer.py               one sentence on what a student gains and what it keeps
+headline.py             its verdict in at most 25 words; figures.py words the figure that decides it
+words.py                a sentence for each metric, and the notes
+answer.py               what a student keeps, as shares of its base
 tables.py               the rows that decide; artefact_table.py has the counts of artefacts
 next_step.py            what to do next, with remedies.py, more_seeds.py and sampling.py
 comparison_page.py      what only its page shows, and a cell of a notebook

@@ -25,18 +25,26 @@ def artefact_table(by_label: Mapping[str, SavedResult], comparisons: Mapping[str
         for check, count in comparison.with_evidence(ArtefactCount):
             if check.is_repeat:
                 continue
-            judged = ModelCount(
-                name=count.name,
-                affected=count.student,
-                total=count.of,
-                prompts=[base_ids.get(key, key) for key in count.prompts],
-                files=_names(count.prompts, comparison),
-                in_base=count.base,
-                stands_out=count.stands_out,
-                failed=check.status == FAILED,
-            )
+            has_failed = check.status == FAILED
+            judged = _model_count(count, has_failed and not count.joint, comparison, base_ids)
             columns[label][count.says] = _merged(judged, columns[label].get(count.says))
+            if count.joint:  # its parts name the samples
+                joint = _model_count(count.joint, has_failed, comparison, base_ids)
+                columns[label][count.joint.says] = replace(joint, prompts=(), files=(), stands_out=False)
     return replace(unpaired, columns=columns)
+
+
+def _model_count(count: ArtefactCount, failed: bool, comparison: Comparison, base_ids: Mapping[str, str]) -> ModelCount:
+    return ModelCount(
+        name=count.name,
+        affected=count.student,
+        total=count.of,
+        prompts=[base_ids.get(key, key) for key in count.prompts],
+        files=_names(count.prompts, comparison),
+        in_base=count.base,
+        stands_out=count.stands_out,
+        failed=failed,
+    )
 
 
 def _names(prompts: Sequence[str], comparison: Comparison) -> list[str]:

@@ -13,6 +13,8 @@ from ..results.result import Metric, Result
 BINS = 24
 AXIS_STEPS = 4
 ROUND_STEPS = 1, 2, 2.5, 5, 10, 20
+#: The width of a character of a label, in percent of the narrowest plot.
+CHARACTER_WIDTH = 3.6
 TOLERANCE = 1e-9  # relative, for rounding errors
 
 
@@ -62,14 +64,28 @@ def axis(low: float, high: float) -> Axis:
     return Axis(ticks[0], ticks[-1], ticks)
 
 
+def without_overlap(ticks: Sequence[tuple[float, str]]) -> list[tuple[float, str]]:
+    """The ticks of a horizontal axis, each a position and a label, without those that would touch their left
+    neighbour."""
+    spaced = list(ticks[:1])
+    for position, label in ticks[1:]:
+        last_position, last_label = spaced[-1]
+        if position - last_position >= CHARACTER_WIDTH * ((len(label) + len(last_label)) / 2 + 1):
+            spaced.append((position, label))
+    return spaced
+
+
 def bars(results: Mapping[str, Result], names: Sequence[str]) -> list[Chart]:
-    """A chart for each metric, whose bars start at zero. `results` are by label."""
+    """A chart for each metric, whose bars start at zero, unless several models are all equal. `results` are by
+    label."""
     charts = []
     for name in names:
         rows = []
         for label, result in results.items():
             if metric := result.metric(name):
                 rows.append(ChartRow(label, metric))
+        if len(rows) > 1 and len({row.metric.value for row in rows}) == 1:
+            continue
         intervals = [row.metric.interval for row in rows if row.metric.interval]
         ends = [row.metric.value for row in rows] + [end for i in intervals for end in (i.low, i.high)]
         charts.append(Chart(name, axis(min(0, *ends), max(0, *ends)), rows))
@@ -79,14 +95,14 @@ def bars(results: Mapping[str, Result], names: Sequence[str]) -> list[Chart]:
 def histograms(
     results: Mapping[str, Result], values: Mapping[str, Mapping[str, Mapping[str, float]]], names: Sequence[str]
 ) -> list[Chart]:
-    """A chart of the distribution of each metric that has values by prompt. `values` are by label, metric and prompt
-    id."""
+    """A chart of the distribution of each metric that has values by prompt, unless several models have the same value
+    in all prompts. `values` are by label, metric and prompt id."""
     charts = []
     for name in names:
         by_label = {label: list(values[label][name].values()) for label in results if values[label].get(name)}
-        if not by_label:
-            continue
         all_values = [v for group in by_label.values() for v in group]
+        if not by_label or (len(by_label) > 1 and len(set(all_values)) == 1):
+            continue
         scale = axis(min(all_values), max(all_values))
         edges = np.linspace(scale.low, scale.high, BINS + 1)
         rows = []

@@ -6,13 +6,16 @@ from dataclasses import fields, is_dataclass, replace
 from pathlib import Path
 from typing import Any, ClassVar
 
+from ..judging.artefact_counts import ArtefactCount
 from ..judging.checks import FAILED, NOT_MEASURED, Check
 from ..judging.comparison import Change, Comparison, PromptChange
 from ..judging.gates import Outcome
 from ..metrics.table import title
+from ..samples.matching.file_names import listed
 from . import comparison_page, tables, words
-from .answer import gained_and_kept, lead
+from .answer import gained_and_kept
 from .findings import Findings, markdown_list, markdown_table
+from .headline import Headline, headline_of
 from .markdown import escape
 from .next_step import next_step
 from .reporter import Medium, Reporter
@@ -25,6 +28,8 @@ RECORDED = (
     *("notes", "summary", "first", "same_files", "faults", "people", "coverage", "speedup", "distance", "caveats"),
     *("background", "tone", "follows_its_base", "shares_first_frames"),
 )
+#: The attributes of its parts that only serve the wording.
+NOT_RECORDED = "wording", "joint"
 #: What the JSON calls these attributes. Up to version 0.2.0 they had these names in Python too, and still answer to
 #: them.
 JSON_KEYS = {"base": "old", "student": "new", "base_file": "old_file", "student_file": "new_file", "faults": "odd"}
@@ -55,7 +60,8 @@ class ComparisonReporter(Reporter[Comparison]):
         """A narrow terminal's table lacks the two means."""
         comparison = self.comparison
         is_brief = self.has_page and medium in (Medium.TERMINAL, Medium.NARROW_TERMINAL)
-        answers = _answers_beside_the_table(comparison, is_brief or medium == Medium.PAGE)
+        headline = headline_of(comparison)
+        answers = _answers_beside_the_table(comparison, headline, is_brief or medium == Medium.PAGE)
         table_rows: list[tables.CheckRow | tables.TableRow] = [
             *tables.check_rows(comparison),
             *tables.table_rows(comparison),
@@ -64,15 +70,14 @@ class ComparisonReporter(Reporter[Comparison]):
         head, *rows = [(row[0], *row[3:]) if medium == Medium.NARROW_TERMINAL else row for row in cells]
         background = [] if is_brief or medium == Medium.MARKDOWN else words.background(comparison)
         return Findings(
-            headline=words.headline(comparison),
-            lead=lead(comparison),
-            answers=[str(answer) for answer in answers],
-            failed_answers=[index for index, answer in enumerate(answers) if answer.status == FAILED],
+            headline=headline.in_full(comparison),
+            answers=list(answers),
+            failed_answers=[index for index, has_failed in enumerate(answers.values()) if has_failed],
             head=head,
             rows=rows,
             failed_rows=[index for index, row in enumerate(table_rows) if row.status == FAILED],
-            wrapping_columns=[0, len(head) - 3],  # the metric and its change
-            legend=tables.legend(comparison),
+            wrapping_columns=(),
+            legend=tables.legend(comparison, has_means=medium != Medium.NARROW_TERMINAL),
             notes=[*words.notes(comparison), *background],
             next_step=next_step(comparison),
             folded=_folded(comparison) if medium == Medium.MARKDOWN else (),
@@ -97,26 +102,37 @@ class ComparisonReporter(Reporter[Comparison]):
         }
 
     def exhibits(self) -> dict[str, Any]:
-        return comparison_page.exhibits(self.comparison, self.folder)
+        return comparison_page.exhibits(self.comparison, self.folder) | {"headline": headline_of(self.comparison)}
 
 
-def _answers_beside_the_table(comparison: Comparison, is_brief: bool) -> list[Check]:
-    """Each fact stands once, so the metrics of the table get no sentence, and neither does a repeated fault."""
+def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_brief: bool) -> dict[str, bool]:
+    """The lines below the headline, each with whether it is a failure. Each fact stands once, so what the headline or
+    the table has gets no line."""
+    lines = {remark.text: False for remark in headline.remarks if not remark.is_shown_below}
     in_table = {change.metric for change in comparison.changes if tables.has_row(change)}
-    answers = []
-    for answer in words.current_answers(comparison):
-        if answer.name not in in_table and not (is_brief and _is_left_to_the_headline(answer)):
-            answers.append(answer)
-    answers += words.answers_since_first(comparison)
-    return [answer for answer in answers if not answer.is_repeat]
+    for answer in words.each_count_once(a for a in words.current_answers(comparison) if not a.is_repeat):
+        if isinstance(answer.evidence, ArtefactCount):
+            line = _line_of_count(answer, answer.evidence, headline, is_brief)
+        else:
+            line = "" if answer.name in in_table else str(answer)
+        if line:
+            lines[line] = answer.status == FAILED
+    for answer in words.answers_since_first(comparison):
+        if not answer.is_repeat:
+            lines[answer.under(words.check_title(answer) if answer.fault else title(answer.name))] = (
+                answer.status == FAILED
+            )
+    return lines
 
 
-def _is_left_to_the_headline(answer: Check) -> bool:
-    """The headline has the artefacts that matter. Ruined samples are always named."""
-    fault = answer.fault
-    if fault is None:
-        return False
-    return not fault.detector.unambiguous if fault.detector else fault.is_suspicion
+def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_brief: bool) -> str:
+    """A count with its first prompts, or only the prompts if the count stands elsewhere. A brief answer leaves small
+    counts to the page, but always names the samples that show nothing."""
+    examples = listed(count.as_judged.prompts)
+    if count.brief in headline.reason or (check.holds_up and not count.joint):
+        return f"{count.title}: {examples}"
+    is_unambiguous = check.fault and check.fault.detector and check.fault.detector.unambiguous
+    return f"{count.brief}: {examples}" if count.notable or is_unambiguous or not is_brief else ""
 
 
 def _folded(comparison: Comparison) -> list[tuple[str, str]]:
@@ -169,4 +185,4 @@ def _plain(part: Any) -> Any:
     if not is_dataclass(part):
         return part
     names = RECORDED if isinstance(part, Comparison) else [field.name for field in fields(part)]
-    return {JSON_KEYS.get(name, name): _plain(getattr(part, name)) for name in names if name != "wording"}
+    return {JSON_KEYS.get(name, name): _plain(getattr(part, name)) for name in names if name not in NOT_RECORDED}

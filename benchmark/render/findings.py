@@ -2,28 +2,27 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from rich import box
+from rich.cells import cell_len
 from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
 from pdmd.errors import visible
 
-from .markdown import escape, folded, grid
+from .markdown import escape, folded, grid, with_code
+from .markup import COMMAND
 
-#: A suggested command: from a colon to the end of its clause.
-COMMAND = re.compile(r": ((?:pdmd|python -m pdmd|hf) [^;]+)(?:; )?")
+MIN_TITLE_WIDTH = 12  # characters; in a terminal with less room, a table wraps after all
 
 
 @dataclass(frozen=True)
 class Findings:
-    """What every format says, in this order. The `lead` is one sentence right below the headline. The table of metrics
-    has a `head` and `rows`; without a `legend`, there is no table. Markdown ends with the `folded` sections, each a
-    heading and its Markdown.
+    """What every format says, in this order. The table of metrics has a `head` and `rows`; without a `legend`, there
+    is no table. Markdown ends with the `folded` sections, each a heading and its Markdown.
 
     A terminal shows the answers and rows with the indices `failed_answers` and `failed_rows` in red. It may only wrap
     the `wrapping_columns`, unless the table is `stacked`, with each interval below its value.
@@ -35,7 +34,6 @@ class Findings:
     rows: Sequence[Sequence[str]]
     legend: str
     notes: Sequence[str]
-    lead: str = ""
     next_step: str = ""
     folded: Sequence[tuple[str, str]] = ()
     failed_answers: Collection[int] = ()
@@ -44,28 +42,38 @@ class Findings:
     stacked: bool = False
 
 
-def terminal(findings: Findings) -> Group:
-    """For rich: the answers in words, the table, the notes, the next step."""
+def terminal(findings: Findings, width: int) -> Group:
+    """For a terminal of this `width`: the answers in words, the table, the notes, the next step."""
     answers = []
     for index, answer in enumerate(findings.answers):
         answers.append(_plain(answer, "red" if index in findings.failed_answers else ""))
-    lead = [_plain(findings.lead)] if findings.lead else []
-    parts: list[RenderableType] = [_plain(findings.headline, "bold"), *lead]
+    parts: list[RenderableType] = [_plain(findings.headline, "bold")]
     if answers:
-        parts += [Text(), _bullets(answers)]
+        parts += [Text(), bullets(answers)]
     if findings.legend:
-        parts += [Text(), _terminal_table(findings), Text(), _plain(findings.legend, "dim")]
+        parts += [Text(), _terminal_table(findings, width), Text(), _plain(findings.legend, "dim")]
     if findings.notes:
-        parts.append(_bullets([with_commands(note, wrap=True) for note in findings.notes]))
+        parts.append(bullets([with_commands(note, wrap=True) for note in findings.notes]))
     if findings.next_step:
         parts += [Text(), with_commands(f"What to do: {findings.next_step}")]
     return Group(*parts)
 
 
-def _terminal_table(findings: Findings) -> Table:
-    table = Table(box=box.SIMPLE, padding=(0, 1, 0, 0), show_edge=False, pad_edge=False)
+def _terminal_table(findings: Findings, width: int) -> Table:
+    """A table that may not wrap gets narrower gaps if it is too wide, and then shorter titles."""
+    widths = [
+        max(cell_len(visible(cell)) for cell in column) for column in zip(findings.head, *findings.rows, strict=True)
+    ]
+    may_wrap = findings.stacked or bool(findings.wrapping_columns)
+    gap = 2 if may_wrap or sum(widths) + 2 * (len(widths) - 1) <= width else 1
+    room_for_titles = max(MIN_TITLE_WIDTH, width - sum(widths[1:]) - gap * (len(widths) - 1))
+    table = Table(box=box.SIMPLE, padding=(0, gap - 1, 0, 0), show_edge=False, pad_edge=False)
     for index, name in enumerate(findings.head):
-        table.add_column(name, overflow="fold", no_wrap=not (findings.stacked or index in findings.wrapping_columns))
+        if index == 0 and not may_wrap:
+            table.add_column(name, overflow="ellipsis", no_wrap=True, max_width=room_for_titles)
+        else:
+            wraps = findings.stacked or index in findings.wrapping_columns or room_for_titles == MIN_TITLE_WIDTH
+            table.add_column(name, overflow="fold", no_wrap=not wraps)
     for index, (name, *cells) in enumerate(findings.rows):
         before_interval = "\n(" if findings.stacked else " ("
         texts = [Text(visible(cell).replace(" (", before_interval)) for cell in cells]
@@ -88,7 +96,7 @@ def with_commands(text: str, wrap: bool = False) -> Group:
     return Group(*lines, *([Text(rest)] if rest else []))
 
 
-def _bullets(lines: Sequence[RenderableType]) -> Table:
+def bullets(lines: Sequence[RenderableType]) -> Table:
     """A list whose long lines are indented."""
     table = Table.grid(padding=(0, 1, 0, 0))
     for line in lines:
@@ -99,9 +107,9 @@ def _bullets(lines: Sequence[RenderableType]) -> Table:
 def markdown(findings: Findings, alert: str = "") -> str:
     """An `alert` stands in bold below the headline."""
     paragraphs = [f"## {escape(findings.headline)}", alert and f"**{alert}**"]
-    paragraphs += [escape(findings.lead), markdown_list(findings.answers)]
+    paragraphs.append(markdown_list(findings.answers))
     if findings.next_step:
-        paragraphs.append(f"**What to do:** {escape(findings.next_step)}")
+        paragraphs.append(f"**What to do:** {with_code(findings.next_step)}")
     if findings.legend:
         paragraphs += [markdown_table(findings.head, findings.rows), escape(findings.legend)]
     paragraphs.append(markdown_list(findings.notes))
@@ -111,7 +119,7 @@ def markdown(findings: Findings, alert: str = "") -> str:
 
 
 def markdown_list(lines: Sequence[str]) -> str:
-    return "\n".join(f"- {escape(line)}" for line in lines)
+    return "\n".join(f"- {with_code(line)}" for line in lines)
 
 
 def markdown_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

@@ -17,6 +17,7 @@ from ..metrics.table import TOPICS
 from ..results.result import is_undistilled
 from ..results.saved import SavedResult
 from ..results.values import without_blank
+from .charts import without_overlap
 
 MAX_POINTS = 50  # of a curve
 TICK_SHARES = 0, 0.04, 0.15, 0.35, 0.65  # of the highest flow; about evenly spaced on the axes
@@ -41,7 +42,7 @@ class FlowPlot:
 
 
 def flow_plot(by_label: Mapping[str, SavedResult]) -> FlowPlot | None:
-    """The plot of these results against the first. None unless they share enough prompts with optical flow."""
+    """The plot of these results against the first. None unless they share enough prompts, and differ in flow."""
     (_, base), *others = by_label.items()
     metric = next(filter(base.result.metric, TOPICS["motion"]), None)
     if metric is None:
@@ -53,7 +54,7 @@ def flow_plot(by_label: Mapping[str, SavedResult]) -> FlowPlot | None:
         if len(shared) >= MIN_PROMPTS:
             quantiles[number, label] = np.stack([_quantiles(base_flows, shared), _quantiles(flows, shared)], axis=1)
     highest = max((float(pairs.max()) for pairs in quantiles.values()), default=0.0)
-    if highest <= 0:
+    if highest <= 0 or all(np.array_equal(*pairs.T) for pairs in quantiles.values()):
         return None
 
     def position(flow: float) -> float:
@@ -64,7 +65,7 @@ def flow_plot(by_label: Mapping[str, SavedResult]) -> FlowPlot | None:
         points = " ".join(f"{position(x)},{100 - position(y):.2f}" for x, y in pairs)
         curves.append(FlowCurve(number, label, points, is_undistilled(by_label[label].result)))
     ticks = [float(f"{share * highest:.1g}") for share in TICK_SHARES]
-    return FlowPlot([(position(tick), f"{tick:g}") for tick in ticks], curves)
+    return FlowPlot(without_overlap([(position(tick), f"{tick:g}") for tick in ticks]), curves)
 
 
 def _quantiles(flows: Mapping[tuple[str, str], float], prompts: set[str]) -> np.ndarray:

@@ -11,10 +11,11 @@ from pathlib import Path
 from pdmd.errors import visible
 from pdmd.io.files import relative_path, without_path
 
+from ..metrics.table import title
 from ..results.result import Metric, Result
 from ..results.saved import SavedResult
 from ..results.user_metrics import spec_in
-from .markup import relative_url
+from .markup import COMMAND, relative_url
 from .overview import Overview
 from .paper import not_run
 from .summary import blank_note, summary
@@ -22,13 +23,13 @@ from .visible_artefacts import ArtefactTable, unpaired_table
 
 #: What a reader has to know about a suite's numbers.
 NOTES = {
-    "diversity": "Noise and artefacts also raise diversity, so always read it together with prompt accuracy "
-    "(fidelity or prompt_match). Each prompt counts once, with all its seeds.",
+    "diversity": "Noise and artefacts also raise diversity, so always read it together with prompt accuracy. "
+    "Each prompt counts once, with all its seeds.",
     "camera": "An object that fills much of the frame can be taken for a move of the camera, so look at the clips too.",
     "unconditional": "The values depend on the number of images, and cannot be compared with published FIDs.",
     "text": "Each prompt counts once, with all its seeds. The network that reads the images errs in a few words.",
-    "motion": "Noise and artefacts also count as motion, so always read it together with steadiness, and with prompt "
-    "accuracy (fidelity or prompt_match).",
+    "motion": "Noise and artefacts also count as motion, so always read it together with steadiness and prompt "
+    "accuracy.",
 }
 
 #: The start of anything that GitHub turns into a link or a notification: @name, mail and web addresses, issues.
@@ -49,6 +50,13 @@ def code(text: str) -> str:
     return f"{fence}{space}{visible(text)}{space}{fence}"
 
 
+def with_code(text: str) -> str:
+    """Any text for one line of Markdown, with each command that it suggests as code."""
+    *parts, rest = COMMAND.split(text)
+    clauses = [f"{escape(words)}: {code(command)}" for words, command in zip(parts[::2], parts[1::2], strict=True)]
+    return "; ".join(filter(None, [*clauses, escape(rest)]))
+
+
 def number(metric: Metric | None) -> str:
     """A value with its interval, such as "0.163 (0.151 to 0.176)"; a dash for None."""
     if metric is None:
@@ -59,11 +67,11 @@ def number(metric: Metric | None) -> str:
 
 
 def table(results: Sequence[Result], labels: Sequence[str] = ()) -> str:
-    """A row for each result and a column for each metric, fidelity first, with 95 % intervals. `labels` replace the
-    names of the models."""
+    """A row for each result and a column for each metric, prompt accuracy first, with 95 % intervals. `labels` replace
+    the names of the models."""
     units = {m.name: m.unit for result in results for m in result.metrics}
     names = sorted(units, key=lambda name: name != "fidelity")
-    head = ["model", "n", *(escape(f"{name} ({units[name]})") for name in names)]
+    head = ["model", "n", *(escape(f"{title(name)} ({units[name]})") for name in names)]
     rows = []
     for label, result in zip(labels or [result.model for result in results], results, strict=True):
         measured = min((metric.n for metric in result.metrics), default=0)
@@ -103,7 +111,9 @@ def markdown(saved: SavedResult, picture: Sequence[str]) -> str:
     lines += [f"> {flag}" for flag in flags] + [""] * bool(flags)
     lines += [*picture, "## The metrics", "", *(metric_details(metric, result) for metric in result.metrics)]
     if result.missing:
-        rows = [(escape(m.metric), escape(m.reason), code(m.command).replace("|", "\\|")) for m in result.missing]
+        rows = [
+            (escape(title(m.metric)), escape(m.reason), code(m.command).replace("|", "\\|")) for m in result.missing
+        ]
         lines += ["", "## Not measured", "", grid(("metric", "reason", "command that measures it"), rows)]
     if result.problems:
         lines += ["", "## Problems", ""]
@@ -126,7 +136,7 @@ def _paragraphs(texts: Iterable[str]) -> list[str]:
     """The lines of a paragraph for each text that is not empty."""
     lines = []
     for text in filter(None, texts):
-        lines += [escape(text), ""]
+        lines += [with_code(text), ""]
     return lines
 
 
@@ -146,7 +156,8 @@ def metric_details(metric: Metric, result: Result) -> str:
         f"Interval: {interval}",
         *([f"Details: {'; '.join(details)}"] if details else []),
     ]
-    return f"- **{escape(metric.name)}**: {escape('. '.join(sentences))}."
+    key = "" if title(metric.name) == metric.name else f" ({code(metric.name)} in result.json and in gates)"
+    return f"- **{escape(title(metric.name))}**{key}: {escape('. '.join(sentences))}."
 
 
 def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | None) -> str:
@@ -161,7 +172,7 @@ def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | N
             all_metrics.append(escape(f"{label}: {timing}"))
     body = "\n\n".join(all_metrics)
     if overview:
-        lines += [*_overview(overview), folded("All metrics, by their names in result.json", body), ""]
+        lines += [*_overview(overview), folded("All metrics", body), ""]
     else:
         artefacts = unpaired_table(saved)
         lines += [body, "", *_paragraphs(artefacts.ruined_lines()), *_folded_artefacts(artefacts)]
@@ -177,10 +188,13 @@ def _overview(overview: Overview) -> list[str]:
     """The answers, the table of all models with its notes, its artefacts, and how the further metrics changed."""
     lines = []
     for answer in overview.answers:
-        lines += [f"**{escape(answer)}**", ""]
+        lines += [f"**{escape(answer.headline)}**", ""]
+        if answer.remarks:
+            lines += [*(f"- {escape(remark)}" for remark in answer.remarks), ""]
     rows = [list(map(escape, overview.cells(row))) for row in overview.rows]
     lines += [grid(overview.head, rows), ""]
-    lines += _paragraphs([*overview.legend, *overview.remarks, *overview.caveats, *overview.notes, *overview.advice])
+    lines += _paragraphs([*overview.remarks, *overview.caveats, *overview.notes, *overview.advice])
+    lines += [folded("How to read the table", "\n\n".join(map(escape, overview.legend))), ""]
     lines += _folded_artefacts(overview.artefacts)
     for row in overview.rows:
         if row.changes:

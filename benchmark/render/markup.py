@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import os
+import re
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -21,11 +22,23 @@ from . import charts
 if TYPE_CHECKING:
     from jinja2 import Environment
 
+#: A suggested command: from a colon to the end of its clause.
+COMMAND = re.compile(r": ((?:pdmd|python -m pdmd|hf) [^;]+)(?:; )?")
+
 
 def isolated(value: object) -> Markup:
     """Untrusted text for a page: escaped, with control characters shown, and without effect on the direction of
     the text around it."""
     return Markup("<bdi>{}</bdi>").format(escape(visible(value)))
+
+
+def with_code_blocks(text: str) -> Markup:
+    """Untrusted text for a page, with each command that it suggests in a block of code."""
+    *parts, rest = COMMAND.split(text)
+    html = Markup("")
+    for words, command in zip(parts[::2], parts[1::2], strict=True):
+        html += Markup('{}: <code class="command">{}</code>').format(isolated(words), visible(command))
+    return html + isolated(rest) if rest else html
 
 
 def data_uri(content: bytes, mime: str) -> str:
@@ -49,7 +62,12 @@ def _environment() -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    env.filters |= {"visible": visible, "isolated": isolated, "metric_title": title}
+    env.filters |= {
+        "visible": visible,
+        "isolated": isolated,
+        "with_code_blocks": with_code_blocks,
+        "metric_title": title,
+    }
     env.globals |= {"spec": spec, "figure": charts.figure, "answer": charts.answer, "tick_text": charts.tick}
     return env
 

@@ -99,7 +99,7 @@ def _ways_to_decide(comparison: Comparison, command: str, seeds_as_for: str) -> 
         yield "widen the margins with --gates FILE"
         return
     if _is_accelerated_base(comparison):
-        yield "it draws its base's scenes, so add --same-seed, which judges each pair by itself"
+        yield "its samples nearly match the base's, so add --same-seed, which judges each pair by itself"
     seeds = next_seeds(comparison)
     if comparison.results.has_other_seed_count:
         yield f"give both models the same --seeds{_then_accept(comparison)}"

@@ -41,18 +41,25 @@ def distance_text(distance: Estimate, interval: str = " ({})") -> str:
 
 
 @dataclass(frozen=True)
+class Answer:
+    """What a report says first about a student: one sentence, and a short list of further causes and caveats."""
+
+    headline: str
+    remarks: Sequence[str] = ()
+
+
+@dataclass(frozen=True)
 class ModelRow:
-    """One model against the base. `kept` is by topic, such as "motion". `explained_verdict` is the verdict with its
-    reason, if it has a reason; a row that `has_answer` states both above the table. `details` say what else the cells
-    cannot. `changes` has a line for each metric without a share. `to_base` has the value and the interval in each
-    column of --same-seed, by its head. `evidence` has the prompt that shows a failure best, with the reason."""
+    """One model against the base. `kept` is by topic, such as "motion". A row that `has_answer` has the reason for its
+    verdict above the table. `details` say what else the cells cannot. `changes` has a line for each metric without a
+    share. `to_base` has the value and the interval in each column of --same-seed, by its head. `evidence` has the
+    prompt that shows a failure best, with the reason."""
 
     label: str
     saved: SavedResult
     verdict: str
     speedup: Speedup | None = None
     kept: Mapping[str, ShareOfBase] = field(default_factory=dict)
-    explained_verdict: str = ""
     details: Sequence[str] = ()
     changes: Sequence[str] = ()
     distance: Estimate | None = None
@@ -61,12 +68,6 @@ class ModelRow:
     to_base: Mapping[str, tuple[str, str]] = field(default_factory=dict)
     has_answer: bool = False
     evidence: Mapping[str, str] = field(default_factory=dict)
-
-    def remarks(self, repeat_answer: bool = False) -> list[str]:
-        """The model's line below the table, if it needs a line."""
-        verdict = self.explained_verdict if repeat_answer or not self.has_answer else ""
-        text = "; ".join(filter(None, [verdict, *self.details]))
-        return [f"{self.label}: {text}"] if text else []
 
     @property
     def caveats(self) -> list[str]:
@@ -111,12 +112,12 @@ class ModelRow:
 
 @dataclass(frozen=True)
 class Overview:
-    """A row for each model, the base first. Reports begin with the `answers`, a sentence for each student. The
+    """A row for each model, the base first. Reports begin with the `answers`, one for each student. The
     `notes` on undistilled baselines follow the table, and so does the `advice`. The `script_lines` repeat an answer in
     the words that scripts look for, so only a pipe gets them."""
 
     rows: Sequence[ModelRow]
-    answers: Sequence[str]
+    answers: Sequence[Answer]
     artefacts: ArtefactTable
     side_by_side: Mapping[str, SavedResult]  # the results by label, with the base's ids for their samples
     notes: Sequence[str] = ()
@@ -160,7 +161,8 @@ class Overview:
 
     @property
     def shares_head(self) -> list[str]:
-        return [f"{topic} kept" for topic in self.topics]
+        """A headline may be about the typical prompt's motion, so the column says that it has the mean."""
+        return [f"{'mean ' * (topic == 'motion')}{topic} kept" for topic in self.topics]
 
     @property
     def distance_head(self) -> list[str]:
@@ -202,11 +204,12 @@ class Overview:
 
     @property
     def remarks(self) -> list[str]:
-        return [remark for row in self.rows for remark in row.remarks()]
+        """A line below the table for each model that needs one."""
+        return [f"{row.label}: {'; '.join(row.details)}" for row in self.rows if row.details]
 
     @property
     def caveats(self) -> list[str]:
-        """The ruined samples, and what else makes a model's means doubtful."""
+        """The blank, noisy and frozen samples, and what else makes a model's means doubtful."""
         lines = self.artefacts.ruined_lines()
         for row in self.rows:
             lines += row.caveats
@@ -254,12 +257,10 @@ class Overview:
             spec = spec_in(self.rows[-1].saved.result, name)
             if spec.direction == "lower":
                 sentences.append(f"Lower {title(name)} is {spec.better}.")
-        if "fidelity" in self.metrics:
-            sentences.append("Prompt accuracy is called fidelity in result.json and in gates.")
         if self.topics:
             sentences.append("What a model keeps is a share of the base, with the interval that its gate judges.")
         if "sharpness" in self.topics:
-            sentences.append("Sharpness is compared by geometric means, and more than 100 % is no merit.")
+            sentences.append("The sharpness kept is a ratio of geometric means; over 100 % is not better.")
         if self.distance_head:
             sentences.append(f"In the {DISTANCE}, {DISTANCE_LEGEND}.")
         if self.to_base_head:

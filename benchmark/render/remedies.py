@@ -57,6 +57,7 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
     was_guided = has_prompts and (training.guidance is None or training.guidance > 1)
     may_have_earlier = training.checkpoints is None or training.checkpoints > 1
     than_now = "" if training.guidance is None else f" than {training.guidance:g}"
+    more_fits = " (--set fits=N)" if method else ", if it has a critic"
     keeps_motion = method in ("phased", "trajectory")
     lower_guidance = {f"train with a lower guidance{than_now}": was_guided}
     more_steps = {"give it several steps, with --method phased": student.sampling.steps == 1}
@@ -85,7 +86,7 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
         UNSTABLE: {
             "take an earlier checkpoint": may_have_earlier,
             "train with half the lr": True,
-            f"with more fits{'' if method else ', if it has a critic'}": method not in get_args(Regression),
+            f"with more critic updates{more_fits}": method not in get_args(Regression),
         },
         DECAYS: {
             "if it generates chunk by chunk, train on its own rollouts of this length": not is_by_pdmd,

@@ -11,7 +11,7 @@ from typing import Any, ClassVar, Generic, TypeVar
 
 from rich.console import Console
 
-from pdmd.io.terminal import print_for_people
+from pdmd.io.terminal import UNWRAPPED_WIDTH, print_for_people
 
 from ..judging.checks import FAILED, NOT_MEASURED, UNDECIDED, Check, CheckedResult
 from . import findings, junit, markup
@@ -68,7 +68,8 @@ class Reporter(ABC, Generic[Result]):
         console = console or Console()
         is_narrow = console.is_terminal and console.width < FULL_WIDTH
         medium = Medium.NARROW_TERMINAL if is_narrow else Medium.TERMINAL
-        print_for_people(findings.terminal(self.findings(medium)), console)
+        width = console.width if console.is_terminal else UNWRAPPED_WIDTH
+        print_for_people(findings.terminal(self.findings(medium), width), console)
 
     def markdown(self) -> str:
         """A pull-request comment or a job summary."""

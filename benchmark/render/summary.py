@@ -1,4 +1,4 @@
-"""The sentence that the report of a single result begins with. For two results, see render/answer.py."""
+"""The sentence that the report of a single result begins with. For two results, see render/headline.py."""
 
 from __future__ import annotations
 

@@ -2,22 +2,33 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from ..judging.artefact_counts import ArtefactCount
 from ..judging.checks import NOT_MEASURED, UNDECIDED, word
 from ..judging.comparison import Change, Comparison, Judged, as_change
 from ..judging.gate_files import NON_INFERIOR
-from ..judging.gates import TYPICAL, Outcome
+from ..judging.gates import MEAN, TYPICAL, Outcome
 from ..judging.paired_tests import MIN_PROMPTS, Ratio
 from ..metrics.table import title
 from ..samples.speed import SPEED
 from ..stats import Interval
-from .words import DIGITS, amount, digits_beside, leading, number, unchanged_words, with_gate
+from .words import (
+    DIGITS,
+    amount,
+    check_title,
+    digits_beside,
+    each_count_once,
+    is_open_ended,
+    leading,
+    number,
+    unchanged_words,
+    with_gate,
+)
 
 HEAD = "metric", "base", "student", "change", "allowed", "verdict"
 GATE_HEAD = "gate", "allowed loss", "loss", "catches"
-NOT_COUNTED = "*"
+NOT_COUNTED, GEOMETRIC = "*", "†"
 
 
 @dataclass(frozen=True)
@@ -33,16 +44,18 @@ class TableRow:
     allowed: float | None = None
     status: str = ""
     counts: bool = True
+    is_geometric: bool = False  # whether the means are geometric
 
     @property
     def cells(self) -> list[str]:
         """The text under HEAD."""
-        means = [f"{mean:.4g}" for mean in self.means]
+        means = [f"{mean:.4g}" + GEOMETRIC * self.is_geometric for mean in self.means]
         change = amount(self.change, self.scale, DIGITS, sign="+")
         if self.interval:
             ends = self.interval.low, self.interval.high
             low, high = (number(end, self.scale, digits_beside(end, self.allowed), sign="+") for end in ends)
-            change += f" ({low} to {high})"
+            is_open = self.scale == Ratio.name and (self.allowed or 0) <= 0 and is_open_ended(self.change, *ends)
+            change += f" (at least {low})" if is_open else f" ({low} to {high})"
         allowed = "" if self.allowed is None else amount(self.allowed, self.scale, sign="+")
         return [self.title, *means, change, allowed, word(self.status) + NOT_COUNTED * (not self.counts)]
 
@@ -58,7 +71,8 @@ def table_rows(comparison: Comparison) -> list[TableRow]:
             shown = [leading(change).judged]
         rows += [_table_row(change, row, outcomes.get(change.metric)) for row in shown]
     for tone in comparison.tone:
-        rows.append(TableRow(tone.name, (tone.base, tone.student), Ratio.name, tone.change, tone.interval))
+        means = tone.base, tone.student
+        rows.append(TableRow(tone.name, means, Ratio.name, tone.change, tone.interval, is_geometric=True))
     return rows
 
 
@@ -75,12 +89,12 @@ def check_rows(comparison: Comparison) -> list[CheckRow]:
     gate that cannot be judged, or a loss since the first baseline. The last three have a sentence above the table."""
     in_table = {change.metric for change in comparison.changes if has_row(change)}
     rows = []
-    for check in comparison.checks:
-        count = check.evidence if isinstance(check.evidence, ArtefactCount) else None
+    for check in each_count_once(check for check in comparison.checks if check.holds_up and not check.is_repeat):
+        count = check.evidence.as_judged if isinstance(check.evidence, ArtefactCount) else None
         has_table_row = check.name in in_table and not (count or check.since_first)
-        if not check.holds_up or check.is_repeat or has_table_row:
+        if has_table_row:
             continue
-        name = title(check.name) + ", since the first baseline" * check.since_first
+        name = (check_title(check) if count else title(check.name)) + ", since the first baseline" * check.since_first
         if count:
             values = [str(count.base), str(count.student), f"{count.student - count.base:+} of {count.of} {count.what}"]
         else:
@@ -97,21 +111,25 @@ def _table_row(change: Change, row: Judged, outcome: Outcome | None) -> TableRow
     name, means = title(change.metric), (row.base, row.student)
     if row.name:
         name += f", {row.name.removesuffix(' prompt')}"
+    is_geometric = change.scale == Ratio.name and row.name != MEAN
+    ungated = TableRow(name, means, change.scale, row.change, row.interval, is_geometric=is_geometric)
     if outcome is None:
-        return TableRow(name, means, change.scale, row.change, row.interval)
+        return ungated
     allowed = as_change(outcome.margin, change.direction, change.scale)
     status = outcome.status if row.status == UNDECIDED and outcome.require == NON_INFERIOR else row.status
-    return TableRow(name, means, change.scale, row.change, row.interval, allowed, status, outcome.counts)
+    return replace(ungated, allowed=allowed, status=status, counts=outcome.counts)
 
 
-def legend(comparison: Comparison) -> str:
-    """How to read the main table."""
+def legend(comparison: Comparison, has_means: bool = True) -> str:
+    """How to read the main table, with or without its columns of means."""
     prompts = max((change.n for change in comparison.changes), default=0)
     sentences = [f"Intervals over {prompts} {comparison.units}."]
     if prompts < MIN_PROMPTS:
         sentences = [f"An interval needs {MIN_PROMPTS} {comparison.units} or more."]
     if not all(outcome.counts for outcome in comparison.outcomes):
         sentences.append(f"{NOT_COUNTED} Secondary, and no loss is shown: it does not hold up the verdict.")
+    if has_means and any(row.is_geometric for row in table_rows(comparison)):
+        sentences.append(f"{GEOMETRIC} Geometric mean; the report of one model has the arithmetic mean.")
     return " ".join(sentences)
 
 

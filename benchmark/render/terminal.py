@@ -14,12 +14,13 @@ from rich.table import Table
 from rich.text import Text
 
 from pdmd.errors import visible
-from pdmd.io.terminal import print_for_people
+from pdmd.io.terminal import print_for_people, show
 
+from ..metrics.table import title
 from ..results.result import NOT_AVERAGED, Result, load
 from ..results.saved import with_rows
 from .charts import figure
-from .findings import with_commands
+from .findings import bullets, with_commands
 from .overview import SECONDS, SPEEDUP, Overview
 from .paper import how_to_run, not_run
 from .summary import blank_note, summary
@@ -36,11 +37,7 @@ def show_answers(answers: Sequence[str]) -> None:
     print_for_people(Group(*(Text(visible(answer), "bold") for answer in answers), Text()))
 
 
-def show_note(note: str) -> None:
-    print_for_people(Text(visible(note)))
-
-
-def show(result: Result, path: Path) -> None:
+def show_result(result: Result, path: Path) -> None:
     """Print a result; `path` is its result.json."""
     table = Table(box=box.SIMPLE, padding=(0, 1, 0, 0), title_justify="left")
     for name in ("metric", "mean", "95 % interval", f"n of {result.planned}"):
@@ -50,7 +47,7 @@ def show(result: Result, path: Path) -> None:
         if metric.interval:
             low, high = (figure(end, metric.unit) for end in (metric.interval.low, metric.interval.high))
             interval = f"{low} to {high}"
-        table.add_row(metric.name, figure(metric.value, metric.unit), interval, str(metric.n))
+        table.add_row(Text(visible(title(metric.name))), figure(metric.value, metric.unit), interval, str(metric.n))
         if note := blank_note(metric):
             table.add_row(Text(f"  {visible(note)}", "yellow"))
     artefacts = unpaired_table({result.model: with_rows(path, result)})
@@ -69,16 +66,16 @@ def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, ad
     if overview:
         show_overview(overview)
         if remedy := how_to_run(results[0]):  # the table's head says what stands in
-            show_note(f"The paper's metrics did not all run. {remedy}")
+            show(f"The paper's metrics did not all run. {remedy}")
     else:
         show_answers([f"{result.model}: {summary(result)}" for result in results])
         for result, path in zip(results, paths, strict=True):
-            show(result, path)
+            show_result(result, path)
             print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n\n")
         if lacking := not_run(results[0]):
-            show_note(lacking)
+            show(lacking)
     if advice:
-        show_note(advice)
+        show(advice)
     if overview:
         print(f"report: {visible(out / 'report.html')} and report.md")
 
@@ -87,7 +84,11 @@ def show_overview(overview: Overview, console: Console | None = None) -> None:
     """Print the answers, the table of several models, the reasons for its verdicts, and which samples it lacks. The
     legend and the table of artefacts are left to the page."""
     console = console or Console()
-    parts: list[RenderableType] = [Text(visible(answer), "bold") for answer in overview.answers]
+    parts: list[RenderableType] = []
+    for answer in overview.answers:
+        parts.append(Text(visible(answer.headline), "bold"))
+        if answer.remarks:
+            parts.append(bullets([Text(visible(remark)) for remark in answer.remarks]))
     parts += [Text()] * bool(parts)
     base = overview.base.saved.result
     caption = f"{base.suite}: {base.planned} {base.units}"
@@ -95,9 +96,7 @@ def show_overview(overview: Overview, console: Console | None = None) -> None:
     columns = _columns_for(console, overview)
     has_asterisk = any("%*" in cell for cell in chain.from_iterable(columns.values()))
     parts += [_overview_table(columns), *map(Text, overview.footnotes if has_asterisk else ()), Text()]
-    remarks: list[str] = []
-    for row in overview.rows:
-        remarks += row.remarks(repeat_answer=not console.is_terminal)  # scripts read the gates' names there
+    remarks = overview.remarks
     one_line_each = len(remarks) > MAX_WRAPPED_REMARKS
     for remark in remarks:
         parts.append(Text(visible(remark), no_wrap=one_line_each, overflow="ellipsis" if one_line_each else None))

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from ..judging.comparison import ShareOfBase
-from .charts import axis
+from .charts import axis, without_overlap
 from .overview import NFE, Overview
 
 WHOLE_SHARE = ShareOfBase(1.0, 1.0, 1.0)  # what the base keeps
@@ -32,7 +32,7 @@ class Plot:
     """One topic against `cost`, on a logarithmic axis. Ticks are a position and its text; `points` run from left to
     right, and the base keeps everything at `base_y`."""
 
-    topic: str
+    title: str
     cost: str
     x_ticks: Sequence[tuple[float, str]]
     y_ticks: Sequence[tuple[float, str]]
@@ -41,8 +41,8 @@ class Plot:
 
 
 def plots(overview: Overview) -> list[Plot]:
-    """A plot for each topic, of the models that were timed; none if there are fewer than two. The cost is seconds, or
-    NFE if the times cannot be compared."""
+    """A plot for each topic in which the models differ, of the models that were timed; none if there are fewer than
+    two. The cost is seconds, or NFE if the times cannot be compared."""
     speeds = {number: row.speed for number, row in enumerate(overview.rows, 1) if row.speed}
     if len(speeds) < 2:
         return []
@@ -54,10 +54,15 @@ def plots(overview: Overview) -> list[Plot]:
         costs = {number: speed.network_calls for number, speed in speeds.items() if speed.network_calls}
         if len(costs) < 2:
             return []
-    return [_plot(overview, topic, cost, costs) for topic in overview.topics]
+    titles = dict(zip(overview.topics, overview.shares_head, strict=True))
+    return [_plot(overview, topic, titles[topic], cost, costs) for topic in titles if _models_differ(overview, topic)]
 
 
-def _plot(overview: Overview, topic: str, cost: str, costs: dict[int, float]) -> Plot:
+def _models_differ(overview: Overview, topic: str) -> bool:
+    return any(row.kept[topic].percent != WHOLE_SHARE.percent for row in overview.rows if topic in row.kept)
+
+
+def _plot(overview: Overview, topic: str, title: str, cost: str, costs: dict[int, float]) -> Plot:
     shares = {}
     for number, row in enumerate(overview.rows, 1):
         kept = WHOLE_SHARE if row is overview.base else row.kept.get(topic)
@@ -78,9 +83,9 @@ def _plot(overview: Overview, topic: str, cost: str, costs: dict[int, float]) ->
         kept = shares[number]
         description = f"{overview.rows[number - 1].label}: {kept.percent}"
         points.append(Point(number, description, x(costs[number]), y(kept.share), y(kept.high), y(kept.low)))
-    x_ticks = [(x(tick), f"{tick:g}") for tick in log_ticks(left, right)]
+    x_ticks = without_overlap([(x(tick), f"{tick:g}") for tick in log_ticks(left, right)])
     y_ticks = [(y(tick), f"{100 * tick:g} %") for tick in vertical.ticks]
-    return Plot(topic, cost, x_ticks, y_ticks, y(1.0), points)
+    return Plot(title, cost, x_ticks, y_ticks, y(1.0), points)
 
 
 def log_ticks(low: float, high: float) -> list[float]:

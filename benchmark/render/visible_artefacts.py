@@ -59,9 +59,9 @@ class ArtefactTable:
     @property
     def legend(self) -> str:
         if len(self.columns) == 1:
-            return "Sound models have some artefacts too. Only a comparison with a base judges these counts."
+            return "Good models have some artefacts too. Only a comparison with a base judges these counts."
         return (
-            "Sound models have some artefacts too, so only a clear rise over the base fails. "
+            "Good models have some artefacts too, so only a clear rise over the base fails. "
             "A comparison only counts the samples that have a partner. "
             f"{NOT_COUNTED} means not counted: artefacts such as blur are only counted if they rise over the base."
         )
@@ -82,7 +82,7 @@ class ArtefactTable:
 
     def is_ruin(self, count: ModelCount) -> bool:
         """Whether these samples are ruined. Clips that stand still are not, if the base has about as many."""
-        if not count.affected or count.name not in TOTAL_FAILURES:
+        if not count.prompts or count.name not in TOTAL_FAILURES:
             return False
         return detectors()[count.name].unambiguous or count.stands_out or len(self.columns) == 1
 

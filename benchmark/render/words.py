@@ -1,12 +1,11 @@
-"""A comparison in plain words, which the terminal, Markdown, the page and JUnit XML share. tables.py has the cells."""
+"""A comparison in plain words, which all formats share. headline.py has its first line, and tables.py the cells."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import replace
 
-from ..artefacts.faults import FAULTS
 from ..features.weights import SOURCES, can_run, fetch_command
 from ..judging.artefact_counts import ArtefactCount
 from ..judging.caveats import why_one_sided
@@ -23,59 +22,13 @@ from .summary import EARLY_STOP
 UNGUARDED = "nothing here checks that the samples show their prompts: look at them before you trust a gain"
 ARTEFACT_CAVEAT = "artefacts also raise motion and diversity"
 SAME_FILES = "both folders hold the same files: was the student's LoRA applied?"
-UNCHANGED = "it is unchanged: its baseline has the same files"
-HEADLINE_COUNTS = 3  # further artefacts stand in a headline by their names alone
+UNCHANGED = "it is unchanged, with the same files as its baseline"
 DIGITS = 2  # significant digits of a change
 LARGE_CHANGE = 1.2  # the factor from which the headline names a clear change of tone
-MAX_KNOWN_FACTOR = 10  # a change is "unknown" if its interval includes both 0 and this factor
+#: An interval is open-ended if it reaches beyond this gain, and this many times as far up as down.
+LARGE_GAIN, LOPSIDED = 0.5, 2
 #: How a sentence says which of a metric's two rows it is about.
 ROW_WORDS = {TYPICAL: "in the typical prompt ", AT_EQUAL_CONTRAST: "at equal contrast "}
-
-
-def with_summary(comparison: Comparison) -> Comparison:
-    """The comparison with its `summary`: the headline, then one answer for each metric."""
-    first = None if comparison.first is None else with_summary(comparison.first)
-    lines = [str(answer) for answer in answers(comparison) if not answer.is_repeat]
-    return replace(comparison, first=first, summary=(headline(comparison), *lines))
-
-
-def headline(comparison: Comparison) -> str:
-    sides = f"{comparison.student.model} against {comparison.base.model}"
-    return f"{comparison.suite}: {sides}: {verdict_words(comparison)}"
-
-
-def verdict_words(comparison: Comparison) -> str:
-    """The verdict with its reason, such as "FAILED: 5 of 10 clips stand still"."""
-    verdict, artefacts = comparison.verdict, " and ".join(headline_artefacts(comparison))
-    after = after_round(comparison)
-    outcome = verdict + after
-    if verdict == FAILED:
-        counts = {count.name for count in comparison.faults}
-        metrics = [with_gate(name) for name in comparison.failed if name not in counts]
-        outcome, artefacts = f"FAILED{after}: {', '.join(filter(None, [artefacts, *metrics]))}", ""
-    elif comparison.undecided:
-        names = dict.fromkeys(title(gate.metric.removesuffix(DIS)) for gate in comparison.undecided)
-        outcome = f"undecided{after} on {with_and(list(names))}"
-    remarks = "; ".join(
-        filter(None, [artefacts, switched_off(comparison), tone_words(comparison), *comparison.caveats])
-    )
-    if comparison.results.is_unchanged:
-        return "; ".join(filter(None, [outcome, UNCHANGED, remarks]))
-    if remarks:
-        outcome += f", but {remarks}" if verdict == PASSED else f"; {remarks}"
-    return f"{outcome}; {SAME_FILES}" if comparison.same_files else outcome
-
-
-def same_files_words(comparison: Comparison) -> str:
-    """A clause on why both sides have the same files; empty if they do not."""
-    if comparison.results.is_unchanged:
-        return UNCHANGED
-    return SAME_FILES if comparison.same_files else ""
-
-
-def after_round(comparison: Comparison) -> str:
-    """Words such as " after 32 of 220 prompts" to follow a verdict; empty unless the student was sampled in rounds."""
-    return f" after {comparison.round}" if comparison.round else ""
 
 
 def switched_off(comparison: Comparison) -> str:
@@ -87,15 +40,15 @@ def switched_off(comparison: Comparison) -> str:
     return f"the gates switch off the count{'s' * (len(names) > 1)} {with_and(names)}, which would fail"
 
 
-def tone_words(comparison: Comparison) -> str:
-    """The clear and large changes of tone, such as "it has 32 % more colour"; empty if there is none."""
+def tone_changes(comparison: Comparison) -> list[str]:
+    """The clear and large changes of tone, the largest first, such as "32 % more colour"."""
     changes = []
-    for tone in comparison.tone:
+    for tone in sorted(comparison.tone, key=lambda tone: -abs(math.log1p(tone.change))):
         is_clear = tone.interval is not None and (tone.interval.low > 0 or tone.interval.high < 0)
         if is_clear and not 1 / LARGE_CHANGE < 1 + tone.change < LARGE_CHANGE:
             size = amount(abs(tone.change), Ratio.name, DIGITS)
             changes.append(f"{size} {'more' if tone.change > 0 else 'less'} {tone.name}")
-    return f"it has {with_and(changes)}" if changes else ""
+    return changes
 
 
 def with_and(items: Sequence[str]) -> str:
@@ -103,8 +56,13 @@ def with_and(items: Sequence[str]) -> str:
 
 
 def with_gate(metric: str) -> str:
-    """A metric's name for people, with its name in gates files if that differs. Scripts look for the latter."""
+    """A metric's title, with its name in gates files if that differs."""
     return metric if title(metric) == metric else f"{title(metric.removesuffix(DIS))} (gate {metric})"
+
+
+def check_title(check: Check) -> str:
+    """The plain title of a gate or of a count."""
+    return check.evidence.title if isinstance(check.evidence, ArtefactCount) else title(check.name.removesuffix(DIS))
 
 
 def more_prompts(comparison: Comparison) -> str:
@@ -123,23 +81,29 @@ def needed(comparison: Comparison) -> int:
     return -(-n // step) * step
 
 
-def headline_artefacts(comparison: Comparison) -> list[str]:
-    """The artefact counts for a headline: the failed counts, or the notable counts if nothing failed. Inflated values
-    are always named, and damaged pairs unless a detector has a better name for them."""
-    notable = [count for count in comparison.faults if count.notable]
-    counts = [count for count in notable if not (FAULTS[count.name].is_catch_all or FAULTS[count.name].is_suspicion)]
-    if comparison.failed:
-        counts = [count for count in counts if count.status == FAILED]
-    most_frequent = sorted(counts, key=lambda count: -count.student)[:HEADLINE_COUNTS]
-    texts = [count.brief for count in counts if count in most_frequent]
-    if len(counts) > len(texts):
-        texts.append(f"others ({', '.join(count.name for count in counts if count not in most_frequent)})")
-    explained = most_frequent[0].student if counts else 0
-    for count in notable:
-        fault = FAULTS[count.name]
-        if fault.is_suspicion or (fault.is_catch_all and 2 * explained <= count.student):
-            texts.append(count.brief)
-    return texts
+def each_count_once(checks: Iterable[Check]) -> list[Check]:
+    """The checks, in which the first part of a joint count stands for all its parts."""
+    once, joint_counts = [], set()
+    for check in checks:
+        joint = check.evidence.joint if isinstance(check.evidence, ArtefactCount) else None
+        if joint is None or (joint, check.since_first) not in joint_counts:
+            once.append(check)
+        joint_counts.add((joint, check.since_first))
+    return once
+
+
+def notable_counts(comparison: Comparison) -> list[Check]:
+    """The counts that have not failed, but are worth a remark; the most frequent first."""
+    counts = [(check, count) for check, count in comparison.with_evidence(ArtefactCount) if count.notable]
+    counts.sort(key=lambda pair: -pair[1].student)
+    return each_count_once(check for check, _ in counts if check.status != FAILED and not check.is_repeat)
+
+
+def artefacts_in_brief(comparison: Comparison) -> list[str]:
+    """The failed and the notable counts, such as "5 of 10 clips stand still"."""
+    failed = [check for check, _ in comparison.with_evidence(ArtefactCount) if check.status == FAILED]
+    checks = *each_count_once(check for check in failed if not check.is_repeat), *notable_counts(comparison)
+    return [check.evidence.brief for check in checks if isinstance(check.evidence, ArtefactCount)]
 
 
 def answers(comparison: Comparison) -> list[Check]:
@@ -235,22 +199,26 @@ def _mean_words(change: Change, margin: float | None) -> str:
     if least == most == 0:
         return "no change"
     if least <= 0 <= most:
-        if unknown(change):
-            return "unknown change"
         short = "less" if better.startswith("more") else worse
         down, up = (amount(abs(x), change.scale, digits_beside(x, margin)) for x in (most, least))
+        if change.scale == Ratio.name and change.direction == "higher" and is_open_ended(judged.change, -most, -least):
+            return f"no clear change (at most {down} {worse})"
         return f"no clear change ({down} {short} to {up} {better})"
-    near, far = (number(abs(x), change.scale, digits_beside(x, margin)) for x in sorted((least, most), key=abs))
-    ends = "all prompts alike" if math.isclose(least, most) else f"{near} to {far}"
-    return f"{size} {worse if least > 0 else better} ({ends})"
+    return f"{size} {worse if least > 0 else better} ({loss_range(change, margin)})"
 
 
-def unknown(change: Change) -> bool:
-    """Whether a ratio's interval is too wide to say anything, as it is with few and very uneven prompts."""
-    interval = change.judged.interval
-    return (
-        interval is not None and change.scale == Ratio.name and interval.low <= 0 and interval.high > MAX_KNOWN_FACTOR
-    )
+def loss_range(change: Change, margin: float | None = None) -> str:
+    """Both ends of an interval that excludes 0, without their signs, such as "34 to 38"."""
+    if math.isclose(*change.losses):
+        return "all prompts alike"
+    near, far = (number(abs(x), change.scale, digits_beside(x, margin)) for x in sorted(change.losses, key=abs))
+    return f"{near} to {far}"
+
+
+def is_open_ended(change: float, low: float, high: float) -> bool:
+    """Whether the upper end of a relative change tells nothing, as with a few very uneven prompts. That end is then a
+    large gain, so it cannot decide a gate."""
+    return low <= 0 and high > LARGE_GAIN and high - change > LOPSIDED * (change - low)
 
 
 def digits_beside(end: float, margin: float | None) -> int:

@@ -215,7 +215,10 @@ def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path |
         raise UserError(f"model {model.name} makes single images, but suite {suite.name} needs clips")
     is_known = not model.identity.get(UNKNOWN_PARAMETERS)
     if is_known and suite.first_frames and not model.first_frames:
-        raise UserError(f"model {model.name} takes no first frame, but suite {suite.name} starts from one")
+        raise UserError(
+            f"model {model.name} takes no first frame, but suite {suite.name} starts from one; name an image-to-video "
+            "model, such as the built-in --model sprites-i2v"
+        )
     if is_known and model.first_frames and not suite.first_frames:
         raise UserError(f"model {model.name} starts from a first frame, but suite {suite.name} has none")
     if not suite.first_frames or folder is not None or domain_of(model.domain).renderer:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from pdmd.io.modes import ordinary_modes
 from pdmd.io.terminal import log
@@ -17,16 +16,13 @@ from ..judge import TOO_EARLY, judge
 from ..judging.align.values import align
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates
-from ..metrics.table import DIS, title
-from ..render.words import verdict_words, with_and
+from ..render.headline import headline_of
+from ..render.words import check_title, with_and
 from ..report import write_report
 from ..results.result import STOPPED, Result, save
 from ..samples.rounds import MIN_PROMPTS_TO_PASS, Round, rounds_of
 from .request import Request
 from .session import Session, Work
-
-if TYPE_CHECKING:
-    pass
 
 
 def rounds_until_decided(session: Session, gates: Gates | None) -> Iterator[Work]:
@@ -82,7 +78,7 @@ def _undecided(session: Session, students: Sequence[str], gates: Gates | None) -
             _log(request, f"{name}: undecided after {comparison.round}: {_open_checks(comparison)}")
             undecided.append(name)
         else:
-            _log(request, f"{name}: {verdict_words(comparison)}")
+            _log(request, f"{name}: {headline_of(comparison)}")
             session.results[name] = _with_stop(session.results[name], comparison)
             save(session.results[name], file)
     return undecided
@@ -113,7 +109,7 @@ def _open_checks(comparison: Comparison) -> str:
     """What holds up a verdict, such as "optical flow, flicker"."""
     if TOO_EARLY in comparison.checks:
         return TOO_EARLY.text
-    names = [title(check.name.removesuffix(DIS)) for check in comparison.checks if check.holds_up]
+    names = [check_title(check) for check in comparison.checks if check.holds_up]
     return ", ".join(dict.fromkeys(names))
 
 

@@ -137,8 +137,11 @@ class Speedup:
     doubt: str = ""
 
     def __str__(self) -> str:
-        """Such as "20 times fewer calls, 19 times as fast (12 with text encoder and decoder)"."""
-        calls = self._calls_in_words()
+        return self.in_words()
+
+    def in_words(self, nfe: str = "NFE") -> str:
+        """Such as "20 times fewer NFE, 19 times as fast (12 with text encoder and decoder)". `nfe` is that word."""
+        calls = self._nfe_in_words(nfe)
         if self.denoising is None or self.end_to_end is None:
             return f"{calls} ({self.problem})" if calls else self.problem
         end_to_end = rounded(self.end_to_end)
@@ -146,14 +149,14 @@ class Speedup:
         faster = f"{rounded(self.denoising)} times as fast{note}"
         return _with_doubt(f"{calls}, {faster}" if calls else faster, self.doubt)
 
-    def _calls_in_words(self) -> str:
+    def _nfe_in_words(self, nfe: str) -> str:
         if self.network_calls is None:
             return ""
         if self.network_calls == 1:
-            return "as many calls"
+            return f"as many {nfe}"
         if self.network_calls > 1:
-            return f"{rounded(self.network_calls)} times fewer calls"
-        return f"{rounded(1 / self.network_calls)} times as many calls"
+            return f"{rounded(self.network_calls)} times fewer {nfe}"
+        return f"{rounded(1 / self.network_calls)} times as many {nfe}"
 
 
 def speedup(base: Speed | None, student: Speed | None) -> Speedup | None:

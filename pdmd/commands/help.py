@@ -10,6 +10,9 @@ from typing import Any
 
 from typer.core import TyperCommand
 
+from pdmd.commands.pointers import pointer_for
+from pdmd.errors import UserError
+
 #: The column in which descriptions begin. A name that reaches it gets its own line.
 DESCRIPTION_COLUMN = 24
 
@@ -75,7 +78,7 @@ LAYOUTS = {
             "Common options": "--suite --gates --fail-if-undecided --device --fetch --out",
             "Samples from the same seed": "--same-seed --tolerance --allow",
             "Pairing and measuring": "--as --names --prompts --clips --other-noise --downscale --metric --weights",
-            "Output": "--html --markdown --junit --json",
+            "Output": "--html --markdown --junit --json --quiet",
             "Updating the baseline": "--accept --reason",
             "Blind vote": "--blind --question --votes",
         },
@@ -105,6 +108,16 @@ class GroupedCommand(TyperCommand):
     typer's own groups need rich, which is slow to import. Its usage line and rows differ between its versions, and
     show Python's types, so they are written here too.
     """
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Raises UserError with a pointer for an option that is known from other tools."""
+        try:
+            return super().parse_args(ctx, args)
+        except Exception as error:  # newer versions of typer keep the class of this error private
+            option = getattr(error, "option_name", "") if type(error).__name__ == "NoSuchOption" else ""
+            if pointer := option and pointer_for(str(self.name), option):
+                raise UserError(f"{self.name} has no option {option}; {pointer}") from error
+            raise
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
         pieces = ["[OPTIONS]"]

@@ -10,6 +10,11 @@ from pdmd.errors import visible
 UNWRAPPED_WIDTH = 1_000_000  # characters
 
 
+def show(line: str) -> None:
+    """Print a line on standard output, with its control characters made visible."""
+    print_for_people(Text(visible(line)))
+
+
 def log(line: str) -> None:
     """Print a line on standard error, with its control characters made visible."""
     print_for_people(Text(visible(line)), Console(stderr=True))

@@ -98,7 +98,7 @@ def dry_run(config: Config, needs: dict[str, Any]) -> str:
         [
             f"trains: a {config.method} student, in {config.generator_steps:,} updates of {config.batch} samples",
             *([f"        {shares}"] if shares else []),
-            f"costs:  {needs['network_calls']:,} network calls",
+            f"costs:  {needs['network_calls']:,} NFE",
             f"takes:  about {duration(needs['seconds'])} on {where} in {config.dtype}, timed just now",
             f"needs:  about {needs['memory_bytes'] / GB:.1f} GB of memory, {needs['disk_bytes'] / GB:.1f} GB of disk",
         ]

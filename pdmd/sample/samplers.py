@@ -27,8 +27,9 @@ from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha
 from pdmd.teachers.interface import CONFIGURATION, TokenLimit
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.teachers.solvers import expert_flow, guided_flow, noise
+from pdmd.teachers.sources.names import BUILT_IN
 from pdmd.teachers.sources.sampling import EULER
-from pdmd.teachers.sources.sampling_record import SamplingRecord, in_words
+from pdmd.teachers.sources.sampling_record import SamplingRecord, in_brief, in_words
 
 #: A teacher warms up with this many steps: all of them could take minutes.
 WARM_UP_STEPS = 2
@@ -95,8 +96,17 @@ class Sampler(ABC):
         return replace(self.resolved, height=self.size[0], width=self.size[1], noise=noise_order)
 
     @property
+    def is_from_pdmd(self) -> bool:
+        """Whether it is a student or a built-in teacher. No library can ignore their settings, so one line of
+        settings is enough."""
+        return self.identity.get("kind") == "student" or self.teacher.name in BUILT_IN
+
+    @property
     def sampling(self) -> str:
-        return in_words(self.record)
+        return self._in_words(self.record)
+
+    def _in_words(self, record: SamplingRecord) -> str:
+        return in_brief(record) if self.is_from_pdmd else in_words(record)
 
     @property
     def size(self) -> tuple[int, int]:
@@ -268,7 +278,7 @@ class Guided(Sampler):
         """The line leaves out a shift that does not describe the noise levels, as under a scheduler that stretches
         them."""
         shift = self.resolved.shift or self.teacher.shift
-        return in_words(replace(self.record, shift=shift if self.follows_shift(shift) else None))
+        return self._in_words(replace(self.record, shift=shift if self.follows_shift(shift) else None))
 
     @property
     def noise_levels(self) -> Sequence[float]:

@@ -12,7 +12,7 @@ from pathlib import Path
 import pandas as pd
 
 import pdmd
-from pdmd.benchmark.render.words import verdict_words
+from pdmd.benchmark.render.headline import headline_of
 
 #: The models that are compared with each better-rated base.
 STUDENTS = {
@@ -30,7 +30,7 @@ def compare(ratings: pd.DataFrame, images: Path, work: Path) -> str:
     base, student = ratings.columns
     comparison = pdmd.compare(work / base, work / student, out=work / "results", quiet=True)
     means = f"{ratings[student].mean():.2f} against {ratings[base].mean():.2f}"
-    return f"| {student} | {base} | {len(ratings)} | {means} | {verdict_words(comparison)} |"
+    return f"| {student} | {base} | {len(ratings)} | {means} | {headline_of(comparison)} |"
 
 
 def main(file: Path, images: Path, work: Path) -> None:

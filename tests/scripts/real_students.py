@@ -24,7 +24,8 @@ from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.gates import rows_of
 from pdmd.benchmark.judging.paired_tests import PairedValues
-from pdmd.benchmark.render import tables, words
+from pdmd.benchmark.render import tables
+from pdmd.benchmark.render.headline import headline_of
 from pdmd.media import read_video
 
 REPORT = Path(__file__).parents[2] / "reports" / "real"
@@ -44,7 +45,7 @@ def compared(samples: Path, model: str, out: Path, **settings: Any) -> Compariso
 def measured_row(comparison: Comparison) -> dict[str, Any]:
     """The verdict, and each change with its interval, as `pdmd compare` prints them."""
     row = {"prompts": len(comparison.results.readable[1]), "verdict": comparison.verdict}
-    row["headline"] = words.verdict_words(comparison)
+    row["headline"] = str(headline_of(comparison))
     return row | {line.title: line.cells[3] for line in tables.table_rows(comparison)}
 
 

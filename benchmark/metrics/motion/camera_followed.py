@@ -119,6 +119,7 @@ SPEC = MetricSpec(
     direction="higher",
     better="better",
     worse="worse",
+    title="camera accuracy",
     interval=bounded(-1, 1),
     network="raft",
     when_low="the camera moves in another way than the prompt says",

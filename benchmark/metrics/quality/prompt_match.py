@@ -19,6 +19,7 @@ SPEC = MetricSpec(
     direction="higher",
     better="more like the prompts",
     worse="less like the prompts",
+    title="prompt accuracy",  # no world has both this metric and `fidelity`
     interval=bounded(0, 1),
     network="qwen_vl",
     when_low="a vision-language model does not see what the prompt says",

@@ -64,6 +64,7 @@ SPEC = MetricSpec(
     direction="higher",
     better="better",
     worse="worse",
+    title="readable words",
     interval=share,
     network="ocr",
     ends=("worst", "best"),

@@ -137,12 +137,32 @@ def in_words(record: SamplingRecord) -> str:
     return _by_origin(record.used) + (f". Overridden: {_by_origin(overridden)}" if overridden else "")
 
 
+def in_brief(record: SamplingRecord) -> str:
+    """Such as "Euler, 4 steps, no guidance, 64 x 64", for pdmd's own models. It only names the origins of changes."""
+    if record.overridden:
+        return in_words(record)
+    usual, changed = [], []
+    for setting in record.used:
+        if setting.origin not in (Origin.DEFAULT, Origin.TRAINING, Origin.OWN_FILE):
+            changed.append(setting)
+        elif setting.key not in ("grid", "height", "width"):
+            usual.append(_short_phrase(setting))
+    if not any(setting.key in ("height", "width") for setting in changed):
+        usual.append(f"{record.height} x {record.width}")
+    return "; ".join(filter(None, [", ".join(usual), _by_origin(changed)]))
+
+
+def _short_phrase(setting: Setting) -> str:
+    """A long phrase, such as a negative prompt, loses its middle."""
+    phrase = _phrase(setting)
+    return f"{phrase[:40]}...{phrase[-15:]}" if len(phrase) > 60 else phrase
+
+
 def _by_origin(settings: Sequence[Setting]) -> str:
-    """The settings in words, grouped by their origins. A long phrase, such as a negative prompt, loses its middle."""
+    """The settings in words, grouped by their origins."""
     groups: dict[str, list[str]] = {}
     for setting in settings:
-        phrase = _phrase(setting)
-        groups.setdefault(setting.origin, []).append(f"{phrase[:40]}...{phrase[-15:]}" if len(phrase) > 60 else phrase)
+        groups.setdefault(setting.origin, []).append(_short_phrase(setting))
     # The files of a LoRA for two experts have one name.
     return "; ".join(f"{', '.join(dict.fromkeys(phrases))} ({origin})" for origin, phrases in groups.items())
 

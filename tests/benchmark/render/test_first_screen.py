@@ -18,7 +18,7 @@ from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.exhibits import Shown
 from pdmd.benchmark.render.opening import Opening, opening_scenes
-from pdmd.benchmark.render.terminal import show, show_overview
+from pdmd.benchmark.render.terminal import show_overview, show_result
 from pdmd.benchmark.results.result import load
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.samples.sample_folder import read_media
@@ -159,7 +159,7 @@ def test_many_students_leave_the_first_screen_to_the_one_that_failed(results, tm
 
 def test_a_single_model_has_its_counts_in_one_line(results, capsys) -> None:
     path = results / "ruined" / "result.json"
-    show(load(path), path)
+    show_result(load(path), path)
     printed = capsys.readouterr().out
     assert "\nVisible artefacts: 1 of 8 clips show nothing; 1 stand still" in printed
     assert "\nClips that show nothing: clip7.mp4\n" in printed

@@ -206,7 +206,7 @@ def guidance_note(kind: Any, guidance: float, call: Collection[str]) -> str:
     has_both = set(GUIDANCE_ARGUMENTS) <= call_parameters(kind).keys()
     if has_both and (embedded := default(kind, "guidance_scale")):
         return (
-            f"guidance {guidance:g} is the pipeline's true_cfg_scale, and doubles the network calls; its "
+            f"guidance {guidance:g} is the pipeline's true_cfg_scale, and doubles the NFE; its "
             f'guidance_scale stays {embedded:g} unless a {SETTINGS_FILE} has "call": {{"guidance_scale": X}}'
         )
     return ""

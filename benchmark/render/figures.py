@@ -1,0 +1,127 @@
+"""The one figure of a headline, in words: what a student keeps, what it has lost, or what it seems to have lost."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import IntEnum
+
+from ..judging.checks import FAILED
+from ..judging.comparison import Change, Comparison
+from ..judging.gates import Outcome
+from ..judging.paired_tests import Ratio
+from ..metrics.table import DIS, SHARPNESS, TOPICS, title
+from . import words
+from .answer import TABLE_NOUNS, by_noun, share_kept, share_words
+from .words import DIGITS, LARGE_CHANGE, ROW_WORDS, amount
+
+
+class Concern(IntEnum):
+    """Where the estimate of an undecided loss lies."""
+
+    FINE = 0  # within half of the margin
+    BORDERLINE = 1  # within the margin
+    POSSIBLE = 2  # beyond the margin, but the interval includes no loss
+    PROBABLE = 3  # beyond the margin, and some loss is shown
+
+
+@dataclass(frozen=True)
+class Estimate:
+    """What an undecided gate has seen. The `neutral_words` do not call it fine."""
+
+    metric: str
+    concern: Concern
+    words: str
+    neutral_words: str
+
+
+def plain_title(metric: str) -> str:
+    """A metric's title without its estimator, which the table names."""
+    return title(metric.removesuffix(DIS))
+
+
+def kept_words(comparison: Comparison) -> str:
+    """Such as "it keeps 96 % of the motion (92 to 103)", of the suite's first topic; empty if no share is known."""
+    for noun, change in by_noun(comparison, TABLE_NOUNS).items():
+        kept = share_kept(change)
+        if kept and not (change.metric == SHARPNESS and kept.share > 1) and not comparison.same_files:
+            return f"it keeps {share_words(noun, change, kept)}"
+    return ""
+
+
+def failure_words(change: Change) -> str:
+    """Such as "it keeps only 48 % of the motion (39 to 62)", or "its steadiness fell by 0.07 (0.06 to 0.09)"."""
+    change = words.leading(change)
+    row, noun, kept = change.judged, _topic_noun(change), share_kept(change)
+    if row.status != FAILED:  # a non-inferior gate fails without a proven loss
+        return f"{row.n} prompts cannot rule out too large a loss of {noun or plain_title(change.metric)}"
+    if noun and kept:
+        return f"it keeps only {share_words(noun, change, kept)}"
+    fell = "fell" if change.direction == "higher" else "rose"
+    return f"its {plain_title(change.metric)} {fell} by {_size(change)} {_where(change)}({words.loss_range(change)})"
+
+
+def estimate_of(change: Change, outcome: Outcome, since: str = "") -> Estimate:
+    """The estimate of an undecided gate's most worrying row. `since` follows the figure."""
+    rows = [row for row in outcome.rows if row.status == outcome.rows[0].status]
+    concerns = {row.name: _concern(row.loss, outcome.margin, change.by_row(row.name)) for row in rows}
+    worst = max(concerns, key=lambda name: (concerns[name], name not in ROW_WORDS))
+    change, concern = change.by_row(worst), concerns[worst]
+    noun, share = _topic_noun(change), _share(change)
+    where = f" {_where(change)}".rstrip() + since
+    if noun and share is not None:
+        texts = _about_share(noun, share, where, concern)
+    else:
+        texts = _about_difference(change, where, concern)
+    return Estimate(change.metric, concern, *texts)
+
+
+def _concern(loss: float, margin: float, change: Change) -> Concern:
+    if loss > margin:
+        return Concern.PROBABLE if change.losses[0] > 0 else Concern.POSSIBLE
+    return Concern.BORDERLINE if loss > margin / 2 else Concern.FINE
+
+
+def _about_share(noun: str, share: float, where: str, concern: Concern) -> tuple[str, str]:
+    """The words and the neutral words for a share of the base."""
+    percent = f"{100 * share:.0f} %"
+    if concern >= Concern.POSSIBLE:
+        lost = "probably lost" if concern == Concern.PROBABLE else "may have lost"
+        text = f"it {lost} {100 * (1 - share):.0f} % of the {noun}{where}"
+        return text, text
+    if share > LARGE_CHANGE:
+        return f"it shows no loss of {noun} ({percent} of the base's{where})", f"it has {percent} of the {noun}{where}"
+    looks = "looks fine" if concern == Concern.FINE else "is borderline"
+    return f"its {noun} {looks} ({percent} kept{where})", f"it keeps {percent} of the {noun}{where}"
+
+
+def _about_difference(change: Change, where: str, concern: Concern) -> tuple[str, str]:
+    """The words and the neutral words for a change that is no share of the base."""
+    name, size = plain_title(change.metric), _size(change)
+    fell, fallen = ("fell", "fallen") if change.judged.change < 0 else ("rose", "risen")
+    if concern >= Concern.POSSIBLE:
+        verb = f"probably {fell}" if concern == Concern.PROBABLE else f"may have {fallen}"
+        text = f"its {name} {verb} by {size}{where}"
+        return text, text
+    looks = "looks fine" if concern == Concern.FINE else "is borderline"
+    signed = amount(change.judged.change, change.scale, DIGITS, sign="+")
+    return f"its {name} {looks} ({signed}{where})", f"its {name} {fell} by {size}{where}"
+
+
+def _topic_noun(change: Change) -> str:
+    """The word for what a student keeps of this metric, such as "motion"; empty if it has no share."""
+    if change.direction != "higher":
+        return ""
+    return next((noun for topic, noun in TABLE_NOUNS.items() if change.metric in TOPICS[topic]), "")
+
+
+def _share(change: Change) -> float | None:
+    unit = 1.0 if change.scale == Ratio.name else change.base
+    return max(0.0, 1 + change.judged.change / unit) if unit > 0 else None
+
+
+def _size(change: Change) -> str:
+    return amount(abs(change.judged.change), change.scale, DIGITS)
+
+
+def _where(change: Change) -> str:
+    return ROW_WORDS.get(change.judged.name, "")

@@ -1,0 +1,246 @@
+"""The headline of a comparison: the verdict, and the one figure that decides it. All formats take it from here.
+
+A headline is chosen from a few wordings, the fullest first, so that it has at most MAX_WORDS words. What it has no room
+for follows it as a short list.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from ..artefacts.faults import TOTAL_FAILURES
+from ..judging.artefact_counts import ArtefactCount
+from ..judging.checks import FAILED, PASSED, UNDECIDED, Check, word
+from ..judging.comparison import Change, Comparison
+from ..judging.gates import Outcome
+from ..judging.paired_tests import MIN_PROMPTS
+from ..metrics.table import SIMILARITY, TOPICS, compares_seeds
+from ..samples.speed import SPEED
+from ..suites import DIVERSITY
+from . import words
+from .figures import Estimate, estimate_of, failure_words, kept_words, plain_title
+from .more_seeds import next_seeds, seeds_needed
+from .words import with_and
+
+MAX_WORDS = 25
+OPENING = "motion: student against base: FAILED"  # what precedes a reason in the longest form of a headline
+NAMED_COUNTS = 3  # further counts of artefacts are listed by their titles alone
+SINCE_FIRST = " since the first baseline"
+VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
+
+
+@dataclass(frozen=True)
+class Remark:
+    """Something that a reader has to know beside the verdict. A caveat also has a `short` form, without its cause.
+    `is_shown_below` means that a comparison has a row or a line for it anyway."""
+
+    text: str
+    short: str = ""
+    is_shown_below: bool = False
+
+
+@dataclass(frozen=True)
+class Headline:
+    """A `verdict`, the `reason` that follows it with its punctuation, and the `remarks` that it has no room for."""
+
+    verdict: str
+    reason: str
+    remarks: Sequence[Remark]
+
+    def __str__(self) -> str:
+        """Such as "FAILED: it keeps only 48 % of the motion (39 to 62)"."""
+        return word(self.verdict) + self.reason
+
+    def about(self, label: str) -> str:
+        """A sentence about the model with this label."""
+        return f"{label} {VERDICT_VERBS[self.verdict]}{self.reason}" + ("" if self.reason.endswith("?") else ".")
+
+    def in_full(self, comparison: Comparison) -> str:
+        """The first line of a comparison, with the suite and both models."""
+        return f"{comparison.suite}: {comparison.student.model} against {comparison.base.model}: {self}"
+
+
+def headline_of(comparison: Comparison) -> Headline:
+    write = {FAILED: _failed, UNDECIDED: _undecided, PASSED: _passed}[comparison.verdict]
+    return write(comparison)
+
+
+def with_summary(comparison: Comparison) -> Comparison:
+    """The comparison with its `summary`: the headline, its caveats, and then one answer for each metric."""
+    first = None if comparison.first is None else with_summary(comparison.first)
+    headline = headline_of(comparison)
+    caveats = [remark.text for remark in headline.remarks if not remark.is_shown_below]
+    answers = [str(answer) for answer in words.answers(comparison) if not answer.is_repeat]
+    first_line = headline.in_full(comparison) + failed_gates(comparison)
+    return replace(comparison, first=first, summary=(first_line, *caveats, *answers))
+
+
+def failed_gates(comparison: Comparison) -> str:
+    """Such as " (gate optical_flow_dis)", for the scripts that look for these names in the line of the verdict."""
+    names = dict.fromkeys(check.name for check in comparison.failed_checks if isinstance(check.evidence, Outcome))
+    return f" (gate{'s' * (len(names) > 1)} {', '.join(names)})" if names else ""
+
+
+def _fits(reason: str) -> bool:
+    return len(f"{OPENING}{reason}".split()) <= MAX_WORDS
+
+
+def _after_round(comparison: Comparison) -> str:
+    return f" after {comparison.round}" if comparison.round else ""
+
+
+def _change_of(check: Check, comparison: Comparison) -> Change | None:
+    """The change that a gate has judged; None for a count, for the speed, and if the gate could not be judged."""
+    judged = comparison.first if check.since_first else comparison
+    if judged is None or not isinstance(check.evidence, Outcome):
+        return None
+    return next((c for c in judged.changes if c.metric == check.name and c.n and not c.problem), None)
+
+
+def _is_the_question(metric: str, suite: str) -> bool:
+    """Whether a metric measures what the suite asks about."""
+    if suite == DIVERSITY.name:
+        return metric in (*TOPICS[suite], SIMILARITY, "seeds_alike") or compares_seeds(metric)
+    topic = suite.partition("-")[0]
+    return metric in TOPICS.get(topic, ()) or (topic == "motion" and metric in TOPICS["dynamic degree"])
+
+
+def _failed(comparison: Comparison) -> Headline:
+    failures = words.each_count_once([check for check in comparison.failed_checks if not check.is_repeat])
+    cause, *others = sorted(failures, key=lambda check: _rank_of_failure(check, comparison.suite))
+    after, since = _after_round(comparison), SINCE_FIRST * cause.since_first
+    full = _failure(cause, comparison)
+    reasons = f"{after}: {full}{since}", f": {full}{since}", f"{after} on {words.check_title(cause)}{since}"
+    reason = next(filter(_fits, reasons), reasons[-1])
+    return Headline(FAILED, reason, [*_further_failures(others, cause), *_remarks(comparison)])
+
+
+def _rank_of_failure(check: Check, suite: str) -> tuple[bool, int, int]:
+    """Samples that are missing or show nothing lead. The suite's own question follows, then the most frequent
+    artefacts, and then the other gates."""
+    count = check.evidence if isinstance(check.evidence, ArtefactCount) else None
+    if count is None or check.fault is None:
+        return check.since_first, 1 if _is_the_question(check.name, suite) else 4, 0
+    if check.fault.is_root_cause or check.name in TOTAL_FAILURES:
+        return check.since_first, 0, -count.student
+    return check.since_first, 3 if check.fault.is_catch_all else 2, -count.student
+
+
+def _failure(check: Check, comparison: Comparison) -> str:
+    if isinstance(check.evidence, ArtefactCount):
+        return check.evidence.brief
+    if change := _change_of(check, comparison):
+        return failure_words(change)
+    if check.name == SPEED and comparison.speedup and comparison.speedup.denoising is not None:
+        return "it is not as fast as the gates require"
+    return f"its {plain_title(check.name)} cannot be judged"
+
+
+def _further_failures(failures: Sequence[Check], cause: Check) -> list[Remark]:
+    """A remark for each of the first counts, and one that names the other failures."""
+    current = [check for check in failures if not check.since_first]
+    counts = [check for check in current if isinstance(check.evidence, ArtefactCount)][:NAMED_COUNTS]
+    known = {check.name for check in (cause, *current)}
+    titles = [words.check_title(check) for check in current if check not in counts]
+    titles += [words.check_title(c) + SINCE_FIRST for c in failures if c.since_first and c.name not in known]
+    texts = [f"it also fails on {with_and(titles)}"] if titles else []
+    texts += [f"also failed: {check.evidence.brief}" for check in counts if isinstance(check.evidence, ArtefactCount)]
+    return [Remark(text, is_shown_below=True) for text in texts]
+
+
+def _passed(comparison: Comparison) -> Headline:
+    """Whatever qualifies "passed" has the first claim to the room, and the figure has the second."""
+    after, remarks = _after_round(comparison), _remarks(comparison)
+    figure = words.UNCHANGED if comparison.results.is_unchanged else kept_words(comparison)
+    with_figure = f"{after}: {figure}" if figure else after
+    if not remarks:
+        return Headline(PASSED, with_figure, [])
+    whole = with_and([remark.text for remark in remarks])
+    for reason in f"{with_figure}, but {whole}", f"{after}, but {whole}":
+        if _fits(reason):
+            return Headline(PASSED, reason, [])
+    caveats = len(_remarks(comparison, tone=())) or 1  # a change of tone comes last, and has no claim to the room
+    for named in range(caveats, 0, -1):
+        short = with_and([remark.short or remark.text for remark in remarks[:named]])
+        reason = f"{after}, but {short}" + ", among other caveats" * (named < caveats)
+        if _fits(reason):
+            return Headline(PASSED, reason, [*(r for r in remarks[:named] if r.short), *remarks[named:]])
+    return Headline(PASSED, f"{after}, but only with the caveats below", remarks)
+
+
+def _undecided(comparison: Comparison) -> Headline:
+    """What was seen, and why that decides nothing. Visible artefacts come before an estimate."""
+    open_checks = [check for check in comparison.checks if check.holds_up and not check.is_repeat]
+    estimates = _estimates(open_checks, comparison)
+    counts = [check for check in open_checks if isinstance(check.evidence, ArtefactCount)]
+    counts += words.notable_counts(comparison)
+    remarks = _remarks(comparison)
+    if counts and isinstance(count := counts[0].evidence, ArtefactCount):
+        seen = count.brief + SINCE_FIRST * counts[0].since_first
+        remarks = [remark for remark in remarks if remark.text != count.brief]
+        needs_a_look = counts[0].holds_up and counts[0].fault and counts[0].fault.advice
+        endings = [f"; look at the {comparison.results.what}"] if needs_a_look else _too_few(comparison)
+        reasons = [f": {seen}{ending}" for ending in (*endings, "")]
+        return Headline(UNDECIDED, next(filter(_fits, reasons), reasons[-1]), [*_still_open(estimates), *remarks])
+    if not estimates:
+        why = open_checks[0].text if open_checks else "no gate has measured anything"
+        reasons = [f"{_after_round(comparison)}: {why}", f" on {with_and(list(map(words.check_title, open_checks)))}"]
+        return Headline(UNDECIDED, next(filter(_fits, reasons), reasons[-1]), remarks)
+
+    worst, endings = estimates[0], _too_few(comparison)
+    if tone := words.tone_changes(comparison):  # a viewer sees it at once, so nothing "looks fine"
+        reason = f": {worst.neutral_words}, with {tone[0]}{endings[1]}"
+        if _fits(reason):
+            remarks = _remarks(comparison, tone[1:])
+            return Headline(UNDECIDED, reason, [*_still_open(estimates[1:]), *remarks])
+    reasons = [f": {worst.words}{ending}" for ending in endings]
+    return Headline(UNDECIDED, next(filter(_fits, reasons), reasons[-1]), [*_still_open(estimates[1:]), *remarks])
+
+
+def _estimates(open_checks: Sequence[Check], comparison: Comparison) -> list[Estimate]:
+    """The estimates of the undecided gates. The most worrying leads, and among equals the suite's own question."""
+    estimates = []
+    for check in open_checks:
+        change = _change_of(check, comparison)
+        if change and isinstance(check.evidence, Outcome):
+            estimates.append(estimate_of(change, check.evidence, SINCE_FIRST * check.since_first))
+    return sorted(estimates, key=lambda e: (-e.concern, not _is_the_question(e.metric, comparison.suite)))
+
+
+def _still_open(estimates: Sequence[Estimate]) -> list[Remark]:
+    return [Remark(f"also undecided: {estimate.words}", is_shown_below=True) for estimate in estimates]
+
+
+def _too_few(comparison: Comparison) -> list[str]:
+    """Endings that say how many prompts there are, and what would decide the verdict; the fullest first."""
+    count = max((change.n for change in comparison.changes), default=0)
+    too_few = f"{count} {comparison.units} are too few"
+    if count == 1:
+        too_few = f"one {comparison.units.removesuffix('s')} is too little"
+    seeds, needed = next_seeds(comparison), words.needed(comparison)
+    if count < MIN_PROMPTS:
+        enough = f" (at least {MIN_PROMPTS} needed)"
+    elif seeds and seeds == seeds_needed(comparison):
+        enough = f" (try {seeds} seeds)"
+    elif needed and comparison.has_prompts:
+        enough = f" (about {needed} needed)"
+    else:
+        enough = f" (about {needed} samples needed)" if needed else ""
+    return [f", but {too_few} to be sure{enough}", f"; {too_few}{enough}", f"; {too_few}"]
+
+
+def _remarks(comparison: Comparison, tone: Sequence[str] | None = None) -> list[Remark]:
+    """What has not failed, but has to be said. `tone` replaces the comparison's changes of tone."""
+    remarks = []
+    if comparison.same_files and not comparison.results.is_unchanged:
+        remarks.append(Remark(words.SAME_FILES))
+    for check in words.notable_counts(comparison):
+        assert isinstance(check.evidence, ArtefactCount)
+        remarks.append(Remark(check.evidence.brief, is_shown_below=True))
+    if switched_off := words.switched_off(comparison):
+        remarks.append(Remark(switched_off))
+    remarks += [Remark(caveat, getattr(caveat, "claim", "")) for caveat in comparison.caveats]
+    if changes := words.tone_changes(comparison) if tone is None else tone:
+        remarks.append(Remark(f"it has {with_and(changes)}", is_shown_below=True))
+    return remarks
