@@ -6,11 +6,11 @@
 3. The verdict (checks.py) is the worst status of all gates and counts of artefacts. An undecided secondary gate that
    shows no loss does not count.
 4. A count of an artefact fails if it is proven to have risen, and by more than is allowed. An unproven rise by more
-   than half of the samples is undecided, or fails if no sound sample looks like that. Several artefacts are also
-   counted together, so that damage of several kinds counts no less than damage of one kind. A ruined sample hides its
-   other artefacts, so it is also counted together with each of them.
+   than half of the samples is undecided, or fails if no good sample looks like that. Several artefacts are also
+   counted together, so that damage of several kinds counts no less than damage of one kind. A blank, noisy or frozen
+   sample hides its other artefacts, so it is also counted together with each of them.
 5. Damage against a reference, such as a clip's own beginning, fails if most of four or more samples have it.
-6. A clear rise beyond those of all sound models is undecided, since artefacts raise sharpness and flow too.
+6. A clear rise beyond those of all good models is undecided, since artefacts raise sharpness and flow too.
 
 One row is enough to fail, so the rows share the rate of false alarms, 1 - level, in the lower ends of their intervals
 (Bonferroni). All rows have to pass, so each upper end has the full rate (intersection-union). Neither end falls if a
@@ -22,7 +22,7 @@ the run, so there a rule that has no error rate either gets one or stays undecid
 7. A non-inferior gate fails only if the loss is shown, and the gate on speed does not fail.
 8. An undecided secondary gate counts if its loss seems to be over half of its margin.
 9. A count fails only if it is proven to exceed what is allowed. A count that has risen passes only if it is proven to
-   stay below twice that, and never if the student has a ruined sample that the base lacks.
+   stay below twice that, and never if the student has a blank, noisy or frozen sample that the base lacks.
 10. Whether most samples have damage against a reference must be proven either way.
 """
 

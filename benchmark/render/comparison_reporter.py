@@ -12,6 +12,7 @@ from ..judging.comparison import Change, Comparison, PromptChange
 from ..judging.gates import Outcome
 from ..metrics.table import title
 from ..samples.matching.file_names import listed
+from ..samples.speed import SPEED
 from . import comparison_page, tables, words
 from .answer import gained_and_kept
 from .findings import Findings, markdown_list, markdown_table
@@ -65,6 +66,7 @@ class ComparisonReporter(Reporter[Comparison]):
         table_rows: list[tables.CheckRow | tables.TableRow] = [
             *tables.check_rows(comparison),
             *tables.table_rows(comparison),
+            *tables.speed_rows(comparison),
         ]
         cells = [tables.HEAD, *(row.cells for row in table_rows)]
         head, *rows = [(row[0], *row[3:]) if medium == Medium.NARROW_TERMINAL else row for row in cells]
@@ -113,36 +115,42 @@ def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_bri
     for answer in words.each_count_once(a for a in words.current_answers(comparison) if not a.is_repeat):
         if isinstance(answer.evidence, ArtefactCount):
             line = _line_of_count(answer, answer.evidence, headline, is_brief)
+        elif answer.name == SPEED and not answer.status:
+            line = comparison.speedup.problem if comparison.speedup else ""
         else:
             line = "" if answer.name in in_table else str(answer)
         if line:
             lines[line] = answer.status == FAILED
     for answer in words.answers_since_first(comparison):
+        name = words.check_title(answer) if answer.fault else title(answer.name)
         if not answer.is_repeat:
-            lines[answer.under(words.check_title(answer) if answer.fault else title(answer.name))] = (
-                answer.status == FAILED
-            )
+            lines[answer.under(name)] = answer.status == FAILED
     return lines
 
 
 def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_brief: bool) -> str:
-    """A count with its first prompts, or only the prompts if the count stands elsewhere. A brief answer leaves small
-    counts to the page, but always names the samples that show nothing."""
+    """A count with its first prompts, or only the prompts if the count stands elsewhere. A small rise of what the base
+    has too gets no line. A brief answer also leaves new but rare artefacts to the page, except for blank samples."""
     examples = listed(count.as_judged.prompts)
     if count.brief in headline.reason or (check.holds_up and not count.joint):
         return f"{count.title}: {examples}"
     is_unambiguous = check.fault and check.fault.detector and check.fault.detector.unambiguous
-    return f"{count.brief}: {examples}" if count.notable or is_unambiguous or not is_brief else ""
+    return (
+        f"{count.brief}: {examples}" if count.notable or is_unambiguous or (count.stands_out and not is_brief) else ""
+    )
 
 
 def _folded(comparison: Comparison) -> list[tuple[str, str]]:
     """The sections at the end of the Markdown: each heading, and the Markdown below it."""
     gates = markdown_table(tables.GATE_HEAD, tables.gate_rows(comparison))
     sections = [("Gates in numbers", f"{gates}\n\n{escape(tables.gate_legend(comparison))}")]
+    if counts := [count for count in comparison.faults if count.student > count.base]:
+        risen = [f"{count} (base: {count.base}): {listed(count.prompts)}" for count in counts]
+        sections.append(("Artefacts that have risen", markdown_list(risen)))
     for change in comparison.changes:
         rows = _changed_most(change)
         if rows and comparison.has_prompts:
-            heading = f"Prompts that changed most: {words.with_gate(change.metric)}"
+            heading = f"Prompts that changed most: {title(change.metric)}"
             sections.append((heading, markdown_table(["id", "prompt", "base", "student"], rows)))
     origins = [f"{what}: {origin}" for what, origin in tables.origins(comparison)]
     sections.append(("What was compared, and how", markdown_list([*words.background(comparison), *origins])))

@@ -11,8 +11,9 @@ from ..judging.gate_files import NON_INFERIOR
 from ..judging.gates import MEAN, TYPICAL, Outcome
 from ..judging.paired_tests import MIN_PROMPTS, Ratio
 from ..metrics.table import title
-from ..samples.speed import SPEED
+from ..samples.speed import SPEED, rounded
 from ..stats import Interval
+from .overview import NFE
 from .words import (
     DIGITS,
     amount,
@@ -29,6 +30,7 @@ from .words import (
 HEAD = "metric", "base", "student", "change", "allowed", "verdict"
 GATE_HEAD = "gate", "allowed loss", "loss", "catches"
 NOT_COUNTED, GEOMETRIC = "*", "†"
+TONE_DECIMALS = 3
 
 
 @dataclass(frozen=True)
@@ -71,14 +73,21 @@ def table_rows(comparison: Comparison) -> list[TableRow]:
             shown = [leading(change).judged]
         rows += [_table_row(change, row, outcomes.get(change.metric)) for row in shown]
     for tone in comparison.tone:
-        means = tone.base, tone.student
-        rows.append(TableRow(tone.name, means, Ratio.name, tone.change, tone.interval, is_geometric=True))
+        rows.append(_tone_row(tone))
     return rows
+
+
+def _tone_row(tone: Judged) -> TableRow:
+    """A change of tone, to a tenth of a percent."""
+    change, interval = round(tone.change, TONE_DECIMALS), tone.interval
+    if interval:
+        interval = replace(interval, low=round(interval.low, TONE_DECIMALS), high=round(interval.high, TONE_DECIMALS))
+    return TableRow(tone.name, (tone.base, tone.student), Ratio.name, change, interval, is_geometric=True)
 
 
 @dataclass(frozen=True)
 class CheckRow:
-    """A row without an interval, for a check that holds up the verdict. `cells` are the text under HEAD."""
+    """A row without an interval: a check that holds up the verdict, or the speed. `cells` are the text under HEAD."""
 
     cells: list[str]
     status: str
@@ -100,6 +109,21 @@ def check_rows(comparison: Comparison) -> list[CheckRow]:
         else:
             values = ["", "", "see above"]
         rows.append(CheckRow([name, *values, "", word(check.status)], check.status))
+    return rows
+
+
+def speed_rows(comparison: Comparison) -> list[CheckRow]:
+    """The NFE and the speed-up from prompt to pixels, as far as they can be compared."""
+    base, student = comparison.results.base.result.speed, comparison.results.student.result.speed
+    speedup, rows = comparison.speedup, []
+    if base is None or student is None or speedup is None:
+        return []
+    if speedup.network_calls not in (None, 1):
+        before, after = str(base.network_calls), str(student.network_calls)
+        rows.append(CheckRow([NFE, before, after, f"{after} instead of {before}", "", ""], ""))
+    if speedup.end_to_end is not None:
+        faster = f"{'about ' * bool(speedup.doubt)}{rounded(speedup.end_to_end)} times as fast"
+        rows.append(CheckRow(["speed", "", "", faster, "", ""], ""))
     return rows
 
 
@@ -128,6 +152,8 @@ def legend(comparison: Comparison, has_means: bool = True) -> str:
         sentences = [f"An interval needs {MIN_PROMPTS} {comparison.units} or more."]
     if not all(outcome.counts for outcome in comparison.outcomes):
         sentences.append(f"{NOT_COUNTED} Secondary, and no loss is shown: it does not hold up the verdict.")
+    if comparison.speedup and comparison.speedup.doubt:
+        sentences.append(f"The timing is unreliable: {comparison.speedup.doubt}.")
     if has_means and any(row.is_geometric for row in table_rows(comparison)):
         sentences.append(f"{GEOMETRIC} Geometric mean; the report of one model has the arithmetic mean.")
     return " ".join(sentences)

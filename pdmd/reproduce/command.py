@@ -11,16 +11,17 @@ import typer
 
 from pdmd.errors import INTERRUPTED, UserError, check_known, check_number
 from pdmd.io.files import named_files
-from pdmd.reproduce.tables import FAST_MOTION, PAPER_BASELINES, TABLES, THREE_METHODS
+from pdmd.reproduce.tables import ABLATIONS, FAST_MOTION, PAPER_BASELINES, TABLES, THREE_METHODS
 
 ALL = "all"
 IN_ALL = ("figure2", "modes", *(name for name, table in TABLES.items() if table.in_all))
 BY_PROTOCOL = (FAST_MOTION, PAPER_BASELINES, THREE_METHODS)  # only these tables need the weights of metrics
 BY_PROTOCOL_TEXT = f"{FAST_MOTION}, {PAPER_BASELINES} and {THREE_METHODS}"
 FURTHER = tuple(name for name, table in TABLES.items() if not table.in_all)
-KNOWN = (*BY_PROTOCOL, *IN_ALL, ALL, *FURTHER)
+KNOWN = (*BY_PROTOCOL, ABLATIONS, *IN_ALL, ALL, *FURTHER)
 TABLE_HELP = (
     f"The main tables are {FAST_MOTION} and {PAPER_BASELINES}; run each by its name. "
+    f"'{ABLATIONS}' is {FAST_MOTION} with the paper's two ablations. "
     f"'{ALL}' leaves them out, and makes {', '.join(IN_ALL)}. The others are {', '.join((THREE_METHODS, *FURTHER))}."
 )
 
@@ -66,6 +67,8 @@ def reproduce(
     After an interruption, the same command resumes.
     """
     check_known(f"there is no table {table!r}", table, KNOWN)
+    trains_ablations = table == ABLATIONS
+    table = FAST_MOTION if trains_ablations else table
     check_number("--seeds", seeds)
     check_number("--limit", limit)
     if (weights or fetch) and table not in BY_PROTOCOL:
@@ -91,7 +94,7 @@ def reproduce(
     students_before, results_before = _finished_students(runs), all_lines(options)
     try:
         if table == FAST_MOTION:
-            print(fast_motion.make(options), flush=True)
+            print(fast_motion.make(options, trains_ablations), flush=True)
         elif table in BY_PROTOCOL:
             print(three_methods.make(table, options), flush=True)
         if "figure2" in wanted:

@@ -20,7 +20,7 @@ from pdmd.pans.world import speed_and_blur
 from . import pans_pictures as pictures
 from . import pans_protocol as protocol
 from .pans_protocol import LEADS, MAIN, MAIN_SEEDS, PHASED, RATES, SGTS, JudgedStudents, MotionAndBlur, outcome
-from .pans_trials import DIS, LATENTS, RAFT, Subject, Teacher, column, measured, saved_line
+from .pans_trials import DIS, LATENTS, RAFT, PansMethod, Subject, Teacher, Trial, column, measured, saved_line
 from .pans_worlds import PANS, World
 from .paper_page import origin
 from .students import ReproduceOptions
@@ -36,8 +36,9 @@ AIM = 90
 ANIMATED, CANDIDATES = 7, 30
 
 
-def make(options: ReproduceOptions) -> Path:
-    """Train and measure what is not saved, and write the page with its pictures. Returns the page's path."""
+def make(options: ReproduceOptions, trains_ablations: bool = False) -> Path:
+    """Train and measure what is not saved, and write the page with its pictures. Returns the page's path. Unless it
+    `trains_ablations`, the page only has them if they are saved."""
     features.weights.check_paths(options.weights)
     raft = features.weights.find(RAFT, options.weights, options.fetch)
     options = replace(options, weights={RAFT: raft} if raft else {})
@@ -64,9 +65,13 @@ These are the teacher's {ANIMATED} fastest clips of {CANDIDATES}, played forward
 
 Motion and flow are percentages of the teacher's. A value is the mean over {len(judged.trials(PHASED, MAIN_SEEDS))}
 training seeds, with its 95 % interval. The world's own clips have no blur. The last two columns have a value for each
-of the first seeds, in the rows for which the protocol asks for RAFT.
+of the first seeds.
 
 {costs(judged)}
+
+## The paper's two ablations
+
+{ablations(judged, trains_ablations)}
 
 ## Motion against blur
 
@@ -116,9 +121,9 @@ def _cells(result: MotionAndBlur) -> list[str]:
     return [_with_range(result.motion, ".0f"), _with_range(result.blur, ".3f")]
 
 
-def verdicts(judged: JudgedStudents) -> str:
-    """Phased DMD's motion against each other main row's, with Holm's correction, as a Markdown table."""
-    outcomes = {row: outcome(judged.options, judged.trials(row, MAIN_SEEDS)) for row in MAIN}
+def verdicts(judged: JudgedStudents, rows: Sequence[PansMethod] = MAIN) -> str:
+    """Phased DMD's motion against that of each of the other `rows`, with Holm's correction, as a Markdown table."""
+    outcomes = {row: outcome(judged.options, judged.trials(row, MAIN_SEEDS)) for row in rows}
     ours = outcomes.pop(PHASED)
     if len(ours.motion) < MAIN_SEEDS:
         return f"**No verdict:** the protocol tests {MAIN_SEEDS} seeds, and this page has {len(ours.motion)}."
@@ -137,12 +142,38 @@ def verdicts(judged: JudgedStudents) -> str:
     return grid(["Phased DMD against", "test", "difference in points", "p after Holm", "ratio of blur"], lines)
 
 
+def ablations(judged: JudgedStudents, trains: bool) -> str:
+    """Phased DMD without each of the paper's two ideas: the motion and the blur, the tests, and the sweep."""
+    options, sweeps = judged.options, protocol.ABLATION_RATES
+    not_trained = "These students are not trained yet. `pdmd reproduce ablations` trains them, and adds them here."
+    if not (trains or protocol.are_saved(options, protocol.all_tuning_trials(options, sweeps))):
+        return not_trained
+    judged = replace(judged, rates=judged.rates | protocol.choose_rates(options, sweeps))
+    rows = PHASED, *protocol.ABLATIONS
+    if not (trains or protocol.are_saved(options, judged.main(rows))):
+        return not_trained
+    lines = []
+    for row in rows:
+        result = outcome(options, judged.trials(row, MAIN_SEEDS))
+        cells = [_with_interval(result.motion, ".0f"), _with_interval(result.blur, ".3f")]
+        lines.append([row.label, f"`{row.options}`", *cells])
+    commits = _commits(options, judged.main(protocol.ABLATIONS))
+    return f"""The paper's two ideas are the critic's target within a subinterval, and the nested intervals of t.
+[A second protocol](protocol-ablations.md) fixed these tests in advance. The ablations were trained at commit {commits}.
+
+{grid(["", "options", "motion", "blur"], lines)}
+
+{verdicts(judged, rows)}
+
+{tuning_table(judged, sweeps)}"""
+
+
 def main_table(judged: JudgedStudents) -> str:
     """The true motion, the blur and the motion suite's metrics of the teacher and the main rows."""
     options = judged.options
     rows: dict[str, Sequence[Subject]] = {"teacher, 80 NFE": [TEACHER], "undistilled, 4 NFE": [UNDISTILLED]}
     rows |= {row.label: judged.trials(row, MAIN_SEEDS) for row in MAIN}
-    by_raft: list[Subject] = [TEACHER, *judged.main(protocol.BY_RAFT, protocol.RAFT_SEEDS)]
+    by_raft: list[Subject] = [TEACHER, *judged.main(MAIN, protocol.RAFT_SEEDS)]
     if options.weights:
         measured(options, by_raft, RAFT)
     (teacher,) = measured(options, [TEACHER], DIS)
@@ -180,17 +211,17 @@ def costs(judged: JudgedStudents) -> str:
     return grid(["", "options", "`lr`", "`generator_steps`", "blur at five sixths, and at the end"], lines)
 
 
-def _curves(options: ReproduceOptions) -> dict[str, list[MotionAndBlur]]:
+def _curves(options: ReproduceOptions, sweeps: protocol.Sweeps = RATES) -> dict[str, list[MotionAndBlur]]:
     curves = {}
-    for row, rates in RATES.items():
+    for row, rates in sweeps.items():
         curves[row.label] = [outcome(options, protocol.tuning_trials(options, row, lr)) for lr in rates]
     return curves
 
 
-def tuning_table(judged: JudgedStudents) -> str:
+def tuning_table(judged: JudgedStudents, sweeps: protocol.Sweeps = RATES) -> str:
     """Motion and blur at each learning rate, with the chosen rate in bold."""
     lines = []
-    for (row, rates), outcomes in zip(RATES.items(), _curves(judged.options).values(), strict=True):
+    for (row, rates), outcomes in zip(sweeps.items(), _curves(judged.options, sweeps).values(), strict=True):
         cells = []
         for lr, result in zip(rates, outcomes, strict=True):
             cell = f"{lr:g}: {result.motion.mean():.0f} ({result.blur.mean():.3f})"
@@ -199,7 +230,7 @@ def tuning_table(judged: JudgedStudents) -> str:
     return grid(["`lr`: motion (blur)", "low", "middle", "high"], lines)
 
 
-def _in_world(judged: JudgedStudents, row: protocol.PansMethod, world: World) -> MotionAndBlur:
+def _in_world(judged: JudgedStudents, row: PansMethod, world: World) -> MotionAndBlur:
     return outcome(judged.options, judged.trials(row, world=world))
 
 
@@ -234,15 +265,19 @@ def leads_table(judged: JudgedStudents) -> str:
     return grid(["", "motion", "blur", f"{AIM} % of the motion, and no more blur than Phased DMD"], lines)
 
 
+def _commits(options: ReproduceOptions, trials: Sequence[Trial]) -> str:
+    commits = set()
+    for trial in trials:
+        line = saved_line(options, trial, LATENTS)
+        commits |= {line["commit"][:8]} if line else set()
+    return " and ".join(sorted(commits))
+
+
 def _sources(judged: JudgedStudents) -> str:
     """The commits behind the values, and RAFT's weights."""
-    commits = set()
-    for trial in (*judged.main(), *judged.others()):
-        line = saved_line(judged.options, trial, LATENTS)
-        commits |= {line["commit"][:8]} if line else set()
     line = saved_line(judged.options, TEACHER, RAFT)
     raft = f", with the weights {line['weights'][:8]} of RAFT" if line else ". For RAFT's columns, add --fetch"
-    return f"Trained at commit {' and '.join(sorted(commits))}{raft}."
+    return f"Trained at commit {_commits(judged.options, [*judged.main(), *judged.others()])}{raft}."
 
 
 def _plot(judged: JudgedStudents, out: Path) -> None:

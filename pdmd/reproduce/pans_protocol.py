@@ -1,14 +1,14 @@
-"""Which students the table `fast-motion` compares. reports/paper/protocol-fast-motion.md says the same in words."""
+"""Which students the table `fast-motion` compares. The protocols in reports/paper say the same in words."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import product
 
 import numpy as np
 
-from .pans_trials import PansMethod, Subject, Teacher, Trial, column, measured
+from .pans_trials import LATENTS, PansMethod, Subject, Teacher, Trial, column, measured, saved_line
 from .pans_worlds import PANS, World
 from .students import ReproduceOptions
 
@@ -25,10 +25,12 @@ STEPWISE = PansMethod("stepwise", "stepwise", "stepwise")
 TRAJECTORY = PansMethod("trajectory", "trajectory", "trajectory")
 
 MAIN = (FEW_STEP, SGTS, SGTS_2, SGTS_FINISHED, PHASED)
-BY_RAFT = (SGTS, PHASED, FEW_STEP, SGTS_2)
+ABLATIONS = (NAIVE_TARGET, DISJOINT)
 LEADS = (WARM_START, NO_STOP, TRAJECTORY, STEPWISE)
 #: The learning rates that each row is tried with. The other rows take that of Phased DMD.
-RATES = dict.fromkeys((*MAIN, STEPWISE), (6e-5, 2e-4, 6e-4)) | {TRAJECTORY: (2e-4, 6e-4, 2e-3)}
+SWEEP = (6e-5, 2e-4, 6e-4)
+RATES = dict.fromkeys((*MAIN, STEPWISE), SWEEP) | {TRAJECTORY: (2e-4, 6e-4, 2e-3)}
+ABLATION_RATES = dict.fromkeys(ABLATIONS, SWEEP)
 TUNING_SEEDS, FIRST_SEED = (0, 1), 100
 MAIN_SEEDS, OTHER_SEEDS, RAFT_SEEDS = 8, 3, 2
 
@@ -40,6 +42,9 @@ WITH_HEADINGS = (
     *((row, HEADINGS) for row in (SGTS, PHASED, NO_STOP, WARM_START, FEW_STEP, TRAJECTORY)),
     (PHASED, HEADINGS_WITHOUT_CFG),
 )
+
+#: The learning rates to try, by row.
+Sweeps = Mapping[PansMethod, Sequence[float]]
 
 
 @dataclass(frozen=True)
@@ -59,15 +64,23 @@ def tuning_trials(options: ReproduceOptions, row: PansMethod, lr: float) -> list
     return [Trial(row, lr, seed) for seed in TUNING_SEEDS[: options.seeds]]
 
 
-def choose_rates(options: ReproduceOptions) -> dict[PansMethod, float]:
-    """Each row's learning rate: the one with the least blur on the tuning seeds. Motion plays no part in the choice."""
+def all_tuning_trials(options: ReproduceOptions, sweeps: Sweeps) -> list[Trial]:
     trials = []
-    for row, rates in RATES.items():
+    for row, rates in sweeps.items():
         for lr in rates:
             trials += tuning_trials(options, row, lr)
-    measured(options, trials)  # all at once, so that several processes can share them
+    return trials
+
+
+def are_saved(options: ReproduceOptions, trials: Sequence[Trial]) -> bool:
+    return all(saved_line(options, trial, LATENTS) for trial in trials)
+
+
+def choose_rates(options: ReproduceOptions, sweeps: Sweeps = RATES) -> dict[PansMethod, float]:
+    """Each row's learning rate: the one with the least blur on the tuning seeds. Motion plays no part in the choice."""
+    measured(options, all_tuning_trials(options, sweeps))  # all at once, so that several processes can share them
     chosen = {}
-    for row, rates in RATES.items():
+    for row, rates in sweeps.items():
         blur = {lr: outcome(options, tuning_trials(options, row, lr)).blur.mean() for lr in rates}
         chosen[row] = min(rates, key=lambda lr: blur[lr])
     return chosen

@@ -1,0 +1,112 @@
+"""The paper's Tables 2 and 3 on the built-in models, as reports/paper/README.md opens with them.
+
+    python -m tests.scripts.paper_tables
+
+Nothing is trained or measured here: the figures come from reports/paper/results.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import numpy as np
+
+from pdmd.benchmark.render.markdown import grid
+from pdmd.benchmark.render.paper import PAPER, PHASED, SGTS
+from pdmd.benchmark.results.result import load
+from pdmd.reproduce import pans_protocol as pans
+from pdmd.reproduce.pans_trials import RAFT, Subject, Teacher, saved_line
+from pdmd.reproduce.replicates import complete
+from pdmd.reproduce.students import ReproduceOptions
+
+FOLDER = Path(__file__).parents[2] / "reports/paper"
+SAVED = ReproduceOptions(out=FOLDER)
+ABSENT = "–"
+#: Each row of Table 2, with its name in our replicates and in the paper. The paper's SGTS has a network for each of its
+#: base's experts, so only one of our two is set beside it.
+DIVERSITY_ROWS = {
+    "base": ("teacher", "base"),
+    "DMD, four steps": ("few-step", "DMD"),
+    "DMD with SGTS": ("sgts", SGTS),
+    "the same, with two networks": ("sgts-2-networks", ""),
+    "Phased DMD": ("phased", PHASED),
+}
+#: Each row of Table 3, with its method on `pans`, its result on `sprites-i2v`, and its names in the paper.
+MOTION_ROWS = {
+    "base": (None, "sprites-i2v", ["base"]),
+    "DMD, four steps": (pans.FEW_STEP, "", []),
+    "DMD with SGTS": (pans.SGTS, "sgts", [SGTS]),
+    "the same, critic on finished rollouts": (pans.SGTS_FINISHED, "", []),
+    "Phased DMD": (pans.PHASED, "phased", ["Phased DMD (v3)", PHASED]),
+}
+
+
+def diversity_cell(similarity: float, lpips: float) -> str:
+    return f"{similarity:.3f} / {lpips:.3f}"
+
+
+def motion_cell(flow: float, dynamic_degree: float) -> str:
+    return f"{flow:.2f} / {100 * dynamic_degree:.0f} %"
+
+
+def published(suite: str, methods: Sequence[str], base: str = "") -> list[float]:
+    """The paper's two values for one of these names of a method; empty if it has none."""
+    for row in PAPER[suite]:
+        if row.method in methods and row.base.startswith(base):
+            return list(row.values.values())
+    return []
+
+
+def diversity_table() -> str:
+    replicates = complete(SAVED, [ours for ours, _ in DIVERSITY_ROWS.values()])
+    bases = list(dict.fromkeys(row.base for row in PAPER["diversity"]))
+    lines = []
+    for label, (ours, theirs) in DIVERSITY_ROWS.items():
+        values = [replicate[ours]["values"] for replicate in replicates]
+        similarity = float(np.mean([of_seed["dinov2_similarity"] for of_seed in values]))
+        lpips = float(np.mean([of_seed["lpips"] for of_seed in values]))
+        cells = [diversity_cell(similarity, lpips)]
+        for base in bases:
+            in_paper = published("diversity", [theirs], base)
+            cells.append(diversity_cell(*in_paper) if in_paper else ABSENT)
+        lines.append([label, *cells])
+    return grid(["DINO similarity ↓ / LPIPS ↑", "ours: `sprites`", *(f"paper: {base}" for base in bases)], lines)
+
+
+def on_pans(models: Sequence[Subject]) -> str:
+    """The means of these models by RAFT."""
+    values = []
+    for model in models:
+        line = saved_line(SAVED, model, RAFT)
+        if line is None:
+            return "not measured"
+        values.append([line["values"]["optical_flow"], line["values"]["dynamic_degree"]])
+    return motion_cell(*np.mean(values, axis=0))
+
+
+def from_images(name: str) -> str:
+    """The means of a result of the suite motion-i2v by RAFT."""
+    file = FOLDER / "results/motion-i2v-raft" / f"{name}.json"
+    if not file.is_file():
+        return "not measured" if name else ABSENT
+    means = {metric.name: metric.value for metric in load(file).metrics}
+    return motion_cell(means["optical_flow"], means["dynamic_degree"])
+
+
+def motion_table() -> str:
+    students = pans.JudgedStudents(SAVED, pans.choose_rates(SAVED))
+    lines = []
+    for label, (method, result, theirs) in MOTION_ROWS.items():
+        from_text = on_pans(students.trials(method, pans.RAFT_SEEDS) if method else [Teacher()])
+        cells = []
+        for suite, ours in ("motion", from_text), ("motion-i2v", from_images(result)):
+            in_paper = published(suite, theirs)
+            cells += [ours, motion_cell(*in_paper) if in_paper else ABSENT]
+        lines.append([label, *cells])
+    head = ["ours: `pans`", "paper: Wan2.2 T2V", "ours: `sprites-i2v`", "paper: Wan2.2 I2V"]
+    return grid(["optical flow ↑ / dynamic degree ↑", *head], lines)
+
+
+if __name__ == "__main__":
+    print(diversity_table(), motion_table(), sep="\n\n")
