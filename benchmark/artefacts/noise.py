@@ -1,7 +1,8 @@
 """Noise of any grain. A latent model that fails draws blobs of 8 or 16 pixels, which single pixels do not show.
 
 Such noise has neither a layout nor outlines, and its colours are often random. Gravel and foliage come close to that,
-so a sample only counts as noise if its partner clearly shows a picture.
+so a sample only counts as noise if its partner clearly shows a picture. Grey blobs are missed if fewer than about 16
+of them span the short side.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """Reads a set of images from one file, as the tools for FID take it: a batch in an .npz, or image files in a .zip.
 
 Nothing is unpickled, and only one image at a time is taken out of the file.
+
+The batch is the array `arr_0`, or else the first array, as uint8 (n, height, width, 3).
 """
 
 from __future__ import annotations

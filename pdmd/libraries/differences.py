@@ -1,4 +1,8 @@
-"""What differs between the supported versions of libraries. Each function says from which version on it is needless."""
+"""What differs between the supported versions of libraries. Each function says from which version on it is needless.
+
+Two differences remain: Wan's UniPC scheduler has other noise levels before diffusers 0.37, and Z-Image's pipeline
+before 0.39. pdmd's own Euler steps have the same noise levels in all versions.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Write an image or a clip in the format that its file's name asks for, without loss where that format allows."""
+"""Write an image or a clip in the format that its file's name asks for, without loss where that format allows.
+
+Clips are stored in RGB. Chromium plays such a .webm, but shows an .mp4 in wrong colours; VLC and mpv play all formats.
+"""
 
 from __future__ import annotations
 

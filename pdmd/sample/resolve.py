@@ -1,4 +1,21 @@
-"""Decides how a model is sampled, from its small files and the options. docs/models.md has the order of the sources."""
+"""Decides how a model is sampled, from its small files and the options.
+
+The first source that states a setting wins:
+
+1. The options, or the arguments of `load_model`.
+2. The student's training, for its teacher under --with-teacher.
+3. The user's pdmd.json, which names a `base`.
+4. The LoRA: the header of a pdmd student's file, then "8steps" in a public LoRA's name, then its official settings.
+5. The model: the pdmd.json in its own folder, then its official settings, then its family's or pipeline's defaults.
+
+Some settings interact:
+
+- The LoRAs of all sources are merged. Under --with-teacher, the base shares only their size, noise and prompt suffix.
+- The user's `call` replaces the model's whole `call`. An argument such as `num_inference_steps` counts as its setting.
+- `timesteps` and `sigmas` fix the number of steps, and rule out --shift. They replace the steps of a later source.
+- A LoRA's own noise levels are dropped if the steps change, or for a pdmd student also the shift or the scheduler.
+- `scheduler`, `timesteps` and `prompt_suffix` in the model's own pdmd.json override the LoRA's.
+"""
 
 from __future__ import annotations
 

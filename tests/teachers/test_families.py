@@ -1,4 +1,8 @@
-"""Every family on the real classes at tiny sizes: like the stock pipeline, through training, and back."""
+"""Every family on the real classes at tiny sizes: like the stock pipeline, through training, and back.
+
+To test a new family, add a tiny model to FAMILIES in tests/support/tiny_pipelines.py, and the call of its pipeline to
+STOCK. Give the model an Euler scheduler. If it packs its latents, extend `stock_noise` too.
+"""
 
 import json
 import re

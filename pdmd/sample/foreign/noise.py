@@ -2,6 +2,9 @@
 
 All draw the same random numbers. But a pipeline that packs its latents into tokens puts them in other places than
 pdmd's samplers do, and then a base and its student would show unrelated scenes.
+
+A pipeline keeps its own noise if it has "noise": "pipeline", if it is for image-to-video or img2img, or if the command
+line also names a function and no student of pdmd.
 """
 
 from __future__ import annotations

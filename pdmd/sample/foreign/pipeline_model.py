@@ -1,4 +1,7 @@
-"""A diffusers pipeline as a model. It is called unchanged, with its own scheduler, one sample at a time."""
+"""A diffusers pipeline as a model. It is called unchanged, with its own scheduler, one sample at a time.
+
+If the pipeline also makes audio, that is neither saved nor measured.
+"""
 
 from __future__ import annotations
 
