@@ -62,9 +62,9 @@ REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
 #: The accepted results of the default students, each with the gates for a retraining.
 BASELINES = Path("reports/baselines")
 
-#: The quickstart's updates, at which both methods take the same compute, and its seeds for each prompt. With fewer
-#: updates SGTS loses too little to fail, and with fewer seeds Phased DMD stays undecided (reports/speed).
-QUICKSTART_UPDATES, QUICKSTART_SEEDS = 500, 2
+#: The quickstart's seeds for each prompt. With fewer seeds Phased DMD often stays undecided, and with a shorter
+#: training its motion depends on luck (reports/speed).
+QUICKSTART_SEEDS = 3
 #: The demo's suites, each with its folder and a batch size that divides its number of samples. Large batches are
 #: faster for the built-in model.
 DEMO_SUITES = {"motion": (Path("bench/demo"), 20), "diversity": (Path("bench/demo/diversity"), 24)}
@@ -387,8 +387,9 @@ def site(session: nox.Session) -> None:
 
 
 def train_side_by_side(session: nox.Session, runs: dict[str, Path], settings: list[str]) -> None:
-    """Train SGTS and Phased DMD on `pans`, each on one core. Only Phased DMD shows its progress."""
-    settings = [f"--set=generator_steps={QUICKSTART_UPDATES}", "--set=probe_every=0", *settings]
+    """Train SGTS and Phased DMD on `pans`, each on one core. The recipe gives both the same training compute. Only
+    Phased DMD shows its progress."""
+    settings = ["--set=probe_every=0", *settings]  # the benchmark takes the place of validation
 
     def train_student(method: str, silent: bool) -> None:
         options = [f"--method={method}", "--teacher=pans", *settings, f"--out={runs[method]}", "--resume"]

@@ -110,7 +110,7 @@ def overview_of(
         in_detail = f"{row.label} against {base_label}: {gained_and_kept(comparison)}"
         answers.append(_answer(row.label, comparison) if row.status else Answer(in_detail))
         if gates := failed_gates(comparison):
-            script_lines.append(f"{row.label}: {row.verdict}{gates}")
+            script_lines.append(f"{row.label}: {row.verdict}: {', '.join(map(words.with_gate, gates))}")
         if row.status and len(subjects) == 1:
             script_lines.append(in_detail)
 

@@ -67,6 +67,15 @@ TOPICS = {
     "prompt accuracy": ("fidelity", "prompt_match"),
     "sharpness": (SHARPNESS,),
 }
+#: The topics that the answer reports as a percentage of the base, and the word that it uses for each.
+TOPIC_NOUNS = {
+    "motion": "motion",
+    "diversity": "diversity",
+    "text": "readable words",
+    "prompt accuracy": "prompt accuracy",
+}
+#: The table of several models has two more topics.
+TABLE_NOUNS = {"camera": "camera accuracy"} | TOPIC_NOUNS | {"sharpness": "sharpness"}
 
 
 def spec(name: str) -> MetricSpec:

@@ -8,20 +8,10 @@ from dataclasses import dataclass
 from ..judging.comparison import Change, Comparison, ShareOfBase
 from ..judging.gates import MEAN, exceeds_sound_rises
 from ..judging.paired_tests import Ratio
-from ..metrics.table import TOPICS, gate_spec, title
+from ..metrics.table import TABLE_NOUNS, TOPIC_NOUNS, TOPICS, gate_spec, title
 from . import words
 from .overview import RAISED_BY_ARTEFACTS
 from .words import ARTEFACT_CAVEAT
-
-#: The topics that the answer reports as a percentage of the base, and the word that it uses for each.
-TOPIC_NOUNS = {
-    "motion": "motion",
-    "diversity": "diversity",
-    "text": "readable words",
-    "prompt accuracy": "prompt accuracy",
-}
-#: The table of several models has two more topics.
-TABLE_NOUNS = {"camera": "camera accuracy"} | TOPIC_NOUNS | {"sharpness": "sharpness"}
 
 
 @dataclass(frozen=True)

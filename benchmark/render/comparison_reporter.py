@@ -144,9 +144,12 @@ def _folded(comparison: Comparison) -> list[tuple[str, str]]:
     """The sections at the end of the Markdown: each heading, and the Markdown below it."""
     gates = markdown_table(tables.GATE_HEAD, tables.gate_rows(comparison))
     sections = [("Gates in numbers", f"{gates}\n\n{escape(tables.gate_legend(comparison))}")]
-    if counts := [count for count in comparison.faults if count.student > count.base]:
-        risen = [f"{count} (base: {count.base}): {listed(count.prompts)}" for count in counts]
-        sections.append(("Artefacts that have risen", markdown_list(risen)))
+    risen = []
+    for check, count in comparison.with_evidence(ArtefactCount):
+        if count.student > count.base and not (count.notable or check.is_repeat):
+            risen.append(check.text)
+    if risen:
+        sections.append(("Artefacts that rose only slightly", markdown_list(risen)))
     for change in comparison.changes:
         rows = _changed_most(change)
         if rows and comparison.has_prompts:

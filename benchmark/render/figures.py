@@ -9,9 +9,9 @@ from ..judging.checks import FAILED
 from ..judging.comparison import Change, Comparison
 from ..judging.gates import Outcome
 from ..judging.paired_tests import Ratio
-from ..metrics.table import DIS, SHARPNESS, TOPICS, title
+from ..metrics.table import DIS, SHARPNESS, TABLE_NOUNS, TOPICS, title
 from . import words
-from .answer import TABLE_NOUNS, by_noun, share_kept, share_words
+from .answer import by_noun, share_kept, share_words
 from .words import DIGITS, LARGE_CHANGE, ROW_WORDS, amount
 
 

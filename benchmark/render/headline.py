@@ -15,9 +15,9 @@ from ..judging.checks import FAILED, PASSED, UNDECIDED, Check, word
 from ..judging.comparison import Change, Comparison
 from ..judging.gates import Outcome
 from ..judging.paired_tests import MIN_PROMPTS
-from ..metrics.table import SIMILARITY, TOPICS, compares_seeds
+from ..metrics.table import DIS, FLOW, SIMILARITY, TOPICS, compares_seeds
 from ..samples.speed import SPEED
-from ..suites import DIVERSITY
+from ..suites import DIVERSITY, FIRST_FRAMES, MOTION
 from . import words
 from .figures import Estimate, estimate_of, failure_words, kept_words, plain_title
 from .more_seeds import next_seeds, seeds_needed
@@ -33,11 +33,12 @@ VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
 @dataclass(frozen=True)
 class Remark:
     """Something that a reader has to know beside the verdict. A caveat also has a `short` form, without its cause.
-    `is_shown_below` means that a comparison has a row or a line for it anyway."""
+    `is_shown_below` means that a comparison has a row or a line for it anyway. A change of tone is no caveat."""
 
     text: str
     short: str = ""
     is_shown_below: bool = False
+    is_tone: bool = False
 
 
 @dataclass(frozen=True)
@@ -70,16 +71,17 @@ def with_summary(comparison: Comparison) -> Comparison:
     """The comparison with its `summary`: the headline, its caveats, and then one answer for each metric."""
     first = None if comparison.first is None else with_summary(comparison.first)
     headline = headline_of(comparison)
-    caveats = [remark.text for remark in headline.remarks if not remark.is_shown_below]
+    caveats = [remark.text for remark in headline.remarks if remark.is_tone or not remark.is_shown_below]
     answers = [str(answer) for answer in words.answers(comparison) if not answer.is_repeat]
-    first_line = headline.in_full(comparison) + failed_gates(comparison)
+    first_line = headline.in_full(comparison)
+    if gates := failed_gates(comparison):  # scripts look for these names in this line
+        first_line += f"; failed gate{'s' * (len(gates) > 1)} {', '.join(gates)}"
     return replace(comparison, first=first, summary=(first_line, *caveats, *answers))
 
 
-def failed_gates(comparison: Comparison) -> str:
-    """Such as " (gate optical_flow_dis)", for the scripts that look for these names in the line of the verdict."""
-    names = dict.fromkeys(check.name for check in comparison.failed_checks if isinstance(check.evidence, Outcome))
-    return f" (gate{'s' * (len(names) > 1)} {', '.join(names)})" if names else ""
+def failed_gates(comparison: Comparison) -> list[str]:
+    """The names of the gates that failed, without the counts."""
+    return list(dict.fromkeys(check.name for check in comparison.failed_checks if isinstance(check.evidence, Outcome)))
 
 
 def _fits(reason: str) -> bool:
@@ -102,8 +104,9 @@ def _is_the_question(metric: str, suite: str) -> bool:
     """Whether a metric measures what the suite asks about."""
     if suite == DIVERSITY.name:
         return metric in (*TOPICS[suite], SIMILARITY, "seeds_alike") or compares_seeds(metric)
-    topic = suite.partition("-")[0]
-    return metric in TOPICS.get(topic, ()) or (topic == "motion" and metric in TOPICS["dynamic degree"])
+    if suite in (MOTION.name, FIRST_FRAMES):
+        return metric.removesuffix(DIS) in (FLOW, "dynamic_degree")
+    return metric in TOPICS.get(suite, ())
 
 
 def _failed(comparison: Comparison) -> Headline:
@@ -152,21 +155,26 @@ def _further_failures(failures: Sequence[Check], cause: Check) -> list[Remark]:
 def _passed(comparison: Comparison) -> Headline:
     """Whatever qualifies "passed" has the first claim to the room, and the figure has the second."""
     after, remarks = _after_round(comparison), _remarks(comparison)
-    figure = words.UNCHANGED if comparison.results.is_unchanged else kept_words(comparison)
+    is_unchanged = comparison.results.is_unchanged
+    figure = words.UNCHANGED if is_unchanged else kept_words(comparison)
     with_figure = f"{after}: {figure}" if figure else after
     if not remarks:
         return Headline(PASSED, with_figure, [])
     whole = with_and([remark.text for remark in remarks])
-    for reason in f"{with_figure}, but {whole}", f"{after}, but {whole}":
-        if _fits(reason):
-            return Headline(PASSED, reason, [])
-    caveats = len(_remarks(comparison, tone=())) or 1  # a change of tone comes last, and has no claim to the room
+    if _fits(f"{with_figure}, but {whole}"):
+        return Headline(PASSED, f"{with_figure}, but {whole}", [])
+
+    unchanged = [Remark(words.UNCHANGED)] * is_unchanged
+    if _fits(f"{after}, but {whole}"):
+        return Headline(PASSED, f"{after}, but {whole}", unchanged)
+    caveats = sum(not remark.is_tone for remark in remarks)  # they precede the tone
     for named in range(caveats, 0, -1):
         short = with_and([remark.short or remark.text for remark in remarks[:named]])
         reason = f"{after}, but {short}" + ", among other caveats" * (named < caveats)
         if _fits(reason):
-            return Headline(PASSED, reason, [*(r for r in remarks[:named] if r.short), *remarks[named:]])
-    return Headline(PASSED, f"{after}, but only with the caveats below", remarks)
+            with_causes = [remark for remark in remarks[:named] if remark.short]
+            return Headline(PASSED, reason, [*with_causes, *remarks[named:], *unchanged])
+    return Headline(PASSED, f"{after}, but with caveats" if caveats else with_figure, [*remarks, *unchanged])
 
 
 def _undecided(comparison: Comparison) -> Headline:
@@ -242,5 +250,5 @@ def _remarks(comparison: Comparison, tone: Sequence[str] | None = None) -> list[
         remarks.append(Remark(switched_off))
     remarks += [Remark(caveat, getattr(caveat, "claim", "")) for caveat in comparison.caveats]
     if changes := words.tone_changes(comparison) if tone is None else tone:
-        remarks.append(Remark(f"it has {with_and(changes)}", is_shown_below=True))
+        remarks.append(Remark(f"it has {with_and(changes)}", is_shown_below=True, is_tone=True))
     return remarks

@@ -121,7 +121,7 @@ def speed_rows(comparison: Comparison) -> list[CheckRow]:
     if speedup.network_calls not in (None, 1):
         before, after = str(base.network_calls), str(student.network_calls)
         rows.append(CheckRow([NFE, before, after, f"{after} instead of {before}", "", ""], ""))
-    if speedup.end_to_end is not None:
+    if speedup.end_to_end is not None and SPEED not in comparison.statuses:  # its gate has a sentence
         faster = f"{'about ' * bool(speedup.doubt)}{rounded(speedup.end_to_end)} times as fast"
         rows.append(CheckRow(["speed", "", "", faster, "", ""], ""))
     return rows

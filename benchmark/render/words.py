@@ -37,7 +37,7 @@ def switched_off(comparison: Comparison) -> str:
     names = [f'"{name}"' for name in allowed]
     if not names:
         return ""
-    return f"the gates switch off the count{'s' * (len(names) > 1)} {with_and(names)}, which would fail"
+    return f"the gates allow {with_and(names)}, which would fail"
 
 
 def tone_changes(comparison: Comparison) -> list[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 from collections.abc import Callable
@@ -130,6 +131,18 @@ def reproduce(shown: Shown, folder: Path) -> None:
     assert head in (folder / page).read_text(encoding="utf-8"), shown
 
 
+def quickstart(shown: Shown, folder: Path) -> None:
+    assert shown.had_row(r"^phase 2, step" + BAR), shown
+    table = shown.text.rpartition("\nmotion: ")[2]
+    for row in r"pans +80 .* base", r"sgts +4 .* (passed|undecided|FAILED)", r"phased +4 ", "This is a toy":
+        assert re.search(rf"^{row}", table, re.MULTILINE), shown
+    for student in "sgts", "phased":
+        verdict = json.loads((folder / f"bench/quickstart/{student}.json").read_text(encoding="utf-8"))["verdict"]
+        assert f"{student}: exit code {int(verdict == 'failed')}" in table, shown
+    (page,) = re.findall(r"^Open (\S+\.html)", table, re.MULTILINE)
+    assert (folder / page).is_file(), shown
+
+
 def demo(shown: Shown, folder: Path) -> None:
     for pattern in r"^phase 1, step" + BAR, r"^phase 2, step" + BAR, LOSSES:
         assert shown.had_row(pattern), shown
@@ -163,6 +176,7 @@ CHECKS: dict[str, Callable[[Shown, Path], None]] = {
     "prompts": prompts,
     "reproduce": reproduce,
     "doctor": doctor,
+    "quickstart": quickstart,
     "demo": demo,
     "tensorboard": tensorboard,
 }

@@ -76,7 +76,9 @@ class Reader:
             "runs/my-student": lambda _: self.train_from_images("runs/my-student"),
         }
         read = re.sub(r"--out \S+|(?<=export )(\S+) \S+", r"\1", line)  # without what the command writes
-        read += {"demo": " noxfile.py", "reproduce": " reports/paper"}.get(kind_of(line), "")
+        read += {"quickstart": " noxfile.py", "demo": " noxfile.py", "reproduce": " reports/paper"}.get(
+            kind_of(line), ""
+        )
         for name, make in makers.items():
             if re.search(rf"[ =]{re.escape(name)}([/: ]|$)", read) and not (folder / name).exists():
                 make(folder / name)
@@ -138,7 +140,7 @@ def test_the_three_uses_of_readme(cold_terminal, stand_in) -> None:
     assert trained.had_row("^samples for the next phase" + screens.BAR), trained
     assert re.search(r"step +━{10,} .*\n  critic \d.*\n  validation: prompt accuracy \d", trained.text), trained
     assert "student: runs/sprites-phased/student" in trained.text
-    assert "4 NFE instead of 80" in measured.prose, measured
+    assert measured.had_row(r"^sprites +80 "), measured
     assert "times fewer calls" not in measured.prose, measured  # only a pipe repeats the answer
     assert re.search(r"sprites-phased (passed|is undecided|FAILED)", measured.prose), measured
     assert measured.had_row(r"^sprites-phased +4 .* \d+ %"), measured

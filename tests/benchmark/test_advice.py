@@ -67,7 +67,10 @@ def test_remedies_follow_the_students_run(cli, refused, wan_folder, tmp_path):
     assert remedy("lpips", student).endswith("alike: use --method phased in place of sgts (docs/symptoms.md)")
     assert "sgts" not in remedy("fidelity", student)
     assert remedy("garish", student) == "the samples are burnt (docs/symptoms.md)"
-    assert ("checkpoint" in remedy("flicker", student), "more fits" in remedy("flicker", student)) == (False, True)
+    assert ("checkpoint" in remedy("flicker", student), "more critic updates" in remedy("flicker", student)) == (
+        False,
+        True,
+    )
     assert "guidance" not in remedy("twin", replace(student, suite="unconditional"))
 
     (tmp_path / "run").rename(tmp_path / "first")
@@ -76,7 +79,10 @@ def test_remedies_follow_the_students_run(cli, refused, wan_folder, tmp_path):
     assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, *settings, "--out", "run") == 0
     assert "a higher guidance than 3" in remedy("optical_flow_dis", student)
     assert remedy("lpips", student).endswith("alike: train with a lower guidance than 3 (docs/symptoms.md)")
-    assert ("checkpoint" in remedy("flicker", student), "more fits" in remedy("flicker", student)) == (True, False)
+    assert ("checkpoint" in remedy("flicker", student), "more critic updates" in remedy("flicker", student)) == (
+        True,
+        False,
+    )
 
 
 @pytest.mark.integration

@@ -123,7 +123,7 @@ def test_guidance_that_is_not_the_cards_guidance_scale_is_explained(tmp_path, ca
     load_model(str(folder))
     assert "true_cfg_scale" not in capfd.readouterr().err
     load_model(str(folder), guidance=2.5)
-    assert "guidance 2.5 is the pipeline's true_cfg_scale, and doubles the network calls" in capfd.readouterr().err
+    assert "guidance 2.5 is the pipeline's true_cfg_scale, and doubles the NFE" in capfd.readouterr().err
     load_model(str(tiny_pipelines.z_image(tmp_path / "z")), guidance=4)
     assert "guidance 4 is ZImagePipeline's guidance_scale=3" in capfd.readouterr().err
 

@@ -13,8 +13,8 @@ from typing import Annotated, Any, Literal
 import pytest
 
 from pdmd.config import Config, choose, make_config
-from pdmd.habits import OTHER_TRAINERS_NAMES
 from pdmd.errors import UserError
+from pdmd.habits import OTHER_TRAINERS_NAMES
 from pdmd.io.strict import Count, Positive, Range, Share, check, read
 from pdmd.plan import METHODS, few_step
 from pdmd.recipes import find_recipe

@@ -33,7 +33,7 @@ def result_of(folder: Path, name: str, suite: str = "motion"):
 
 
 def test_the_speedup_in_words() -> None:
-    assert str(speedup(TEACHER, STUDENT)) == "20 times fewer calls, 16 times as fast (4 with text encoder and decoder)"
+    assert str(speedup(TEACHER, STUDENT)) == "20 times fewer NFE, 16 times as fast (4 with text encoder and decoder)"
     assert str(speedup(STUDENT, STUDENT)) == "as many calls, 1 times as fast"
     assert str(speedup(STUDENT, TEACHER)).startswith("20 times as many calls, 0.062 times as fast")
     assert speedup(TEACHER, None) is None
@@ -205,7 +205,7 @@ def test_time_is_a_gate_only_if_a_gates_file_asks(run, cli, capfd) -> None:
     assert verdict(STUDENT, "min_speedup = 15")[0] == 0
     code, comparison = verdict(STUDENT, "min_speedup = 17")
     assert code == 1
-    assert comparison["failures"][0].startswith("speed: 20 times fewer calls, 16 times as fast")
+    assert comparison["failures"][0].startswith("speed: 20 times fewer NFE, 16 times as fast")
     assert 'name="speed"' in (home / "c.xml").read_text()
     for untimed in None, replace(STUDENT, hardware="a CPU"):
         code, comparison = verdict(untimed, "min_speedup = 2")

@@ -43,7 +43,7 @@ def test_the_student_of_a_module_is_gated_from_the_command_line(run, cli, capfd,
     (tmp_path / "gates.toml").write_text("[gate.sharpness]\nmargin = 0.02\n")  # the student loses about 40 %
     assert cli("compare", "baseline", "out/teacher", "--gates=gates.toml") == 0
     assert cli("compare", "baseline", "out/run", "--gates=gates.toml") == 1
-    assert "run against teacher: FAILED: sharpness" in capfd.readouterr().out
+    assert "run against teacher: FAILED: it keeps only" in capfd.readouterr().out
 
 
 def test_a_modules_student_and_its_teacher_must_be_named_together(run, refused, wan_folder) -> None:

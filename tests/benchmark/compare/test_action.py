@@ -138,9 +138,8 @@ def test_one_comment_is_updated_and_a_failed_gate_is_an_annotation(act, api, tmp
     clips(tmp_path / "my student", 3, NAMES)
     done = act(base="base", student="my student", options="--out 'a folder'")
     assert (done.code, done.outputs["passed"]) == (1, "false"), done.log
-    assert done.outputs["summary"].startswith(
-        "motion: my student against base: FAILED: optical flow (gate optical_flow_dis)"
-    )
+    assert done.outputs["summary"].startswith("motion: my student against base: FAILED: it keeps only ")
+    assert "failed gate optical_flow_dis" in done.outputs["summary"]
     assert re.search(
         r"^::error title=pdmd::optical flow \(DIS\): \d+ %25 less motion .*FAILED$", done.log, re.MULTILINE
     )

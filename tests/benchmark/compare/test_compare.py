@@ -368,7 +368,7 @@ def test_markdown_is_inert_and_holds_the_numbers(old, tmp_path) -> None:
     values["optical_flow_dis"] = 0.5 * values["optical_flow_dis"]
     comparison = compare(old, write(tmp_path / "new*_|", values))
     text = ComparisonReporter(comparison).markdown()
-    assert "FAILED: optical" in text.splitlines()[0]
+    assert "FAILED: it keeps only 53 % of the motion" in text.splitlines()[0]
     assert "<circle>" not in text
     assert "*moving*" not in text.replace("\\*", "")
     for change in comparison.changes:
@@ -440,7 +440,7 @@ def test_exit_codes_and_files(old, tmp_path) -> None:
     options = [*zip(("--markdown", "--junit", "--json"), out, strict=True)]
     code, text = run("compare", old, worse / "result.json", *(part for pair in options for part in pair))
     assert code == 1
-    assert "FAILED: prompt accuracy (gate fidelity)" in text
+    assert "FAILED: it keeps only 71 % of the prompt accuracy" in text
     assert "-0.26 (-0.3 to -0.21) -0.07 FAILED" in " ".join(text.split())
     assert out[0].read_text().startswith("## motion")
     root = ET.fromstring(out[1].read_bytes())
@@ -458,7 +458,7 @@ def test_undecided_is_one_word_for_people_and_programs(tmp_path) -> None:
     options = "--markdown", said[0], "--junit", said[1], "--json", said[2]
     code, text = run("compare", old, new, *options)
     assert code == 0
-    assert text.startswith("motion: b against a: undecided on prompt accuracy and optical flow")
+    assert text.startswith("motion: b against a: undecided: its motion looks fine (91 % kept), but 9 prompts")
     assert re.search("What to do: .* --seeds [2-4]", text)
     assert run("compare", old, new, "--fail-if-undecided")[0] == 1
     assert "undecided" in said[0].read_text().splitlines()[0]
@@ -499,7 +499,7 @@ def test_a_joint_report_suggests_a_comparison_with_the_base_first(tmp_path) -> N
         for name, kind in kinds.items()
     ]
     report = report_on(results, tmp_path / "both")[0][0].read_text()
-    assert "student passed:" in report
+    assert "student passed, but both folders hold the same files" in report
     assert report.splitlines()[-2].endswith("`pdmd compare ../teacher ../student`")
 
 
@@ -509,7 +509,7 @@ def test_accept_replaces_the_baseline_and_writes_whose_and_why(old, tmp_path) ->
     new = write(tmp_path / "new", values | {"fidelity": np.maximum(values["fidelity"] - 0.25, 0)})
     code, text = run("compare", old, new, "--accept", "--reason", "the renderer changed")
     assert code == 0
-    assert "FAILED: prompt accuracy (gate fidelity)" in text
+    assert "FAILED: it keeps only 71 % of the prompt accuracy" in text
     accepted = result.load(old / "result.json")
     (entry,) = accepted.provenance["accepted"]
     assert entry["reason"] == "the renderer changed"
@@ -588,7 +588,8 @@ def test_a_loss_since_the_first_baseline_can_be_undecided(old, tmp_path) -> None
     accept(tmp_path / "base", old, "the first")
     accept(tmp_path / "base", write(tmp_path / "v1", moved(0.75)), "the second")
     comparison = compare(tmp_path / "base", write(tmp_path / "v2", moved(0.7)))
-    assert comparison.summary[0].endswith("undecided on optical flow")
+    assert "undecided: it probably lost 28 % of the motion" in comparison.summary[0]
+    assert "since the first baseline" in comparison.summary[0]
     assert comparison.first.summary[0] == comparison.summary[0].replace("v1", "old")
     cases = ET.fromstring(ComparisonReporter(comparison).junit()).iter("testcase")
     own, first = (case for case in cases if case.get("name") == "optical_flow_dis")

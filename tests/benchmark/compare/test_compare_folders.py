@@ -84,7 +84,7 @@ def test_a_student_that_made_the_base_s_files_is_reported(cli, tmp_path, capsys)
     shutil.copytree(tmp_path / "base", tmp_path / "student")
     assert cli("compare", "base", "student") == 0
     first, *others = capsys.readouterr().out.splitlines()
-    assert first.endswith("passed; both folders hold the same files: was the student's LoRA applied?")
+    assert first.endswith("passed, but both folders hold the same files: was the student's LoRA applied?")
     assert any(line.startswith("dynamic degree") and line.rstrip().endswith("passed") for line in others)
 
 
@@ -96,7 +96,7 @@ def test_a_result_keeps_what_its_clips_had(cli, tmp_path, capsys) -> None:
     assert cli("compare", "baseline", "bench/motion/clips", "--accept", "--reason", "a good one") == 0
     capsys.readouterr()
     assert cli("compare", "baseline", "bench/motion/clips") == 0
-    assert "passed; it is unchanged" in capsys.readouterr().out
+    assert "passed: it is unchanged" in capsys.readouterr().out
     shutil.rmtree(tmp_path / "clips")
     clips(tmp_path / "clips", 2, NAMES)
     assert cli("compare", "baseline", "clips") == 1

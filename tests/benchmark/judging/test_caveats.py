@@ -18,8 +18,8 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
 from pdmd.benchmark.metrics.table import METRICS
 from pdmd.benchmark.render import words
-from pdmd.benchmark.render.answer import lead, verdict_sentence
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.reporter import Medium
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.samples.not_samples import sample_files
 from pdmd.media import read_video, write_png
@@ -58,7 +58,8 @@ def only_caveat(comparison: Comparison) -> str:
     """The caveat of a comparison that passed. Every format has to show it."""
     assert comparison.passed
     (caveat,) = set(comparison.caveats) - {THUMBNAILS}
-    for text in comparison.summary[0], verdict_sentence("student", comparison), ComparisonReporter(comparison).junit():
+    assert caveat.claim in comparison.summary[0] or "among other caveats" in comparison.summary[0]
+    for text in str(comparison), ComparisonReporter(comparison).junit():
         assert caveat in text
     return caveat
 
@@ -213,11 +214,11 @@ def test_a_prompt_that_is_all_black_in_the_base_is_not_judged() -> None:
     assert "black" in only_caveat(compare())
 
 
-def test_the_sentence_below_the_headline_never_only_repeats_it() -> None:
+def test_no_line_below_the_headline_repeats_it() -> None:
     images("base", 0.3)
-    comparison = compare()
-    assert "bright" in words.headline(comparison)
-    assert lead(comparison) == ""
+    findings = ComparisonReporter(compare()).findings(Medium.TERMINAL)
+    assert "too bright" in findings.headline
+    assert not any("too bright" in line for line in findings.answers)
 
 
 def test_too_bright_fails_like_too_dark_except_under_a_user_s_gates() -> None:

@@ -110,7 +110,7 @@ def test_people_read_a_fault_once_and_programs_get_both_counts() -> None:
 
 def test_a_count_that_holds_up_the_verdict_has_a_row() -> None:
     comparison = compared(mirrored)
-    assert verdicts_of_rows(comparison)["damaged"] == comparison.verdict == "undecided"
+    assert verdicts_of_rows(comparison)["damaged samples"] == comparison.verdict == "undecided"
 
 
 def test_the_first_baseline_and_the_gate_on_speed_have_rows(tmp_path) -> None:
@@ -129,5 +129,5 @@ def test_the_headline_names_a_count_that_the_gates_switch_off() -> None:
     comparison = compared(swapped, WIDE_MARGIN)
     assert comparison.exit_code(fail_if_undecided=True) == 0
     for text in comparison.summary[0], ComparisonReporter(comparison).page().partition("<h1>")[2]:
-        assert "the gates switch off the count" in text
-    assert "switch off" not in compared(swapped).summary[0]
+        assert "the gates allow" in text
+    assert "the gates allow" not in compared(swapped).summary[0]

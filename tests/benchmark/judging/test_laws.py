@@ -73,7 +73,9 @@ def status_by_eye(low: float, high: float, allowed: float) -> str:
     return FAILED if high < allowed else PASSED if low >= allowed else UNDECIDED
 
 
-PRINTED_ROW = re.compile(r"\(([-+]?[\d.e+-]+) to ([-+]?[\d.e+-]+)\)[ |]+(-[\d.]+)[ a-z%|]*?(FAILED|passed|undecided)")
+PRINTED_ROW = re.compile(
+    r"\((?:at least )?([\d.e+-]+)(?: to ([\d.e+-]+))?\)[ |]+(-[\d.]+)[ a-z%|]*?(FAILED|passed|undecided)"
+)
 
 
 @pytest.mark.parametrize("seed", range(12))
@@ -87,8 +89,8 @@ def test_what_is_printed_decides(seed: int, tmp_path) -> None:
     for text in screen.getvalue(), ComparisonReporter(comparison).markdown().replace("\\", ""):
         printed = PRINTED_ROW.findall(text)
         assert len(printed) == len(rows)
-        for *numbers, status in printed:
-            assert status.lower() == status_by_eye(*map(float, numbers))
+        for low, high, allowed, status in printed:
+            assert status.lower() == status_by_eye(float(low), float(high or "inf"), float(allowed))
 
     for row in rows:
         plot = comparison_page.forest(row)
@@ -226,11 +228,11 @@ def unchanged(picture: np.ndarray, number: int) -> np.ndarray:
 
 
 @pytest.mark.parametrize("contrast", [1, 1.4])
-def test_blur_fails_behind_more_contrast_which_the_headline_names(contrast: float) -> None:
+def test_blur_fails_behind_more_contrast_which_the_summary_names(contrast: float) -> None:
     student = images("student", lambda x, _: 128 + contrast * (cv2.GaussianBlur(x, (0, 0), 1.3) - 128))
     comparison = pdmd.compare(images("base", unchanged), student, quiet=True)
     assert "sharpness" in comparison.failed
-    assert ("more contrast" in comparison.summary[0]) == (contrast > 1)
+    assert ("more contrast" in str(comparison)) == (contrast > 1)
 
 
 def test_a_ruined_image_does_not_excuse_the_artefact_of_the_others() -> None:

@@ -79,7 +79,7 @@ def test_every_format_has_the_ratio_of_the_mean_flows(tmp_path) -> None:
     assert "38 % less motion" in str(comparison)  # 340 of 550 are left
     page = (tmp_path / "report" / "report.html").read_text()
     for text in (
-        overview.answers[0],
+        overview.answers[0].headline,
         page,
         ComparisonReporter(comparison).markdown(),
         ComparisonReporter(comparison).json(),
@@ -98,7 +98,7 @@ def test_a_failure_in_slow_clips_is_explained_although_the_mean_is_kept(tmp_path
     slowed = np.where(flows < 3, 0.3 * flows, flows)
     overview = overview_of(write(tmp_path / "base", {FLOW: flows}), write(tmp_path / "student", {FLOW: slowed}))
     assert overview.rows[1].kept["motion"].share > 0.9
-    assert "45 % of the motion in the typical prompt (" in overview.answers[0]
+    assert "45 % of the motion in the typical prompt (" in overview.answers[0].headline
 
 
 @pytest.mark.integration

@@ -48,7 +48,7 @@ def test_only_a_model_that_equals_its_own_baseline_is_unchanged(base, is_accepte
     assert answer["same_files"]
     assert [text for text in (UNCHANGED, SAME_FILES) if text in answer["summary"][0]] == [remark]
     page = (tmp_path / "out.html").read_text(encoding="utf-8")
-    assert ("LoRA applied" in page, "It is unchanged" in page) == (remark == SAME_FILES, remark == UNCHANGED)
+    assert ("LoRA applied" in page, "it is unchanged" in page) == (remark == SAME_FILES, remark == UNCHANGED)
 
 
 def test_the_default_students_result_is_unchanged_since_the_first_release(cli, capsys) -> None:
@@ -56,4 +56,6 @@ def test_the_default_students_result_is_unchanged_since_the_first_release(cli, c
     assert (
         cli("compare", FIRST_RELEASE, ROOT / "reports/baselines/motion", "--gates", FIRST_RELEASE / "gates.toml") == 0
     )
-    assert f"passed; {UNCHANGED}" in capsys.readouterr().out.splitlines()[0]
+    printed = capsys.readouterr().out
+    assert ": passed" in printed.splitlines()[0]
+    assert UNCHANGED in printed

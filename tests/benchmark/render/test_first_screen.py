@@ -173,15 +173,15 @@ def test_a_share_is_not_capped_and_no_line_repeats_it(tmp_path) -> None:
     page, markdown, terminal = reports(tmp_path / "out", *sides)
     for text in re.sub("<svg.*?</svg>", "", page, flags=re.DOTALL), markdown, terminal:
         assert text.count("110 %") == 1
-        assert text.count("93 %") == 2  # the answer, and its row
+        assert text.count("93 %") == 1 + ("it keeps 93 %" in text)  # its row, and the headline unless caveats fill it
         assert not re.search(r"% (sharper|less motion)", text)
 
 
-def test_an_answer_about_the_typical_prompt_also_has_the_share_of_its_row(tmp_path) -> None:
+def test_an_answer_about_the_typical_prompt_and_the_column_of_the_mean_are_both_labelled(tmp_path) -> None:
     flows = np.geomspace(0.5, 50, 60)
     base = write(tmp_path / "base", {"optical_flow_dis": flows})
     student = write(tmp_path / "student", {"optical_flow_dis": np.where(flows < 5, 0.3 * flows, flows)})
     overview = overview_of(base, student)
     (answer,) = overview.answers
-    assert "% of the motion in the typical prompt" in answer
-    assert f"; {overview.rows[1].kept['motion'].percent} on average)" in answer
+    assert "% of the motion in the typical prompt" in answer.headline
+    assert "mean motion kept" in overview.head

@@ -88,7 +88,7 @@ def test_the_teacher_is_the_base_and_each_verdict_is_that_of_a_comparison(result
         assert row.verdict.lower() == pdmd.compare(results["teacher"], row.saved.path).verdict
     assert overview.cells(overview.rows[-1])[:4] == ["student", "4", "0.4", "20x"]
     assert overview.rows[-1].kept["motion"].share == pytest.approx(0.96, abs=0.005)
-    assert overview.remarks[0].startswith("sprites-euler-4-calls: FAILED: optical flow")
+    assert overview.remarks[0].startswith("sprites-euler-4-calls: FAILED: it keeps only 60 % of the motion")
 
 
 def test_the_answer_says_what_training_gains_over_fewer_steps(results) -> None:
@@ -96,7 +96,7 @@ def test_the_answer_says_what_training_gains_over_fewer_steps(results) -> None:
     (against_teacher,), (against_untrained,) = overview.script_lines, overview.notes
     assert against_teacher.startswith("student against sprites: 20 times fewer calls")
     assert against_untrained.startswith("student against sprites-euler-16-calls, the cheapest undistilled")
-    assert against_untrained.endswith("4 times fewer calls, 4 times as fast")
+    assert against_untrained.endswith("4 times fewer NFE, 4 times as fast")
     none_as_good = overview_of(results["teacher"], results["euler-4"], results["student"]).notes[0]
     assert none_as_good == "No undistilled baseline with up to 4 NFE keeps as much as student."
 

@@ -53,7 +53,7 @@ def test_losses_without_spread() -> None:
     exact = said("steadiness_dis", np.ones(10), np.full(10, 0.95), 0.05)
     assert exact == "steadiness (DIS): 0.05 less steady (all prompts alike), within the 0.05 allowed: passed"
     few = said("words_right", np.ones(4), np.full(4, 0.9), 0.09)
-    assert few == "words right: 0.1 worse (0.089 to 0.11), probably more than the 0.09 allowed: undecided"
+    assert few == "readable words: 0.1 worse (0.089 to 0.11), probably more than the 0.09 allowed: undecided"
 
 
 def test_a_non_inferior_gate_says_what_was_shown() -> None:

@@ -153,7 +153,7 @@ def test_bench_measures_a_student_beside_the_ladder_and_caches_its_samples(cli, 
     assert first["sets"]["teacher, second draw"]["frechet_distance"]["value"] > 0  # other seeds than the reference
     assert first["summary"][1] in capfd.readouterr().out
     assert "<b>run" not in (tmp_path / "bench/unconditional/report.html").read_text()
-    assert "2.2 times fewer calls" in first["summary"][1]
+    assert "2.2 times fewer NFE" in first["summary"][1]
     generate, batches = Sampler.generate, []
     monkeypatch.setattr(Sampler, "generate", lambda *arguments: batches.append(generate(*arguments)))
     assert cli(*command[:3], "--with-teacher", *command[5:]) == 0
