@@ -29,7 +29,8 @@ REDRAWN = "redrawn"  # stands for a pair's other faults if redrawn objects expla
 MOTION_ARTEFACTS = "still", "halted", "dead", "again", "jerky"
 
 ENGINE_ADVICE = "look at the decoder, the cache and the precision"
-SAME_SCENES_ADVICE = f"its samples nearly match the base's, so {ENGINE_ADVICE}; --same-seed shows each pair"
+SAME_SCENES = "it has the same scenes as the base, like a cached or quantised model"
+SAME_SCENES_ADVICE = f"{SAME_SCENES}, so {ENGINE_ADVICE}; --same-seed shows each pair"
 FORMAT_ADVICE = "check the size, the number of frames and the frame rate"
 
 

@@ -99,7 +99,11 @@ class _Pairs:
         surveyed = list(filter(None, map(self._signatures, evenly(self.rows, SURVEYED_PAIRS))))
         if not surveyed:
             may_share_scenes = self.results.samples[1].has("look") and not self.results.show_other_scenes
-            return self._lacking(DAMAGED, "damaged pairs were not counted") if may_share_scenes else PairEvidence()
+            return (
+                self._lacking(DAMAGED, "the check for damaged samples did not run")
+                if may_share_scenes
+                else PairEvidence()
+            )
         in_the_middle, at_the_start, is_same_scene = [], [], []
         for base, student in surveyed:
             middle = len(base.cells) // 2 if len(base) == len(student) else 0

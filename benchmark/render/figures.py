@@ -9,7 +9,7 @@ from ..judging.checks import FAILED
 from ..judging.comparison import Change, Comparison
 from ..judging.gates import Outcome
 from ..judging.paired_tests import Ratio
-from ..metrics.table import DIS, SHARPNESS, TABLE_NOUNS, TOPICS, title
+from ..metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, SIMILARITY, TABLE_NOUNS, TOPICS, title
 from . import words
 from .answer import by_noun, share_kept, share_words
 from .words import DIGITS, LARGE_CHANGE, ROW_WORDS, amount
@@ -57,7 +57,8 @@ def failure_words(change: Change) -> str:
     if noun and kept:
         return f"it keeps only {share_words(noun, change, kept)}"
     fell = "fell" if change.direction == "higher" else "rose"
-    return f"its {plain_title(change.metric)} {fell} by {_size(change)} {_where(change)}({words.loss_range(change)})"
+    figure = f"{plain_title(change.metric)} {fell} by {_size(change)} {_where(change)}({words.loss_range(change)})"
+    return f"it lost diversity: {figure}" if _is_similarity(change) else f"its {figure}"
 
 
 def estimate_of(change: Change, outcome: Outcome, since: str = "") -> Estimate:
@@ -98,13 +99,22 @@ def _about_difference(change: Change, where: str, concern: Concern) -> tuple[str
     """The words and the neutral words for a change that is no share of the base."""
     name, size = plain_title(change.metric), _size(change)
     fell, fallen = ("fell", "fallen") if change.judged.change < 0 else ("rose", "risen")
+    looks = "looks fine" if concern == Concern.FINE else "is borderline"
+    signed = amount(change.judged.change, change.scale, DIGITS, sign="+")
+    if _is_similarity(change):
+        lost = "probably lost" if concern == Concern.PROBABLE else "may have lost"
+        seen = f"it {lost} diversity" if concern >= Concern.POSSIBLE else f"its diversity {looks}"
+        return f"{seen} ({name} {signed}{where})", f"its {name} {fell} by {size}{where}"
     if concern >= Concern.POSSIBLE:
         verb = f"probably {fell}" if concern == Concern.PROBABLE else f"may have {fallen}"
         text = f"its {name} {verb} by {size}{where}"
         return text, text
-    looks = "looks fine" if concern == Concern.FINE else "is borderline"
-    signed = amount(change.judged.change, change.scale, DIGITS, sign="+")
     return f"its {name} {looks} ({signed}{where})", f"its {name} {fell} by {size}{where}"
+
+
+def _is_similarity(change: Change) -> bool:
+    """Whether the metric says how similar a model's own samples are, so that a rise is a loss of diversity."""
+    return change.metric in (SIMILARITY, PICTURES_ALIKE, "seeds_alike", "prompts_alike")
 
 
 def _topic_noun(change: Change) -> str:

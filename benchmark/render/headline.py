@@ -26,6 +26,7 @@ from .words import with_and
 MAX_WORDS = 25
 OPENING = "motion: student against base: FAILED"  # what precedes a reason in the longest form of a headline
 NAMED_COUNTS = 3  # further counts of artefacts are listed by their titles alone
+MAX_EXTRAPOLATION = 50  # times the prompts; beyond that, the number that is needed is a guess
 SINCE_FIRST = " since the first baseline"
 VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
 
@@ -188,7 +189,10 @@ def _undecided(comparison: Comparison) -> Headline:
         seen = count.brief + SINCE_FIRST * counts[0].since_first
         remarks = [remark for remark in remarks if remark.text != count.brief]
         needs_a_look = counts[0].holds_up and counts[0].fault and counts[0].fault.advice
-        endings = [f"; look at the {comparison.results.what}"] if needs_a_look else _too_few(comparison)
+        endings = [f"; look at the {comparison.results.what}"]
+        if not needs_a_look:
+            _, *short = _too_few(comparison)
+            endings = [f", so look at them{short[0]}", *short]
         reasons = [f": {seen}{ending}" for ending in (*endings, "")]
         return Headline(UNDECIDED, next(filter(_fits, reasons), reasons[-1]), [*_still_open(estimates), *remarks])
     if not estimates:
@@ -231,6 +235,8 @@ def _too_few(comparison: Comparison) -> list[str]:
         enough = f" (at least {MIN_PROMPTS} needed)"
     elif seeds and seeds == seeds_needed(comparison):
         enough = f" (try {seeds} seeds)"
+    elif needed >= MAX_EXTRAPOLATION * count:
+        enough = " (many more needed)"
     elif needed and comparison.has_prompts:
         enough = f" (about {needed} needed)"
     else:

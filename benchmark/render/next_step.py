@@ -6,7 +6,7 @@ import math
 import shlex
 from collections.abc import Iterator, Sequence
 
-from ..artefacts.faults import SAME_SCENES_ADVICE
+from ..artefacts.faults import SAME_SCENES, SAME_SCENES_ADVICE
 from ..judging.checks import FAILED, UNDECIDED
 from ..judging.comparison import Comparison
 from ..judging.gates import Outcome
@@ -99,7 +99,7 @@ def _ways_to_decide(comparison: Comparison, command: str, seeds_as_for: str) -> 
         yield "widen the margins with --gates FILE"
         return
     if _is_accelerated_base(comparison):
-        yield "its samples nearly match the base's, so add --same-seed, which judges each pair by itself"
+        yield f"{SAME_SCENES}, so add --same-seed, which judges each pair by itself"
     seeds = next_seeds(comparison)
     if comparison.results.has_other_seed_count:
         yield f"give both models the same --seeds{_then_accept(comparison)}"
@@ -115,7 +115,7 @@ def _ways_to_decide(comparison: Comparison, command: str, seeds_as_for: str) -> 
     if not seeds and 0 < seeds_needed(comparison) <= MAX_ADVISED_SEEDS:
         yield f"make at least {seeds_needed(comparison)} seeds for each of these prompts"
     if margins := _margins_that_pass(comparison, undecided):
-        yield f"accept what is shown so far, with these margins in --gates FILE: {', '.join(margins)}"
+        yield f"let it pass by allowing larger losses, with these margins in --gates FILE: {', '.join(margins)}"
 
 
 def _then_accept(comparison: Comparison) -> str:

@@ -49,6 +49,13 @@ class TableRow:
     is_geometric: bool = False  # whether the means are geometric
 
     @property
+    def is_open_ended(self) -> bool:
+        """Whether the upper end of its interval tells nothing. Never if that end can fail the gate."""
+        if self.interval is None or self.scale != Ratio.name or (self.allowed or 0) > 0:
+            return False
+        return is_open_ended(self.change, self.interval.low, self.interval.high)
+
+    @property
     def cells(self) -> list[str]:
         """The text under HEAD."""
         means = [f"{mean:.4g}" + GEOMETRIC * self.is_geometric for mean in self.means]
@@ -56,8 +63,7 @@ class TableRow:
         if self.interval:
             ends = self.interval.low, self.interval.high
             low, high = (number(end, self.scale, digits_beside(end, self.allowed), sign="+") for end in ends)
-            is_open = self.scale == Ratio.name and (self.allowed or 0) <= 0 and is_open_ended(self.change, *ends)
-            change += f" (at least {low})" if is_open else f" ({low} to {high})"
+            change += f" (at least {low})" if self.is_open_ended else f" ({low} to {high})"
         allowed = "" if self.allowed is None else amount(self.allowed, self.scale, sign="+")
         return [self.title, *means, change, allowed, word(self.status) + NOT_COUNTED * (not self.counts)]
 
@@ -147,14 +153,21 @@ def _table_row(change: Change, row: Judged, outcome: Outcome | None) -> TableRow
 def legend(comparison: Comparison, has_means: bool = True) -> str:
     """How to read the main table, with or without its columns of means."""
     prompts = max((change.n for change in comparison.changes), default=0)
-    sentences = [f"Intervals over {prompts} {comparison.units}."]
+    sentences = [f"Brackets hold confidence intervals over {prompts} {comparison.units}."]
     if prompts < MIN_PROMPTS:
         sentences = [f"An interval needs {MIN_PROMPTS} {comparison.units} or more."]
+    rows = table_rows(comparison)
+    if any(row.is_open_ended for row in rows):
+        sentences.append('"At least" is the lowest plausible change.')
+    if not has_means and any(change.by_row(TYPICAL).judged.name == TYPICAL for change in comparison.changes):
+        sentences.append('"Typical" is the geometric mean.')
+    if any(row.allowed is None for row in rows):
+        sentences.append("Rows without a verdict never fail.")
     if not all(outcome.counts for outcome in comparison.outcomes):
-        sentences.append(f"{NOT_COUNTED} Secondary, and no loss is shown: it does not hold up the verdict.")
+        sentences.append(f"{NOT_COUNTED} Not counted in the verdict: a secondary metric without a proven loss.")
     if comparison.speedup and comparison.speedup.doubt:
         sentences.append(f"The timing is unreliable: {comparison.speedup.doubt}.")
-    if has_means and any(row.is_geometric for row in table_rows(comparison)):
+    if has_means and any(row.is_geometric for row in rows):
         sentences.append(f"{GEOMETRIC} Geometric mean; the report of one model has the arithmetic mean.")
     return " ".join(sentences)
 

@@ -16,6 +16,7 @@ from rich.text import Text
 from pdmd.errors import visible
 from pdmd.io.terminal import print_for_people, show
 
+from ..judging.checks import FAILED
 from ..metrics.table import title
 from ..results.result import NOT_AVERAGED, Result, load
 from ..results.saved import with_rows
@@ -29,6 +30,7 @@ from .visible_artefacts import unpaired_table
 MAX_NAMED_SAMPLES = 3  # of those without a value
 COLUMN_GAP = 2  # characters
 MAX_WRAPPED_REMARKS = 2  # if there are more, each is cut to one line, so that the table stays on the screen
+ONLY_REPORTS = "This command only reports. To fail a CI job, use pdmd compare."
 VERDICT_STYLES = {"passed": "green", "FAILED": "bold red", "undecided": "yellow"}
 
 
@@ -107,6 +109,8 @@ def show_overview(overview: Overview, console: Console | None = None) -> None:
         parts += [Text(visible(line)) for line in overview.script_lines]
     parts += [Text(visible(note)) for note in overview.notes]
     parts += [with_commands(advice) for advice in overview.advice]
+    if any(row.has_answer and row.status == FAILED for row in overview.rows):
+        parts.append(Text(ONLY_REPORTS))
     print_for_people(Group(*parts), console)
 
 

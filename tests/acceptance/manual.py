@@ -122,7 +122,7 @@ def shortened(line: str, names: dict[str, str] | None = None, on_card: bool = Fa
     if kind == "train" and "--resume" not in line and "--dry-run" not in line:
         return f"{line} --set generator_steps={UPDATES} {SHORT_TRAINING}"
     if kind == "quickstart":
-        return f"{line.removesuffix(' --')} -- --set generator_steps={UPDATES} --set batch=2 {ONE_BATCH}"
+        return f"{line} -- --set generator_steps={UPDATES} --set batch=2 {ONE_BATCH}"
     if kind == "demo":
         return f"{line} -- --set generator_steps={UPDATES} {SHORT_TRAINING} {ONE_BATCH}"
     if kind == "bench" and "--suite diversity" in line:

@@ -28,7 +28,7 @@ from .terminal import Shown, Terminal
 THREE_USES = "Three uses"
 TUTORIAL = "docs/tutorial.md"
 #: The other pages are marked `extended`, so that a quick run can leave them out.
-CORE_PAGES = "README.md", TUTORIAL, "docs/compare.md", "docs/measure.md", "docs/models.md"
+CORE_PAGES = "README.md", TUTORIAL, "docs/install.md", "docs/compare.md", "docs/measure.md", "docs/models.md"
 OWN_MODULES = ROOT / "tests/support/own_modules.py"
 #: What the placeholders on a page stand for.
 NAMES = {"RUN": "runs/wan", "DIR": "exported"}

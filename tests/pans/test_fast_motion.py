@@ -58,7 +58,7 @@ def test_readme_has_the_pages_figures():
     cells = [line[2:-2].split(" | ") for line in rows_of(PAPER / "fast-motion.md")]
     all_models = {row[0]: row[1:3] for row in cells if len(row) == 7}
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    for label in "teacher, 80 NFE", "DMD, four steps", "SGTS", "Phased DMD":
+    for label in "teacher, 80 NFE", "DMD, four steps", "SGTS", "SGTS, critic on finished rollouts", "Phased DMD":
         means = " | ".join(cell.split()[0] for cell in all_models[label])
         assert f"| {label} | {means} |" in readme
 
