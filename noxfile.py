@@ -64,7 +64,7 @@ BASELINES = Path("reports/baselines")
 
 #: The quickstart's seeds for each prompt. With fewer seeds Phased DMD often stays undecided, and with a shorter
 #: training its motion depends on luck (reports/speed).
-QUICKSTART_SEEDS = 3
+QUICKSTART_SEEDS = 4
 #: The demo's suites, each with its folder and a batch size that divides its number of samples. Large batches are
 #: faster for the built-in model.
 DEMO_SUITES = {"motion": (Path("bench/demo"), 20), "diversity": (Path("bench/demo/diversity"), 24)}
