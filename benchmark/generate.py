@@ -8,7 +8,8 @@ Generation is deterministic to the last bit. The other samples in a batch can ch
 batch is a fixed slice of the suite's samples, and the last batch is padded. Another batch size gives other samples.
 
 A sample's identity is the hash of all that determines it (generating/generation.py). Samples that the folder already
-holds are reused, so a run can resume after any of them (generating/resume.py).
+holds are reused, so a run can resume after any of them (generating/resume.py). A GPU does not wait while its
+samples are encoded (generating/writer.py).
 """
 
 from __future__ import annotations
@@ -21,18 +22,16 @@ from typing import Any
 
 import numpy as np
 
-from pdmd.io.checksums import sha256
-from pdmd.io.outputs import keeping_earlier
 from pdmd.io.progress import Update, no_progress
-from pdmd.media import write_png, write_video
 from pdmd.prompt_files.prompt_set import Prompt
 from pdmd.teachers.sources.names import FUNCTION
 
 from .generating.calls import call_model, check_length, print_outlook, texts_of
 from .generating.earlier import FILES, set_aside
 from .generating.generation import Generation, record_schedule
-from .generating.resume import check_same_model, finish, look_alike, merge_manifests, note_finished, resume
+from .generating.resume import check_same_model, finish, look_alike, merge_manifests, resume
 from .generating.shard import ALONE, Shard
+from .generating.writer import NewSample, SampleWriter, save_sample
 from .samples.manifest import Sample, read_manifest
 
 #: How many batches have their prompts encoded together.
@@ -79,19 +78,25 @@ def generate(
 
     # Make it, and save it.
     total = len(wanted.keys() & {*samples}.union(*batches))
-    progress(len(wanted.keys() & samples.keys()), total)
+    done = len(wanted.keys() & samples.keys())
+    progress(done, total)
     if shard.rank == 0 and batches:
         print_outlook(generation, size * len(batches))
     inputs = []
     for batch in batches:
         inputs.append([planned[key] for key in batch])
-    for batch, videos in zip(batches, generate_batches(generation, inputs, is_warm), strict=True):
-        if shard.rank == 0 and batch is batches[0]:
-            record_schedule(generation, out, log)
-        for key, video in zip(batch, videos, strict=True):
-            if key not in samples:
-                samples[key] = save_sample(generation, out, *planned[key], video, shard.rank)
-        progress(len(wanted.keys() & samples.keys()), total)
+    with SampleWriter(generation, out, shard.rank) as writer:
+        for batch, videos in zip(batches, generate_batches(generation, inputs, is_warm), strict=True):
+            if shard.rank == 0 and batch is batches[0]:
+                record_schedule(generation, out, log)
+            new_samples = []
+            for key, video in zip(batch, videos, strict=True):
+                if key not in samples:
+                    new_samples.append(NewSample(key, *planned[key], video))
+            writer.save(new_samples)
+            done += len(missing.intersection(batch))
+            progress(done, total)
+    samples |= writer.saved
 
     shard.wait()
     if shard.rank == 0:
@@ -119,21 +124,6 @@ def generate_batches(
         yield videos[: len(batch)]
 
 
-def save_sample(
-    generation: Generation, out: Path, prompt: Prompt, seed: int, video: np.ndarray, rank: int = 0
-) -> Sample:
-    """Write a sample's file, and its line in this rank's manifest."""
-    file = f"media/{prompt.id}-{seed}{'.png' if len(video) == 1 else generation.codec.suffix}"
-    with keeping_earlier(out / file) as path:
-        if len(video) == 1:
-            write_png(path, video[0])
-        else:
-            write_video(path, video, generation.model.fps, generation.codec)
-    sample = Sample(prompt.id, prompt.text, seed, file, sha256(out / file), generation.identity(prompt, seed))
-    note_finished(out, sample, rank)
-    return sample
-
-
 def check_old_samples(
     generation: Generation,
     out: Path,
@@ -148,16 +138,14 @@ def check_old_samples(
     """
     name, keys = generation.model.name, list(old)[:REDRAWN_SAMPLES]
     batches = generate_batches(replace(generation, batch_size=1), [[wanted[key]] for key in keys])
-    videos = {key: batch[0] for key, batch in zip(keys, batches, strict=True)}
+    redrawn = [NewSample(key, *wanted[key], batch[0]) for key, batch in zip(keys, batches, strict=True)]
     with TemporaryDirectory() as folder:  # so that old and new have the same loss from compression
-        again = {
-            key: Path(folder, save_sample(generation, Path(folder), *wanted[key], videos[key]).file) for key in keys
-        }
+        again = {new.identity: Path(folder, save_sample(generation, Path(folder), new).file) for new in redrawn}
         is_unchanged = all(look_alike(again[key], out / old[key].file) for key in keys)
     if is_unchanged:
         log(f"{name}: reusing {len(old)} samples of an earlier run; to make them again, choose another --out")
         return
     set_aside(out, FILES, "samples", f"samples that {name} no longer makes, although its file is the same")
-    for key in keys:
-        save_sample(generation, out, *wanted[key], videos[key])
+    for new in redrawn:
+        save_sample(generation, out, new)
     merge_manifests(out, wanted)

@@ -1,0 +1,121 @@
+"""Writes samples in a thread, so that a model can make the next batch while the last one is encoded."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+from threading import Event
+from typing import Any, Self
+
+import numpy as np
+
+from pdmd.errors import first_line, warn
+from pdmd.io.checksums import digest
+from pdmd.io.outputs import keeping_earlier
+from pdmd.media import write_png, write_video
+from pdmd.prompt_files.prompt_set import Prompt
+from pdmd.teachers.sources.names import FUNCTION
+
+from ..samples.manifest import Sample
+from .generation import Generation
+from .resume import note_finished
+
+#: A function computes on the CPU if its thread is busy for more than this share of a call.
+MAX_IDLE_CPU_SHARE = 0.25
+
+
+@dataclass(frozen=True)
+class NewSample:
+    """A sample that has no file yet. `video` is uint8 (frames, H, W, 3). Its `identity` depends on autocast, which only
+    the model's thread knows."""
+
+    identity: str
+    prompt: Prompt
+    seed: int
+    video: np.ndarray
+
+
+def save_sample(generation: Generation, out: Path, new: NewSample, rank: int = 0) -> Sample:
+    """Write a sample's file, and its line in this rank's manifest. Raises UserError if either cannot be written."""
+    prompt, is_image = new.prompt, len(new.video) == 1
+    file = f"media/{prompt.id}-{new.seed}{'.png' if is_image else generation.codec.suffix}"
+    with keeping_earlier(out / file) as path:
+        if is_image:
+            write_png(path, new.video[0])
+        else:
+            write_video(path, new.video, generation.model.fps, generation.codec)
+    sample = Sample(prompt.id, prompt.text, new.seed, file, digest(out / file), new.identity)
+    note_finished(out, sample, rank)
+    return sample
+
+
+class SampleWriter:
+    """Saves a model's batches in order. Its queue holds one batch, and `saved` has the finished samples by identity.
+
+    The end of its `with` block waits for the last batch, also after an error or Ctrl-C, since samples are expensive. A
+    second Ctrl-C waits only for the file that is being written.
+    """
+
+    def __init__(self, generation: Generation, out: Path, rank: int) -> None:
+        self.generation, self.rank = generation, rank
+        self.out = out.absolute()  # a function may change the working directory during its call
+        self.saved: dict[str, Sample] = {}
+        self._thread, self._stop = ThreadPoolExecutor(1), Event()
+        self._pending: Future[None] | None = None
+        self._model_started = time.perf_counter(), time.thread_time()
+
+    def save(self, batch: Sequence[NewSample]) -> None:
+        """Take the batch that the model has just made, and return as soon as the model may continue. Raises the error
+        of a failed write, which may be that of the batch before."""
+        may_continue = _can_run_meanwhile(self.generation.model, self._cpu_share())
+        self._wait()
+        self._pending = self._thread.submit(self._write, batch)
+        if not may_continue:
+            self._wait()
+        self._model_started = time.perf_counter(), time.thread_time()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        try:
+            self._wait()
+        except Exception as failed_write:
+            if error is None:
+                raise
+            if failed_write is not error:
+                warn(first_line(failed_write))
+        finally:
+            self._stop.set()
+            self._thread.shutdown()
+
+    def _write(self, batch: Sequence[NewSample]) -> None:
+        for new in batch:
+            if not self._stop.is_set():
+                self.saved[new.identity] = save_sample(self.generation, self.out, new, self.rank)
+
+    def _wait(self) -> None:
+        if self._pending:
+            self._pending.result()
+
+    def _cpu_share(self) -> float:
+        """The share of the time in which this thread was busy while the model made its last batch."""
+        wall, cpu = self._model_started
+        return (time.thread_time() - cpu) / max(time.perf_counter() - wall, 1e-9)
+
+
+def _can_run_meanwhile(model: Any, cpu_share: float) -> bool:
+    """Whether a model may make a batch while the last one is written. A model that computes on the CPU may not: the
+    encoder would slow it down, and its recorded speed would be wrong."""
+    if not hasattr(model, "stopwatch"):  # pdmd's models return a new array each time; another class may reuse its array
+        return False
+    if model.device.type != "cpu":
+        return True
+    if model.identity.get("kind") != FUNCTION:
+        return False
+    chose_gpu_itself = sys.modules["torch"].cuda.is_initialized()  # waiting for CUDA keeps a thread busy
+    return chose_gpu_itself or cpu_share < MAX_IDLE_CPU_SHARE
