@@ -215,7 +215,7 @@ class Raft(Network):
             first_features = torch.stack([features[i] for i in firsts])
             second_features = torch.stack([features[i] for i in seconds])
             flows = self.flow(first_features, second_features, torch.stack([contexts[i] for i in firsts])).cpu()
-        padded = flows.permute(0, 2, 3, 1).numpy() / factor
+        padded = flows.permute(0, 2, 3, 1).contiguous().numpy() / factor  # else OpenCV copies it for each use
         inner = padded[:, top : padded.shape[1] - bottom, left : padded.shape[2] - right]
         return [
             PairFlow(flow, padded_flow, j - i) for flow, padded_flow, (i, j) in zip(inner, padded, pairs, strict=True)

@@ -53,10 +53,13 @@ class Structure:
 def structure(frame: np.ndarray) -> Structure:
     """The structure of a frame, uint8 (H, W, 3)."""
     width = BLUR if min(frame.shape[:2]) >= MIN_SIDE else BLUR // 2
-    subsampled = np.s_[width // 4 :: width // 2, width // 4 :: width // 2]
+    points = slice(width // 4, None, width // 2)
     sigma = width / (2 * np.sqrt(np.pi))  # leaves as much noise as the mean of a square of that width
-    blurred = cv2.GaussianBlur(frame.astype(np.float32), (0, 0), sigma)[subsampled]
-    grain = MAD * float(np.median(np.abs(frame[subsampled] - blurred)))
+    kernel = cv2.getGaussianKernel(round(8 * sigma + 1) | 1, sigma, cv2.CV_32F)  # as long as in cv2.GaussianBlur
+    no_blur = np.ones(1, np.float32)
+    blurred_down = cv2.sepFilter2D(frame, cv2.CV_32F, no_blur, kernel)[points]
+    blurred = cv2.sepFilter2D(blurred_down, -1, kernel, no_blur)[:, points]  # across, only in the rows that are kept
+    grain = MAD * float(np.median(np.abs(frame[points, points] - blurred)))
     grain_tolerance = DEVIATIONS * min(grain, MAX_GRAIN) / width
 
     rows, columns = blurred.shape[:2]

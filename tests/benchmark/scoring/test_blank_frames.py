@@ -14,7 +14,7 @@ from pdmd.benchmark.metrics.common.inputs import ClipView, PairFlow
 from pdmd.benchmark.metrics.dynamic_degree import DynamicDegree
 from pdmd.benchmark.metrics.optical_flow import OpticalFlow
 from pdmd.benchmark.results.values import without_blank_frames
-from pdmd.benchmark.scoring.blank_frames import explains_nothing, flow_pairs, nothing_to_follow, structure
+from pdmd.benchmark.scoring.blank_frames import _smoothing, explains_nothing, flow_pairs, nothing_to_follow, structure
 from pdmd.media import read_video, write_video
 from tests.support.blank_clips import BLANK_CLIPS
 
@@ -37,6 +37,17 @@ def test_a_film_is_not_blank_even_if_it_is_dim(file) -> None:
     frames = read_video(file).frames[:4]
     assert not any(blank_pairs(frames))
     assert not any(blank_pairs(frames // 4))
+
+
+@pytest.mark.parametrize(("size", "width"), [((37, 64), 4), ((234, 416), 8)])
+def test_the_quick_blur_is_a_gaussian_blur_of_the_whole_frame(size, width) -> None:
+    """Only the rows that are kept are blurred across."""
+    frame = np.random.default_rng(0).integers(0, 256, (*size, 3), np.uint8)
+    blurred = cv2.GaussianBlur(frame.astype(np.float32), (0, 0), width / (2 * np.sqrt(np.pi)))
+    points = blurred[width // 4 :: width // 2, width // 4 :: width // 2]
+    rows, columns = points.shape[:2]
+    background = np.einsum("ij,jkc,kl->ilc", _smoothing(rows), points, _smoothing(columns), optimize=True)
+    assert np.abs(structure(frame).detail - (points - background)).max() < 1e-3
 
 
 def test_a_small_bird_in_a_clear_sky_moves() -> None:
