@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from pdmd.errors import warn
-from pdmd.io.checksums import sha256
+from pdmd.io.checksums import digest
 
 from .estimators import LACK_OF_MEMORY, NETWORK_LOCK, Network, check_images
 from .weights import check, file_of, read, weights_errors
@@ -74,7 +74,7 @@ class Dinov2(Network):
 
     def __init__(self, weights: Path, device: str = "cpu") -> None:
         self.path = file_of(weights, "dinov2")
-        self.digest, self.device = sha256(self.path), device
+        self.digest, self.device = digest(self.path), device
 
     def label(self, height: int, width: int) -> str:
         return f"DINOv2 ViT-S/14, weights {self.digest[:8]}, CLS token, {PREPROCESSING.format(SIDE2)}"

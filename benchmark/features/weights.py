@@ -21,7 +21,7 @@ import numpy as np
 
 from pdmd.errors import UserError, causes, first_line, out_of_memory, suggest, warn_once
 from pdmd.io import hub
-from pdmd.io.checksums import hub_sha256, sha256
+from pdmd.io.checksums import digest, hub_sha256
 from pdmd.io.files import refuse_pointers
 from pdmd.libraries.installed import version_of
 from pdmd.libraries.requirements import LibraryError, problem_of, require
@@ -279,12 +279,13 @@ def read(path: Path, network: str, prefix: str = "") -> WeightsFile:
     """
     file = file_of(path, network)
     refuse_pointers([file])
-    digest = sha256(file)
+    checksum = digest(file)
     in_name = re.search(r"-([0-9a-f]{8})\.(pth|safetensors)$", file.name)
     promised = in_name[1] if in_name else hub_sha256(file) or ""
-    if not digest.startswith(promised):
+    if not checksum.startswith(promised):
         raise UserError(
-            f"{SOURCES[network].name} weights: {file} is damaged (its sha256 starts {digest[:8]}, not {promised[:8]}); "
+            f"{SOURCES[network].name} weights: {file} is damaged "
+            f"(its sha256 starts {checksum[:8]}, not {promised[:8]}); "
             + (_fetch_again(network, file) or "download or copy it again")
         )
     import torch
@@ -301,7 +302,7 @@ def read(path: Path, network: str, prefix: str = "") -> WeightsFile:
             tensors = torch.load(file, map_location="cpu", weights_only=True)
         if not isinstance(tensors, dict) or not all(isinstance(t, torch.Tensor) for t in tensors.values()):
             raise ValueError("it is not a dictionary of tensors")
-    return WeightsFile(file, digest, tensors)
+    return WeightsFile(file, checksum, tensors)
 
 
 @contextmanager

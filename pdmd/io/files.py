@@ -143,7 +143,8 @@ def read_cached(path: Path) -> bytes:
 def write_cached(path: Path, content: str | bytes) -> None:
     """Write a file into a cache folder, and delete the folder's expired files. Raises UserError or OSError if the
     folder cannot be written."""
-    write_bytes(path, content) if isinstance(content, bytes) else write_text(path, content)
+    encoded = content if isinstance(content, bytes) else content.encode("utf-8")
+    write_atomically(path, lambda part: part.write_bytes(encoded), durable=False)  # its readers notice damage
     for other in path.parent.iterdir():
         with contextlib.suppress(OSError):  # another process was quicker
             if other.stat().st_mtime < time.time() - CACHE_EXPIRY_SECONDS:
@@ -187,11 +188,12 @@ def is_device(path: Path) -> bool:
     return os.path.exists(path) and not (path.is_file() or path.is_dir())  # unlike Path.exists, also for a long name
 
 
-def write_atomically(path: Path, write: Callable[[Path], object], advice: str = "") -> None:
+def write_atomically(path: Path, write: Callable[[Path], object], advice: str = "", durable: bool = True) -> None:
     """Call `write` with a temporary path in the same folder (same suffix), then rename the file to `path`.
 
     If the write fails or the process is killed, the old file stays as it was. Creates the folder. A pipe or a device
-    gets the file's content. Raises UserError, ending in `advice`, if the file cannot be written.
+    gets the file's content. Only a `durable` file is sure to survive a power cut. Raises UserError, ending in `advice`,
+    if the file cannot be written.
     """
     device = is_device(path)
     part = temporary_path(Path(tempfile.gettempdir(), path.name) if device else path)
@@ -201,8 +203,9 @@ def write_atomically(path: Path, write: Callable[[Path], object], advice: str = 
         if device:
             path.write_bytes(part.read_bytes())
             return
-        with part.open("rb+") as f:
-            os.fsync(f.fileno())
+        if durable:
+            with part.open("rb+") as f:
+                os.fsync(f.fileno())
         os.replace(part, path)
     except OSError as error:
         raise UserError(f"cannot write {path}: {error.strerror or error}{advice and f'; {advice}'}") from error
