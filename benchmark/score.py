@@ -43,6 +43,7 @@ from .scoring.blank_frames import flow_pairs, guesses_on_blank_frames
 from .scoring.details import estimator_and_details
 from .scoring.for_comparisons import with_features_for_comparisons
 from .scoring.items import Item, PromptScore, Scored, record, unscored
+from .scoring.kept_frames import KeptFrames
 from .scoring.passes import cached_scores, split_progress
 from .scoring.prompts import averaged_prompts
 from .scoring.scorer import READING_ERRORS, ActiveMetric, Scorer
@@ -105,7 +106,7 @@ def score_clip(
     folder: SampleFolder, scorer: Scorer, metrics: Metrics, samples: Sequence[Sample], task: TaskProgress
 ) -> PromptScore:
     """The values of one clip. It is scored while it is decoded, so only a few frames are in memory. One pass serves the
-    flow and the statistics of artefacts; each metric that needs all frames gets a further pass."""
+    flow, the statistics of artefacts, DINOv2 and the pages; each metric that needs all frames gets a further pass."""
     (sample,) = samples
     of_sample = [metric for metric in metrics if metric.spec.of_sample]
     passes = 1 + sum(not metric.spec.key_frames for metric in of_sample)
@@ -114,14 +115,15 @@ def score_clip(
         clip = Item.of(sample)
         in_memory = video.whole() if folder.reader else None  # a test world's clips are small
         all_frames = video if in_memory is None else in_memory
-        statistics = ClipStatistics(all_frames, video.fps)
-        clip.height, clip.width, frames = with_size(FramesWithProgress(statistics, task, passes))
+        statistics, kept = ClipStatistics(all_frames, video.fps), KeptFrames(video, scorer)
+        clip.height, clip.width, frames = with_size(kept.watch(FramesWithProgress(statistics, task, passes)))
         clip.frames = len(video)
         clip.fps = "" if video.still else str(video.fps or "")  # a clip that stands still fits every frame rate
 
-        score_flow(clip, video, frames, scorer.flow, metrics)
+        score_flow(clip, video, frames, scorer.flow, metrics, kept)
         for _ in frames:  # the rest, if the flow ended early
             pass
+        kept.keep()
         text = f"{folder.first_frame(sample)} {sample.prompt}".strip()
         for metric in of_sample:
             seen = statistics.key_frames if metric.spec.key_frames else FramesWithProgress(all_frames, task, passes)
@@ -141,7 +143,9 @@ def score_clip(
         return PromptScore([Item.unreadable_clip(sample, [m.name for m in metrics], folder.without_folder(error))])
 
 
-def score_flow(clip: Item, video: Clip, frames: Iterable[np.ndarray], flow: FlowEstimator, metrics: Metrics) -> None:
+def score_flow(
+    clip: Item, video: Clip, frames: Iterable[np.ndarray], flow: FlowEstimator, metrics: Metrics, kept: KeptFrames
+) -> None:
     """Compute a clip's optical flow once, and feed it to a meter for each metric of flow.
 
     `flow` is RAFT (features/raft.py). Without RAFT's weights it is DIS, and the metrics' names end in _dis.
@@ -160,6 +164,7 @@ def score_flow(clip: Item, video: Clip, frames: Iterable[np.ndarray], flow: Flow
         for pair in flow_pairs(frames, flow, frame_gap):  # the estimator runs here
             for meter in meters.values():
                 meter.add(pair)
+            kept.add_flow(pair)
     except ValueError as error:
         clip.problems |= dict.fromkeys(meters, str(error))
         return

@@ -17,7 +17,7 @@ import cv2
 import numpy as np
 
 from pdmd.errors import UserError
-from pdmd.io.checksums import json_sha256, sha256
+from pdmd.io.checksums import digest, json_sha256
 from pdmd.io.files import cache_folder, parse_json, read_cached, write_cached
 from pdmd.media import (
     CODEC,
@@ -168,16 +168,16 @@ def image_uri(path: Path) -> str:
 
 def render_media(preview: ClipPreview) -> Shown:
     """The pictures of a clip: its first frame, frames in a strip, and below each the flow to the next as colour."""
-    estimator = Dis()
-    flows = [flow_colour(next(iter(estimator.pairs(step))).flow) for step in preview.steps]
-    strip, flow = picture_uri(side_by_side(list(preview.strip))), picture_uri(side_by_side(flows))
+    flows = preview.flows or [next(Dis().pairs(step)).flow for step in preview.steps]
+    colours = [flow_colour(flow) for flow in flows]
+    strip, flow = picture_uri(side_by_side(list(preview.strip))), picture_uri(side_by_side(colours))
     return Shown("", preview.width, preview.height, picture_uri(preview.first), strip=strip, flow=flow)
 
 
 def _cache_file(path: Path) -> Path:
     """The cache file of a clip's pictures. Its key covers the clip's bytes and the code that renders them. Raises
     OSError if the clip cannot be read."""
-    basis = [sha256(path), sha256(Path(__file__)), sha256(Path(previews.__file__)), Dis().provenance()]
+    basis = [digest(path), digest(Path(__file__)), digest(Path(previews.__file__)), Dis().provenance()]
     key = json_sha256(basis)
     return cache_folder("pictures") / key[:2] / f"{key}.json"
 

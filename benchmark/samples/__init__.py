@@ -8,6 +8,7 @@ not_samples.py    which of these images are grids or copies
 black.py          the black images of safety checkers
 frame_format.py   sizes, lengths and frame rates that can be compared
 preview.py        the few frames of a clip that reports show
+spool.py          keeps such frames on disk, from scoring until the reports
 rounds.py         the prompts of each round of --until-decided, and its share of the error rates
 speed.py          what a sample cost, and the speed-up between two models
 """

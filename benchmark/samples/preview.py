@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
@@ -10,7 +11,11 @@ from typing import TypeVar
 import cv2
 import numpy as np
 
+from pdmd.io.checksums import digest
 from pdmd.media import Clip, read_through
+from pdmd.media.kinds import check_file
+
+from .spool import spool
 
 STRIP = 6  # frames of a clip
 STRIP_SIDE = 128  # pixels: largest short side of a frame in a strip
@@ -24,7 +29,8 @@ T = TypeVar("T")
 class ClipPreview:
     """A few frames of a clip, uint8 (h, w, 3). `length`, `height` and `width` are the clip's. `first` is its first
     frame, and `strip` has up to STRIP evenly spaced frames. `steps` pairs each strip frame with the clip's next frame;
-    the clip's last frame is paired with its predecessor."""
+    the clip's last frame is paired with its predecessor. `flows` has the flow (h, w, 2) of each step, if scoring has
+    computed it."""
 
     length: int
     height: int
@@ -32,6 +38,7 @@ class ClipPreview:
     first: np.ndarray
     strip: Sequence[np.ndarray]
     steps: Sequence[tuple[np.ndarray, np.ndarray]]
+    flows: Sequence[np.ndarray]
 
 
 def evenly(items: Sequence[T], n: int) -> list[T]:
@@ -40,20 +47,72 @@ def evenly(items: Sequence[T], n: int) -> list[T]:
     return [items[index] for index in sorted({*indices})]
 
 
+class PreviewFrames:
+    """Collects the preview of a clip of this `length` from its frames at `indices`."""
+
+    def __init__(self, length: int) -> None:
+        self.length, self.size = length, (0, 0)  # the clip's height and width
+        self.strip = evenly(range(length), STRIP)
+        self.starts = [min(index, length - 2) for index in self.strip] if length > 1 else []
+        self.indices = sorted({*self.strip, *self.starts, *(start + 1 for start in self.starts)})
+        self.first = np.empty(0, np.uint8)
+        self.frames: dict[int, np.ndarray] = {}
+        self.flows: dict[int, np.ndarray] = {}
+
+    def add(self, index: int, frame: np.ndarray) -> None:
+        """Take a frame, uint8 (H, W, 3), if the preview has it."""
+        if index == 0:
+            self.size, self.first = (frame.shape[0], frame.shape[1]), shrunk(frame, THUMB_SIDE)
+        if index in self.indices:
+            self.frames[index] = shrunk(frame, STRIP_SIDE)
+
+    def add_flow(self, index: int, flow: np.ndarray) -> None:
+        """Take the flow (H, W, 2) from a frame to the next, if the preview has these frames at their full size."""
+        if index in self.starts and self.frames[0].shape[:2] == self.size:
+            self.flows[index] = flow
+
+    def preview(self) -> ClipPreview:
+        strip = [self.frames[index] for index in self.strip]
+        steps = [(self.frames[start], self.frames[start + 1]) for start in self.starts]
+        flows = [self.flows[start] for start in self.starts] if self.flows else []
+        return ClipPreview(self.length, *self.size, self.first, strip, steps, flows)
+
+    def keep(self, path: Path) -> None:
+        """Put the frames into the spool, where `preview_of` finds them. Raises OSError if the clip's file is gone."""
+        frames = np.stack([self.frames[index] for index in self.indices])
+        flows = np.array(list(self.flows.values()) if self.flows.keys() == set(self.starts) else [])
+        spool().put(("preview", digest(path)), [np.array([self.length, *self.size]), self.first, frames, flows])
+
+    @staticmethod
+    def kept(path: Path) -> PreviewFrames | None:
+        """The inverse of `keep`; None if the spool does not have this clip. Raises OSError if its file is gone."""
+        arrays = spool().get(("preview", digest(path)))
+        if arrays is None:
+            return None
+        shape, first, frames, flows = arrays
+        length, height, width = shape.tolist()
+        collected = PreviewFrames(length)
+        collected.size, collected.first = (height, width), first
+        collected.frames = dict(zip(collected.indices, frames, strict=True))
+        collected.flows = dict(zip(sorted(set(collected.starts)), flows, strict=False))
+        return collected
+
+
 def preview_of(path: Path) -> ClipPreview:
-    """What pages show of a video, or of an image as one frame. Raises UserError if it cannot be read."""
+    """What pages show of a video, or of an image as one frame. A clip that this process has scored is not decoded
+    again. Raises UserError if it cannot be read."""
 
-    def look(clip: Clip) -> ClipPreview:
-        indices = evenly(range(len(clip)), STRIP)
-        starts = [min(index, len(clip) - 2) for index in indices] if len(clip) > 1 else []
-        wanted = sorted({*indices, *starts, *(start + 1 for start in starts)})
-        frames = clip.pick(wanted)
-        small = {index: shrunk(frame, STRIP_SIDE) for index, frame in zip(wanted, frames, strict=True)}
-        strip, steps = [small[index] for index in indices], [(small[start], small[start + 1]) for start in starts]
-        height, width = frames[0].shape[:2]
-        return ClipPreview(len(clip), height, width, shrunk(frames[0], THUMB_SIDE), strip, steps)
+    def decode(clip: Clip) -> PreviewFrames:
+        collected = PreviewFrames(len(clip))
+        for index, frame in zip(collected.indices, clip.pick(collected.indices), strict=True):
+            collected.add(index, frame)
+        return collected
 
-    return read_through(path, look)
+    check_file(path)
+    with suppress(OSError):  # decoding says what is wrong
+        if collected := PreviewFrames.kept(path):
+            return collected.preview()
+    return read_through(path, decode).preview()
 
 
 def shrunk(image: np.ndarray, side: int) -> np.ndarray:
@@ -61,4 +120,9 @@ def shrunk(image: np.ndarray, side: int) -> np.ndarray:
     height, width = image.shape[:2]
     scale = min(side / min(height, width), 4 * side / max(height, width))
     size = max(1, round(scale * width)), max(1, round(scale * height))
-    return image if scale >= 1 else cv2.resize(image, size, interpolation=cv2.INTER_AREA)
+    if scale >= 1:
+        return image
+    while image.shape[0] >= 2 * size[1] and image.shape[1] >= 2 * size[0]:  # halving is several times as fast
+        rows, columns = image.shape[0] // 2, image.shape[1] // 2
+        image = cv2.resize(image[: 2 * rows, : 2 * columns], (columns, rows), interpolation=cv2.INTER_AREA)
+    return cv2.resize(image, size, interpolation=cv2.INTER_AREA)

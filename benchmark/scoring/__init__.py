@@ -10,6 +10,7 @@ details.py          what a result says beside a mean
 blank_frames.py     finds frames in which RAFT's flow is only a guess
 world.py            the reader and the encoder of a test world
 for_comparisons.py  DINOv2's embeddings, and the signatures of input images (input_images.py)
+kept_frames.py      what DINOv2 and the pages take from the pass that scores a clip
 flow_pass.py        one metric of flow alone
 python_inputs.py    reads the files, tensors and images that the functions of api.py are given
 """

@@ -21,6 +21,7 @@ from ..samples.sample_folder import SampleFolder
 from .cache import Rows, ScoreCache
 from .input_images import input_signatures
 from .items import Item, PromptScore, Scored
+from .kept_frames import middle_frame
 from .scorer import Scorer
 from .workers import TaskProgress
 
@@ -50,8 +51,9 @@ def embed_middles(
     readable = {(item.id, item.seed): item for item in items if item.frames}
 
     def embed(samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
-        item = Item.of(samples[0])
-        item.frames, frame = media.middle(samples[0])
+        (sample,) = samples
+        item, frame = Item.of(sample), middle_frame(media, sample)
+        item.frames = readable[sample.id, sample.seed].frames
         with guarded("dinov2"):
             item.vectors[DINOV2] = encoder.embed(np.stack([frame]))[0]
         return PromptScore([item])

@@ -12,6 +12,7 @@ from itertools import compress
 import numpy as np
 
 from pdmd.errors import UserError
+from pdmd.media import Clip
 
 from ..artefacts.clip_statistics import image_statistics, thumbnails
 from ..artefacts.signature import key_frame_indices
@@ -22,6 +23,7 @@ from ..samples.manifest import Sample
 from ..samples.sample_folder import SampleFolder
 from . import world
 from .items import Item, PromptScore, error_of
+from .kept_frames import KeptFrames
 from .scorer import ActiveMetric, Scorer
 
 
@@ -30,12 +32,19 @@ def read(
 ) -> tuple[np.ndarray, list[np.ndarray]]:
     """A sample's middle frame and its key frames, uint8 (H, W, 3). Also fills in the item's size, its statistics, and
     in a test world what the reader sees. Raises UserError if the sample cannot be read."""
-    frames = folder.read(sample).frames if folder.reader else None
-    if frames is None:
-        item.frames, picked = folder.read_through(sample, lambda clip: (len(clip), clip.pick(_indices(len(clip)))))
-    else:
-        item.frames, picked = len(frames), list(frames[_indices(len(frames))])
-    image, *key_frames = picked
+
+    def pick(clip: Clip) -> tuple[np.ndarray | None, list[np.ndarray]]:
+        kept, scored = KeptFrames(clip, scorer), _indices(len(clip))
+        indices = sorted({*scored, *kept.indices})
+        in_memory = clip.whole() if folder.reader else None  # a test world's clips are small
+        picked = dict(zip(indices, clip.pick(indices) if in_memory is None else in_memory[indices], strict=True))
+        for index, frame in picked.items():
+            kept.add(index, frame)
+        kept.keep()
+        item.frames = len(clip)
+        return in_memory, [picked[index] for index in scored]
+
+    frames, (image, *key_frames) = folder.read_through(sample, pick)
     item.height, item.width = image.shape[:2]
     if item.frames != 1 and not folder.clips and scorer.suite.compares_seeds:
         raise UserError(f"{sample.file} has {item.frames} frames; {scorer.suite.name} compares single images")

@@ -1,0 +1,90 @@
+"""Keeps arrays on disk until this process ends, so that a later step need not decode a clip again.
+
+The spool is a file without a name in pdmd's cache folder, so even a killed process leaves nothing behind. It may lose
+any entry, and whoever asks for that entry then decodes the clip.
+"""
+
+from __future__ import annotations
+
+import atexit
+import os
+import shutil
+import tempfile
+from collections.abc import Hashable, Sequence
+from contextlib import suppress
+from functools import cache
+from threading import Lock
+from typing import IO
+
+import numpy as np
+
+from pdmd.errors import UserError
+from pdmd.io.files import cache_folder
+
+#: The spool starts anew when it exceeds this size (1,500 clips of 480p), or this share of the disk's free space.
+MAX_BYTES, MAX_SHARE_OF_FREE = 4 * 10**9, 0.1
+
+
+class Spool:
+    """Lists of arrays by key, for any number of threads."""
+
+    def __init__(self) -> None:
+        self._lock = Lock()
+        self._file: IO[bytes] | None = None
+        self._capacity = 0.0  # bytes
+        self._entries: dict[Hashable, tuple[int, int]] = {}  # where the first array starts, and the number of arrays
+
+    def put(self, key: Hashable, arrays: Sequence[np.ndarray]) -> None:
+        """Keep the arrays. If they cannot be written, the spool gives all its space back."""
+        with self._lock:
+            try:
+                file = self._file_with_room()
+                start = file.tell()
+                for array in arrays:
+                    np.save(file, array)
+                file.flush()
+                self._entries[key] = start, len(arrays)
+            except (OSError, UserError):
+                self._clear()
+
+    def get(self, key: Hashable) -> list[np.ndarray] | None:
+        """The arrays of a key; None if they were not kept."""
+        with self._lock:
+            if self._file is None or key not in self._entries:
+                return None
+            start, count = self._entries[key]
+            self._file.seek(start)
+            return [np.load(self._file) for _ in range(count)]
+
+    def clear(self) -> None:
+        """Forget all entries, and free their space."""
+        with self._lock:
+            self._clear()
+
+    def _file_with_room(self) -> IO[bytes]:
+        """The file, positioned at its end."""
+        if self._file is None or self._file.seek(0, os.SEEK_END) > self._capacity:
+            self._clear()
+            folder = cache_folder("spool")  # the temporary folder may be in memory
+            folder.mkdir(parents=True, exist_ok=True)
+            self._capacity = min(MAX_BYTES, MAX_SHARE_OF_FREE * shutil.disk_usage(folder).free)
+            self._file = tempfile.TemporaryFile(dir=folder)  # noqa: SIM115
+        return self._file
+
+    def _clear(self) -> None:
+        if self._file:
+            with suppress(OSError):
+                self._file.close()
+        self._file, self._entries = None, {}
+
+
+def spool() -> Spool:
+    """The spool of this process."""
+    return _spool_of(os.getpid())  # a forked process must not share the position in the file
+
+
+@cache
+def _spool_of(_process: int) -> Spool:
+    spool = Spool()
+    atexit.register(spool.clear)
+    return spool
