@@ -86,7 +86,8 @@ def generate(
     for batch in batches:
         inputs.append([planned[key] for key in batch])
     with SampleWriter(generation, out, shard.rank) as writer:
-        for batch, videos in zip(batches, generate_batches(generation, inputs, is_warm), strict=True):
+        outputs = generate_batches(generation, inputs, is_warm, without_copy=is_function)
+        for batch, videos in zip(batches, outputs, strict=True):
             if shard.rank == 0 and batch is batches[0]:
                 record_schedule(generation, out, log)
             new_samples = []
@@ -105,11 +106,16 @@ def generate(
 
 
 def generate_batches(
-    generation: Generation, batches: Sequence[Sequence[tuple[Prompt, int]]], is_warm: bool = False
+    generation: Generation,
+    batches: Sequence[Sequence[tuple[Prompt, int]]],
+    is_warm: bool = False,
+    without_copy: bool = False,
 ) -> Iterator[np.ndarray]:
     """The pixels of each batch of prompts and seeds, uint8 (n, frames, H, W, 3). A short batch is padded for the model.
-    A model that is being timed warms up first, unless it `is_warm`."""
+    A model that is being timed warms up first, unless it `is_warm`. `without_copy`, a function's pixels are valid only
+    until the next batch."""
     model: Any = generation.model
+    method = model.generate_without_copy if without_copy else model.generate
     padded = [[*batch, *[batch[-1]] * (generation.batch_size - len(batch))] for batch in batches]
     if padded and not is_warm and getattr(model, "stopwatch", None):
         call_model(model.warm_up, generation, padded[0])
@@ -117,7 +123,7 @@ def generate_batches(
         if number % BATCHES_ENCODED_AHEAD == 0 and hasattr(model, "encode_ahead"):  # pdmd's own models have it
             upcoming = padded[number : number + BATCHES_ENCODED_AHEAD]
             model.encode_ahead([texts_of(rows) for rows in upcoming])
-        videos = call_model(model.generate, generation, rows)
+        videos = call_model(method, generation, rows)
         if videos.ndim != 5 or videos.dtype != np.uint8 or len(videos) != len(rows):
             raise ValueError(f"{model.name} returned {videos.dtype} {videos.shape} for {len(rows)} prompts")
         check_length(generation, videos.shape[1])

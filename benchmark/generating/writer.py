@@ -6,7 +6,7 @@ import sys
 import time
 from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from threading import Event
 from typing import Any, Self
@@ -66,6 +66,7 @@ class SampleWriter:
         self.saved: dict[str, Sample] = {}
         self._thread, self._stop = ThreadPoolExecutor(1), Event()
         self._pending: Future[None] | None = None
+        self._buffers: dict[int, np.ndarray] = {}  # by a sample's place in its batch
         self._model_started = time.perf_counter(), time.thread_time()
 
     def save(self, batch: Sequence[NewSample]) -> None:
@@ -73,6 +74,8 @@ class SampleWriter:
         of a failed write, which may be that of the batch before."""
         may_continue = _can_run_meanwhile(self.generation.model, self._cpu_share())
         self._wait()
+        if may_continue and _is_function(self.generation.model):  # its next call may draw into the same array
+            batch = [self._copied(new, place) for place, new in enumerate(batch)]
         self._pending = self._thread.submit(self._write, batch)
         if not may_continue:
             self._wait()
@@ -93,6 +96,13 @@ class SampleWriter:
             self._stop.set()
             self._thread.shutdown()
 
+    def _copied(self, new: NewSample, place: int) -> NewSample:
+        """A copy in the memory of the batch before. Filling new memory takes several times as long."""
+        if place not in self._buffers or self._buffers[place].shape != new.video.shape:
+            self._buffers[place] = np.empty_like(new.video)
+        np.copyto(self._buffers[place], new.video)
+        return replace(new, video=self._buffers[place])
+
     def _write(self, batch: Sequence[NewSample]) -> None:
         for new in batch:
             if not self._stop.is_set():
@@ -108,14 +118,18 @@ class SampleWriter:
         return (time.thread_time() - cpu) / max(time.perf_counter() - wall, 1e-9)
 
 
+def _is_function(model: Any) -> bool:
+    return bool(model.identity.get("kind") == FUNCTION)
+
+
 def _can_run_meanwhile(model: Any, cpu_share: float) -> bool:
     """Whether a model may make a batch while the last one is written. A model that computes on the CPU may not: the
     encoder would slow it down, and its recorded speed would be wrong."""
-    if not hasattr(model, "stopwatch"):  # pdmd's models return a new array each time; another class may reuse its array
+    if not hasattr(model, "stopwatch"):  # of a class that pdmd does not know, so it may reuse its array
         return False
     if model.device.type != "cpu":
         return True
-    if model.identity.get("kind") != FUNCTION:
+    if not _is_function(model):
         return False
     chose_gpu_itself = sys.modules["torch"].cuda.is_initialized()  # waiting for CUDA keeps a thread busy
     return chose_gpu_itself or cpu_share < MAX_IDLE_CPU_SHARE

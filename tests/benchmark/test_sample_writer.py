@@ -91,6 +91,12 @@ def test_a_function_that_reuses_its_array_runs_ahead_and_corrupts_nothing(idle_c
         assert np.array_equal(read_video(tmp_path / sample.file).frames, clip_of(sample.seed))
 
 
+def test_the_pixels_that_a_program_gets_from_such_a_function_are_its_own() -> None:
+    model = generation_of().model
+    first, _ = model.generate(["a cat"], [1]), model.generate(["a cat"], [2])
+    assert np.array_equal(first[0], clip_of(1))
+
+
 def test_a_model_on_a_gpu_runs_ahead_although_waiting_keeps_its_thread_busy(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(time, "thread_time", time.perf_counter)
     generation = in_lockstep(monkeypatch)

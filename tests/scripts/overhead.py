@@ -59,7 +59,7 @@ atexit.register(report)
 from pdmd.__main__ import main
 main()
 """
-#: A model that leaves the CPU alone, as one on a GPU does. It prints when each call starts and ends, and ends the run
+#: A model that leaves the CPU alone, as one on a GPU does. It prints when each call has started, and ends the run
 #: before anything is measured.
 SLEEPING_MODEL = f"""
 import os, time

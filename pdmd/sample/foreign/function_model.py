@@ -87,6 +87,16 @@ class FunctionModel:
         images: Sequence[References] | None = None,
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if the function fails, or returns anything else."""
+        return np.array(self.generate_without_copy(prompts, seeds, frames, images))
+
+    def generate_without_copy(
+        self,
+        prompts: Sequence[str],
+        seeds: Sequence[int],
+        frames: int | None = None,
+        images: Sequence[References] | None = None,
+    ) -> np.ndarray:
+        """As `generate`, but a single sample may be the function's own array, which its next call may overwrite."""
         prompts, seeds, frames, images = as_request(prompts, seeds, frames, images, only_text=False)
         samples = []
         for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
@@ -94,7 +104,7 @@ class FunctionModel:
                 samples.append(self._sample(prompt, seed, frames, images[i] if images else None))
         if len({sample.shape for sample in samples}) > 1:
             raise UserError(f"{self.name} returned samples of different sizes; make them one at a time")
-        return np.stack(samples)
+        return samples[0][None] if len(samples) == 1 else np.stack(samples)
 
     def _sample(self, prompt: str, seed: int, frames: int | None, image: References | None) -> np.ndarray:
         arguments: dict[str, Any] = {"image": image} if self.first_frames else {}
