@@ -62,9 +62,9 @@ REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
 #: The accepted results of the default students, each with the gates for a retraining.
 BASELINES = Path("reports/baselines")
 
-#: The quickstart's seeds for each prompt. With fewer seeds Phased DMD often stays undecided, and with a shorter
-#: training its motion depends on luck (reports/speed).
-QUICKSTART_SEEDS = 4
+#: The seeds for each prompt with which the quickstart judges Phased DMD. With four it often stays undecided, and with a
+#: shorter training its motion depends on luck (reports/speed).
+QUICKSTART_SEEDS = 6
 #: The demo's suites, each with its folder and a batch size that divides its number of samples. Large batches are
 #: faster for the built-in model.
 DEMO_SUITES = {"motion": (Path("bench/demo"), 20), "diversity": (Path("bench/demo/diversity"), 24)}
@@ -416,8 +416,8 @@ def gate_quickstart(session: nox.Session, base: Path, student: Path) -> str:
 def quickstart(session: nox.Session) -> None:
     """The paper's result in minutes: on the toy `pans`, SGTS loses motion and fails its gate, and Phased DMD passes.
 
-    After `--`, `--fetch` measures with RAFT, on one seed for each prompt. `--set KEY=VALUE` goes to both trainings, and
-    other arguments go to `pdmd bench`. A second run reuses the students and their clips.
+    After `--`, `--fetch` measures with RAFT, which is too slow for Phased DMD's further seeds. `--set KEY=VALUE` goes to
+    both trainings, and other arguments go to `pdmd bench`. A second run reuses the students and their clips.
     """
     settings, for_bench = split_arguments(session)
     session.env.update(KEEP_BYTECODE)
@@ -428,15 +428,20 @@ def quickstart(session: nox.Session) -> None:
     runs = {method: Path("runs/quickstart", method) for method in ("sgts", "phased")}
     train_side_by_side(session, runs, settings)
 
-    out = Path("bench/quickstart")
+    out, teacher = Path("bench/quickstart"), Path("bench/quickstart/pans")
     wants_raft = any(argument.startswith(("--fetch", "--weights")) for argument in for_bench)
-    options = [] if wants_raft else ["--flow=dis-2", f"--seeds={QUICKSTART_SEEDS}"]  # also where RAFT is cached
-    options += [*(f"--model={run}" for run in runs.values()), "--with-teacher", f"--out={out}"]
-    session.run("pdmd", "bench", "--suite=motion", *options, *for_bench, env={} if wants_raft else ENV)
+    bench = ["pdmd", "bench", "--suite=motion", "--with-teacher", f"--out={out}"]
+    bench += [] if wants_raft else ["--flow=dis-2"]  # also where RAFT's weights are cached
+    session.run(*bench, *(f"--model={run}" for run in runs.values()), *for_bench, env={} if wants_raft else ENV)
+    if not wants_raft:
+        session.log("one clip for each prompt shows a large loss, but it takes more to prove a small one")
+        more_seeds = [f"--model={runs['phased']}", f"--seeds={QUICKSTART_SEEDS}", *for_bench]
+        session.run(*bench, *more_seeds, env=ENV, stdout=subprocess.DEVNULL, stderr=sys.stderr)
+        session.run("pdmd", "report", teacher, *(out / method for method in runs), f"--out={out}", env=ENV)
 
-    gates = [gate_quickstart(session, out / "pans", out / run.name) for run in runs.values()]
+    gates = [gate_quickstart(session, teacher, out / method) for method in runs]
     if all(gates):
-        print(f"\nIn CI, `pdmd compare {out / 'pans'} {out / 'STUDENT'}` gives:", *gates, sep="\n")
+        print(f"\nIn CI, `pdmd compare {teacher} {out / 'STUDENT'}` gives:", *gates, sep="\n")
         print("This is a toy, made to show the paper's effect; see docs/findings.md.")
         print(f"Open {out / 'report.html'} to see the clips.", flush=True)
 

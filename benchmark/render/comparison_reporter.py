@@ -122,9 +122,8 @@ def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_bri
         if line:
             lines[line] = answer.status == FAILED
     for answer in words.answers_since_first(comparison):
-        name = words.check_title(answer) if answer.fault else title(answer.name)
         if not answer.is_repeat:
-            lines[answer.under(name)] = answer.status == FAILED
+            lines[words.line_of(answer)] = answer.status == FAILED
     return lines
 
 

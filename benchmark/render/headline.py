@@ -73,7 +73,7 @@ def with_summary(comparison: Comparison) -> Comparison:
     first = None if comparison.first is None else with_summary(comparison.first)
     headline = headline_of(comparison)
     caveats = [remark.text for remark in headline.remarks if remark.is_tone or not remark.is_shown_below]
-    answers = [str(answer) for answer in words.answers(comparison) if not answer.is_repeat]
+    answers = [words.line_of(answer) for answer in words.answers(comparison) if not answer.is_repeat]
     first_line = headline.in_full(comparison)
     if gates := failed_gates(comparison):  # scripts look for these names in this line
         first_line += f"; failed gate{'s' * (len(gates) > 1)} {', '.join(gates)}"

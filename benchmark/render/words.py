@@ -81,6 +81,11 @@ def needed(comparison: Comparison) -> int:
     return -(-n // step) * step
 
 
+def line_of(check: Check) -> str:
+    """A check as one line, under its title. The title of a gate names its estimator."""
+    return check.under(check_title(check)) if isinstance(check.evidence, ArtefactCount) else str(check)
+
+
 def each_count_once(checks: Iterable[Check]) -> list[Check]:
     """The checks, in which the first part of a joint count stands for all its parts."""
     once, joint_counts = [], set()
