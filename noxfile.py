@@ -416,8 +416,8 @@ def gate_quickstart(session: nox.Session, base: Path, student: Path) -> str:
 def quickstart(session: nox.Session) -> None:
     """The paper's result in minutes: on the toy `pans`, SGTS loses motion and fails its gate, and Phased DMD passes.
 
-    After `--`, `--fetch` measures with RAFT, which is too slow for Phased DMD's further seeds. `--set KEY=VALUE` goes to
-    both trainings, and other arguments go to `pdmd bench`. A second run reuses the students and their clips.
+    After `--`, `--fetch` measures with RAFT, which is too slow for Phased DMD's further seeds. `--set KEY=VALUE` goes
+    to both trainings, and other arguments go to `pdmd bench`. A second run reuses the students and their clips.
     """
     settings, for_bench = split_arguments(session)
     session.env.update(KEEP_BYTECODE)

@@ -3,7 +3,7 @@
 The core, in reading order:    trainer, plan, step, rollout, loss, flow
 Its helpers:                   draw, experts, trainees, protocol, errors; regression (methods without a critic)
 Around the user's own method:  overrides, trainer_checks
-The entrances:                 cli and commands/; api and flow_model in Python; config, recipes/ and habits for the settings
+The entrances:                 cli, commands/, habits; api and flow_model in Python; config and recipes/ (settings)
 A run:                         train/, distributed/ (many processes), memory/ (estimates of memory and cost)
 Using a student:               sample/, export/
 The models:                    teachers/; domains/ (what prompts are about), sprites/ and pans/ (the test worlds)
