@@ -145,7 +145,7 @@ def _row(label: str, base: SavedResult, student: SavedResult, verdict: Verdict, 
         details += [f"no verdict: {verdict.refusal}", *words.artefacts_in_brief(comparison)]
     elif not has_answer:
         headline = headline_of(comparison)
-        details += [str(headline), *(remark.text for remark in headline.remarks if not remark.is_shown_below)]
+        details += [str(headline), *(remark.text for remark in headline.remarks)]
     details += beside_the_shares(comparison)
     caveats = " ".join(comparison.caveats) if verdict.status else ""
     details += [note for note in aligned.noise_notes if note not in caveats]

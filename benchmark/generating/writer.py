@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import time
 from collections.abc import Sequence
@@ -24,7 +25,7 @@ from ..samples.manifest import Sample
 from .generation import Generation
 from .resume import note_finished
 
-#: A function computes on the CPU if its thread is busy for more than this share of a call.
+#: A function computes on the CPU if this process and its children are busy for more than this share of a call.
 MAX_IDLE_CPU_SHARE = 0.25
 
 
@@ -67,19 +68,20 @@ class SampleWriter:
         self._thread, self._stop = ThreadPoolExecutor(1), Event()
         self._pending: Future[None] | None = None
         self._buffers: dict[int, np.ndarray] = {}  # by a sample's place in its batch
-        self._model_started = time.perf_counter(), time.thread_time()
+        self._model_started, self._is_overlapping = _clocks(), False
 
     def save(self, batch: Sequence[NewSample]) -> None:
         """Take the batch that the model has just made, and return as soon as the model may continue. Raises the error
         of a failed write, which may be that of the batch before."""
-        may_continue = _can_run_meanwhile(self.generation.model, self._cpu_share())
+        if not self._is_overlapping:  # from then on, the CPU time would include the encoder's
+            self._is_overlapping = _can_run_meanwhile(self.generation.model, self._cpu_share())
         self._wait()
-        if may_continue and _is_function(self.generation.model):  # its next call may draw into the same array
+        if self._is_overlapping and _is_function(self.generation.model):  # its next call may draw into the same array
             batch = [self._copied(new, place) for place, new in enumerate(batch)]
         self._pending = self._thread.submit(self._write, batch)
-        if not may_continue:
+        if not self._is_overlapping:
             self._wait()
-        self._model_started = time.perf_counter(), time.thread_time()
+        self._model_started = _clocks()
 
     def __enter__(self) -> Self:
         return self
@@ -113,9 +115,15 @@ class SampleWriter:
             self._pending.result()
 
     def _cpu_share(self) -> float:
-        """The share of the time in which this thread was busy while the model made its last batch."""
-        wall, cpu = self._model_started
-        return (time.thread_time() - cpu) / max(time.perf_counter() - wall, 1e-9)
+        """The share of the time in which the CPU was busy while the model made its last batch."""
+        (wall_before, cpu_before), (wall, cpu) = self._model_started, _clocks()
+        return (cpu - cpu_before) / max(wall - wall_before, 1e-9)
+
+
+def _clocks() -> tuple[float, float]:
+    """The wall clock, and the CPU seconds of this process and of its finished children."""
+    times = os.times()
+    return time.perf_counter(), time.process_time() + times.children_user + times.children_system
 
 
 def _is_function(model: Any) -> bool:

@@ -50,6 +50,11 @@ class Chart:
     axis: Axis
     rows: Sequence[ChartRow]
 
+    @property
+    def is_flat(self) -> bool:
+        """Whether several models are all equal, so that one number says as much as the chart."""
+        return len(self.rows) > 1 and len({row.metric.value for row in self.rows}) == 1
+
 
 def axis(low: float, high: float) -> Axis:
     """An axis with about AXIS_STEPS round steps around a range. If the range is a single value up to rounding errors,
@@ -76,16 +81,13 @@ def without_overlap(ticks: Sequence[tuple[float, str]]) -> list[tuple[float, str
 
 
 def bars(results: Mapping[str, Result], names: Sequence[str]) -> list[Chart]:
-    """A chart for each metric, whose bars start at zero, unless several models are all equal. `results` are by
-    label."""
+    """A chart for each metric, whose bars start at zero. `results` are by label."""
     charts = []
     for name in names:
         rows = []
         for label, result in results.items():
             if metric := result.metric(name):
                 rows.append(ChartRow(label, metric))
-        if len(rows) > 1 and len({row.metric.value for row in rows}) == 1:
-            continue
         intervals = [row.metric.interval for row in rows if row.metric.interval]
         ends = [row.metric.value for row in rows] + [end for i in intervals for end in (i.low, i.high)]
         charts.append(Chart(name, axis(min(0, *ends), max(0, *ends)), rows))

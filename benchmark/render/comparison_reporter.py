@@ -16,7 +16,7 @@ from ..samples.speed import SPEED
 from . import comparison_page, tables, words
 from .answer import gained_and_kept
 from .findings import Findings, markdown_list, markdown_table
-from .headline import Headline, headline_of
+from .headline import Headline, failed_gates, headline_of
 from .markdown import escape
 from .next_step import next_step
 from .reporter import Medium, Reporter
@@ -85,6 +85,10 @@ class ComparisonReporter(Reporter[Comparison]):
             folded=_folded(comparison) if medium == Medium.MARKDOWN else (),
         )
 
+    def script_lines(self) -> list[str]:
+        gates = failed_gates(self.comparison)
+        return [f"FAILED: {', '.join(map(words.with_gate, gates))}"] if gates else []
+
     def cases(self) -> list[Check]:
         cases, first = _cases(self.comparison), self.comparison.first
         if first is not None:
@@ -131,7 +135,8 @@ def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_br
     """A count with its first prompts, or only the prompts if the count stands elsewhere. A small rise of what the base
     has too gets no line. A brief answer also leaves new but rare artefacts to the page, except for blank samples."""
     examples = listed(count.as_judged.prompts)
-    if count.brief in headline.reason or (check.holds_up and not count.joint):
+    row_says_all = check.holds_up and not (count.joint or (check.fault and check.fault.is_suspicion))
+    if count.brief in headline.reason or row_says_all:
         return f"{count.title}: {examples}"
     is_unambiguous = check.fault and check.fault.detector and check.fault.detector.unambiguous
     return (
@@ -173,7 +178,7 @@ def _changed_most(change: Change) -> list[list[str]]:
 def _cases(comparison: Comparison) -> list[Check]:
     """A test case for each gate and each count against the base."""
     texts = {answer.name: answer.text for answer in words.current_answers(comparison) if answer.fault is None}
-    cases = []
+    cases, headline = [], headline_of(comparison)
     for check, evidence in comparison.with_evidence(object):
         text, details = check.text, ""
         if isinstance(evidence, Outcome) and check.status != NOT_MEASURED:
@@ -181,6 +186,8 @@ def _cases(comparison: Comparison) -> list[Check]:
             details = f"loss {tables.loss_text(evidence, scale)}, gate catches {tables.sensitivity(evidence, scale)}"
         if check.would_fail:
             details = "it would fail, but the gates switch it off"
+        if check.holds_up:
+            details = "; ".join(filter(None, [details, f"overall {headline}"]))
         text = text if check.status == FAILED else f"{text}: {check.status}"
         if comparison.round:
             text += f" (after {comparison.round})"

@@ -5,9 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import IntEnum
 
-from ..judging.checks import FAILED
 from ..judging.comparison import Change, Comparison
-from ..judging.gates import Outcome
+from ..judging.gates import TYPICAL, Outcome
 from ..judging.paired_tests import Ratio
 from ..metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, SIMILARITY, TABLE_NOUNS, TOPICS, title
 from . import words
@@ -26,9 +25,10 @@ class Concern(IntEnum):
 
 @dataclass(frozen=True)
 class Estimate:
-    """What an undecided gate has seen. The `neutral_words` do not call it fine."""
+    """What an undecided gate has seen in `n` prompts. The `neutral_words` do not call it fine."""
 
     metric: str
+    n: int
     concern: Concern
     words: str
     neutral_words: str
@@ -40,9 +40,9 @@ def plain_title(metric: str) -> str:
 
 
 def kept_words(comparison: Comparison) -> str:
-    """Such as "it keeps 96 % of the motion (92 to 103)", of the suite's first topic; empty if no share is known."""
+    """Such as "it keeps 96 % of the motion (92 to 103)", of the first topic with a gate; empty if no share is known."""
     for noun, change in by_noun(comparison, TABLE_NOUNS).items():
-        kept = share_kept(change)
+        kept = share_kept(change) if change.judged.status else None
         if kept and not (change.metric == SHARPNESS and kept.share > 1) and not comparison.same_files:
             return f"it keeps {share_words(noun, change, kept)}"
     return ""
@@ -51,9 +51,7 @@ def kept_words(comparison: Comparison) -> str:
 def failure_words(change: Change) -> str:
     """Such as "it keeps only 48 % of the motion (39 to 62)", or "its steadiness fell by 0.07 (0.06 to 0.09)"."""
     change = words.leading(change)
-    row, noun, kept = change.judged, _topic_noun(change), share_kept(change)
-    if row.status != FAILED:  # a non-inferior gate fails without a proven loss
-        return f"{row.n} prompts cannot rule out too large a loss of {noun or plain_title(change.metric)}"
+    noun, kept = _topic_noun(change), share_kept(change)
     if noun and kept:
         return f"it keeps only {share_words(noun, change, kept)}"
     fell = "fell" if change.direction == "higher" else "rose"
@@ -69,11 +67,13 @@ def estimate_of(change: Change, outcome: Outcome, since: str = "") -> Estimate:
     change, concern = change.by_row(worst), concerns[worst]
     noun, share = _topic_noun(change), _share(change)
     where = f" {_where(change)}".rstrip() + since
-    if noun and share is not None:
+    if noun and share is not None and worst == TYPICAL:  # shorter than "in the typical prompt"
+        texts = _about_share(f"typical {noun}", share, since, concern)
+    elif noun and share is not None:
         texts = _about_share(noun, share, where, concern)
     else:
         texts = _about_difference(change, where, concern)
-    return Estimate(change.metric, concern, *texts)
+    return Estimate(change.metric, change.judged.n, concern, *texts)
 
 
 def _concern(loss: float, margin: float, change: Change) -> Concern:

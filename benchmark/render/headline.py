@@ -19,7 +19,7 @@ from ..metrics.table import DIS, FLOW, SIMILARITY, TOPICS, compares_seeds
 from ..samples.speed import SPEED
 from ..suites import DIVERSITY, FIRST_FRAMES, MOTION
 from . import words
-from .figures import Estimate, estimate_of, failure_words, kept_words, plain_title
+from .figures import Concern, Estimate, estimate_of, failure_words, kept_words, plain_title
 from .more_seeds import next_seeds, seeds_needed
 from .words import with_and
 
@@ -89,6 +89,16 @@ def _fits(reason: str) -> bool:
     return len(f"{OPENING}{reason}".split()) <= MAX_WORDS
 
 
+def _fullest(*reasons: str) -> str:
+    """The first reason that fits, or else the last."""
+    return next(filter(_fits, reasons), reasons[-1])
+
+
+def _counted(count: int, comparison: Comparison) -> str:
+    """Such as "8 prompts"."""
+    return f"{count} {comparison.units.removesuffix('s') if count == 1 else comparison.units}"
+
+
 def _after_round(comparison: Comparison) -> str:
     return f" after {comparison.round}" if comparison.round else ""
 
@@ -115,8 +125,7 @@ def _failed(comparison: Comparison) -> Headline:
     cause, *others = sorted(failures, key=lambda check: _rank_of_failure(check, comparison.suite))
     after, since = _after_round(comparison), SINCE_FIRST * cause.since_first
     full = _failure(cause, comparison)
-    reasons = f"{after}: {full}{since}", f": {full}{since}", f"{after} on {words.check_title(cause)}{since}"
-    reason = next(filter(_fits, reasons), reasons[-1])
+    reason = _fullest(f"{after}: {full}{since}", f": {full}{since}", f"{after} on {words.check_title(cause)}{since}")
     return Headline(FAILED, reason, [*_further_failures(others, cause), *_remarks(comparison)])
 
 
@@ -134,8 +143,12 @@ def _rank_of_failure(check: Check, suite: str) -> tuple[bool, int, int]:
 def _failure(check: Check, comparison: Comparison) -> str:
     if isinstance(check.evidence, ArtefactCount):
         return check.evidence.brief
-    if change := _change_of(check, comparison):
+    change = _change_of(check, comparison)
+    if change and change.judged.status == FAILED:
         return failure_words(change)
+    if change and isinstance(check.evidence, Outcome):  # a non-inferior gate fails without a proven loss
+        estimate = estimate_of(change, check.evidence)
+        return f"{estimate.neutral_words}; {_counted(estimate.n, comparison)} cannot prove it non-inferior"
     if check.name == SPEED and comparison.speedup and comparison.speedup.denoising is not None:
         return "it is not as fast as the gates require"
     return f"its {plain_title(check.name)} cannot be judged"
@@ -170,7 +183,7 @@ def _passed(comparison: Comparison) -> Headline:
         return Headline(PASSED, f"{after}, but {whole}", unchanged)
     caveats = sum(not remark.is_tone for remark in remarks)  # they precede the tone
     for named in range(caveats, 0, -1):
-        short = with_and([remark.short or remark.text for remark in remarks[:named]])
+        short = with_and(list(dict.fromkeys(remark.short or remark.text for remark in remarks[:named])))
         reason = f"{after}, but {short}" + ", among other caveats" * (named < caveats)
         if _fits(reason):
             with_causes = [remark for remark in remarks[:named] if remark.short]
@@ -182,32 +195,49 @@ def _undecided(comparison: Comparison) -> Headline:
     """What was seen, and why that decides nothing. Visible artefacts come before an estimate."""
     open_checks = [check for check in comparison.checks if check.holds_up and not check.is_repeat]
     estimates = _estimates(open_checks, comparison)
-    counts = [check for check in open_checks if isinstance(check.evidence, ArtefactCount)]
-    counts += words.notable_counts(comparison)
-    remarks = _remarks(comparison)
-    if counts and isinstance(count := counts[0].evidence, ArtefactCount):
-        seen = count.brief + SINCE_FIRST * counts[0].since_first
-        remarks = [remark for remark in remarks if remark.text != count.brief]
-        needs_a_look = counts[0].holds_up and counts[0].fault and counts[0].fault.advice
-        endings = [f"; look at the {comparison.results.what}"]
-        if not needs_a_look:
-            _, *short = _too_few(comparison)
-            endings = [f", so look at them{short[0]}", *short]
-        reasons = [f": {seen}{ending}" for ending in (*endings, "")]
-        return Headline(UNDECIDED, next(filter(_fits, reasons), reasons[-1]), [*_still_open(estimates), *remarks])
+    for check in *open_checks, *words.notable_counts(comparison):
+        if isinstance(check.evidence, ArtefactCount):
+            return _undecided_with_count(check, check.evidence, estimates, comparison)
     if not estimates:
-        why = open_checks[0].text if open_checks else "no gate has measured anything"
-        reasons = [f"{_after_round(comparison)}: {why}", f" on {with_and(list(map(words.check_title, open_checks)))}"]
-        return Headline(UNDECIDED, next(filter(_fits, reasons), reasons[-1]), remarks)
+        return Headline(UNDECIDED, _without_estimate(open_checks, comparison), _remarks(comparison))
 
-    worst, endings = estimates[0], _too_few(comparison)
+    worst, others = estimates[0], _still_open(estimates[1:])
+    endings = _too_few(worst.n, comparison)
     if tone := words.tone_changes(comparison):  # a viewer sees it at once, so nothing "looks fine"
         reason = f": {worst.neutral_words}, with {tone[0]}{endings[1]}"
         if _fits(reason):
-            remarks = _remarks(comparison, tone[1:])
+            return Headline(UNDECIDED, reason, [*others, *_remarks(comparison, tone[1:])])
+    reason = _fullest(*(f": {worst.words}{ending}" for ending in endings))
+    return Headline(UNDECIDED, reason, [*others, *_remarks(comparison)])
+
+
+def _undecided_with_count(
+    check: Check, count: ArtefactCount, estimates: Sequence[Estimate], comparison: Comparison
+) -> Headline:
+    """A count with its own advice needs a look, and no further prompts. A count that has passed shares the headline
+    with a loss that seems to exceed its margin."""
+    seen = count.brief + SINCE_FIRST * check.since_first
+    remarks = [remark for remark in _remarks(comparison) if remark.text != count.brief]
+    if not check.holds_up and estimates and estimates[0].concern >= Concern.POSSIBLE:
+        reason = f": {seen}, and {estimates[0].words}; too few {comparison.units}"
+        if _fits(reason):
             return Headline(UNDECIDED, reason, [*_still_open(estimates[1:]), *remarks])
-    reasons = [f": {worst.words}{ending}" for ending in endings]
-    return Headline(UNDECIDED, next(filter(_fits, reasons), reasons[-1]), [*_still_open(estimates[1:]), *remarks])
+    if check.holds_up and check.fault and check.fault.advice:
+        endings = [f"; look at the {comparison.results.what}"]
+    else:
+        _, *endings = _too_few(max((change.n for change in comparison.changes), default=0), comparison)
+        endings.insert(0, f", so look at them{endings[0]}")
+    reason = _fullest(*(f": {seen}{ending}" for ending in (*endings, "")))
+    return Headline(UNDECIDED, reason, [*_still_open(estimates), *remarks])
+
+
+def _without_estimate(open_checks: Sequence[Check], comparison: Comparison) -> str:
+    if not open_checks:
+        return ": no gate has measured anything"
+    if open_checks[0].name == SPEED and comparison.speedup and comparison.speedup.doubt:
+        return f": it seems too slow, but {comparison.speedup.doubt}; time it again"
+    titles = with_and([words.check_title(check) for check in open_checks])
+    return _fullest(f"{_after_round(comparison)}: {open_checks[0].text}", f" on {titles}")
 
 
 def _estimates(open_checks: Sequence[Check], comparison: Comparison) -> list[Estimate]:
@@ -224,12 +254,9 @@ def _still_open(estimates: Sequence[Estimate]) -> list[Remark]:
     return [Remark(f"also undecided: {estimate.words}", is_shown_below=True) for estimate in estimates]
 
 
-def _too_few(comparison: Comparison) -> list[str]:
-    """Endings that say how many prompts there are, and what would decide the verdict; the fullest first."""
-    count = max((change.n for change in comparison.changes), default=0)
-    too_few = f"{count} {comparison.units} are too few"
-    if count == 1:
-        too_few = f"one {comparison.units.removesuffix('s')} is too little"
+def _too_few(count: int, comparison: Comparison) -> list[str]:
+    """Endings that say that `count` prompts are too few, and what would decide the verdict; the fullest first."""
+    too_few = f"{_counted(count, comparison)} {'is too little' if count == 1 else 'are too few'}"
     seeds, needed = next_seeds(comparison), words.needed(comparison)
     if count < MIN_PROMPTS:
         enough = f" (at least {MIN_PROMPTS} needed)"
@@ -249,6 +276,8 @@ def _remarks(comparison: Comparison, tone: Sequence[str] | None = None) -> list[
     remarks = []
     if comparison.same_files and not comparison.results.is_unchanged:
         remarks.append(Remark(words.SAME_FILES))
+    if comparison.results.is_unchanged and not comparison.passed:
+        remarks.append(Remark(words.UNCHANGED))
     for check in words.notable_counts(comparison):
         assert isinstance(check.evidence, ArtefactCount)
         remarks.append(Remark(check.evidence.brief, is_shown_below=True))

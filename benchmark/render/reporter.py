@@ -11,6 +11,7 @@ from typing import Any, ClassVar, Generic, TypeVar
 
 from rich.console import Console
 
+from pdmd.errors import visible
 from pdmd.io.terminal import UNWRAPPED_WIDTH, print_for_people
 
 from ..judging.checks import FAILED, NOT_MEASURED, UNDECIDED, Check, CheckedResult
@@ -64,12 +65,18 @@ class Reporter(ABC, Generic[Result]):
     def exhibits(self) -> dict[str, Any]:
         """What the template needs besides the comparison and its findings."""
 
+    def script_lines(self) -> list[str]:
+        """Lines in the words that scripts look for, which only a pipe gets."""
+        return []
+
     def show(self, console: Console | None = None) -> None:
         console = console or Console()
         is_narrow = console.is_terminal and console.width < FULL_WIDTH
         medium = Medium.NARROW_TERMINAL if is_narrow else Medium.TERMINAL
         width = console.width if console.is_terminal else UNWRAPPED_WIDTH
         print_for_people(findings.terminal(self.findings(medium), width), console)
+        for line in [] if console.is_terminal else self.script_lines():
+            print(visible(line), file=console.file)
 
     def markdown(self) -> str:
         """A pull-request comment or a job summary."""

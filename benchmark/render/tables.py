@@ -128,8 +128,11 @@ def speed_rows(comparison: Comparison) -> list[CheckRow]:
         before, after = str(base.network_calls), str(student.network_calls)
         rows.append(CheckRow([NFE, before, after, f"{after} instead of {before}", "", ""], ""))
     if speedup.end_to_end is not None and SPEED not in comparison.statuses:  # its gate has a sentence
-        faster = f"{'about ' * bool(speedup.doubt)}{rounded(speedup.end_to_end)} times as fast"
-        rows.append(CheckRow(["speed", "", "", faster, "", ""], ""))
+        factors = {"speed": rounded(speedup.end_to_end)}
+        if speedup.denoising is not None and rounded(speedup.denoising) != factors["speed"]:
+            factors["speed, denoising only"] = rounded(speedup.denoising)
+        for name, factor in factors.items():
+            rows.append(CheckRow([name, "", "", f"{'about ' * bool(speedup.doubt)}{factor} times as fast", "", ""], ""))
     return rows
 
 

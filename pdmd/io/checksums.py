@@ -113,9 +113,13 @@ def json_sha256(content: object, sort_keys: bool = False) -> str:
 
 
 def state(path: Path) -> tuple[int, ...]:
-    """A file's device, inode, size and times. They change when the file is written or replaced."""
+    """A file's device, inode, size and times. They change when the file is written or replaced. A folder's are
+    followed by a hash of its files', since rewriting a frame does not change its folder."""
     stat = os.stat(path)
-    return stat.st_dev, stat.st_ino, stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns
+    numbers = [stat.st_dev, stat.st_ino, stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns]
+    if path.is_dir():
+        numbers.append(hash(tuple(state(file) for file in sorted(path.iterdir()) if file.is_file())))
+    return tuple(numbers)
 
 
 def digest(path: Path) -> str:

@@ -61,7 +61,7 @@ def test_the_report_carries_the_numbers_and_pictures(ran) -> None:
     for metric in made.metrics:
         assert markdown.number(metric) in text
     header = next(line for line in text.splitlines() if line.startswith("| model"))
-    assert header.index("fidelity") < header.index("optical")
+    assert header.index("prompt accuracy") < header.index("optical")
     assert "](clips.png)" in text
     assert text.count("\n1. ") == 6 == len(read_video(ran / "one/clips.png").frames[0]) / 132
     joint = (ran / "report.md").read_text()

@@ -65,7 +65,7 @@ def before_each_write(monkeypatch, action: Callable[[int], object]) -> None:
 @pytest.fixture
 def idle_cpu(monkeypatch) -> None:
     """The function seems to wait for a server."""
-    monkeypatch.setattr(time, "thread_time", lambda: 0.0)
+    monkeypatch.setattr(time, "process_time", lambda: 0.0)
 
 
 def in_lockstep(monkeypatch, on_call: Callable[[int], object] = lambda number: None) -> Generation:
@@ -98,7 +98,7 @@ def test_the_pixels_that_a_program_gets_from_such_a_function_are_its_own() -> No
 
 
 def test_a_model_on_a_gpu_runs_ahead_although_waiting_keeps_its_thread_busy(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(time, "thread_time", time.perf_counter)
+    monkeypatch.setattr(time, "process_time", time.perf_counter)
     generation = in_lockstep(monkeypatch)
     generation.model.device = torch.device("cuda")
     assert len(generate(generation, tmp_path)) == SAMPLES
@@ -107,7 +107,7 @@ def test_a_model_on_a_gpu_runs_ahead_although_waiting_keeps_its_thread_busy(tmp_
 @pytest.mark.parametrize(("cpu_clock", "most_unwritten"), [(lambda: 0.0, 1), (time.perf_counter, 0)])
 def test_the_queue_is_short_and_a_function_on_the_cpu_has_none(cpu_clock, most_unwritten, tmp_path, monkeypatch):
     """The queue holds whole clips in memory, and an encoder beside the function would falsify its speed."""
-    monkeypatch.setattr(time, "thread_time", cpu_clock)
+    monkeypatch.setattr(time, "process_time", cpu_clock)
     before_each_write(monkeypatch, lambda number: time.sleep(0.02))
     unwritten = []
     generate(generation_of(lambda number: unwritten.append(number - len([*tmp_path.glob("media/m*")]))), tmp_path)

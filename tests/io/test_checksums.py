@@ -136,3 +136,11 @@ def test_a_large_file_is_read_once_until_it_changes(tmp_path, monkeypatch, reads
     for note in (tmp_path / "cache" / "checksums").iterdir():
         note.write_text("damaged")
     assert cached_sha256(file) == sha256(file)
+
+
+def test_a_folder_of_frames_gets_a_new_digest_when_a_frame_is_rewritten(tmp_path):
+    """Otherwise a second comparison in a notebook would judge the earlier frames."""
+    (tmp_path / "0.png").write_bytes(b"moving")
+    before = checksums.digest(tmp_path)
+    (tmp_path / "0.png").write_bytes(b"standing still")
+    assert checksums.digest(tmp_path) != before

@@ -34,8 +34,8 @@ def result_of(folder: Path, name: str, suite: str = "motion"):
 
 def test_the_speedup_in_words() -> None:
     assert str(speedup(TEACHER, STUDENT)) == "20 times fewer NFE, 16 times as fast (4 with text encoder and decoder)"
-    assert str(speedup(STUDENT, STUDENT)) == "as many calls, 1 times as fast"
-    assert str(speedup(STUDENT, TEACHER)).startswith("20 times as many calls, 0.062 times as fast")
+    assert str(speedup(STUDENT, STUDENT)) == "as many NFE, 1 times as fast"
+    assert str(speedup(STUDENT, TEACHER)).startswith("20 times as many NFE, 0.062 times as fast")
     assert speedup(TEACHER, None) is None
 
 

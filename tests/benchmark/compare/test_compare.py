@@ -588,9 +588,9 @@ def test_a_loss_since_the_first_baseline_can_be_undecided(old, tmp_path) -> None
     accept(tmp_path / "base", old, "the first")
     accept(tmp_path / "base", write(tmp_path / "v1", moved(0.75)), "the second")
     comparison = compare(tmp_path / "base", write(tmp_path / "v2", moved(0.7)))
-    assert "undecided: it probably lost 28 % of the motion" in comparison.summary[0]
+    assert "undecided: it probably lost 28 % of the typical motion" in comparison.summary[0]
     assert "since the first baseline" in comparison.summary[0]
-    assert comparison.first.summary[0] == comparison.summary[0].replace("v1", "old")
+    assert comparison.first.summary[0].startswith("motion: v2 against old: undecided: it probably lost 28 %")
     cases = ET.fromstring(ComparisonReporter(comparison).junit()).iter("testcase")
     own, first = (case for case in cases if case.get("name") == "optical_flow_dis")
     assert "allowed: passed; loss" in own.findtext("system-out", "")

@@ -102,7 +102,7 @@ def test_every_file_is_there_and_the_numbers_agree(ran) -> None:
 def test_the_report_has_fidelity_first_and_the_prompts_from_least_to_most_diverse(ran) -> None:
     made, text = result.load(ran / "result.json"), (ran / "report.md").read_text()
     header = next(line for line in text.splitlines() if line.startswith("| model"))
-    assert header.index("fidelity") < header.index("lpips") < header.index("diversity")
+    assert header.index("prompt accuracy") < header.index("LPIPS") < header.index("diversity")
     assert all(markdown.number(metric) in text for metric in made.metrics)
     (caption,) = [line for line in text.splitlines() if "](seeds.png)" in line]
     assert "LPIPS" in caption

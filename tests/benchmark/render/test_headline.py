@@ -87,8 +87,8 @@ def test_only_an_upper_end_that_tells_nothing_is_left_out(change: float, low: fl
 
 
 def test_a_share_of_an_accuracy_does_not_reach_beyond_a_perfect_score(tmp_path) -> None:
-    base = write(tmp_path / "base", {"fidelity": np.ones(4)})
-    student = write(tmp_path / "student", {"fidelity": np.array([1, 1, 1, 0.8])})
+    base = write(tmp_path / "base", {FLOW: np.ones(4), "fidelity": np.ones(4)})
+    student = write(tmp_path / "student", {FLOW: np.ones(4), "fidelity": np.array([1, 1, 1, 0.8])})
     assert shares_kept(pdmd.compare(base, student))["prompt accuracy"].interval().startswith("at least ")
 
 
@@ -134,6 +134,17 @@ def test_a_joint_count_is_one_row_and_the_json_keeps_its_parts(real, monkeypatch
     assert str(headline_of(comparison)).startswith(f"FAILED: {together} of ")
     counts = json.loads(ComparisonReporter(comparison).json())["odd"]
     assert [(count["status"], "joint" in count) for count in counts] == [("failed", False)] * 2
+
+
+def test_a_non_inferior_gate_tells_a_loss_from_a_lack_of_proof(tmp_path) -> None:
+    gates = tmp_path / "gates.toml"
+    gates.write_text(f'[gate.{FLOW}]\nmargin = 0.2\nrequire = "non-inferior"')
+    headlines = []
+    for name, factor in ("good", 1.0), ("bad", 0.65):
+        results = compared(tmp_path / name, 6, factor, 0.5).results
+        headlines.append(str(headline_of(pdmd.compare(results.base.path, results.student.path, gates))))
+    assert all(line.startswith("FAILED") and line.endswith("cannot prove it non-inferior") for line in headlines)
+    assert ["lost" in line for line in headlines] == [False, True]
 
 
 def test_every_count_has_a_plain_title() -> None:

@@ -61,7 +61,7 @@ def test_a_user_s_gates_get_no_new_gate_and_an_old_baseline_names_what_it_lacks(
     with pytest.raises(UserError, match=r"signatures\.npz"):
         compared("results/base", "student")
     Path("results/base/signatures.npz").unlink()
-    assert "the base lacks signatures.npz" in compared("results/base", "student").summary[0]
+    assert "the base lacks signatures.npz" in str(compared("results/base", "student"))
 
 
 def test_one_sound_image_is_compared_and_is_sent_to_same_seed() -> None:
@@ -76,12 +76,12 @@ def test_one_ruined_image_of_six_is_named_on_the_screen(cli, capsys) -> None:
         Path("student", f"{FILMS[2].stem}.png"), np.random.default_rng(0).integers(0, 255, (128, 224, 3), np.uint8)
     )
     cli("compare", *sides)
-    assert re.search(f"1 of 6 images are pure noise.*{FILMS[2].stem}", capsys.readouterr().out)
+    assert re.search(f"1 of 6 images are pure noise.*\n(.*\n)*- pure noise: {FILMS[2].stem}", capsys.readouterr().out)
 
 
-def test_missing_frames_reach_the_headline_and_junit() -> None:
+def test_missing_frames_reach_the_summary_and_junit() -> None:
     comparison = compared(folder("base"), folder("student", lambda x: x[:-4]))
-    for text in comparison.summary[0], ComparisonReporter(comparison).junit():
+    for text in str(comparison), ComparisonReporter(comparison).junit():
         assert "4 of 4 clips lack frames (13 instead of 17)" in text
 
 
@@ -272,7 +272,7 @@ def test_a_baseline_without_git_lfs_only_gets_a_caveat() -> None:
     Path("results/base/signatures.npz").write_text(
         "version https://git-lfs.github.com/spec/v1\noid sha256:00\nsize 9\n"
     )
-    assert "signatures.npz is only a Git LFS pointer" in compared("results/base", "results/student").summary[0]
+    assert "signatures.npz is only a Git LFS pointer" in str(compared("results/base", "results/student"))
 
 
 def test_a_failed_comparison_is_true_even_if_warnings_are_errors(capsys) -> None:

@@ -443,6 +443,6 @@ def test_the_command_ends_in_a_table_and_names_what_was_left_out(cli, tmp_path, 
         (tmp_path / "clips" / f"clip {i}.mp4").write_bytes(b"no video")
     assert cli("bench", "--media", "clips", "--out", "out", "--quiet") == 0
     lines = capsys.readouterr().out.splitlines()
-    assert any(re.match(r" optical_flow_dis +\d\.\d+ +\d\.\d+ to \d\.\d+ +4 *$", line) for line in lines)
+    assert any(re.match(r" optical flow \(DIS\) +\d\.\d+ +\d\.\d+ to \d\.\d+ +4 *$", line) for line in lines)
     assert sum(line.startswith("left out: clip ") for line in lines) == 3
     assert "and 1 more, which out/clips/report.md lists" in lines
